@@ -18,13 +18,26 @@ use crate::supervise::Event;
 pub struct Patience {
     /// Give up after this time.
     pub limit: Duration,
-    /// Time between two queries.
-    pub interval: Duration,
+    /// Shortest time between two queries.
+    pub shortest: Duration,
+    /// Longest time between two queries.
+    pub longest: Duration,
 }
 
-/// The name is usually published a second or two after the Pod has its IP; after a minute something is wrong.
-pub const PATIENCE: Patience =
-    Patience { limit: Duration::from_mins(1), interval: Duration::from_millis(200) };
+impl Patience {
+    /// Time until the next query: an eighth of the time waited so far, within the limits.
+    fn interval(self, waited: Duration) -> Duration {
+        (waited / 8).clamp(self.shortest, self.longest)
+    }
+}
+
+/// The name is usually published a tenth of a second after the Pod has its IP; after a minute something is wrong. The
+/// kubelet looks at a member once a second, so one that starts a few milliseconds later can be Ready a second later.
+pub const PATIENCE: Patience = Patience {
+    limit: Duration::from_mins(1),
+    shortest: Duration::from_millis(10),
+    longest: Duration::from_millis(200),
+};
 
 /// Result of the wait, if it was not refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,9 +65,10 @@ pub fn wait<F>(
 where
     F: Fn(&str) -> io::Result<Vec<IpAddr>> + Send + 'static,
 {
-    let end = Instant::now() + patience.limit;
+    let begun = Instant::now();
+    let end = begun + patience.limit;
     let (asked, answers) = (name.clone(), sender.clone());
-    thread::spawn(move || ask_until(&asked, end, patience.interval, &answers, look_up));
+    thread::spawn(move || ask(&asked, begun, patience, &answers, look_up));
     let mut last = "no answer yet".to_owned();
     loop {
         match events.recv_timeout(end.saturating_duration_since(Instant::now())) {
@@ -76,11 +90,11 @@ where
     }
 }
 
-fn ask_until<F>(name: &OwnName, end: Instant, interval: Duration, answers: &Sender<Event>, look_up: F)
+fn ask<F>(name: &OwnName, begun: Instant, patience: Patience, answers: &Sender<Event>, look_up: F)
 where
     F: Fn(&str) -> io::Result<Vec<IpAddr>>,
 {
-    while Instant::now() < end {
+    while begun.elapsed() < patience.limit {
         let answer = match look_up(&name.address) {
             Ok(found) if found.contains(&name.pod_ip) => Ok(()),
             Ok(found) => Err(format!("{found:?}")),
@@ -90,7 +104,7 @@ where
         if answers.send(Event::Answer(answer)).is_err() || done {
             return;
         }
-        thread::sleep(interval);
+        thread::sleep(patience.interval(begun.elapsed()));
     }
 }
 
@@ -101,7 +115,17 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Patience = Patience { limit: Duration::from_secs(3), interval: Duration::from_millis(5) };
+    const PATIENCE: Patience = Patience {
+        limit: Duration::from_secs(3),
+        shortest: Duration::from_millis(5),
+        longest: Duration::from_millis(5),
+    };
+
+    #[test]
+    fn it_asks_often_at_first_and_seldom_later() {
+        let after = |waited: u64| super::PATIENCE.interval(Duration::from_millis(waited)).as_millis();
+        assert_eq!([0, 80, 400, 1600, 59_000].map(after), [10, 10, 50, 200, 200]);
+    }
 
     fn name() -> OwnName {
         OwnName { address: "main-0.main-peers".to_owned(), pod_ip: IpAddr::from([10, 0, 0, 7]) }
