@@ -35,6 +35,10 @@ createNamespace: false
 # EtcdCluster. "none" on OpenShift: each namespace has users of its own there. Choose before the first EtcdCluster: its data belong
 # to the user that has written them.
 runAsUser: 65532
+# Their group, and the group of the files on their volumes, where these differ from the user: an ID, or "none" to leave the field
+# out. Members and agents read their certificates by fsGroup, so leave it out only where admission sets it.
+runAsGroup: ""
+fsGroup: ""
 
 # The images of members, where spec.image of an EtcdCluster names nothing else.
 etcd:

@@ -28,7 +28,10 @@ pub fn decide(config: &Config, volume: &Volume) -> Decision {
         Found::Value(stamp) => stamp,
         Found::Nothing => return decide_unstamped(config, volume),
         Found::Unreadable(problem) => {
-            return refuse(Cause::DataLost, format!("the stamp on the volume is damaged: {problem}"));
+            return refuse(
+                Cause::DataLost,
+                format!("the file quorate.json on the volume is damaged: {problem}"),
+            );
         }
     };
     if let Some(refusal) = check_owner(config, stamp) {
@@ -44,9 +47,13 @@ pub fn decide(config: &Config, volume: &Volume) -> Decision {
 /// A volume without a stamp is new, has lost its stamp, or belongs to another member.
 fn decide_unstamped(config: &Config, volume: &Volume) -> Decision {
     if let Some(reason) = reason_for_data(config, volume, None) {
-        refuse(Cause::DataLost, format!("the volume has no stamp, but {reason}"))
+        let seen = if volume.data { "lacks the file quorate.json" } else { "has no data" };
+        refuse(Cause::DataLost, format!("the volume {seen}, but {reason}"))
     } else if volume.data {
-        refuse(Cause::ForeignVolume, "the volume has data in it, but no stamp says whose they are")
+        refuse(
+            Cause::ForeignVolume,
+            "the volume has data, but lacks the file quorate.json that names their member",
+        )
     } else {
         Decision::Start(new_stamp(config))
     }
@@ -151,15 +158,15 @@ fn decide_with_log(config: &Config, volume: &Volume, stamp: &Stamp, log: &Summar
 /// Why the volume must have data; `None` if the member may never have had any.
 fn reason_for_data(config: &Config, volume: &Volume, stamp: Option<&Stamp>) -> Option<String> {
     if stamp.is_some_and(|stamp| stamp.phase == Phase::Started) {
-        Some("its stamp says that this member has started before".to_owned())
+        Some(format!("{} has run on this volume before", config.member))
     } else if volume.mark != Found::Nothing {
-        Some("this Pod has had a log on it before".to_owned())
+        Some("etcd has written to this volume since the Pod was created".to_owned())
     } else if was_wiped_by_this_pod(config, volume) {
         None
-    } else if let Some(Position { term, index }) = config.high_water {
-        Some(format!("this member is known to have had entry {index} of term {term}"))
+    } else if let Some(Position { index, .. }) = config.high_water {
+        Some(format!("{} had data up to raft index {index}", config.member))
     } else if config.expect_stamp {
-        Some("an earlier Pod of this member has used it".to_owned())
+        Some("an earlier Pod of this member has used this volume".to_owned())
     } else {
         None
     }
@@ -189,7 +196,7 @@ fn expected_ids(
     };
     [
         ("the Pod", Expected { cluster: config.cluster_id, member: config.member_id }),
-        ("the stamp", Expected { cluster: stamp.cluster_id, member: stamp.member_id }),
+        ("the file quorate.json", Expected { cluster: stamp.cluster_id, member: stamp.member_id }),
         ("the Pod's mark", Expected { cluster: mark.map(|id| id.cluster), member: mark.map(|id| id.member) }),
     ]
     .into_iter()
@@ -216,7 +223,7 @@ fn below_mark(log: &Summary, mark: Mark) -> Option<String> {
     let now = Mark::of(log);
     (now.order() < mark.order()).then(|| {
         format!(
-            "the log ends at entry {} of term {} (hard state {}), but this Pod has had entry {} of term {} (hard state {})",
+            "the data end at raft index {} (term {}, latest election {}), but this Pod had data up to raft index {} (term {}, latest election {})",
             now.index, now.term, now.hard_term, mark.index, mark.term, mark.hard_term
         )
     })
@@ -229,7 +236,7 @@ fn below_high_water(log: &Summary, mark: Position) -> Option<String> {
     let below = log.hard.term < mark.term || (log.last.index < mark.index && !replaced);
     below.then(|| {
         format!(
-            "the log ends at entry {} of term {} (hard state {}), but this member is known to have had entry {} of term {}",
+            "the data end at raft index {} (term {}, latest election {}), but this member had data up to raft index {} (term {})",
             log.last.index, log.last.term, log.hard.term, mark.index, mark.term
         )
     })

@@ -6,6 +6,20 @@ use super::{Exit, terminal};
 /// The manual, which is built into the program.
 const MANUAL: &str = include_str!("../../docs/operations.md");
 
+/// Words with which `quorate mirror` ends, and the reasons that an EtcdMirror has for the same causes.
+const OTHER_NAMES: [(&str, &str); 10] = [
+    ("RangeClaimed", "ClaimOverlaps"),
+    ("Fenced", "AnotherAgent"),
+    ("Promoted", "ActiveMismatch"),
+    ("SiteMismatch", "ActiveMismatch"),
+    ("CheckpointUnreadable", "CheckpointDamaged"),
+    ("CheckpointLost", "CheckpointDamaged"),
+    ("CheckpointChanged", "CheckpointDamaged"),
+    ("ResyncApprovalRequired", "PruneRefused"),
+    ("EmptyKey", "MappingInvalid"),
+    ("RoleTooNarrow", "PermissionDenied"),
+];
+
 /// Arguments of `explain`.
 #[derive(clap::Args, Debug)]
 pub(super) struct Arguments {
@@ -52,6 +66,8 @@ fn sections(manual: &str) -> impl Iterator<Item = Section<'_>> {
 }
 
 fn find<'a>(manual: &'a str, reason: &str) -> Option<Section<'a>> {
+    let other = OTHER_NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(reason));
+    let reason = other.map_or(reason, |(_, known)| *known);
     sections(manual).find(|section| section.reasons().any(|known| known.eq_ignore_ascii_case(reason)))
 }
 
@@ -66,7 +82,14 @@ fn list(manual: &str) -> String {
 
 fn unknown(manual: &str, reason: &str) -> String {
     let all: Vec<&str> = sections(manual).map(|section| section.heading).collect();
-    format!("there is no reason {reason}; the reasons are: {}", all.join(", "))
+    let part = reason.to_lowercase();
+    let similar: Vec<&str> =
+        all.iter().copied().filter(|heading| heading.to_lowercase().contains(&part)).collect();
+    if similar.is_empty() {
+        format!("there is no reason {reason}; the reasons are: {}", all.join(", "))
+    } else {
+        format!("there is no reason {reason}; similar reasons are: {}", similar.join(", "))
+    }
 }
 
 #[cfg(test)]
@@ -103,8 +126,20 @@ All is well.
     #[test]
     fn an_unknown_reason_lists_the_known_ones() {
         assert_eq!(find(SAMPLE, "Lost"), None);
-        expect!["there is no reason Lost; the reasons are: QuorumLost, DataLost, RolledBack, Healthy"]
-            .assert_eq(&unknown(SAMPLE, "Lost"));
+        expect!["there is no reason Gone; the reasons are: QuorumLost, DataLost, RolledBack, Healthy"]
+            .assert_eq(&unknown(SAMPLE, "Gone"));
+    }
+
+    #[test]
+    fn a_part_of_a_name_lists_only_the_reasons_that_have_it() {
+        assert_eq!(unknown(SAMPLE, "quorum"), "there is no reason quorum; similar reasons are: QuorumLost");
+    }
+
+    #[test]
+    fn the_last_word_of_a_mirror_leads_to_its_section() {
+        for (name, reason) in OTHER_NAMES {
+            assert_eq!(find(MANUAL, name).map(|section| section.heading), Some(reason));
+        }
     }
 
     #[test]

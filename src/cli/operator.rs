@@ -31,6 +31,12 @@ pub(super) struct Arguments {
     /// OpenShift.
     #[arg(long, env = "QUORATE_RUN_AS_USER", value_name = "ID", default_value = "65532")]
     run_as_user: User,
+    /// Group ID of members and agents; "none" leaves it out; default: their user ID.
+    #[arg(long, env = "QUORATE_RUN_AS_GROUP", value_name = "ID")]
+    run_as_group: Option<Group>,
+    /// Group ID of the files on their volumes; "none" leaves it to admission; default: their user ID.
+    #[arg(long, env = "QUORATE_FS_GROUP", value_name = "ID")]
+    fs_group: Option<Group>,
     /// Repository of etcd's images, unless an EtcdCluster sets another one.
     #[arg(long, env = "QUORATE_ETCD_REPOSITORY", value_name = "REPOSITORY", default_value = ETCD_REPOSITORY)]
     etcd_repository: String,
@@ -62,13 +68,31 @@ impl FromStr for User {
     }
 }
 
+/// A group ID, or none. Unlike the user 0, the group 0 is allowed in restricted namespaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Group(Option<i64>);
+
+impl FromStr for Group {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.parse() {
+            Ok(group @ 0..=0x7fff_ffff) => Ok(Self(Some(group))),
+            _ if text == "none" => Ok(Self(None)),
+            _ => Err("must be a group ID from 0 to 2147483647, or none"),
+        }
+    }
+}
+
 /// Runs the operator until it gets a signal to stop, or loses its lease.
 pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { namespaces, listen, lease_namespace, identity, log_format, .. } = arguments;
     let User(user) = arguments.run_as_user;
+    let groups = [("runAsGroup", arguments.run_as_group), ("fsGroup", arguments.fs_group)];
     let installation = Installation {
         image: arguments.image,
         user,
+        groups: groups.into_iter().filter_map(|(field, group)| Some((field, group?.0))).collect(),
         etcd_repository: arguments.etcd_repository,
         etcd_tag_prefix: arguments.etcd_tag_prefix,
         pull_secrets: named(arguments.pull_secrets),

@@ -38,7 +38,7 @@ pub fn cure(refusal: &Status) -> String {
     }
     if let Some(quota) = after("failed quota: ") {
         return format!(
-            "The ResourceQuota {quota} needs requests and limits on every container: set them in spec.resources, and make a LimitRange with defaults for the other containers."
+            "The ResourceQuota {quota} needs requests and limits on every container: set them in spec.resources."
         );
     }
     if said.contains("usage per Container") || said.contains("usage per Pod") {

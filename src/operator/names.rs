@@ -23,7 +23,7 @@ pub const MEMBER_ID: &str = "quorate.dev/member-id";
 pub const STARTED: &str = "quorate.dev/started";
 /// Annotation on a volume: rises when the member is replaced on the same volume.
 pub const INCARNATION: &str = "quorate.dev/incarnation";
-/// Annotation on a volume: `joining`, `member` or `retired`.
+/// Annotation on a volume: `joining`, `member` or `retired`. A retired volume has it as a label, too.
 pub const STATE: &str = "quorate.dev/state";
 /// Annotation on a volume: `wipe` or `leave`, and the ID of the member to replace.
 pub const INTENT: &str = "quorate.dev/intent";

@@ -254,3 +254,27 @@ fn what_only_applications_need_is_a_hint_and_no_problem() {
     let by_address = ca.leaf(&["*.main-peers.test.svc", "main.test.svc", "127.0.0.1"], &BOTH);
     assert_eq!(said(&THREE, [&by_address, &good, &good, &good], now()), Vec::<String>::new());
 }
+
+/// Editors and shells of Windows write such files.
+#[test]
+fn an_encoding_that_etcd_cannot_read_is_named() {
+    let (desired, good) = (desired(), fields(PKCS1, AUTHORITY));
+    let told = |name: &str, bytes: Vec<u8>| {
+        let mut server = secret(&good);
+        server.data.as_mut().unwrap().insert(name.to_owned(), ByteString(bytes));
+        let found = problems(&brought(&desired, &[]), &[Some(server)], SignedDuration::ZERO, now());
+        found.into_iter().map(|problem| problem.what).collect::<String>()
+    };
+    for (&name, text) in &good {
+        let marked = format!("\u{feff}{text}");
+        let wide = told(name, marked.encode_utf16().flat_map(u16::to_le_bytes).collect());
+        assert!(wide.starts_with(&format!("{name} is in UTF-16")), "{wide}");
+        let narrow = told(name, marked.into_bytes());
+        assert!(narrow.starts_with(&format!("{name} has a byte-order mark")), "{narrow}");
+        assert_eq!(
+            told(name, format!("\u{feff}Bag Attributes\n{text}").into_bytes()),
+            "",
+            "etcd skips prose"
+        );
+    }
+}

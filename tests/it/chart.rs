@@ -154,6 +154,8 @@ fn an_invalid_value_is_refused() {
         "resources.request.cpu=1",
         "runAsUser=0",
         "runAsUser=root",
+        "runAsGroup=-1",
+        "fsGroup=root",
         "etcd.tagPrefix=a:b",
     ] {
         let refused = template(&["--set", wrong]);
@@ -179,6 +181,10 @@ fn every_value_has_an_effect() {
         "createNamespace=true",
         "runAsUser=1000",
         "runAsUser=none",
+        "runAsGroup=0",
+        "runAsGroup=none",
+        "fsGroup=2000",
+        "fsGroup=none",
         "etcd.repository=registry.example/etcd",
         "etcd.tagPrefix=",
         "etcd.pullSecrets={registry-credentials}",
@@ -210,6 +216,19 @@ fn every_value_has_an_effect() {
             assert!(values.iter().any(|value| value.contains(&name)), "{name} is not tried");
         }
     }
+}
+
+#[test]
+fn operator_members_and_agents_keep_to_the_same_architectures() {
+    let all = objects(&[]);
+    let operator = &all["Deployment quorate-system quorate-operator"]["spec"]["template"];
+    let nodes = |pod: &Value| pod["spec"]["affinity"]["nodeAffinity"].clone();
+    assert!(nodes(operator).to_string().contains(r#"["amd64","arm64"]"#), "{operator}");
+    let mut observed = healthy();
+    observed.pods.clear();
+    let plan = plan(&desired(&json!({}), &json!({})), &observed);
+    assert_eq!(nodes(created(&plan, "Pod")[0]), nodes(operator));
+    assert_eq!(nodes(&crate::mirror_plan::agent()), nodes(operator));
 }
 
 #[test]

@@ -1,20 +1,32 @@
 //! Objects of other applications stay as they are, and every voter is covered by the PodDisruptionBudget: one test of
 //! the planner for each known way to do harm.
 
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
 use jiff::Timestamp;
+use kube::client::Body;
+use quorate::api::EtcdCluster;
 use quorate::api::cluster::EtcdClusterStatus;
 use quorate::api::reason::Reason;
 use quorate::api::replacement::Phase;
 use quorate::etcd::MemberId;
+use quorate::etcd::change::Dialled;
 use quorate::operator::cluster::credentials::Auth;
 use quorate::operator::cluster::desired::Desired;
+use quorate::operator::cluster::manifests::pod::template_hash;
+use quorate::operator::cluster::manifests::volume::{Known, record};
 use quorate::operator::cluster::member_pod::MemberPod;
 use quorate::operator::cluster::member_volume::{Volume, VolumeState};
 use quorate::operator::cluster::observed::{Look, NodeState, Observed};
 use quorate::operator::cluster::plan::{Ensure, Finding, Plan, Step, plan};
 use quorate::operator::cluster::request::Request;
 use quorate::operator::cluster::status::status;
+use quorate::operator::context::{Authority, Context};
+use quorate::operator::installation::Installation;
+use quorate::operator::metrics::Metrics;
 use quorate::operator::ownership::Holder;
+use quorate::operator::write::publish_mistake;
 use serde_json::{Value, json};
 
 use crate::plan::{created, desired, healthy, nothing, volume};
@@ -442,4 +454,64 @@ fn a_guard_that_cannot_be_mounted_is_distinguished_from_other_failures() {
         assert_eq!(lacks(mounted.clone(), state.clone(), last.clone()), expected, "{state} {last}");
         assert!(!lacks(Value::Null, state, last), "this Pod has a copy of the guard");
     }
+}
+
+/// With cipher suites that its peers lack, etcd runs and never answers.
+#[test]
+fn a_member_that_runs_but_cannot_join_gets_the_corrected_spec() {
+    let is_recreated = |spec: &Value, seconds: i64| {
+        let mut found = healthy();
+        let silent = MemberPod {
+            ready: false,
+            running_since: Some(found.now - jiff::SignedDuration::from_secs(seconds)),
+            template: Some(template_hash(&desired(&json!({}), spec))),
+            ..crate::plan::pod("main-2")
+        };
+        found.pods.insert("main-2".to_owned(), silent);
+        found.survey.insert("main-2".to_owned(), Err("no answer within 3s".to_owned()));
+        matches!(of(found).2.step, Some(Step::DeletePod(premise)) if premise.name == "main-2")
+    };
+    let older = json!({"logLevel": "Warn"});
+    assert!(is_recreated(&older, 90));
+    assert!(!is_recreated(&older, 10), "it may still come up");
+    assert!(!is_recreated(&json!({}), 90), "a new Pod would be the same");
+}
+
+#[test]
+fn only_a_retired_volume_has_the_label_by_which_users_delete_volumes() {
+    let (desired, volume) = (desired(&json!({}), &json!({})), volume("main-3", None));
+    let labels = [VolumeState::Joining, VolumeState::Member, VolumeState::Retired].map(|state| {
+        let manifest = record(&desired, "main-3", &volume, &Known { state, ..Known::of(&volume) });
+        manifest["metadata"]["labels"]["quorate.dev/state"].clone()
+    });
+    assert_eq!(labels, [Value::Null, Value::Null, json!("retired")]);
+}
+
+#[tokio::test]
+async fn an_event_is_folded_only_into_one_with_the_same_text() {
+    let methods = Arc::new(Mutex::new(Vec::<String>::new()));
+    let seen = methods.clone();
+    let echo = tower::service_fn(move |request: http::Request<Body>| {
+        seen.lock().unwrap().push(request.method().to_string());
+        std::future::ready(Ok::<_, std::convert::Infallible>(http::Response::new(request.into_body())))
+    });
+    let authority = Arc::new(Authority::default());
+    authority.extend(Instant::now() + Duration::from_hours(1));
+    let context = Context::new(
+        kube::Client::new(echo, "test"),
+        Arc::new(Dialled),
+        Arc::new(|| Timestamp::UNIX_EPOCH),
+        Installation::of("quorate:test"),
+        Arc::new(Metrics::new()),
+        authority,
+    );
+    let cluster = json!({
+        "apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster",
+        "metadata": {"name": "main", "namespace": "test", "uid": "uid"}, "spec": {},
+    });
+    let cluster: EtcdCluster = serde_json::from_value(cluster).unwrap();
+    for text in ["one cause", "another cause", "another cause"] {
+        publish_mistake(&context, &cluster, text).await;
+    }
+    assert_eq!(*methods.lock().unwrap(), ["POST", "POST", "PATCH"]);
 }

@@ -2,6 +2,10 @@
 {{- with .Values.image.digest }}{{ $image = printf "%s@%s" $.Values.image.repository . }}{{ end }}
 {{- $user := .Values.runAsUser | toString }}
 {{- if ne $user "none" }}{{ $user = .Values.runAsUser | int64 | toString }}{{ end }}
+{{- $group := .Values.runAsGroup }}
+{{- if not (kindIs "string" $group) }}{{ $group = ternary "" ($group | int64 | toString) (kindIs "invalid" $group) }}{{ end }}
+{{- $fsGroup := .Values.fsGroup }}
+{{- if not (kindIs "string" $fsGroup) }}{{ $fsGroup = ternary "" ($fsGroup | int64 | toString) (kindIs "invalid" $fsGroup) }}{{ end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -34,6 +38,16 @@ spec:
       {{- end }}
       nodeSelector:
         {{- toYaml (merge (deepCopy .Values.nodeSelector) (dict "kubernetes.io/os" "linux")) | nindent 8 }}
+      {{- if not (hasKey .Values.nodeSelector "kubernetes.io/arch") }}
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              - matchExpressions:
+                  - key: kubernetes.io/arch
+                    operator: In
+                    values: [amd64, arm64]
+      {{- end }}
       {{- with .Values.tolerations }}
       tolerations:
         {{- toYaml . | nindent 8 }}
@@ -42,7 +56,12 @@ spec:
         runAsNonRoot: true
         {{- if ne $user "none" }}
         runAsUser: {{ $user }}
-        runAsGroup: {{ $user }}
+        {{- end }}
+        {{- if ne ($group | default $user) "none" }}
+        runAsGroup: {{ $group | default $user }}
+        {{- end }}
+        {{- if ne ($fsGroup | default "none") "none" }}
+        fsGroup: {{ $fsGroup }}
         {{- end }}
         seccompProfile:
           type: RuntimeDefault
@@ -68,6 +87,14 @@ spec:
             {{- if ne $user "65532" }}
             - name: QUORATE_RUN_AS_USER
               value: {{ $user | quote }}
+            {{- end }}
+            {{- with $group }}
+            - name: QUORATE_RUN_AS_GROUP
+              value: {{ . | quote }}
+            {{- end }}
+            {{- with $fsGroup }}
+            - name: QUORATE_FS_GROUP
+              value: {{ . | quote }}
             {{- end }}
             {{- if ne .Values.etcd.repository "gcr.io/etcd-development/etcd" }}
             - name: QUORATE_ETCD_REPOSITORY

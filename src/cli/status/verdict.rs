@@ -24,6 +24,8 @@ pub(super) enum State {
     Pending,
     /// Serving, with something wrong.
     Degraded,
+    /// Serving with healthy voters, while members join or leave.
+    Scaling,
     /// All members are stopped, as the spec says.
     Asleep,
     /// The operator changes nothing.
@@ -44,6 +46,7 @@ impl State {
             Self::Starting => "STARTING",
             Self::Pending => "PENDING",
             Self::Degraded => "DEGRADED",
+            Self::Scaling => "SCALING",
             Self::Asleep => "ASLEEP",
             Self::Paused => "PAUSED",
             Self::Undecided => "UNDECIDED",
@@ -193,6 +196,8 @@ fn running(status: &EtcdClusterStatus) -> Verdict {
             (State::Degraded, "one failure from outage".to_owned())
         } else if is(status, condition::CERTIFICATES_VALID, "False") {
             (State::Degraded, "certificates need renewal".to_owned())
+        } else if is_scaling(status) {
+            (State::Scaling, capacity(voters))
         } else if member_down {
             (State::Degraded, capacity(voters))
         } else if is(status, condition::PAUSED, "True") {
@@ -204,6 +209,16 @@ fn running(status: &EtcdClusterStatus) -> Verdict {
         };
     let phrase = if what.is_empty() { "serving".to_owned() } else { format!("serving, {what}") };
     Verdict { state, serving: true, phrase }
+}
+
+/// Whether members join or leave as planned: all voters are healthy, and no joining member has failed.
+fn is_scaling(status: &EtcdClusterStatus) -> bool {
+    let failed = [Reason::EtcdFailed.to_string(), Reason::MemberDown.to_string()];
+    let members = find(status, condition::ALL_MEMBERS_HEALTHY);
+    members.is_some_and(|members| members.reason == Reason::Scaling.to_string())
+        && Voters::of(status).is_some_and(|voters| voters.healthy == voters.total)
+        && !status.members.iter().any(|member| failed.contains(&member.health))
+        && !is(status, condition::PAUSED, "True")
 }
 
 fn capacity(voters: Option<Voters>) -> String {

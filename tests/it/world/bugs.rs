@@ -6,6 +6,7 @@ use quorate::etcd::MemberId;
 use std::cell::RefCell;
 use std::sync::OnceLock;
 
+use quorate::api::cluster::ClusterState;
 use quorate::api::replacement::ReplacementStrategy;
 use quorate::etcd::membership::Call;
 use quorate::operator::cluster::desired::Desired;
@@ -13,10 +14,13 @@ use quorate::operator::cluster::manifests::pod::role_labels;
 use quorate::operator::cluster::observed::Observed;
 use quorate::operator::cluster::plan::{Change, Ensure, Plan, Premise, Step, plan};
 use quorate::operator::context::Planner;
+use quorate::operator::manifest::name_of;
 use quorate::operator::names;
 use serde_json::{Value, json};
 
+use super::operator::Fault;
 use super::search::{self, Theme};
+use super::story::{Act, tell};
 
 /// Each bug must be found within this many seeds.
 const SEEDS: u64 = 4_000;
@@ -428,7 +432,118 @@ fn goes_down_at_once(desired: &Desired, observed: &Observed) -> Plan {
     plan(&hasty, observed)
 }
 
-const BUGS: [Bug; 34] = [
+/// Creates its EtcdMemberReplacements by an apply, which needs the right to patch them.
+fn applies_its_repairs(desired: &Desired, observed: &Observed) -> Plan {
+    let mut good = plan(desired, observed);
+    for item in &mut good.ensure {
+        if let Ensure::Create { kind: "EtcdMemberReplacement", manifest } = item {
+            *item = Ensure::Apply { kind: "EtcdMemberReplacement", manifest: manifest.clone() };
+        }
+    }
+    good
+}
+
+/// Has no Pod to fall back on where images may not be volumes.
+fn insists_on_an_image_volume(desired: &Desired, observed: &Observed) -> Plan {
+    let mut good = plan(desired, observed);
+    for item in &mut good.ensure {
+        if let Ensure::Create { kind: "Pod", manifest } = item {
+            let volume = json!({"name": "tools", "image": {"reference": "tools:1"}});
+            manifest["spec"]["volumes"].as_array_mut().unwrap().push(volume);
+        }
+    }
+    good
+}
+
+/// Applies an object until this field is exactly as planned, and notes each try on the object.
+fn fights_for(field: &str, desired: &Desired, observed: &Observed) -> Plan {
+    let mut good = plan(desired, observed);
+    for item in &mut good.ensure {
+        if let Ensure::Apply { kind, manifest } = item
+            && let Some(found) = observed.children.get(&(*kind, name_of(manifest)))
+            && found.pointer(field) != manifest.pointer(field)
+        {
+            manifest["metadata"]["annotations"]["corrected"] = found["metadata"]["resourceVersion"].clone();
+        }
+    }
+    good
+}
+
+fn fights_for_its_label(desired: &Desired, observed: &Observed) -> Plan {
+    fights_for("/metadata/labels/app.kubernetes.io~1managed-by", desired, observed)
+}
+
+/// Ports are merged by key, so those of others stay.
+fn fights_for_its_ports(desired: &Desired, observed: &Observed) -> Plan {
+    fights_for("/spec/ports", desired, observed)
+}
+
+/// Takes an apply for a patch. The apiserver removes the fields that their only owner no longer sends.
+fn applies_only_new_labels(desired: &Desired, observed: &Observed) -> Plan {
+    let mut good = plan(desired, observed);
+    for item in &mut good.ensure {
+        if let Ensure::Apply { kind: "Pod", manifest } = item
+            && let Some(pod) = observed.pods.get(&name_of(manifest))
+            && let Some(labels) = manifest["metadata"]["labels"].as_object_mut()
+        {
+            labels.retain(|label, _| if label == names::ROLE { !pod.voter_label } else { !pod.in_budget });
+        }
+    }
+    good
+}
+
+/// Takes a sleeping cluster for one that was scaled to no members.
+fn cleans_up_while_asleep(desired: &Desired, observed: &Observed) -> Plan {
+    if desired.spec.state == ClusterState::Hibernated && observed.pods.is_empty() {
+        deletes_a_members_volume(desired, observed)
+    } else {
+        plan(desired, observed)
+    }
+}
+
+const BUGS: [Bug; 40] = [
+    Bug {
+        rule: "ESR",
+        what: "needs a right that the chart does not grant",
+        seed: 2,
+        theme: Some(Theme::Harm),
+        planner: applies_its_repairs,
+    },
+    Bug {
+        rule: "ESR",
+        what: "insists on a volume that a policy refuses",
+        seed: 5,
+        theme: None,
+        planner: insists_on_an_image_volume,
+    },
+    Bug {
+        rule: "ESR",
+        what: "fights a policy that rewrites a label",
+        seed: 3,
+        theme: Some(Theme::Strangers),
+        planner: fights_for_its_label,
+    },
+    Bug {
+        rule: "ESR",
+        what: "expects an apply to remove the ports of others",
+        seed: 3,
+        theme: Some(Theme::Strangers),
+        planner: fights_for_its_ports,
+    },
+    Bug {
+        rule: "ESR",
+        what: "applies only the labels that a Pod lacks",
+        seed: 2,
+        theme: None,
+        planner: applies_only_new_labels,
+    },
+    Bug {
+        rule: "I-3 volumes",
+        what: "deletes the volumes of a sleeping cluster",
+        seed: 6,
+        theme: None,
+        planner: cleans_up_while_asleep,
+    },
     Bug {
         rule: "I-13 formats",
         what: "starts an older etcd before the data are ready for it",
@@ -665,4 +780,33 @@ fn every_planted_bug_is_found() {
         }
     }
     assert!(blind.is_empty(), "the search is blind to a planner that {}", blind.join("; that "));
+}
+
+/// Restarts main-1 if all three members serve. A write comes first, at which a story can hold the pass.
+fn restarts_after_a_write(_: &Desired, observed: &Observed) -> Plan {
+    let serving = observed.known_answers().filter(|(_, answer)| answer.quorum.is_some()).count();
+    let Some(pod) = observed.pods.get("main-1").filter(|pod| serving == 3 && !pod.deleting) else {
+        return Plan::default();
+    };
+    let write = Ensure::Annotate {
+        pod: "main-0".to_owned(),
+        uid: observed.pods["main-0"].uid.clone(),
+        annotation: "seen",
+        value: "true".to_owned(),
+    };
+    let step = Step::Restart(premise("main-1", &pod.uid, &pod.resource_version));
+    Plan { ensure: vec![write], step: Some(step), ..Plan::default() }
+}
+
+/// The plan was right when it was made, and the PodDisruptionBudget has not noticed the failure yet.
+#[test]
+fn a_restart_is_called_off_if_another_member_fails_after_the_look() {
+    for (meanwhile, restarts) in [(Act::Put, true), (Act::Stop("main-2".to_owned()), false)] {
+        let held = Act::Pass(0, Some(Fault::HoldBefore("PATCH Pod")));
+        let acts = [Act::Create(3, "3.6", false), Act::Settle, held, meanwhile, Act::GoOn(0)];
+        let report = tell(&acts, restarts_after_a_write);
+        let journal = report.journal.join("\n");
+        assert_eq!(report.violation, None, "{journal}");
+        assert_eq!(journal.contains("POST Pod main-1/eviction"), restarts, "{journal}");
+    }
 }

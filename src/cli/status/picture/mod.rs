@@ -86,6 +86,7 @@ fn ink(state: State) -> Ink {
         | State::Starting
         | State::Pending
         | State::Degraded
+        | State::Scaling
         | State::Asleep
         | State::Paused
         | State::Undecided => Ink::Warning,
@@ -355,7 +356,7 @@ fn nothing_wrong(cluster: &EtcdCluster, verdict: &Verdict) -> &'static str {
         State::Degraded => {
             "Nothing yet: the operator has not said what it will do. Look again in a few seconds."
         }
-        State::Stalled | State::Unavailable | State::Starting | State::Pending => {
+        State::Stalled | State::Unavailable | State::Starting | State::Pending | State::Scaling => {
             "Look again in a few seconds."
         }
         State::Healthy | State::Undecided | State::Paused | State::Asleep => "Nothing to do.",

@@ -119,6 +119,18 @@ pub(super) fn degraded() -> EtcdCluster {
     cluster("main", &json!({}), &status)
 }
 
+/// Three healthy voters, and a learner with this health.
+pub(super) fn growing(health: &str) -> EtcdCluster {
+    let members = [
+        member("main-0", "follower", "worker-1"),
+        member("main-1", "leader", "worker-2"),
+        member("main-2", "follower", "worker-3"),
+        json!({"name": "main-3", "role": "learner", "health": health}),
+    ];
+    let conditions = but(&[condition("AllMembersHealthy", "False", "Scaling", "3 of 5 voters.")]);
+    cluster("main", &json!({"replicas": 5}), &status("3/5", &members, &conditions))
+}
+
 pub(super) fn quorum_lost() -> EtcdCluster {
     let members = [
         member("main-0", "unknown", "worker-1"),

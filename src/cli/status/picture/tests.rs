@@ -304,6 +304,18 @@ fn a_learner_a_newer_spec_and_hostile_text() {
 }
 
 #[test]
+fn a_growing_cluster_is_degraded_only_if_a_member_fails() {
+    let verdict = judge(&samples::growing("Scaling"));
+    assert_eq!((verdict.state.word(), verdict.phrase.as_str()), ("SCALING", "serving, can lose 1 member"));
+    assert_eq!(
+        verdict.exit(),
+        Exit::Degraded,
+        "scripts wait for the exit code 0 until all members are there"
+    );
+    assert_eq!(judge(&samples::growing("EtcdFailed")).state, State::Degraded);
+}
+
+#[test]
 fn being_deleted() {
     let mut cluster = samples::healthy();
     cluster.metadata.deletion_timestamp = cluster.metadata.creation_timestamp.clone();

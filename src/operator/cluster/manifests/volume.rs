@@ -104,6 +104,10 @@ impl Known {
 pub fn record(desired: &Desired, member: &str, volume: &Volume, known: &Known) -> Value {
     let mut labels = labels(desired);
     labels.insert(names::MEMBER.to_owned(), member.into());
+    // kubectl cannot select by an annotation.
+    if known.state == VolumeState::Retired {
+        labels.insert(names::STATE.to_owned(), known.state.word().into());
+    }
     // An edit that v0.1.0 has left to the user goes on waiting.
     let asked = volume.asked.clone().unwrap_or_else(|| asked_of(&desired.spec.storage));
     let mut annotations = BTreeMap::from([
