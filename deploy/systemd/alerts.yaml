@@ -8,7 +8,15 @@ groups:
         labels:
           severity: critical
         annotations:
-          description: 'The mirror at {{ $labels.instance }} has stopped, and its log says what you must decide.'
+          description: 'The mirror at {{ $labels.instance }} has stopped or keeps writers out, and its log says what you must do.'
+      # The other rules fall silent with the process. A mirror is known by its former metrics, whatever the name of its job.
+      - alert: EtcdMirrorGone
+        expr: max by (instance) (up) == 0 and on (instance) count_over_time(quorate_mirror_stopped[7d])
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          description: 'The mirror at {{ $labels.instance }} does not answer; look at its unit and its log.'
       - alert: EtcdMirrorDown
         expr: >-
           min by (instance) (quorate_mirror_source_up * quorate_mirror_target_up * quorate_mirror_target_writable) == 0

@@ -102,7 +102,7 @@ pub(super) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
         Verb::Status(named) => show(&named).await,
         Verb::Pause(change) => patch(&change, &json!({"spec": {"state": "Paused"}})).await,
         Verb::Resume(change) => patch(&change, &json!({"spec": {"state": "Running"}})).await,
-        Verb::Verify(change) => patch(&change, &annotation(VERIFY, &Timestamp::now().to_string())).await,
+        Verb::Verify(change) => verify(&change).await,
         Verb::Resync(Resync { change, approve }) => {
             let word = approve.unwrap_or_else(|| Timestamp::now().to_string());
             patch(&change, &annotation(RESYNC, &word)).await
@@ -132,6 +132,18 @@ async fn get(host: &Host, name: &str) -> Result<EtcdMirror, Problem> {
 async fn patch(change: &Change, what: &Value) -> anyhow::Result<Exit> {
     let host = change.named.connection.open().await?;
     write(&host, change, what).await?;
+    Ok(Exit::Done)
+}
+
+async fn verify(change: &Change) -> anyhow::Result<Exit> {
+    let host = change.named.connection.open().await?;
+    write(&host, change, &annotation(VERIFY, &Timestamp::now().to_string())).await?;
+    if !change.dry_run {
+        terminal::print(&format!(
+            "The result will be in the line Verified of: kubectl quorate mirror status {} -n {}\n",
+            change.named.name, host.namespace
+        ))?;
+    }
     Ok(Exit::Done)
 }
 

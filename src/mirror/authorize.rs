@@ -69,17 +69,31 @@ pub async fn permits(side: &Writers) -> Result<(), FenceError> {
 
 /// Keeps writers out. If they already are, it only checks that the fence holds.
 pub async fn fence(side: &Writers) -> Result<(), FenceError> {
+    confirm(side, &remove(side).await?).await
+}
+
+/// Permissions that [`remove`] has removed.
+pub(super) struct Removed {
+    record: Record,
+    /// The record as it is stored.
+    value: Vec<u8>,
+}
+
+/// Removes the writers' permissions. That is a fence only after [`confirm`].
+pub(super) async fn remove(side: &Writers) -> Result<Removed, FenceError> {
     timed(async {
         let own = own_user(&side.own).await;
         let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
         let client = open(side).await?;
-        let book = book_of_closable(&client, side, &fenced).await?;
-        let (record, stored) = note(&client, side, book.to_take(&fenced)).await?;
+        let (book, before) =
+            tokio::join!(book_of_closable(&client, side, &fenced), stored(&client, &side.root, &side.id));
+        let more = book?.to_take(&fenced);
+        let (record, value) = note(&client, side, before?, more).await?;
         let mut auth = client.auth_client();
         for taken in &record.taken {
             set(&mut auth, taken, taken.rest()).await.map_err(failed(&side.root))?;
         }
-        confirm(side, &fenced, &record, &stored).await
+        Ok(Removed { record, value })
     })
     .await
 }
@@ -90,10 +104,12 @@ pub async fn holds(side: &Writers) -> Result<(), FenceError> {
         let own = own_user(&side.own).await;
         let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
         let client = open(side).await?;
-        if stored(&client, &side.root, &side.id).await?.is_none() {
+        let (record, is_closed) =
+            tokio::join!(stored(&client, &side.root, &side.id), closed(&client, side, &fenced));
+        if record?.is_none() {
             return Err(FenceError::Failed(format!("the fence of {} was taken back meanwhile", side.site)));
         }
-        closed(&client, side, &fenced).await
+        is_closed
     })
     .await
 }
@@ -124,25 +140,26 @@ pub async fn give_back(root: &Access, id: &MirrorId) -> Result<bool, FenceError>
 }
 
 /// Checks, after the last change, that the record is still there and no writer is left.
-async fn confirm(
-    side: &Writers,
-    fenced: &Fenced<'_>,
-    record: &Record,
-    value: &[u8],
-) -> Result<(), FenceError> {
-    let client = connected(&side.root).await?;
-    match stored(&client, &side.root, &side.id).await? {
-        Some(stored) if stored.value == value => closed(&client, side, fenced).await,
-        // The new record also names everything that was removed here, or its author has fenced the side itself.
-        Some(_) => Err(FenceError::Failed("another agent fences the same side".to_owned())),
-        None => {
-            let mut auth = client.auth_client();
-            for taken in &record.taken {
-                set(&mut auth, taken, Some(taken.kind)).await.map_err(failed(&side.root))?;
+pub(super) async fn confirm(side: &Writers, removed: &Removed) -> Result<(), FenceError> {
+    let Removed { record, value } = removed;
+    timed(async {
+        let own = own_user(&side.own).await;
+        let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
+        let client = connected(&side.root).await?;
+        match stored(&client, &side.root, &side.id).await? {
+            Some(stored) if stored.value == *value => closed(&client, side, &fenced).await,
+            // The new record also names everything that was removed here, or its author has fenced the side itself.
+            Some(_) => Err(FenceError::Failed("another agent fences the same side".to_owned())),
+            None => {
+                let mut auth = client.auth_client();
+                for taken in &record.taken {
+                    set(&mut auth, taken, Some(taken.kind)).await.map_err(failed(&side.root))?;
+                }
+                Err(FenceError::Failed(format!("the fence of {} was taken back meanwhile", side.site)))
             }
-            Err(FenceError::Failed(format!("the fence of {} was taken back meanwhile", side.site)))
         }
-    }
+    })
+    .await
 }
 
 /// Users and permissions, or an error if a fence would not hold.
@@ -165,8 +182,12 @@ async fn closed(client: &Client, side: &Writers, fenced: &Fenced<'_>) -> Result<
 }
 
 /// Writes the record of all permissions to remove, before the first one is removed.
-async fn note(client: &Client, side: &Writers, more: Vec<Taken>) -> Result<(Record, Vec<u8>), FenceError> {
-    let before = stored(client, &side.root, &side.id).await?;
+async fn note(
+    client: &Client,
+    side: &Writers,
+    before: Option<Stored>,
+    more: Vec<Taken>,
+) -> Result<(Record, Vec<u8>), FenceError> {
     let record = before.as_ref().map(parsed).transpose()?.unwrap_or_default().with(more);
     let value = record.text();
     if before.as_ref().is_some_and(|before| before.value == value) {

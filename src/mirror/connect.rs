@@ -117,8 +117,22 @@ pub(super) async fn pass(wait: Duration) {
 /// A client of the first endpoint that answers with quorum. One-time actions such as a promotion use it, so that a
 /// member that is down does not block them.
 pub async fn reach(access: &Access) -> Result<Client, ConnectError> {
-    let members = members(access).await?;
-    let mut dials: FuturesUnordered<_> = members.iter().map(|member| answering(access, member)).collect();
+    let dials: FuturesUnordered<_> =
+        access.endpoints.iter().map(|endpoint| reach_at(access, endpoint)).collect();
+    first(dials).await
+}
+
+/// The same for the members behind one endpoint. Other endpoints do not wait for its SRV records.
+async fn reach_at(access: &Access, endpoint: &str) -> Result<Client, ConnectError> {
+    let members = members(access, endpoint).await?;
+    let dials: FuturesUnordered<_> = members.iter().map(|member| answering(access, member)).collect();
+    first(dials).await
+}
+
+/// The first client, or all errors.
+async fn first(
+    mut dials: FuturesUnordered<impl Future<Output = Result<Client, ConnectError>>>,
+) -> Result<Client, ConnectError> {
     let mut problems = Vec::new();
     while let Some(dialled) = dials.next().await {
         match dialled {
@@ -144,8 +158,7 @@ async fn answering(access: &Access, member: &Member) -> Result<Client, ConnectEr
     }
 }
 
-/// The status of the member that answers. `None` if etcd tells it to root only: 3.4.42 to 3.4.45, 3.5.28 to 3.5.31, and
-/// 3.6.0 to 3.6.11 do so with auth on.
+/// The status of the member that answers. `None` if etcd tells it to root only: see [`quirks`](super::quirks).
 pub(super) async fn status(client: &Client) -> Result<Option<StatusResponse>, Error> {
     match client.maintenance_client().status().await {
         Err(Error::GRpcStatus(status)) if status.message().contains("permission denied") => Ok(None),
@@ -153,30 +166,33 @@ pub(super) async fn status(client: &Client) -> Result<Option<StatusResponse>, Er
     }
 }
 
-/// The members behind the endpoints.
-async fn members(access: &Access) -> Result<Vec<Member>, ConnectError> {
-    let mut members = Vec::new();
-    for endpoint in &access.endpoints {
-        let name = access.server_name.clone();
-        let Some(domain) = discover::domain(endpoint) else {
-            members.push(Member { url: endpoint.clone(), name });
-            continue;
-        };
-        let found = discover::members(endpoint, domain).await;
-        let urls = found.map_err(|problem| ConnectError(format!("{endpoint}: {problem}")))?;
-        let name = name.unwrap_or_else(|| domain.to_owned());
-        members.extend(urls.into_iter().map(|url| Member { url, name: Some(name.clone()) }));
-    }
-    Ok(members)
+/// The members behind an endpoint.
+async fn members(access: &Access, endpoint: &str) -> Result<Vec<Member>, ConnectError> {
+    let name = access.server_name.clone();
+    let Some(domain) = discover::domain(endpoint) else {
+        return Ok(vec![Member { url: endpoint.to_owned(), name }]);
+    };
+    let found = tokio::time::timeout(CONNECT_DEADLINE, discover::members(endpoint, domain)).await;
+    let found = found.unwrap_or_else(|_| Err(format!("DNS was silent for {}s", CONNECT_DEADLINE.as_secs())));
+    let urls = found.map_err(|problem| ConnectError(format!("{endpoint}: {problem}")))?;
+    let name = name.unwrap_or_else(|| domain.to_owned());
+    Ok(urls.into_iter().map(|url| Member { url, name: Some(name.clone()) }).collect())
 }
 
-/// Connects to the member with this number, modulo their count.
+/// Each turn takes the next endpoint, which is the one that [`told`] names. Each round through all endpoints takes the
+/// next member behind them.
 async fn connect(access: &Access, turn: usize) -> Result<Client, ConnectError> {
-    let members = members(access).await?;
-    let Some(member) = members.get(turn % members.len().max(1)) else {
-        return Err(ConnectError("no endpoint was given".to_owned()));
-    };
+    let none = || ConnectError("no endpoint was given".to_owned());
+    let count = access.endpoints.len().max(1);
+    let endpoint = access.endpoints.get(turn % count).ok_or_else(none)?;
+    let members = members(access, endpoint).await?;
+    let member = members.get((turn / count) % members.len().max(1)).ok_or_else(none)?;
     log_in(access, member).await
+}
+
+/// Checks that the files have certificates and a key, without a connection.
+pub async fn check_certificates(access: &Access) -> Result<(), ConnectError> {
+    tls(access, None).await.map(drop)
 }
 
 async fn log_in(access: &Access, member: &Member) -> Result<Client, ConnectError> {
@@ -186,7 +202,8 @@ async fn log_in(access: &Access, member: &Member) -> Result<Client, ConnectError
         .with_keep_alive(KEEP_ALIVE, KEEP_ALIVE_TIMEOUT)
         .with_keep_alive_while_idle(false)
         .with_require_leader(true);
-    if let Some(tls) = tls(access, member).await? {
+    if endpoint.starts_with("https://") {
+        let tls = tls(access, member.name.as_deref()).await?;
         options = options.with_tls(tls);
     }
     let Some((user, file)) = &access.user else { return dial(endpoint, options).await };
@@ -215,12 +232,9 @@ async fn dial(endpoint: &str, options: ConnectOptions) -> Result<Client, Connect
     }
 }
 
-async fn tls(access: &Access, member: &Member) -> Result<Option<TlsOptions>, ConnectError> {
-    if !member.url.starts_with("https://") {
-        return Ok(None);
-    }
+async fn tls(access: &Access, name: Option<&str>) -> Result<TlsOptions, ConnectError> {
     let mut tls = TlsOptions::new();
-    if let Some(name) = &member.name {
+    if let Some(name) = name {
         tls = tls.domain_name(name);
     }
     if let Some(file) = &access.authority {
@@ -232,7 +246,7 @@ async fn tls(access: &Access, member: &Member) -> Result<Option<TlsOptions>, Con
             read(key, saved::key).await?,
         ));
     }
-    Ok(Some(tls))
+    Ok(tls)
 }
 
 /// Content of a file without the newline at its end.

@@ -10,7 +10,8 @@ use super::assembler::STREAM;
 use super::config::MirrorId;
 use super::connect::status;
 use super::keyspace::{Fate, Keyspace, Side, Span, next_key};
-use super::machine::{KEYS, Look, progress_is_exact};
+use super::machine::{KEYS, Look};
+use super::quirks::progress_is_exact;
 use super::wire::WATCH_BYTES;
 
 /// Interval of progress requests: etcd answers them only while all watchers are up to date.

@@ -50,6 +50,7 @@ pub mod origin;
 pub mod pace;
 pub mod parking;
 pub mod promote;
+mod quirks;
 pub mod ranges;
 pub mod read;
 pub mod release;

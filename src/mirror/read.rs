@@ -1,8 +1,7 @@
 //! Reads which mirrored keys of a side were changed after a revision, up to now.
 //!
 //! First a key of the mirror's own is written, and the watch ends with it: etcd sends the events of a watch in order, so
-//! none is missing then. Progress answers would not prove that in every release (see
-//! [`progress_is_exact`](super::machine::progress_is_exact)).
+//! none is missing then. Progress answers would not prove that in every release (see `quirks.rs`).
 
 use std::time::Duration;
 

@@ -11,12 +11,13 @@ use tokio::time::MissedTickBehavior;
 use super::connect::{Access, Connection};
 use super::denial::Denial;
 use super::follow::Source;
-use super::inspect::discarded;
+use super::inspect::{Heads, discarded, heads};
 use super::keyspace::{InvalidKeyspace, Keyspace, Side};
 use super::lag::Lag;
 use super::lease::Lessor;
-use super::machine::{Command, Event, Look, Machine, Mode, Settings, View, progress_is_exact};
+use super::machine::{Command, Event, Look, Machine, Mode, Settings, View};
 use super::pace::{Pace, Pacer};
+use super::quirks::warnings;
 use super::stop::Stop;
 use super::text::shown;
 use super::wire::{Came, LATE};
@@ -28,8 +29,10 @@ const TICK: Duration = Duration::from_millis(100);
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// Pause after a mirror has stopped because of a problem, before it checks whether the problem is solved.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
-/// The longest such pause, where a check reads both sides in full. It doubles as long as nothing has changed.
+/// The longest such pause, where a check reads both sides in full. It doubles as long as the problem stays.
 const LONGEST_PAUSE: Duration = Duration::from_mins(10);
+/// After this time both sides are read even if they look unchanged: the mirror's last write may hide one just before it.
+const UNCHANGED: Duration = Duration::from_hours(1);
 /// A run that is to end does so when a side has denied for this long what it needs: time for a change of credentials.
 const DENIED: Duration = Duration::from_secs(10);
 /// Interval at which the compacted revision of the source is read.
@@ -138,6 +141,7 @@ pub async fn run(
     let mut told = std::pin::pin!(told);
     let mut settings = order.settings.clone();
     let (begun, mut wait, mut before) = (Instant::now(), LOOK_AGAIN, "");
+    let mut read_at: Option<Heads> = None;
     loop {
         settings.epoch = format!("{:032x}", rand::random::<u128>());
         let turn = Turn::new(settings.clone(), &keyspace, &order, &board, begun);
@@ -146,7 +150,8 @@ pub async fn run(
             never = look_at_history(&order.source, &keyspace, &board) => match never {},
             () = &mut told => return Ok(Ended::Told),
         };
-        board.read().stopped = Some(stop.clone());
+        // To have caught up is no problem, and an agent goes on after it.
+        board.read().stopped = (stop != Stop::Done).then(|| stop.clone());
         if stop.is_final() || settings.mode != Mode::Follow {
             return Ok(Ended::Stopped(stop));
         }
@@ -154,12 +159,41 @@ pub async fn run(
         wait = if same { (wait * 2).min(LONGEST_PAUSE) } else { LOOK_AGAIN };
         before = stop.reason();
         tracing::warn!(reason = stop.reason(), "stopped, looks again in {} s: {stop}", wait.as_secs());
-        tokio::select! {
-            () = tokio::time::sleep(wait) => {}
+        let waited = async {
+            tokio::time::sleep(wait).await;
+            if stop.reads_all() {
+                changed(&order, &keyspace, &settings.epoch, read_at, &board).await
+            } else {
+                None
+            }
+        };
+        let now = tokio::select! {
+            now = waited => now,
             () = &mut told => return Ok(Ended::Told),
-        }
+        };
+        read_at = now;
         settings.resync = false;
         settings.ran |= ran;
+    }
+}
+
+/// Waits until a side may have changed since `before`, when the turn `epoch` began. Until then a full read would find the
+/// same. Returns where the sides are now, if both answer.
+async fn changed(
+    order: &Order,
+    keyspace: &Keyspace,
+    epoch: &str,
+    before: Option<Heads>,
+    board: &Board,
+) -> Option<Heads> {
+    let begun = Instant::now();
+    loop {
+        let now = heads(&order.source, &order.target, keyspace, &order.settings.id, epoch).await?;
+        if begun.elapsed() >= UNCHANGED || before.is_none_or(|before| now.changed_since(before)) {
+            return Some(now);
+        }
+        tokio::time::sleep(LOOK_AGAIN).await;
+        board.read().lag_seconds += LOOK_AGAIN.as_secs_f64();
     }
 }
 
@@ -385,21 +419,12 @@ impl<'a> Turn<'a> {
 
     /// Warns once about limitations of the source's etcd version.
     fn tell_version(&mut self, version: &str) {
-        if progress_is_exact(version) || std::mem::replace(&mut self.told_version, true) {
+        if self.told_version {
             return;
         }
-        if version.is_empty() {
-            tracing::warn!(
-                "the source tells its status to root only, as etcd 3.4.42 to 3.4.45, 3.5.28 to 3.5.31 and 3.6.0 to \
-                 3.6.11 do. So the checkpoint moves only with changes, a compaction may cost a scan, and a source that \
-                 was restored is found by its revision only. Upgrade it to 3.5.32, 3.6.12 or newer"
-            );
-        } else {
-            tracing::warn!(
-                "the source is etcd {version}, which may report a watch's progress before sending its events. So the \
-                 checkpoint moves only with changes, and a compaction may cost a scan. If the mirror is slow, changes \
-                 may also be lost: compare both sides regularly. Upgrade the source to 3.4.34, 3.5.16, 3.6.2 or newer"
-            );
+        for warning in warnings(version) {
+            self.told_version = true;
+            tracing::warn!("{warning}");
         }
     }
 

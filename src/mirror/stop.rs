@@ -3,6 +3,7 @@
 use super::agent::status::Problem;
 use super::config::claims_key;
 use super::origin::Origin;
+use super::quirks::WITHOUT_QUIRKS;
 use super::resync::Counts;
 use super::text::shown;
 use crate::etcd::ClusterId;
@@ -256,7 +257,7 @@ impl std::fmt::Display for Stop {
                 to,
                 "the user may not read the keys between the mapped prefixes, and the source, {version}, does not tell \
                  whether several watches are level. Grant it READ on the whole range, run one mirror for each prefix, \
-                 or upgrade the source to 3.4.34, 3.5.32, 3.6.12 or newer"
+                 or upgrade the source to {WITHOUT_QUIRKS}"
             ),
         }
     }

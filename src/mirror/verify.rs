@@ -19,6 +19,7 @@ use super::resync::{Compared, Counts, Differing, Entry, Nameless, Page, compare}
 use super::text::shown;
 use super::wire::{LATE, PAGE_BYTES, page_of, range, too_much};
 use super::write::{read_own, within};
+use crate::etcd::survey::words;
 
 /// Most keys of a page.
 const PAGE_KEYS: usize = 4096;
@@ -154,6 +155,23 @@ pub struct Stand {
 impl Stand {
     /// The target's entries for these changes.
     async fn entries(&self, changes: &[&Event]) -> Result<Vec<Option<Entry>>, Error> {
+        let (mut entries, mut rest, mut size) = (Vec::new(), changes, changes.len());
+        while !rest.is_empty() {
+            let (batch, later) = rest.split_at(size.min(rest.len()));
+            match self.at_once(batch).await {
+                // The target has a small `--max-txn-ops`.
+                Err(error) if size > 1 && words(&error).contains("too many operations") => size /= 2,
+                answer => {
+                    entries.extend(answer?);
+                    rest = later;
+                }
+            }
+        }
+        Ok(entries)
+    }
+
+    /// The same in one transaction.
+    async fn at_once(&self, changes: &[&Event]) -> Result<Vec<Option<Entry>>, Error> {
         let name = |event: &&Event| match self.keyspace.of_source(&event.change.key) {
             Fate::Mirrored(name) => name,
             Fate::Ignored | Fate::Own | Fate::Outside | Fate::Nameless => event.change.key.clone(),
@@ -286,8 +304,10 @@ async fn read(client: &Client, span: &Span, revision: i64, keys: usize) -> Resul
     let options = range(span, keys).with_revision(revision);
     match tokio::time::timeout(PAGE_DEADLINE, kv.get(span.start.clone(), Some(options))).await {
         Err(_) => Err(VerifyError(format!("{LATE} {}s", PAGE_DEADLINE.as_secs()))),
-        Ok(answer) => {
-            answer.map(page_of).map_err(|error: Error| VerifyError(crate::etcd::survey::words(&error)))
-        }
+        Ok(Err(error)) if words(&error).contains("compacted") => Err(VerifyError(format!(
+            "revision {revision} was compacted before all keys were compared. Try again while the mirror runs; if it \
+             happens again, raise the retention of both sides (--auto-compaction-retention)"
+        ))),
+        Ok(answer) => answer.map(page_of).map_err(|error: Error| VerifyError(words(&error))),
     }
 }

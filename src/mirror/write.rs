@@ -143,7 +143,8 @@ async fn park(client: &Client, parking: Parking) -> Result<(), Error> {
     futures::stream::iter(missing).buffer_unordered(TOGETHER).try_collect().await
 }
 
-/// How long a request may take. That of a transaction grows with its size.
+/// How long a request may take. That of a transaction grows with its size: a late one cannot be replaced by a smaller
+/// one, because it may still take effect (I6).
 fn deadline(command: &Command) -> Duration {
     let Command::Commit(transaction) = command else { return DEADLINE };
     DEADLINE + Duration::from_secs(transaction.size().1 / SLOWEST)
@@ -248,5 +249,26 @@ fn op(node: Node, parking: Parking) -> TxnOp {
         Node::Delete(key) => TxnOp::delete(key, None),
         Node::Get(key) => TxnOp::get(key, None),
         Node::Nested(nested) => TxnOp::txn(txn(nested, parking)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_line_gets_smaller_pages_and_more_time_for_transactions() {
+        let late = format!("{LATE} 30s");
+        assert_eq!(failure(Event::TargetPageLost(1), &late), Event::TargetPageTooLarge(1));
+        assert_eq!(failure(Event::TargetSilent, &late), Event::TargetSilent, "it may still take effect");
+        let put = Node::Put { key: b"k".to_vec(), value: vec![0; 1 << 20], lease: Lease::None };
+        let commit = Command::Commit(Transaction { then: vec![put], ..Transaction::default() });
+        assert!(deadline(&commit) > Duration::from_secs(52), "1 MiB at 20 kB a second");
+    }
+
+    #[test]
+    fn a_proxy_that_refuses_the_size_gets_a_smaller_transaction() {
+        let said = "grpc-status header missing, mapped from HTTP status code 413";
+        assert_eq!(failure(Event::TargetSilent, said), Event::Refused(Refusal::TooLarge));
     }
 }

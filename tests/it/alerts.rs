@@ -120,3 +120,8 @@ fn a_cluster_that_sleeps_causes_no_alert() {
 fn the_alert_for_full_volumes_fires_for_members_only() {
     judge("alerts_of_volumes.yaml");
 }
+
+#[test]
+fn a_mirror_on_a_host_that_is_gone_causes_an_alert() {
+    judge("alerts_of_hosts.yaml");
+}

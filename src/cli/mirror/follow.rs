@@ -13,6 +13,7 @@ use super::stopped;
 use crate::cli::problem::Problem;
 use crate::cli::{Exit, logging, terminal};
 use crate::mirror::agent::run::{self as agent, Agent};
+use crate::mirror::connect::check_certificates;
 use crate::mirror::machine::{Mode, View};
 use crate::mirror::resync::Difference;
 use crate::mirror::run::{Board, Ended, Order, Report, Trouble, run};
@@ -90,6 +91,14 @@ pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
     if compare {
         let verdict = verify(&meant.source, &meant.target, &meant.settings.id).await?;
         return told(&verdict);
+    }
+    // Only a service waits for better files.
+    if meant.settings.mode != Mode::Follow {
+        for access in [&meant.source, &meant.target] {
+            if let Err(error) = check_certificates(access).await {
+                return Ok(stopped(&Stop::Denied(error.to_string())));
+            }
+        }
     }
     logging::start(format)?;
     let board = Board::default();

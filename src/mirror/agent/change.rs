@@ -13,9 +13,9 @@ use super::config::{AgentConfig, Fence};
 use super::heed::{kept_out, unfinished};
 use super::lost::Lost;
 use super::order::{self, writers};
-use super::run::{Agent, COMPARE_AGAIN, RECORDS_AGAIN, Turned, record};
+use super::run::{Agent, COMPARE_AGAIN, RECORDS_AGAIN, Turned, record, settle};
 use super::status::{Problem, ProblemReason, Switch, SwitchResult, SwitchStep, WaitingPlan};
-use super::survey::{keep, survey};
+use super::survey::{is_at, keep, survey};
 use super::switch::{
     self, KEPT_OUT, Pair, SwitchError, attempt, expire, promote, put_since, reverse, take_back,
 };
@@ -48,7 +48,9 @@ const SWITCH_LATER: Duration = Duration::from_mins(5);
 const SHORT: Duration = Duration::from_secs(3);
 /// How long the target may refuse writes during a switch: a token that has ended is replaced sooner.
 const REFUSED: Duration = Duration::from_secs(1);
-/// How often a returned site is compared again while its resync waits for approval: each comparison reads all keys.
+/// How long writers wait for the follower to say whether a user has promoted it.
+const ASK_FOLLOWER: Duration = Duration::from_secs(3);
+/// How often a returned site is checked for new writes while its resync waits for approval.
 const LOOK_AGAIN: Duration = Duration::from_mins(10);
 /// How often the comparison of a switch is retried, and what has changed since is compared until little is left.
 const COMPARISONS: u32 = 12;
@@ -131,12 +133,42 @@ impl Agent {
             }
             (Ok(_) | Err(_), _) => false,
         };
-        if !unsent && !take_back(&pair).await? {
+        let follows = if unsent {
+            // It is asked all the same, because a user may have promoted it.
+            tokio::time::timeout(ASK_FOLLOWER, take_back(&pair)).await.ok().and_then(Result::ok)
+        } else {
+            Some(take_back(&pair).await?)
+        };
+        if follows == Some(false) {
             return Ok(false);
         }
         let_in(old, &pair, &old.active).await?;
-        // The attempt's word at the other site is void then, but asks for this again as long as it is there.
-        Ok(!unsent || take_back(&pair).await.unwrap_or(true))
+        // The attempt's word at a silent site is void then, but asks for this again as long as it is there.
+        Ok(follows.is_some() || take_back(&pair).await.unwrap_or(true))
+    }
+
+    /// Lets writers into the active site when a new file cannot continue a switch. Uses the file with which the switch
+    /// began. Returns `false` if writers are still kept out.
+    pub(super) async fn leave_switch(&self) -> bool {
+        let open = self.state().open_switch.clone();
+        let Some((old, to)) = open else { return true };
+        let problem = match (self.let_in_again(&old, &to).await, pair(&old, &to)) {
+            (Ok(true), _) => {
+                settle(&mut self.state().known, &old.active);
+                None
+            }
+            (Ok(false), Ok(pair)) => welcome(&old, &pair, &to).await,
+            (Err(problem), _) | (Ok(false), Err(problem)) => {
+                tracing::warn!("the switch to {to} was not taken back: {}", problem.message);
+                is_fenced(&old).await.then(|| kept_out(&old.active, &problem.message))
+            }
+        };
+        let mut state = self.state();
+        if problem.is_none() {
+            state.open_switch = None;
+        }
+        state.known.notice = problem;
+        state.open_switch.is_none()
     }
 
     /// Runs all steps, until the new site is active and the old one follows it. `closed` is set when the agent begins to
@@ -219,21 +251,28 @@ impl Agent {
     ) -> Result<Option<Copied>, Problem> {
         let equal = self.approach(order, writers).await?;
         self.step("Fence");
-        match (&old.fence, writers) {
+        let removed = match (&old.fence, writers) {
             (Some(Fence::Roles { .. }), Some(writers)) => {
                 *closed = Some(Instant::now());
-                self.in_time(*closed, async { Ok(authorize::fence(writers).await?) }).await?;
+                Some(self.in_time(*closed, async { Ok(authorize::remove(writers).await?) }).await?)
             }
             // The user has confirmed that the writers are stopped.
-            (Some(Fence::Manual | Fence::Stopped { .. }), None) => {}
+            (Some(Fence::Manual | Fence::Stopped { .. }), None) => None,
             (_, _) => return Err(refused("there is no fence".to_owned())),
-        }
+        };
         self.step("Drain");
+        let confirmed = async {
+            let Some((writers, removed)) = writers.zip(removed.as_ref()) else { return Ok(()) };
+            authorize::confirm(writers, removed).await
+        };
         let drained = async {
-            let Some(changes) = changes(order, writers, equal).await else { return Ok(None) };
+            // At the same time, because writers wait for every round trip.
+            let (confirmed, changes) = tokio::join!(confirmed, changes(order, writers, equal));
+            confirmed?;
+            let Some(changes) = changes else { return Ok(None) };
             let last = last(&changes);
             self.copied(last).await?;
-            Ok(Some(Copied { equal, last, changes }))
+            Ok::<_, Problem>(Some(Copied { equal, last, changes }))
         };
         let drained = async { tokio::time::timeout(DRAIN_LIMIT, drained).await.map_err(|_| undrained())? };
         match self.in_time(*closed, drained).await? {
@@ -376,22 +415,33 @@ impl Agent {
     /// Lists the changes that only a returned site has, after the other site was promoted without it, and lets it
     /// follow once a user has approved that. Nothing is merged.
     pub(super) async fn bring_back(&self, old: &AgentConfig, to: &str, term: u64) -> Turned {
-        let (problem, again) = match self.come_back(old, to, term).await {
+        let (problem, again, listed) = match self.come_back(old, to, term).await {
             Ok(None) => return Turned::Again,
-            Ok(Some(problem)) => (problem, LOOK_AGAIN),
-            Err(problem) => (problem, SWITCH_AGAIN),
+            Ok(Some((problem, revision))) => (problem, LOOK_AGAIN, Some(revision)),
+            Err(problem) => (problem, SWITCH_AGAIN, None),
         };
         tracing::warn!(reason = %problem.reason, "{}", problem.message);
         {
             let mut state = self.state();
             (state.known.switching, state.known.problem) = (false, Some(problem));
         }
-        drop(tokio::time::timeout(again, self.stand_still()).await);
-        Turned::Again
+        loop {
+            drop(tokio::time::timeout(again, self.stand_still()).await);
+            // A new list reads all keys, and only a write to the returned site adds to the loss.
+            let (Some(revision), Ok(pair)) = (listed, pair(old, to)) else { return Turned::Again };
+            if !is_at(&pair, revision).await {
+                return Turned::Again;
+            }
+        }
     }
 
-    /// The problem that a user must approve first; `None` once the site follows.
-    async fn come_back(&self, old: &AgentConfig, to: &str, term: u64) -> Result<Option<Problem>, Problem> {
+    /// The problem that a user must approve first, with the revision of the returned site; `None` once the site follows.
+    async fn come_back(
+        &self,
+        old: &AgentConfig,
+        to: &str,
+        term: u64,
+    ) -> Result<Option<(Problem, i64)>, Problem> {
         let pair = pair(old, to)?;
         let order = order::order(old, false)?;
         self.begin_anew(&old.active, to);
@@ -415,7 +465,7 @@ impl Agent {
                 deletes: extra,
             };
             self.state().known.plan = Some(plan);
-            return Ok(Some(returned(old, &found, to)));
+            return Ok(Some((returned(old, &found, to), found.revision)));
         }
         self.step("Reverse");
         let late = lost(&pair, &order, writers.as_ref(), found.revision, &old.active).await;

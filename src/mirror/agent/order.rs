@@ -100,6 +100,16 @@ fn check(config: &AgentConfig, site: &Site) -> Result<(), Problem> {
     Err(problem(ProblemReason::CertificateRefused, message))
 }
 
+/// Endpoints that are dialled without TLS although their site has certificates. They are not refused, because v0.1.0
+/// copies with such a file, and an upgrade must not stop a mirror.
+pub(super) fn unencrypted(config: &AgentConfig) -> Vec<&str> {
+    let sites = config.sites.iter().filter(|site| {
+        site.credentials.authority_file.is_some() || site.credentials.certificate_file.is_some()
+    });
+    let endpoints = sites.flat_map(|site| &site.endpoints).map(String::as_str);
+    endpoints.filter(|endpoint| is_encrypted(endpoint) != Some(true)).collect()
+}
+
 /// Checks that no half of a pair of files is missing.
 fn whole(place: &str, credentials: &Credentials) -> Result<(), Problem> {
     let Credentials { certificate_file, key_file, user_file, password_file, .. } = credentials;
@@ -259,6 +269,15 @@ mod tests {
         assert_eq!(refused(&site("https", &["authorityFile"]), ""), "");
         let root = r#", "fence": {"Roles": {"roles": ["w"], "root": {"a": {"userFile": "x"}}}}"#;
         assert!(refused(&site("http", &[]), root).starts_with("fence.root.a has a userFile"));
+    }
+
+    #[test]
+    fn endpoints_that_use_no_certificate_are_named_and_still_work() {
+        let mut config = config(r#", "active": "a""#);
+        config.sites[0].credentials.authority_file = Some("ca".to_owned());
+        config.sites[0].endpoints.extend(["a:2", "https://a:3"].map(str::to_owned));
+        assert_eq!(unencrypted(&config), ["http://a:1", "a:2"]);
+        assert!(order(&config, false).is_ok());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use etcd_client::{Txn, TxnOp, TxnOpResponse};
 use jiff::Timestamp;
 
-use super::config::{AgentConfig, Requests, RunState};
+use super::config::{AgentConfig, Fence, Requests, RunState};
 use super::heed::{Heeded, Record, agreed_term, heeded, unknown};
 use super::order;
 use super::status::{AgentPhase, AgentStatus, Problem, ProblemReason, SwitchResult, Verification};
@@ -18,6 +18,7 @@ use crate::mirror::checkpoint::{FIRST_TERM, Site, SiteRole};
 use crate::mirror::config::{Config, MirrorId};
 use crate::mirror::connect::{Access, reach};
 use crate::mirror::run::{Board, Ended, Order, Report, run};
+use crate::mirror::saved;
 use crate::mirror::stop::Stop;
 use crate::mirror::verify::{Verdict, verify};
 
@@ -46,7 +47,8 @@ pub struct InvalidFile {
 /// Reads the file, and computes its fingerprint if it has none.
 pub fn read(file: &Path) -> Result<AgentConfig, InvalidFile> {
     let invalid = |problem: String| InvalidFile { file: file.to_owned(), problem };
-    let text = std::fs::read_to_string(file).map_err(|error| invalid(error.to_string()))?;
+    let bytes = std::fs::read(file).map_err(|error| invalid(error.to_string()))?;
+    let text = saved::text(&bytes).map_err(|error| invalid(error.to_string()))?;
     let config: AgentConfig = serde_saphyr::from_str(&text).map_err(|error| invalid(error.to_string()))?;
     Ok(if config.fingerprint.is_empty() { config.fingerprinted() } else { config })
 }
@@ -69,6 +71,8 @@ pub(super) struct State {
     agreed: Option<u64>,
     /// This agent's last attempt to switch.
     pub(super) attempt: Option<Attempt>,
+    /// A switch that may keep writers out: the configuration of its old direction, and its new site.
+    pub(super) open_switch: Option<(Box<AgentConfig>, String)>,
 }
 
 impl Agent {
@@ -76,7 +80,7 @@ impl Agent {
     pub fn new(config: AgentConfig, board: Board) -> Self {
         let known =
             Known { started_at: Some(Timestamp::now()), done: config.done.clone(), ..Known::default() };
-        let state = State { config, known, unread: false, agreed: None, attempt: None };
+        let state = State { config, known, unread: false, agreed: None, attempt: None, open_switch: None };
         Self { board, state: Arc::new(Mutex::new(state)) }
     }
 
@@ -95,9 +99,12 @@ impl Agent {
         tell::status(&state.config, &report, &state.known, Instant::now())
     }
 
-    /// What monitoring is told: the engine's report, and what keeps this agent from running an engine.
+    /// What monitoring is told: the engine's report, what keeps this agent from running an engine, and writers that are
+    /// kept out although it copies.
     pub fn report(&self) -> Report {
-        let problem = self.state().known.problem.clone();
+        let notice = self.state().known.notice.clone();
+        let kept_out = notice.filter(|notice| notice.reason == ProblemReason::WritersKeptOut);
+        let problem = kept_out.or_else(|| self.state().known.problem.clone());
         let report = self.board.read().clone();
         let stopped = problem.map(Stop::Agent).or_else(|| report.stopped.clone());
         Report { stopped, ..report }
@@ -206,6 +213,20 @@ impl Agent {
         }
     }
 
+    /// Stands still for a pause or an invalid file. Writers do not wait for the end of either.
+    async fn rest(&self) -> Infallible {
+        let left = async {
+            while !self.leave_switch().await {
+                tokio::time::sleep(RECORDS_AGAIN).await;
+            }
+        };
+        tokio::select! {
+            () = left => {}
+            never = self.stand_still() => match never {},
+        }
+        self.stand_still().await
+    }
+
     fn take(&self, config: AgentConfig) {
         let said = self.status();
         let mut state = self.state();
@@ -225,6 +246,15 @@ impl Agent {
         let mut state = self.state();
         state.unread = records.iter().any(Option::is_none);
         let unread = state.unread;
+        if let Heeded::Switch { old, to } | Heeded::TakeBack { old, to } | Heeded::Reverse { old, to, .. } =
+            &heeded
+        {
+            if matches!(old.fence, Some(Fence::Roles { .. })) && order::writers(old, &old.active).is_ok() {
+                state.open_switch = Some((old.clone(), to.clone()));
+            }
+        } else if !unread {
+            state.open_switch = None;
+        }
         let known = &mut state.known;
         // A problem that is being retried stays in the status until it is solved, or until there is something else to
         // do.
@@ -299,11 +329,22 @@ impl Agent {
         if let Err(problem) = order::order(config, false) {
             tracing::error!(reason = %problem.reason, "{}", problem.message);
             self.state().known.problem = Some(problem);
-            match self.stand_still().await {}
+            match self.rest().await {}
         }
         if config.state == RunState::Paused {
             tracing::info!("paused: nothing is copied");
-            match self.stand_still().await {}
+            match self.rest().await {}
+        }
+        if config.fence.is_none()
+            || config.sites.iter().any(|site| order::writers(config, &site.name).is_err())
+        {
+            // Only the former file has root's credentials. If this fails, the records say so.
+            self.leave_switch().await;
+        }
+        for endpoint in order::unencrypted(config) {
+            tracing::warn!(
+                "{endpoint} is not encrypted, so the certificates of its site are not used; write https://"
+            );
         }
         match self.heed_records(config).await {
             Heeded::Follow(config) | Heeded::NoFence(config) | Heeded::NotAsked(config) => {
@@ -441,7 +482,7 @@ fn not_asked(config: &AgentConfig, old: &AgentConfig) -> Problem {
 }
 
 /// Closes a switch in the status that is over: another agent may have finished it, or it was cancelled.
-fn settle(known: &mut Known, active: &str) {
+pub(super) fn settle(known: &mut Known, active: &str) {
     known.switching = false;
     if let Some(switch) = known.switch.as_mut().filter(|switch| switch.result.is_none()) {
         let done = switch.to == active;
@@ -485,4 +526,18 @@ pub(super) async fn record(access: &Access, id: &MirrorId, attempt: Option<&Atte
         Some(Record { site: Site::parse(&site?).ok()?, fenced, begun, unsent })
     };
     tokio::time::timeout(RECORDS_DEADLINE, read).await.ok().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_in_utf_16_is_read() {
+        let text = "\u{feff}id: default\r\nactive: a\r\nsites: [{name: a, endpoints: []}, {name: b, endpoints: []}]\r\n";
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>())
+            .unwrap();
+        assert_eq!(read(file.path()).unwrap().active, "a");
+    }
 }

@@ -49,6 +49,12 @@ pub async fn keep(pair: &Pair, lost: &Lost) -> Result<(), SwitchError> {
     put.map(drop).map_err(said(&pair.new))
 }
 
+/// Whether the returned site answers, and is still at this revision.
+pub(super) async fn is_at(pair: &Pair, revision: i64) -> bool {
+    let Ok(client) = client(&pair.old).await else { return false };
+    head(pair, &client, &pair.old).await.is_ok_and(|head| head == revision)
+}
+
 /// Current revision of a side.
 async fn head(pair: &Pair, client: &Client, access: &Access) -> Result<i64, SwitchError> {
     let count = GetOptions::new().with_count_only();

@@ -30,7 +30,8 @@
 //!   begin again.
 //! - **Invariant (S6), they do not wait for a silent follower:** an attempt also writes its word to the key `unsent` of
 //!   the old side, and takes it away just before it sends the promotion. As long as its own word is there, an agent may let
-//!   the writers in alone. Another agent may not: since the first one ended, a user may have promoted the follower.
+//!   the writers in if the follower does not answer. If a user has promoted that follower meanwhile, both sides take writes.
+//!   Another agent may not: since the first one ended, a user may have promoted the follower.
 //!
 //! The reverse mirror begins with a scan of both sides: nearly all keys are equal and are not written. The scan makes
 //! the old side equal to the new one where a manual fence let writes through, and where leases of the old side have

@@ -24,7 +24,6 @@ use std::collections::VecDeque;
 
 pub use foreign::{KEYS, Look, Standing};
 pub use leases::{LeaseAnswer, LeaseRequest};
-pub use source::progress_is_exact;
 
 use super::assembler::{Assembler, Canceled, Response};
 use super::batch::Revision;

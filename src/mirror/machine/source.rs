@@ -10,6 +10,7 @@ use super::{
 use crate::mirror::batch::Change;
 use crate::mirror::checkpoint::Checkpoint;
 use crate::mirror::keyspace::{Fate, Side};
+use crate::mirror::quirks::progress_is_exact;
 
 /// Ticks between two samples: one second.
 const SAMPLE_TICKS: u32 = 10;
@@ -107,8 +108,8 @@ impl Machine {
         self.link = Link::Watching;
         self.stats.watches += 1;
         let watchers = self.watchers();
-        // The watch does not begin at the next revision, because history may be compacted up to that one, and releases
-        // before 3.4.34 and 3.5.16 lose the deletes of the compacted revision. Of the last known revision nothing can
+        // The watch does not begin at the next revision, because history may be compacted up to that one, and some
+        // releases (`quirks.rs`) lose the deletes of the compacted revision. Of the last known revision nothing can
         // be missed; its events are dropped when they come again.
         self.commands.push(Command::Watch { number: self.watch, from: known.max(FIRST), watchers });
     }
@@ -244,28 +245,6 @@ impl Machine {
         if self.ticks.is_multiple_of(SAMPLE_TICKS) && self.probing.is_none() && self.stage == Stage::Running {
             self.probe(false);
         }
-    }
-}
-
-/// Whether this etcd version sends progress answers only after the events that they cover: since 3.4.31, 3.5.13 and
-/// 3.6.2 (etcd issues 15220 and 17507). An unreadable version is taken for a newer one, but one that etcd tells to root
-/// only may be 3.6.0.
-pub fn progress_is_exact(version: &str) -> bool {
-    if version.is_empty() {
-        return false;
-    }
-    let mut numbers = version.split(['.', '-', '+']).map(str::parse::<u32>);
-    let mut next = || numbers.next().and_then(Result::ok);
-    match (next(), next(), next()) {
-        (Some(3), Some(minor), Some(patch)) => match minor {
-            0..=3 => false,
-            4 => patch >= 31,
-            5 => patch >= 13,
-            6 => patch >= 2,
-            _ => true,
-        },
-        (Some(0..=2), ..) => false,
-        _ => true,
     }
 }
 

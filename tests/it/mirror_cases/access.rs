@@ -206,6 +206,7 @@ async fn a_run_that_is_to_end_says_what_was_denied() {
     let refused = run(vec![marked.clone()]).await;
     assert_eq!(refused.code, Some(18), "{}", refused.said);
     assert!(refused.said.contains("it is binary (DER)"), "{}", refused.said);
+    assert!(!refused.said.contains("no answer"), "it was not refused at once: {}", refused.said);
     fs::write(&authority, marked_authority).unwrap();
     let done = run(vec![marked.clone()]).await;
     assert_eq!(done.code, Some(0), "files with a byte-order mark: {}", done.said);

@@ -7,10 +7,14 @@ use std::time::Duration;
 
 use etcd_client::Permission;
 use quorate::mirror::agent::config::{AgentConfig, Fence, RunState};
+use quorate::mirror::agent::order::order;
 use quorate::mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
 use quorate::mirror::config::Config;
-use quorate::mirror::connect::{Access, Connection};
+use quorate::mirror::connect::{Access, Connection, reach};
 use quorate::mirror::inspect::discarded;
+use quorate::mirror::machine::Mode;
+use quorate::mirror::run::{Board, Ended, run};
+use quorate::mirror::stop::Stop;
 use quorate_pair::etcd::Settings;
 use quorate_pair::programs::until;
 use quorate_pair::{Pair, Side};
@@ -495,4 +499,29 @@ async fn a_new_follower_in_the_place_of_a_lost_one_gets_a_first_sync() {
     alike(&pair.target, "/k/", &pair.source, "/k/").await;
     file.change(|config| (config.active, config.prune) = ("a".to_owned(), false));
     until_it_says(&agent, "that a is active", follows("a", 3)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_srv_lookup_leaves_the_other_endpoints() {
+    let side = Side::start(Settings::of("3.6")).await;
+    // The name is too long for DNS, so no server is asked.
+    let domain = format!("http+srv://{}", "x".repeat(300));
+    let access = Access { endpoints: vec![domain.clone(), side.endpoints()], ..Access::default() };
+    until("the member is reached", async || reach(&access).await.is_ok()).await;
+    let connection = Connection::default();
+    assert!(connection.client(&access, 0).await.is_err_and(|error| error.0.starts_with(&domain)));
+    assert!(connection.client(&access, 1).await.is_ok());
+}
+
+/// A switch may copy the rest in this way, and its status is made from the report.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_that_has_caught_up_reports_no_problem() {
+    let pair = Pair::of("3.6").await;
+    pair.source.etcd.put("/k", "1").await;
+    let mut once = order(&File::of(&pair).config, false).unwrap();
+    once.settings.mode = Mode::Once;
+    let board = Board::default();
+    let ended = run(once, board.clone(), super::pass(super::patience())).await.unwrap();
+    assert_eq!(ended, Ended::Stopped(Stop::Done));
+    assert_eq!(board.read().stopped, None);
 }

@@ -287,3 +287,24 @@ async fn large_values_are_compared_in_smaller_pages() {
     let compared = ended(&pair.source, &pair.target, &["--verify"]).await;
     assert!(compared.code == Some(0) && compared.said.contains("380 keys equal"), "{}", compared.said);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_advice_for_a_value_at_the_limit_of_both_sides_helps() {
+    let limited = |kib: usize| Settings::of("3.6").flag("max-request-bytes", kib << 10);
+    let (pair, raised) = tokio::join!(Pair::start(limited(64), limited(64)), Side::start(limited(128)));
+    pair.source.etcd.put("/k", vec![b'v'; (64 << 10) - 100]).await;
+    let refused = ended(&pair.source, &pair.target, &["--once"]).await;
+    assert!(refused.code == Some(17) && refused.said.contains("64 KiB more"), "{}", refused.said);
+    assert_eq!(ended(&pair.source, &raised, &["--once"]).await.code, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_comparison_at_a_compacted_revision_says_what_to_do() {
+    let pair = Pair::of("3.6").await;
+    pair.source.etcd.put("/k", "1").await;
+    assert_eq!(ended(&pair.source, &pair.target, &["--once"]).await.code, Some(0));
+    pair.source.etcd.put("/k", "2").await;
+    pair.source.etcd.compact().await;
+    let failed = ended(&pair.source, &pair.target, &["--verify"]).await;
+    assert!(failed.said.contains("--auto-compaction-retention"), "{}", failed.said);
+}

@@ -294,10 +294,10 @@ async fn ways_that_break_or_fall_silent_are_left_for_new_ones() {
         source.etcd.put("/b", format!("target {round}")).await;
         alike(source, "", target, "").await;
     }
-    for side in [source, target] {
+    for (side, name) in [(source, "source"), (target, "target")] {
         side.hold(true);
-        source.etcd.put("/a", "in the dark").await;
-        source.etcd.put("/c", "x").await;
+        source.etcd.put("/a", format!("silent {name}")).await;
+        source.etcd.put("/c", name).await;
         pass(Duration::from_secs(1)).await;
         // Open connections stay silent for ever, but a new one is answered.
         side.forget();

@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use h2::{RecvStream, SendStream};
 use http::{Request, Response};
 use quorate::mirror::agent::config::Fence;
 use quorate::mirror::agent::status::AgentPhase;
-use quorate_pair::programs::{own_addresses, program};
+use quorate_pair::programs::{own_addresses, program, until};
 use quorate_pair::{Pair, Proxy, Settings, Side};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -19,24 +20,42 @@ use tokio::task::JoinHandle;
 use super::agent::{File, until_it_says};
 use super::{Mirror, alike, ended, held, level};
 
+/// The fields of etcd's RangeRequest that decide what it costs.
+#[derive(Clone, prost::Message)]
+struct Read {
+    #[prost(bytes = "vec", tag = "2")]
+    range_end: Vec<u8>,
+    #[prost(bool, tag = "9")]
+    count_only: bool,
+    #[prost(int64, tag = "10")]
+    min_mod_revision: i64,
+}
+
+/// The reads that a relay has passed on.
+type Reads = Arc<Mutex<Vec<Read>>>;
+
 /// Passes requests on to an etcd, and refuses its status, as 3.4.42 to 3.4.45, 3.5.28 to 3.5.31 and 3.6.0 to 3.6.11 do to
 /// all but root.
 struct Relay {
     address: SocketAddr,
     task: JoinHandle<()>,
+    reads: Reads,
 }
 
 impl Relay {
     async fn to(server: SocketAddr) -> Self {
         let listener = TcpListener::bind(own_addresses()[0]).await.unwrap();
         let address = listener.local_addr().unwrap();
+        let reads = Reads::default();
+        let noted = reads.clone();
         let task = tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
+                let reads = noted.clone();
                 // A connection ends with an error if one of its ends is gone.
-                tokio::spawn(async move { drop(serve(socket, server).await) });
+                tokio::spawn(async move { drop(serve(socket, server, reads).await) });
             }
         });
-        Self { address, task }
+        Self { address, task, reads }
     }
 }
 
@@ -46,15 +65,15 @@ impl Drop for Relay {
     }
 }
 
-async fn serve(socket: TcpStream, server: SocketAddr) -> Result<(), h2::Error> {
+async fn serve(socket: TcpStream, server: SocketAddr, reads: Reads) -> Result<(), h2::Error> {
     let mut client = h2::server::handshake(socket).await?;
     let stream = TcpStream::connect(server).await.unwrap();
     let (requests, connection) = h2::client::handshake(stream).await?;
     tokio::spawn(async move { drop(connection.await) });
     while let Some(accepted) = client.accept().await {
         let (request, answer) = accepted?;
-        let requests = requests.clone();
-        tokio::spawn(async move { drop(pass_on(request, answer, requests).await) });
+        let (requests, reads) = (requests.clone(), reads.clone());
+        tokio::spawn(async move { drop(pass_on(request, answer, requests, reads).await) });
     }
     Ok(())
 }
@@ -63,6 +82,7 @@ async fn pass_on(
     request: Request<RecvStream>,
     mut answer: SendResponse<Bytes>,
     requests: h2::client::SendRequest<Bytes>,
+    reads: Reads,
 ) -> Result<(), h2::Error> {
     if request.uri().path() == "/etcdserverpb.Maintenance/Status" {
         let denied = Response::builder()
@@ -71,17 +91,26 @@ async fn pass_on(
             .header("grpc-message", "etcdserver: permission denied");
         return answer.send_response(denied.body(()).unwrap(), true).map(drop);
     }
+    let reads = (request.uri().path() == "/etcdserverpb.KV/Range").then_some(reads);
     let (head, body) = request.into_parts();
     let (response, up) = requests.ready().await?.send_request(Request::from_parts(head, ()), false)?;
-    tokio::spawn(async move { drop(copy(body, up).await) });
+    tokio::spawn(async move { drop(copy(body, up, reads).await) });
     let (head, body) = response.await?.into_parts();
     let down = answer.send_response(Response::from_parts(head, ()), false)?;
-    copy(body, down).await
+    copy(body, down, None).await
 }
 
-async fn copy(mut from: RecvStream, mut to: SendStream<Bytes>) -> Result<(), h2::Error> {
+async fn copy(
+    mut from: RecvStream,
+    mut to: SendStream<Bytes>,
+    reads: Option<Reads>,
+) -> Result<(), h2::Error> {
     while let Some(data) = from.data().await {
         let data = data?;
+        // gRPC puts five bytes before a message, and a read fits into one frame.
+        if let (Some(reads), Some(message)) = (&reads, data.get(5..)) {
+            reads.lock().unwrap().extend(<Read as prost::Message>::decode(message));
+        }
         from.flow_control().release_capacity(data.len())?;
         to.send_data(data, false)?;
     }
@@ -123,6 +152,26 @@ async fn sides_that_tell_their_status_to_root_only_are_mirrored_and_switched() {
     assert_eq!(switched.await.term, Some(2));
     pair.target.etcd.put("/k/at b", "1").await;
     alike(&pair.target, "/k/", &pair.source, "/k/").await;
+}
+
+/// etcd walks its index for a range whatever the limit, and loads all values to filter them by revision.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn neither_looks_nor_a_switch_ask_the_source_for_costly_reads() {
+    let ((source, relay), target) = tokio::join!(closed(), Side::start(Settings::of("3.6")));
+    let pair = Pair { source, target };
+    pair.source.etcd.fill("/k/", 10, 10).await;
+    let mut file = File::of(&pair);
+    let agent = Mirror::by_file(&file.path());
+    until_it_says(&agent, "that it follows", |said| said.phase == AgentPhase::Streaming).await;
+    relay.reads.lock().unwrap().clear();
+    let reads = || relay.reads.lock().unwrap().clone();
+    until("the source was looked at twice", async || reads().len() >= 6).await;
+    // The count for the progress of the first sync may come late.
+    assert!(reads().iter().all(|read| read.range_end.is_empty() || read.count_only), "{:?}", reads());
+    file.change(|config| (config.active, config.fence) = ("b".to_owned(), Some(Fence::Manual)));
+    until_it_says(&agent, "that a follows", |said| said.term == Some(2)).await;
+    assert!(reads().iter().any(|read| !read.range_end.is_empty()), "the comparison was not seen");
+    assert!(reads().iter().all(|read| read.min_mod_revision == 0), "{:?}", reads());
 }
 
 /// The newest revisions of the source change no mirrored key, and its answers about progress do not count.

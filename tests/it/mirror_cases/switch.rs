@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, Error, Permission, PutOptions};
-use quorate::mirror::agent::config::{Credentials, Fence};
+use quorate::mirror::agent::config::{AgentConfig, Credentials, Fence, RunState};
 use quorate::mirror::agent::lost::Lost;
 use quorate::mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
 use quorate::mirror::agent::switch;
@@ -15,7 +15,8 @@ use quorate::mirror::config::{Config, MirrorId};
 use quorate::mirror::connect::{Access, UserName};
 use quorate::mirror::fence::{Kind, Record, Taken};
 use quorate::mirror::keyspace::Span;
-use quorate::mirror::verify::verify;
+use quorate::mirror::read::changes;
+use quorate::mirror::verify::{stand, verify, verify_changed};
 use quorate_pair::programs::{MINORS, until};
 use quorate_pair::{Etcd, Pair, Settings, Side};
 use tempfile::TempDir;
@@ -268,6 +269,58 @@ async fn a_follower_that_falls_silent_in_the_fence_does_not_keep_writers_out() {
     file.change(|config| config.limits.keys_per_second = Some(1_000_000));
     until_it_says(&agent, "that b is active", follows("b")).await;
     has_all(&pair.target, &BTreeSet::from([b"/k/again".to_vec()])).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_that_cannot_continue_a_switch_lets_writers_in() {
+    let with = async |edit: fn(&mut AgentConfig)| {
+        let (pair, mut file, _agent) = far().await;
+        file.change(|config| config.active = "b".to_owned());
+        until("writers are kept out", async || own(&pair.source, "fence").await.is_some()).await;
+        pair.target.hold(true);
+        until("the fence is whole", async || !may_write(&pair.source, "/k/denied").await).await;
+        file.change(edit);
+        until("writers are let in", async || own(&pair.source, "fence").await.is_none()).await;
+        assert!(may_write(&pair.source, "/k/again").await);
+    };
+    tokio::join!(
+        Box::pin(with(|config| config.state = RunState::Paused)),
+        Box::pin(with(|config| config.ignore = vec!["(".to_owned()])),
+        Box::pin(with(|config| config.fence = None)),
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_by_hand_in_the_fence_leaves_the_old_site_fenced() {
+    let (pair, mut file) = guarded().await;
+    let agent = Mirror::by_file(&file.path());
+    level(&pair.source, &pair.target).await;
+    pair.source.distance(Duration::from_millis(100));
+    file.change(|config| config.active = "b".to_owned());
+    until("writers are kept out", async || own(&pair.source, "fence").await.is_some()).await;
+    agent.pause();
+    assert!(mirror(&pair, &file, "promote").status.success());
+    // This cannot be copied, so the switch fails before its own promotion.
+    pair.source.etcd.put("/k/last", "1").await;
+    pair.source.distance(Duration::ZERO);
+    agent.resume();
+    until_it_says(&agent, "that b is active", |said| said.active.as_deref() == Some("b")).await;
+    assert!(!agent.said().contains("writers of a have their permissions again"), "{}", agent.said());
+}
+
+/// Five is what the message of `TooFewOperations` asks for.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_target_with_five_operations_is_copied_to_and_compared() {
+    let pair = Pair::start(Settings::of("3.6"), Settings::of("3.6").flag("max-txn-ops", 5)).await;
+    pair.source.etcd.fill("/k/", 50, 10).await;
+    let file = File::of(&pair);
+    let _agent = Mirror::by_file(&file.path());
+    level(&pair.source, &pair.target).await;
+    let (id, keyspace) = (MirrorId::new("default").unwrap(), Config::whole().keyspace().unwrap());
+    let target = access(&pair.target);
+    let stands = stand(&target, &id).await.unwrap();
+    let changed = changes(&access(&pair.source), &id, &keyspace, 1).await.unwrap().unwrap();
+    assert_eq!(verify_changed(&stands, &target, &id, &changed.events).await.unwrap().counts.equal, 50);
 }
 
 /// What the target lacks is copied before writers are kept out, not meanwhile.
@@ -570,6 +623,8 @@ async fn an_unfinished_switch_is_reported_until_it_is_done() {
     assert_eq!(said.active.as_deref(), Some("a"));
     let message = said.problem.unwrap().message;
     assert!(message.starts_with("Writers of a") && !message.contains("wrong"), "{message}");
+    assert!(agent.metric("stopped").await > 0.0, "alerts are silent");
+    assert!(agent.ask("/readyz").await.unwrap().contains("kept out"));
     assert!(!may_write(&pair.source, "/k/denied").await);
     alike(&pair.source, "/k/", &pair.target, "/k/").await;
     with_password_of_root_at_a(&mut file, &right);
@@ -686,18 +741,22 @@ async fn writers_wait_only_for_what_has_changed_since_the_comparison() {
     let version = pair.source.client().await.status().await.unwrap().version().to_owned().leak();
     // The agent is at the first site.
     pair.target.distance(Duration::from_millis(30));
-    for (round, old) in [false, false, true].into_iter().enumerate() {
+    let (current, old): (usize, usize) = if super::full() { (10, 10) } else { (2, 1) };
+    let mut times: Vec<Duration> = Vec::new();
+    for round in 0..current + old {
         let (from, to, name) = if round % 2 == 0 {
             (&pair.source, &pair.target, "b")
         } else {
             (&pair.target, &pair.source, "a")
         };
-        if old {
+        if round >= current {
             from.proxies[0].rewrite(version, "3.4.23");
             from.cut();
+            // The checkpoint of such a source moves with changes only.
+            from.etcd.put("/k/round", "1").await;
         }
         level(from, to).await;
-        let application = Application::writing(from, ["x", "y", "z"][round]).await;
+        let application = Application::writing(from, format!("round {round}").leak()).await;
         file.change(|config| config.active = name.to_owned());
         let acknowledged = application.denied().await;
         let begun = Instant::now();
@@ -706,9 +765,19 @@ async fn writers_wait_only_for_what_has_changed_since_the_comparison() {
         let switch = said.switch.unwrap();
         let at = |name: &str| switch.steps.iter().find(|step| step.name == name).unwrap().started_at;
         let kept_out = begun.elapsed().min(at("Reverse").duration_since(at("Fence")).unsigned_abs());
-        println!("measured: of {} keys, writers were kept out for {kept_out:.2?}", many());
+        println!("switch {round}, to {name}: writers were kept out for {kept_out:.2?}");
+        times.push(kept_out);
         assert!(kept_out < MOST_KEPT_OUT, "{kept_out:?}");
         assert_eq!(switch.lost, None);
         has_all(to, &acknowledged).await;
+    }
+    let (of_current, of_old) = times.split_at_mut(current);
+    for (release, times) in [("3.6", of_current), ("3.4.23", of_old)] {
+        times.sort_unstable();
+        let (keys, count) = (many(), times.len());
+        let (median, worst) = ((times[(count - 1) / 2] + times[count / 2]) / 2, times[count - 1]);
+        println!(
+            "measured: {count} switches of {keys} keys from {release}: median {median:.2?}, worst {worst:.2?}"
+        );
     }
 }

@@ -1,0 +1,17 @@
+rule_files: [../../deploy/systemd/alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{instance="gone"}', values: 1 1 0+0x60}
+      - {series: 'quorate_mirror_stopped{instance="gone"}', values: 0 0 stale}
+      - {series: 'up{instance="runs"}', values: '1+0x62'}
+      - {series: 'quorate_mirror_stopped{instance="runs"}', values: '0+0x62'}
+      - {series: 'up{instance="no mirror"}', values: 1 1 0+0x60}
+    alert_rule_test:
+      - {alertname: EtcdMirrorGone, eval_time: 3m, exp_alerts: []}
+      - alertname: EtcdMirrorGone
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {instance: gone, severity: critical}
+            exp_annotations:
+              description: The mirror at gone does not answer; look at its unit and its log.
