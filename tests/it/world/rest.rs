@@ -38,6 +38,7 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
             return;
         }
         take_back(world);
+        name_backup_again(world);
         // If the cluster is beyond repair, removed members start and end again and again, and the operator
         // keeps reporting it.
         let calm = wrote == 0 || invariants::is_beyond_repair(world);
@@ -63,6 +64,18 @@ fn take_back(world: &mut World) {
     let summary = world.cluster().and_then(|cluster| text(cluster, "/status/summary")).unwrap_or_default();
     if summary.contains("names the data of this running cluster") {
         spec(world, "startFrom", Value::Null);
+    }
+}
+
+/// A user who has deleted the former volumes and then taken the backup back has no other data, and follows the message.
+fn name_backup_again(world: &mut World) {
+    let is_asked = world.cluster().is_some_and(|cluster| {
+        cluster["status"]["reason"] == "RestoreFailed"
+            && cluster["status"]["conditions"].to_string().contains("the former data are gone")
+    });
+    if is_asked {
+        spec(world, "startFrom", json!({"store": {"claimName": "backups"}}));
+        invariants::data_are_given_up(world);
     }
 }
 
@@ -118,6 +131,7 @@ async fn endure(shared: &Shared, operator: &mut Operator) {
         lock(shared).wrote = 0;
         operator.passes(None).await;
         let world = &mut *lock(shared);
+        name_backup_again(world);
         quiet = if world.wrote == 0 { quiet + 1 } else { 0 };
         if world.violation.is_some() || (quiet >= 3 && complaint(world).is_none()) {
             return;

@@ -36,7 +36,11 @@ fn taken_back(look: Look) -> Option<Plan> {
     };
     let is_back = desired.spec.start_from.is_none()
         && !observed.record.member_names(&desired.name).iter().any(has_begun);
-    if observed.record.gives_data_up() && is_back { taken_over(look) } else { None }
+    let gone = || {
+        let message = "spec.startFrom was removed, but the volumes with the former data are gone. Nothing is started empty. Name a backup in spec.startFrom again; for an empty cluster, delete and recreate the EtcdCluster.";
+        stop(Reason::RestoreFailed, message.to_owned())
+    };
+    (observed.record.gives_data_up() && is_back).then(|| taken_over(look).unwrap_or_else(gone))
 }
 
 /// Plans the first start. The members' numbers are above all that were ever used, so that no volume, DNS name or
