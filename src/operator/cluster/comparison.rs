@@ -4,6 +4,9 @@
 //! was cancelled (etcd, `hashByRev` in server/storage/mvcc/kvstore.go, holds a lock that every write needs). So only
 //! one member is asked at a time, the leader last, and only while all voters serve and no earlier request can still be
 //! running. After each round without a result the pause is longer.
+//!
+//! Members of different minor versions cannot be compared. So one round begins at once when the spec asks for another one. No
+//! member restarts during a round, because the asked one counts as not serving; a round without a result holds up nothing.
 
 use std::collections::BTreeMap;
 
@@ -37,6 +40,8 @@ pub struct Voters {
     pub at: Option<Place>,
     /// Whether an action waits for the result.
     pub urgent: bool,
+    /// Whether the spec asks for another minor version than a member runs.
+    pub changes_minor: bool,
 }
 
 /// The parameters of a comparison.
@@ -63,6 +68,10 @@ pub struct Comparisons {
     round: Option<(i64, Hashes)>,
     /// The member that is computing its hash.
     asked: Option<Asked>,
+    /// Whether these processes have had their round for the change of the minor version.
+    asked_for_minor: bool,
+    /// Whether the last round ended with a member that may still be reading its database.
+    late: bool,
 }
 
 /// The comparisons of one cluster, and the request that is running. They are kept in memory only.
@@ -105,8 +114,9 @@ impl Comparisons {
     /// The member to ask now, and the revision. It counts as asked from now on.
     pub fn next(&mut self, voters: &Voters, now: Timestamp) -> Option<(MemberId, i64)> {
         if self.about.0 != voters.starts {
-            self.round = None;
+            (self.round, self.asked_for_minor) = (None, false);
         }
+        self.asked_for_minor &= voters.changes_minor;
         if (&self.about.0, self.about.1) != (&voters.starts, voters.urgent) {
             (self.about, self.rounds) = ((voters.starts.clone(), voters.urgent), 0);
         }
@@ -138,10 +148,14 @@ impl Comparisons {
         let is_late = hash.is_none() && now.duration_since(asked.at).abs() >= LATE;
         self.rounds = if is_late { MOST_ROUNDS } else { self.rounds.saturating_add(1) };
         (self.round, self.ended) = (None, Some(now));
+        (self.asked_for_minor, self.late) = (voters.changes_minor, is_late);
     }
 
     /// Whether a new round may start. A pause also ends if the clock was set back by more than its length.
     fn is_due(&self, voters: &Voters, now: Timestamp) -> bool {
+        if voters.changes_minor && !self.asked_for_minor && !self.late {
+            return true;
+        }
         let is_over = |since: &Timestamp, pause| now.duration_since(*since).abs() >= pause;
         let of_today = self.last.as_ref().filter(|(hashes, _)| hashes.keys().eq(voters.starts.keys()));
         let restarted = of_today.is_some_and(|(_, starts)| *starts != voters.starts);
@@ -171,7 +185,7 @@ mod tests {
     /// Three voters that have been running for a long time; the first one is the leader.
     fn voters() -> Voters {
         let starts = (1..=3).map(|id| (MemberId(id), Some(at(-5000)))).collect();
-        Voters { starts, at: Some(Place { revision: 9, leader: Some(MemberId(1)) }), urgent: false }
+        Voters { starts, at: Some(Place { revision: 9, leader: Some(MemberId(1)) }), ..Voters::default() }
     }
 
     /// Observes once a second, and answers each request at once. Returns the time and the member of each request.
@@ -232,6 +246,17 @@ mod tests {
             rounds(&asked),
             [0, 10, 30, 70, 150, 310, 630, 1270, 2550, 5110].map(|second| 7200 + second)
         );
+    }
+
+    #[test]
+    fn one_round_comes_before_another_minor_version_whatever_its_result() {
+        for (answer, requests) in [(EQUAL, 3), (None, 1)] {
+            let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+            watch(&mut comparisons, &voters, 0..1, |_| EQUAL);
+            voters.changes_minor = true;
+            assert_eq!(watch(&mut comparisons, &voters, 1..2, |_| answer).len(), requests);
+            assert_eq!(watch(&mut comparisons, &voters, 2..600, |_| answer), []);
+        }
     }
 
     #[test]

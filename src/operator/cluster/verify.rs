@@ -13,6 +13,7 @@ use super::observed::Observed;
 use crate::etcd::MemberId;
 use crate::etcd::hash::KeyHash;
 use crate::etcd::survey::{Alarm, Answer, Silence};
+use crate::etcd::version::Minor;
 use crate::operator::context::Context;
 
 /// Time that an observation waits for hashes. Small databases are all compared within it, and the rest of the
@@ -21,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Adds to `observed` the result of the last comparison of all voters, and starts the next comparison when it is due.
 pub(super) async fn verify(context: &Context, desired: &Desired, observed: &mut Observed) {
-    let voters = voters(observed);
+    let voters = voters(desired, observed);
     let mut verification = context.take_verification(&desired.uid);
     let Verification { comparisons, question } = &mut verification;
     if comparisons.is_in_vain(&voters) {
@@ -86,7 +87,7 @@ fn spare(observed: &mut Observed, reader: MemberId) {
 
 /// The recorded voters, and whether they can be asked: all of them must serve, and run the same minor version, because
 /// another one may compute the hash differently.
-fn voters(observed: &Observed) -> Voters {
+fn voters(desired: &Desired, observed: &Observed) -> Voters {
     let record = &observed.record;
     let ids: BTreeSet<MemberId> = record
         .members
@@ -107,5 +108,13 @@ fn voters(observed: &Observed) -> Voters {
     let leader = serving.iter().find_map(|answer| answer.leader);
     let waits = observed.volumes.values().any(|volume| matches!(volume.intent, Some(Intent::Compare(_))));
     let doubted = observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
-    Voters { starts, at: revision.map(|revision| Place { revision, leader }), urgent: waits || doubted }
+    let wanted = desired.release.next.as_ref().map_or(desired.version.minor, |next| next.version.minor);
+    let changes_minor =
+        observed.known_answers().any(|(_, answer)| Minor::of(&answer.version) != Some(wanted));
+    Voters {
+        starts,
+        at: revision.map(|revision| Place { revision, leader }),
+        urgent: waits || doubted,
+        changes_minor,
+    }
 }

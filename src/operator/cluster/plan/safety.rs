@@ -12,6 +12,7 @@ use std::fmt;
 use super::super::observed::Look;
 use super::owns;
 use super::roster::{Member, Roster};
+use crate::etcd::hash::{Comparison, compare};
 use crate::etcd::quorum::{Needed, can_do_without, quorum};
 use crate::etcd::survey::Alarm;
 
@@ -62,7 +63,8 @@ pub(in super::super) fn may_be_removed(roster: &Roster, leaving: &[&Member]) -> 
 }
 
 /// Whether a healthy member may be restarted: the recorded members, and no others, are in etcd's list; each of them votes,
-/// is healthy, and serves clients; they agree on the leader, and no alarm says that data differ. (A database that is
+/// is healthy, and serves clients; they agree on the leader, and neither an alarm nor their hashes say that data differ:
+/// etcd compares them when it starts, and may end on a member whose data are right. (A database that is
 /// full needs a restart to get a larger quota.)
 pub(in super::super) fn may_restart(roster: &Roster) -> bool {
     let Look { desired, observed } = roster.look;
@@ -73,7 +75,10 @@ pub(in super::super) fn may_restart(roster: &Roster) -> bool {
         && roster.strangers.is_empty()
         && voters.len() == observed.record.members.len()
         && voters.len() == observed.pods.len();
+    let differ =
+        matches!(observed.hashes.as_ref().map(compare), Some(Comparison::Differ(_) | Comparison::NoMajority));
     no_others
+        && !differ
         && roster.leader.is_some()
         && roster.all_healthy()
         && !observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt)
