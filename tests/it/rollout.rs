@@ -421,11 +421,23 @@ fn the_alarm_of_a_full_database_is_disarmed_when_all_members_have_the_larger_quo
         answer.db_size_bytes = 32 << 20;
         answer.quorum.as_mut().unwrap().alarms = vec![(MemberId(1), Alarm::NoSpace)];
     }
+    observed.pods.values_mut().for_each(|pod| pod.quota = Some(32 << 20));
     assert_eq!(calls(&plan(&spec, &observed)), []);
     for pod in observed.pods.values_mut() {
-        pod.settings = with(&spec).settings;
+        (pod.quota, pod.settings) = (Some(64 << 20), with(&spec).settings);
     }
     assert_eq!(calls(&plan(&spec, &observed)), [Call::Disarm(MemberId(1), Alarm::NoSpace)]);
     observed.survey.get_mut("main-2").unwrap().as_mut().unwrap().db_size_bytes = 60 << 20;
     assert_eq!(calls(&plan(&spec, &observed)), []);
+}
+
+#[test]
+fn an_edit_that_waits_keeps_no_alarm_armed() {
+    let mut observed = running();
+    observed.pods.values_mut().for_each(|pod| pod.quota = Some(2 << 30));
+    for answer in observed.survey.values_mut().flatten() {
+        answer.quorum.as_mut().unwrap().alarms = vec![(MemberId(1), Alarm::NoSpace)];
+    }
+    let spec = edited(&json!({"extraArgs": {"no-such-flag": "1"}}));
+    assert_eq!(calls(&plan(&spec, &observed)), [Call::Disarm(MemberId(1), Alarm::NoSpace)]);
 }

@@ -36,7 +36,6 @@
 //!   and for the next one, before the list changes.
 
 use super::super::desired::Desired;
-use super::super::difference::Difference;
 use super::super::manifests::volume as volumes;
 use super::super::member_pod::MemberPod;
 use super::super::member_volume::Intent;
@@ -384,15 +383,12 @@ fn outlived_alarm(roster: &Roster) -> Option<(Call, String)> {
     Some((Call::Disarm(*id, *alarm), why))
 }
 
-/// Whether all members run with the quota of the spec, and their databases have at most nine tenths of it.
+/// Whether each member's database has at most nine tenths of the quota that the member has, and of the one that it gets next.
 fn has_room(roster: &Roster) -> bool {
-    let desired = roster.look.desired;
-    let small = |bytes: i64| u64::try_from(bytes).is_ok_and(|bytes| bytes < desired.quota_bytes / 10 * 9);
+    let next = roster.look.desired.quota_bytes;
     roster.members().all(|member| {
-        let waits = member.pod.is_none_or(|pod| {
-            let difference = Difference::of(desired, pod);
-            difference.is_some_and(|one| !matches!(one, Difference::AtNextRestart | Difference::Resources))
-        });
-        member.answer.is_some_and(|answer| small(answer.db_size_bytes)) && !waits
+        let quota = member.pod.and_then(|pod| pod.quota);
+        let size = member.answer.and_then(|answer| u64::try_from(answer.db_size_bytes).ok());
+        size.zip(quota).is_some_and(|(size, quota)| size < quota.min(next) / 10 * 9)
     })
 }
