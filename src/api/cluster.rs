@@ -171,7 +171,7 @@ pub struct EtcdClusterSpec {
     /// Maximum size of the database, as a whole number with Ki, Mi, Gi or Ti, or as a number of bytes. At this size
     /// etcd raises the alarm NOSPACE and refuses writes. It must be at least 16Mi and smaller than storage.size; a
     /// quarter of storage.size leaves enough room for etcd's log and a copy of the database. etcd recommends at most 8Gi.
-    /// Default: 2Gi. An edit restarts the members one at a time.
+    /// Default: 2Gi. An edit restarts the members one at a time; a lower quota waits until the database fits into it.
     #[serde(default = "default_quota", deserialize_with = "super::quantity::size")]
     #[schemars(length(max = 16))]
     #[x_kube(validation = rules::is_size("quotaBackend"))]
@@ -722,6 +722,10 @@ pub struct EtcdClusterStatus {
     /// Quota in bytes to which the operator has raised quotaBackend.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grown_quota: Option<i64>,
+    /// Quota in bytes that the members have, or had last. They keep it while quotaBackend is too large for their volumes or
+    /// too small for their data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member_quota: Option<i64>,
     /// Alarms that etcd has raised, such as "NOSPACE main-1".
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]

@@ -9,7 +9,7 @@ use quorate::etcd::version::Minor;
 use quorate::operator::cluster::desired::Desired;
 use quorate::operator::cluster::manifests::pod::template_hash;
 use quorate::operator::cluster::member_pod::{GuardReport, MemberPod};
-use quorate::operator::cluster::observed::Observed;
+use quorate::operator::cluster::observed::{Observed, Record};
 use quorate::operator::cluster::plan::{Ensure, Finding, Plan, Step, plan};
 use quorate::operator::cluster::quota::fitting;
 use quorate::operator::cluster::settings;
@@ -440,4 +440,30 @@ fn an_edit_that_waits_keeps_no_alarm_armed() {
     }
     let spec = edited(&json!({"extraArgs": {"no-such-flag": "1"}}));
     assert_eq!(calls(&plan(&spec, &observed)), [Call::Disarm(MemberId(1), Alarm::NoSpace)]);
+}
+
+#[test]
+fn members_keep_their_quota_until_the_database_fits_into_a_lower_one() {
+    let spec = json!({"quotaBackend": "1Gi"});
+    let of_size = |mib| {
+        let mut observed = fragmented(mib, mib);
+        observed.pods.values_mut().for_each(|pod| pod.quota = Some(2 << 30));
+        observed
+    };
+    assert_eq!(fitted(&spec, &of_size(1200)), (2 << 30, Some(Reason::RollOutStopped)));
+    assert_eq!(fitting(edited(&spec), &of_size(1200)).grown_quota(), None, "no volume grows for it");
+    assert_eq!(fitted(&spec, &of_size(800)), (1 << 30, Some(Reason::RollingOut)));
+}
+
+#[test]
+fn the_quota_of_the_members_is_known_without_their_pods() {
+    let mut observed = running();
+    observed.pods.values_mut().for_each(|pod| pod.quota = Some(2 << 30));
+    let told = status(&EtcdClusterStatus::default(), &edited(&json!({})), &observed, &[], observed.now);
+    observed.record = Record::of(Some(&told));
+    observed.pods.clear();
+    observed.survey.clear();
+    for quota in ["1Gi", "10Gi"] {
+        assert_eq!(fitting(edited(&json!({"quotaBackend": quota})), &observed).quota_bytes, 2 << 30);
+    }
 }

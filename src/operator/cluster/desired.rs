@@ -39,6 +39,8 @@ pub struct Desired {
     /// Value of `--quota-backend-bytes`: that of the spec, or to which the operator has raised it, or what the volumes permit
     /// ([`super::quota`]).
     pub quota_bytes: u64,
+    /// The lower quota that members get as soon as their databases fit into it.
+    pub lower_quota: Option<u64>,
     /// Time without progress after which the cluster is reported as stalled.
     pub progress_deadline: Duration,
     /// UID of an earlier EtcdCluster whose volumes this one takes over.
@@ -130,6 +132,7 @@ impl Desired {
             version,
             release,
             quota_bytes: quota_bytes.max(grown),
+            lower_quota: None,
             progress_deadline,
             adopt: object.annotations().get(names::ADOPT).filter(|uid| *uid != names::NONE).cloned(),
             begins_empty: object.annotations().get(names::ADOPT).is_some_and(|uid| uid == names::NONE),
@@ -146,7 +149,8 @@ impl Desired {
     /// The quota in bytes, if the operator has raised that of the spec.
     pub fn grown_quota(&self) -> Option<u64> {
         let own = parse_bytes(&self.spec.quota_backend);
-        own.is_ok_and(|own| self.quota_bytes > own).then_some(self.quota_bytes)
+        let quota = self.lower_quota.unwrap_or(self.quota_bytes);
+        own.is_ok_and(|own| quota > own).then_some(quota)
     }
 
     /// The quota as users read it.

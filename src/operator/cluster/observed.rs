@@ -154,6 +154,8 @@ pub struct Record {
     pub versions: BTreeMap<String, Version>,
     /// The quota in bytes to which the operator has raised that of the spec.
     pub grown_quota: Option<u64>,
+    /// The quota in bytes that the members had last.
+    pub member_quota: Option<u64>,
 }
 
 impl Record {
@@ -188,6 +190,7 @@ impl Record {
             high_water: status.members.iter().filter_map(mark).collect(),
             unhealthy_since: status.members.iter().filter_map(since).collect(),
             versions: status.members.iter().filter_map(version).collect(),
+            member_quota: status.member_quota.and_then(|bytes| u64::try_from(bytes).ok()),
             grown_quota: status.grown_quota.and_then(|bytes| u64::try_from(bytes).ok()),
         }
     }

@@ -12,7 +12,7 @@ use super::member_volume::Volume;
 use super::observed::{Look, Observed, Record};
 use super::places::shared;
 use super::plan::{Finding, restart, restore};
-use super::quota::in_force;
+use super::quota::{in_force, of_members};
 use super::settings;
 use crate::api::cluster::{
     AuthorityStatus, ClusterState, EtcdCluster, EtcdClusterStatus, MemberStatus, RepairMode, RollOutStatus,
@@ -48,6 +48,7 @@ pub fn status(
     status.raft_term = leader.and_then(|member| member.raft_term);
     status.revision = picture.answers().map(|answer| answer.revision).max().or(before.revision);
     status.db = db(picture.look, &members).or_else(|| before.db.clone());
+    status.member_quota = of_members(observed).and_then(|bytes| i64::try_from(bytes).ok());
     status.alarms = observed
         .alarms()
         .into_iter()

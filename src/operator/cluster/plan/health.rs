@@ -5,7 +5,7 @@ use super::super::difference::Difference;
 use super::super::member_pod::MemberPod;
 use super::super::member_volume::Volume;
 use super::super::observed::{Look, Observed};
-use super::super::quota::smallest_volume;
+use super::super::quota::{largest_database, smallest_volume};
 use super::super::translation::Translated;
 use super::restart::{self, Cause};
 use super::restore;
@@ -39,6 +39,7 @@ pub(super) fn rule(look: Look, roster: Option<&Roster>, plan: &mut Plan) {
     plan.findings.extend(quota_that_waits(look).or_else(|| growing_volumes(look)));
     plan.findings.extend(roster.and_then(unknown_members));
     plan.findings.extend(roll_out(look));
+    plan.findings.extend(quota_below_data(look));
 }
 
 fn pod_finding(observed: &Observed, name: &str, pod: &MemberPod) -> Option<Finding> {
@@ -248,6 +249,19 @@ fn quota_that_waits(look: Look) -> Option<Finding> {
     })
 }
 
+/// Reports that the database is too large for the quota of the spec. The message has no size, which changes all the time.
+fn quota_below_data(look: Look) -> Option<Finding> {
+    let Look { desired, observed } = look;
+    (desired.lower_quota.is_some() && largest_database(observed).is_some()).then(|| {
+        let message = format!(
+            "The members keep a quota of {}: the database needs more than nine tenths of spec.quotaBackend ({}), and etcd refuses writes at the quota. Raise spec.quotaBackend, or free space: `kubectl quorate explain NoSpaceAlarm` has the commands.",
+            desired.quota(),
+            desired.spec.quota_backend
+        );
+        Finding::stalled(Reason::RollOutStopped, None, message)
+    })
+}
+
 /// Reports volumes that the storage driver has not enlarged yet.
 fn growing_volumes(look: Look) -> Option<Finding> {
     let Look { desired, observed } = look;
@@ -263,8 +277,7 @@ fn growing_volumes(look: Look) -> Option<Finding> {
 
 /// Whether the members have a larger quota soon.
 fn grows(look: Look) -> bool {
-    let sizes = look.observed.known_answers().map(|(_, answer)| answer.db_size_bytes);
-    let largest = sizes.max().and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or_default();
+    let largest = largest_database(look.observed).unwrap_or_default();
     growth::next(look).is_some() || largest < look.desired.quota_bytes / 10 * 9
 }
 
