@@ -16,7 +16,7 @@ use quorate::operator::cluster::settings;
 use quorate::operator::cluster::status::status;
 use serde_json::{Value, json};
 
-use crate::plan::{desired, healthy, pod, with_status};
+use crate::plan::{created, desired, healthy, pod, with_status};
 
 /// A healthy cluster of three that runs the default spec, led by main-0, with the objects that it needs.
 fn running() -> Observed {
@@ -466,4 +466,42 @@ fn the_quota_of_the_members_is_known_without_their_pods() {
     for quota in ["1Gi", "10Gi"] {
         assert_eq!(fitting(edited(&json!({"quotaBackend": quota})), &observed).quota_bytes, 2 << 30);
     }
+}
+
+/// A Pod for which no node has room.
+fn without_room(pod: MemberPod) -> MemberPod {
+    let unschedulable = Some("0/3 nodes are available: 3 Insufficient memory".to_owned());
+    MemberPod { ready: false, running: false, unschedulable, ..pod }
+}
+
+#[test]
+fn a_member_that_finds_no_node_for_raised_resources_is_not_replaced() {
+    let spec = edited(&json!({}));
+    let repairs = |others_have: &str| {
+        let mut observed = running();
+        let waits = MemberPod { template: Some(template_hash(&spec)), ..without_room(with(&spec)) };
+        observed.pods.insert("main-1".to_owned(), waits);
+        observed.survey.remove("main-1");
+        let since = observed.now - jiff::SignedDuration::from_hours(1);
+        observed.record.unhealthy_since.insert("main-1".to_owned(), since);
+        for (name, pod) in &mut observed.pods {
+            let memory = if name == "main-1" { "64Gi" } else { others_have };
+            pod.requests = serde_json::from_value(json!({"memory": memory})).unwrap();
+        }
+        let plan = plan(&spec, &observed);
+        created(&plan, "EtcdMemberReplacement").len()
+    };
+    assert_eq!((repairs("1Gi"), repairs("64Gi")), (0, 1));
+}
+
+#[test]
+fn a_member_that_waits_for_its_resources_proves_nothing() {
+    let much = json!({"memory": "900Gi"});
+    let spec = json!({"resources": {"requests": much}});
+    let mut observed = running();
+    let waiting = observed.pods.get_mut("main-2").unwrap();
+    (waiting.settings, waiting.resizing) =
+        (with(&edited(&spec)).settings, Some("there is no room".to_owned()));
+    waiting.restart_requested = true;
+    assert_eq!(requested(&spec, &observed), much);
 }

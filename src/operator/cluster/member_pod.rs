@@ -222,6 +222,11 @@ impl MemberPod {
         self.phase == "Succeeded" || self.phase == "Failed"
     }
 
+    /// Whether the Pod finds no node, and some node lacks the resources that it requests (the scheduler's `NodeResourcesFit`).
+    pub fn finds_no_room(&self) -> bool {
+        self.unschedulable.as_deref().is_some_and(|why| why.contains("Insufficient "))
+    }
+
     /// Whether the Pod is being deleted and should be gone by now. A running kubelet ends a Pod within `OVERDUE`
     /// after the grace period.
     pub fn is_overdue(&self, now: jiff::Timestamp) -> bool {

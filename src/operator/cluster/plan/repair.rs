@@ -25,6 +25,7 @@ use super::super::observed::{Look, Observed};
 use super::super::request::{Cause, Request};
 use super::roster::{Member, Roster};
 use super::safety::has_quorum_without;
+use super::trial::has_less;
 use super::{Ensure, Finding, Plan, apart, duration_or, is_ours, is_usable, surge};
 use crate::api::cluster::RepairMode;
 use crate::api::reason::Reason;
@@ -181,6 +182,12 @@ fn obstacle(roster: &Roster, found: &Diagnosis) -> Option<Finding> {
             found.why
         )));
     }
+    if found.member.pod.is_some_and(|pod| requests_too_much(roster, pod)) {
+        return Some(refusal(format!(
+            "{name} is down ({}) and finds no node with room for spec.resources, which no healthy member has yet. A new member may find none either. Request less, add a node, or replace it yourself: kubectl quorate replace {} {name}.",
+            found.why, desired.name
+        )));
+    }
     if let Some(doubt) = doubt(observed, found.member) {
         return Some(refusal(format!(
             "{name} seems to be down ({}), but {doubt}. So it is not replaced: it may still vote. The connections to a dead node end within three minutes. Check its node and network. If the node is gone for good: kubectl quorate replace {} {name}.",
@@ -202,6 +209,13 @@ fn obstacle(roster: &Roster, found: &Diagnosis) -> Option<Finding> {
         )));
     }
     None
+}
+
+/// Whether a Pod finds no node because of raised resources. The scheduler's words alone do not tell: they name every full node,
+/// also if the node of the member's volume is dead.
+fn requests_too_much(roster: &Roster, pod: &MemberPod) -> bool {
+    let mut healthy = roster.voters.iter().filter(|member| member.healthy).filter_map(|member| member.pod);
+    pod.finds_no_room() && healthy.all(|other| has_less(other, &pod.requests))
 }
 
 /// Whether a repair counts for `maxPerHour`.

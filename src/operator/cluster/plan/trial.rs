@@ -8,6 +8,8 @@
 //! The Pod requests little, so that full nodes hold up no edit. If members are to get more resources than they have, it
 //! requests these: the first member that restarts would find no node either.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::super::desired::Desired;
@@ -18,6 +20,7 @@ use super::super::manifests::{
 use super::super::member_pod::{GuardReport, MemberPod};
 use super::super::observed::Look;
 use super::super::settings;
+use super::restart::cause;
 use super::roster::Roster;
 use super::{Ensure, Plan};
 use crate::api::quantity::parse_billionths;
@@ -44,7 +47,7 @@ pub(super) fn is_proven(roster: &Roster, plan: &mut Plan) -> bool {
 }
 
 /// Whether a member runs with the current spec, and with the etcd that this names. A Pod that was made anew before the trial
-/// may have another one in its image.
+/// may have another one in its image, and one that waits for its resources shows nothing about them.
 fn runs_spec(look: Look, name: &str) -> bool {
     let Look { desired, observed } = look;
     let answer = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
@@ -52,24 +55,28 @@ fn runs_spec(look: Look, name: &str) -> bool {
         .and_then(|answer| Minor::of(&answer.version))
         .is_some_and(|minor| minor != desired.version.minor);
     let current = settings::hash(desired);
-    let runs = |pod: &MemberPod| pod.settings.as_ref() == Some(&current) && pod.ready;
+    let runs =
+        |pod: &MemberPod| pod.settings.as_ref() == Some(&current) && pod.ready && pod.resizing.is_none();
     observed.pods.get(name).is_some_and(runs) && !is_another
 }
 
-/// Whether the spec requests more of a node than a member has. An amount that cannot be read counts as the largest.
+/// Whether the spec requests more of a node than a member has.
 fn wants_more(look: Look) -> bool {
     let Look { desired, observed } = look;
     let resources = desired.spec.resources.clone();
     // Kubernetes takes the limits for missing requests.
     let mut wanted = resources.limits.unwrap_or_default();
     wanted.extend(resources.requests.unwrap_or_default());
+    observed.pods.values().any(|pod| has_less(pod, &wanted))
+}
+
+/// Whether a Pod may have less of its node than these requests. An amount that cannot be read counts as the largest.
+pub(super) fn has_less(pod: &MemberPod, wanted: &BTreeMap<String, Quantity>) -> bool {
     let amount = |quantity: &Quantity| parse_billionths(&quantity.0).unwrap_or(u128::MAX);
-    let lacks = |pod: &MemberPod| {
-        wanted
+    pod.resizing.is_some()
+        || wanted
             .iter()
             .any(|(name, wanted)| pod.requests.get(name).is_none_or(|has| amount(has) < amount(wanted)))
-    };
-    observed.pods.values().any(lacks)
 }
 
 /// Deletes the trial Pod when it is of no use any more: the spec was edited again, also in a way that only lets the Pod
@@ -78,7 +85,8 @@ pub(super) fn rule(look: Look, plan: &mut Plan) {
     let Look { desired, observed } = look;
     let Some(pod) = observed.trial.as_ref().filter(|pod| !pod.deleting) else { return };
     let current = Some(settings::hash(desired));
-    let waits = observed.pods.values().any(|pod| pod.settings != current);
+    let waits =
+        observed.pods.iter().any(|(name, pod)| pod.settings != current || cause(look, name, pod).is_some());
     let proven = observed.pods.keys().any(|name| runs_spec(look, name));
     let in_vain = pod.ended() && failure(pod).is_none();
     let of_backup = pod.starts_from.is_some();
