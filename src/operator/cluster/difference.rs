@@ -82,7 +82,7 @@ pub fn mark(desired: &Desired, pod: &MemberPod) -> String {
 }
 
 /// Whether the Pod's template is that of the current spec, apart from the guard's image.
-fn was_made_from(desired: &Desired, pod: &MemberPod) -> bool {
+pub(super) fn was_made_from(desired: &Desired, pod: &MemberPod) -> bool {
     let mut then = Desired { template: OnceLock::new(), ..desired.clone() };
     then.installation.image = pod.guard_image.clone().unwrap_or_default();
     pod.template.as_deref() == Some(&template_hash(&then))

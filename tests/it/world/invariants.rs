@@ -257,13 +257,14 @@ pub(crate) fn restarts_alone(world: &World, request: &Request, truth: Option<&Tr
         && pod.is_some_and(|pod| world.stale || is_edited(world, uid_of(pod)))
 }
 
-/// A healthy member is restarted only for an edit, while all voters are alive, and the leader only if it is alone.
+/// A healthy member is restarted only for an edit or on request, while all voters are alive, and the leader only if it is alone.
 fn restarts(world: &mut World, request: &Request, truth: &Truth) {
     let Some(pod) = existing(world, request).filter(|pod| applies(pod, request)) else { return };
     let (name, process) = identity(pod);
     let Ok(status) = world.etcd.status(&process) else { return };
+    let is_requested = pod["metadata"]["annotations"][names::RESTART].is_string();
     // The request may have been held until the edit was taken back.
-    if !is_edited(world, &process) && !world.stale {
+    if !is_requested && !is_edited(world, &process) && !world.stale {
         world.violate("I-2 restraint", &format!("restarts {name}, whose spec has not changed"));
     } else if truth.alive.len() < truth.voters.len() && !recently_silent(world, truth) {
         world.violate("I-1 quorum", &format!("restarts {name} while another member is down"));

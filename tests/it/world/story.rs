@@ -73,6 +73,8 @@ pub(crate) enum Act {
     Continue(String),
     DeletePod(String),
     Evict(String),
+    /// Requests a member's restart.
+    Restart(String),
     NodeDies(String),
     NodeReturns(String),
     /// Cordons or uncordons a node.
@@ -222,6 +224,7 @@ impl fmt::Display for Act {
             Self::Stop(member) => write!(formatter, "stop {member}"),
             Self::Continue(member) => write!(formatter, "continue {member}"),
             Self::DeletePod(member) => write!(formatter, "delete-pod {member}"),
+            Self::Restart(member) => write!(formatter, "restart {member}"),
             Self::Evict(member) => write!(formatter, "evict {member}"),
             Self::NodeDies(node) => write!(formatter, "node-dies {node}"),
             Self::NodeReturns(node) => write!(formatter, "node-returns {node}"),
@@ -322,6 +325,7 @@ impl Act {
             "stop" => Self::Stop(own(1)?),
             "continue" => Self::Continue(own(1)?),
             "delete-pod" => Self::DeletePod(own(1)?),
+            "restart" => Self::Restart(own(1)?),
             "evict" => Self::Evict(own(1)?),
             "node-dies" => Self::NodeDies(own(1)?),
             "node-returns" => Self::NodeReturns(own(1)?),
@@ -589,6 +593,11 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
             }
         }
         Act::DeletePod(member) => strangers::removed(world, "Pod", member),
+        Act::Restart(member) => {
+            world.api.change(&key("Pod", member), |pod| {
+                pod["metadata"]["annotations"][names::RESTART] = json!(now)
+            });
+        }
         Act::Evict(member) => {
             if !disruption::evict(world, member) {
                 world.note("the eviction is refused");

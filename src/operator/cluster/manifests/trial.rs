@@ -37,6 +37,11 @@ pub fn trial(desired: &Desired, member: &str, from: Option<&StartFrom>) -> Value
         for field in ["hostname", "subdomain", "affinity", "topologySpreadConstraints"] {
             spec.remove(field);
         }
+        // Rules about other Pods could keep it off the nodes of all members; those about nodes can be wrong.
+        let own = desired.spec.placement.affinity.as_ref();
+        if let Some(nodes) = own.and_then(|own| own.node_affinity.as_ref()) {
+            spec.insert("affinity".to_owned(), json!({"nodeAffinity": nodes}));
+        }
         spec.insert("restartPolicy".to_owned(), "Never".into());
         spec.insert(
             "activeDeadlineSeconds".to_owned(),
@@ -144,6 +149,15 @@ mod tests {
                 assert_eq!(own.pointer(container), Some(&resources), "{container}");
             }
         }
+    }
+
+    #[test]
+    fn a_trial_has_the_node_affinity_of_the_spec() {
+        let terms =
+            json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": "pool", "operator": "Exists"}]}]});
+        let affinity = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}});
+        let desired = desired(&json!({"placement": {"affinity": affinity}}), "quorate:v0.1.0");
+        assert_eq!(trial(&desired, "main-0", None)["spec"]["affinity"], affinity);
     }
 
     /// A member's Pod is told no version, so that it stays as it is.

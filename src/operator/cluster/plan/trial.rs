@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::super::desired::Desired;
+use super::super::difference::was_made_from;
 use super::super::manifests::{
     pod::template_hash,
     trial::{trial, with_resources_of_member},
@@ -57,7 +58,11 @@ fn runs_spec(look: Look, name: &str) -> bool {
     let current = settings::hash(desired);
     let runs =
         |pod: &MemberPod| pod.settings.as_ref() == Some(&current) && pod.ready && pod.resizing.is_none();
-    observed.pods.get(name).is_some_and(runs) && !is_another
+    // Placement and the way to pull the image restart no member, but every restart brings them.
+    let has_template = |pod: &MemberPod| {
+        pod.template.as_ref().is_none_or(|has| *has == template_hash(desired) || was_made_from(desired, pod))
+    };
+    observed.pods.get(name).is_some_and(|pod| runs(pod) && has_template(pod)) && !is_another
 }
 
 /// Whether the spec requests more of a node than a member has.
