@@ -744,6 +744,10 @@ pub struct EtcdClusterStatus {
     /// The roll-out of an edited spec, or of a requested restart. Absent while no member waits for its restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub roll_out: Option<RollOutStatus>,
+    /// Version, image, extraArgs, resources and podTemplate of the last spec with which a member has served, as JSON. New Pods
+    /// get them while the present spec has failed its trial.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proven_settings: Option<String>,
     /// Whether etcd's access control was Enabled or Disabled when last checked. Absent if spec.auth was never used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<String>,
@@ -788,6 +792,9 @@ pub struct RollOutStatus {
     /// Hash of the settings that they wait for.
     #[serde(default)]
     pub target: String,
+    /// Hash of the Pod template, if it has failed its trial.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed: Option<String>,
     /// Raft index at which the roll-out began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raft_index: Option<i64>,

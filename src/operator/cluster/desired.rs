@@ -253,7 +253,8 @@ fn lives(spec: &EtcdClusterSpec) -> Result<Lives, crate::api::duration::InvalidD
     })
 }
 
-fn image(spec: &EtcdClusterSpec, installation: &Installation, version: Version) -> String {
+/// The image of this etcd version.
+pub(super) fn image(spec: &EtcdClusterSpec, installation: &Installation, version: Version) -> String {
     let image = spec.image.clone().unwrap_or_default();
     let repository = image.repository.as_ref().unwrap_or(&installation.etcd_repository);
     let prefix = image.tag_prefix.as_ref().unwrap_or(&installation.etcd_tag_prefix);

@@ -156,6 +156,8 @@ pub struct Record {
     pub grown_quota: Option<u64>,
     /// The quota in bytes that the members had last.
     pub member_quota: Option<u64>,
+    /// The last settings with which a member has served, as JSON.
+    pub proven_settings: Option<String>,
 }
 
 impl Record {
@@ -190,6 +192,7 @@ impl Record {
             high_water: status.members.iter().filter_map(mark).collect(),
             unhealthy_since: status.members.iter().filter_map(since).collect(),
             versions: status.members.iter().filter_map(version).collect(),
+            proven_settings: status.proven_settings.clone(),
             member_quota: status.member_quota.and_then(|bytes| u64::try_from(bytes).ok()),
             grown_quota: status.grown_quota.and_then(|bytes| u64::try_from(bytes).ok()),
         }

@@ -11,7 +11,7 @@ use super::member_pod::MemberPod;
 use super::member_volume::Volume;
 use super::observed::{Look, Observed, Record};
 use super::places::shared;
-use super::plan::{Finding, restart, restore};
+use super::plan::{Finding, proven, restart, restore};
 use super::quota::{in_force, of_members};
 use super::settings;
 use crate::api::cluster::{
@@ -65,6 +65,7 @@ pub fn status(
     });
     status.members = members;
     status.roll_out = roll_out(&picture);
+    status.proven_settings = proven::recorded(picture.look);
     status.authority = authority(before, observed);
     let auth = observed.credentials.auth.and_then(|auth| match auth {
         Auth::Off => Some("Disabled"),
@@ -596,7 +597,8 @@ fn roll_out(picture: &Picture) -> Option<RollOutStatus> {
     let goes_on = !waiting.is_empty()
         || observed.trial.as_ref().is_some_and(|pod| pod.starts_from.is_none() || !tries_backup)
         || just_ended;
-    goes_on.then_some(RollOutStatus { waiting, target, raft_index })
+    let failed = proven::failed(picture.look);
+    goes_on.then_some(RollOutStatus { waiting, target, failed, raft_index })
 }
 
 /// State of the authorities for the status. It stays as it is if they cannot be read.

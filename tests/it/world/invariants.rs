@@ -233,7 +233,14 @@ const RESTART: [&str; 8] =
 /// Remembers the spec from which a Pod was created.
 pub(crate) fn created(world: &mut World, pod: &str) {
     let pod: Value = serde_json::from_str(pod).unwrap();
-    let spec = world.cluster().map(|cluster| cluster["spec"].clone()).unwrap_or_default();
+    let mut spec = world.cluster().map(|cluster| cluster["spec"].clone()).unwrap_or_default();
+    let etcd = &pod["spec"]["containers"][0];
+    // After a failed trial a Pod gets the resources of an earlier spec.
+    let is_tried = world.api.get("Pod", &names::trial(super::CLUSTER)).is_some()
+        || world.cluster().is_some_and(|cluster| cluster["status"]["rollOut"]["failed"].is_string());
+    if is_tried && !spec["resources"].is_null() {
+        spec["resources"] = etcd["resources"].clone();
+    }
     world.witness.specs.insert(uid_of(&pod).to_owned(), spec);
 }
 

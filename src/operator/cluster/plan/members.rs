@@ -13,7 +13,7 @@ use super::super::observed::{Look, Observed};
 use super::super::version::of_joiner;
 use super::roster::{Member, Roster};
 use super::turnover::{Joiners, learners_at_once, leaving};
-use super::{Ensure, Finding, Plan, Step, apart, budget, growth, is_ours, owns, replacement};
+use super::{Ensure, Finding, Plan, Step, apart, budget, growth, is_ours, owns, proven, replacement};
 use crate::api::backup::StartFrom;
 use crate::api::quantity::parse_bytes;
 use crate::api::reason::Reason;
@@ -94,7 +94,7 @@ impl<'a> Instance<'a> {
             listed: roster.and_then(|roster| roster.member(name)),
             joins,
             leaves: leaving.iter().any(|member| member.name == name),
-            own: joins.then(|| of_joiner(look)).flatten(),
+            own: joins.then(|| of_joiner(look)).flatten().or_else(|| proven::instead(look)),
         }
     }
 

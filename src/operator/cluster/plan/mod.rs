@@ -33,6 +33,7 @@ mod hibernation;
 mod leftovers;
 mod members;
 pub(super) mod membership;
+pub(super) mod proven;
 mod records;
 pub(super) mod repair;
 pub(super) mod replacement;

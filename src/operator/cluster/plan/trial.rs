@@ -49,7 +49,7 @@ pub(super) fn is_proven(roster: &Roster, plan: &mut Plan) -> bool {
 
 /// Whether a member runs with the current spec, and with the etcd that this names. A Pod that was made anew before the trial
 /// may have another one in its image, and one that waits for its resources shows nothing about them.
-fn runs_spec(look: Look, name: &str) -> bool {
+pub(super) fn runs_spec(look: Look, name: &str) -> bool {
     let Look { desired, observed } = look;
     let answer = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
     let is_another = answer
