@@ -13,7 +13,7 @@ use quorate::operator::cluster::observed::{Observed, Record};
 use quorate::operator::cluster::plan::{Ensure, Finding, Plan, Step, plan};
 use quorate::operator::cluster::quota::fitting;
 use quorate::operator::cluster::settings;
-use quorate::operator::cluster::status::status;
+use quorate::operator::cluster::status::{differs, status};
 use serde_json::{Value, json};
 
 use crate::plan::{created, desired, healthy, pod, with_status};
@@ -504,4 +504,60 @@ fn a_member_that_waits_for_its_resources_proves_nothing() {
         (with(&edited(&spec)).settings, Some("there is no room".to_owned()));
     waiting.restart_requested = true;
     assert_eq!(requested(&spec, &observed), much);
+}
+
+/// Checks that a message of the plan has these words.
+fn says(spec: &Desired, observed: &Observed, words: &str) {
+    let findings = plan(spec, observed).findings;
+    assert!(findings.iter().any(|finding| finding.message.contains(words)), "{words}: {findings:?}");
+}
+
+#[test]
+fn a_pod_that_does_not_start_names_the_field_to_correct() {
+    let spec = edited(&json!({"logLevel": "Warn"}));
+    let guard_image = Some("quorate:test".to_owned());
+    let down = MemberPod { ready: false, running: false, guard_image, ..with(&spec) };
+    let pulls = |image: &str| MemberPod { waiting: Some(format!("ErrImagePull: {image}")), ..down.clone() };
+    let ended = |exit, line: &str| {
+        let end = GuardReport { exit: Some(exit), lines: vec![line.to_owned()], ..GuardReport::default() };
+        MemberPod { last_exit: Some(end), ..down.clone() }
+    };
+    for (pod, words) in [
+        (pulls("etcd:v3.6.16"), "spec.image"),
+        (pulls("quorate:test"), "`image` of Quorate's chart"),
+        (ended(2, "flag provided but not defined: -no-such-flag"), "Correct spec.extraArgs"),
+        (MemberPod { out_of_memory: true, ..ended(137, "OOMKilled") }, "memory in spec.resources"),
+    ] {
+        says(&spec, &tried(running(), Some(pod.clone())), words);
+        let mut observed = running();
+        observed.pods.insert("main-1".to_owned(), pod);
+        observed.survey.remove("main-1");
+        says(&spec, &observed, words);
+    }
+    says(&spec, &tried(running(), Some(without_room(down))), "edit spec.resources alone first");
+}
+
+#[test]
+fn a_first_start_that_takes_long_names_the_port_of_the_peers() {
+    let mut observed = running();
+    observed.record = Record { bootstrap: observed.record.bootstrap, ..Record::default() };
+    for (name, pod) in &mut observed.pods {
+        (pod.ready, pod.running_since) = (false, Some(observed.now - jiff::SignedDuration::from_mins(2)));
+        observed.volumes.insert(name.clone(), crate::plan::volume(name, None));
+        observed.survey.insert(name.clone(), Err("no answer".to_owned()));
+    }
+    says(&edited(&json!({})), &observed, "port 2380");
+}
+
+#[test]
+fn a_volume_that_does_not_grow_names_a_cure() {
+    let mut observed = running();
+    observed.volumes.get_mut("main-2").unwrap().capacity = Some(4 << 30);
+    says(&edited(&json!({})), &observed, "kubectl quorate replace main");
+}
+
+#[test]
+fn the_status_shows_the_first_writes() {
+    let at = |revision| EtcdClusterStatus { revision: Some(revision), ..EtcdClusterStatus::default() };
+    assert!(differs(&at(1), &at(8)) && !differs(&at(100), &at(108)));
 }

@@ -270,7 +270,7 @@ async fn attempt(
             }
             Err(error) if error.is_refusal() => {
                 context.metrics.refused("EtcdCluster");
-                Finding::refused(desired, &name, &refusal(&error), &error.cure())
+                refused_write(desired, kind, &name, &error)
             }
             Err(error) => return Err(error),
         };
@@ -286,6 +286,18 @@ async fn attempt(
         applied.lacking.insert((kind, name));
     }
     Ok(false)
+}
+
+/// The message about a refused write. A Pod that fails Kubernetes' validation does not become valid by waiting.
+fn refused_write(desired: &Desired, kind: &str, name: &str, error: &ApplyError) -> Finding {
+    let is_invalid = matches!(
+        error,
+        ApplyError::Refused { verb: "create", source: kube::Error::Api(status), .. } if status.code == 422
+    );
+    Finding {
+        stalled: is_invalid && kind == "Pod",
+        ..Finding::refused(desired, name, &refusal(error), &error.cure())
+    }
 }
 
 /// Whether a step concerns a member whose objects are missing or incomplete. For the removal of a member only its
@@ -668,4 +680,21 @@ async fn set_auth(
             chain(&error)
         ))),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::operator::cluster::desired::tests::desired;
+
+    #[test]
+    fn an_invalid_pod_needs_a_user_at_once() {
+        let stalls = |code: u16| {
+            let status = json!({"status": "Failure", "code": code, "reason": "", "message": "no"});
+            let source = kube::Error::Api(serde_json::from_value(status).unwrap());
+            let error = ApplyError::Refused { verb: "create", what: "Pod main-0".to_owned(), source };
+            refused_write(&desired(&json!({}), "quorate:1"), "Pod", "main-0", &error).stalled
+        };
+        assert!(stalls(422) && !stalls(403));
+    }
 }

@@ -159,7 +159,7 @@ async fn carry_out(
     let mut findings = [refusals, plan.findings].concat();
     findings.extend(applied.as_ref().ok().and_then(|applied| applied.refused.clone()));
     findings.sort_by_key(|finding| !finding.stalled);
-    let after = status::status(&before, desired, observed, &findings, context.now());
+    let mut after = status::status(&before, desired, observed, &findings, context.now());
     measure(context, object, &after, Some((desired, observed)));
     let asleep = observed.pods.is_empty()
         && observed.trial.is_none()
@@ -171,6 +171,10 @@ async fn carry_out(
     publish(context, object, notes).await;
     let chosen = |status: &EtcdClusterStatus| status.version.as_ref().map(|version| version.resolved.clone());
     let decided = before.version.is_some() && chosen(&before) != chosen(&after);
+    // The next pass follows at once, so the revision is worth no write in this one.
+    if applied.as_ref().is_ok_and(|applied| applied.changed) {
+        after.revision = before.revision.or(after.revision);
+    }
     write_status(context, object, after).await?;
     if applied?.changed || decided {
         return Ok(Pass::Again);

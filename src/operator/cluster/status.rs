@@ -153,15 +153,17 @@ pub fn differs(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
         status
     };
     still(before) != still(after)
-        || moved(before.revision, after.revision)
+        || moved(before.revision, after.revision, 0)
         || before.members.iter().zip(&after.members).any(|(before, after)| {
-            moved(before.raft_index, after.raft_index) || moved(before.db_size, after.db_size)
+            // The index also rises without a write of a client.
+            moved(before.raft_index, after.raft_index, 100) || moved(before.db_size, after.db_size, 0)
         })
 }
 
-fn moved(before: Option<i64>, after: Option<i64>) -> bool {
+/// Whether a number has changed by more than a tenth of itself, and of `least`.
+fn moved(before: Option<i64>, after: Option<i64>, least: u64) -> bool {
     match (before, after) {
-        (Some(before), Some(after)) => before.abs_diff(after) * 10 > before.unsigned_abs().max(100),
+        (Some(before), Some(after)) => before.abs_diff(after) * 10 > before.unsigned_abs().max(least),
         (before, after) => before != after,
     }
 }

@@ -24,6 +24,9 @@ use crate::operator::names;
 /// The member ID in an alarm that etcd raises for no particular member.
 const NOBODY: &str = "0";
 
+/// Time within which the members of a first start find each other.
+const FORMING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+
 pub(super) fn rule(look: Look, roster: Option<&Roster>, plan: &mut Plan) {
     let Look { desired, observed } = look;
     plan.findings.extend(storage_class(look));
@@ -80,12 +83,17 @@ fn pod_finding(observed: &Observed, name: &str, pod: &MemberPod) -> Option<Findi
             Reason::ImagePullFailed,
             Some(name),
             format!(
-                "The image of {name} cannot be pulled ({waiting}). The kubelet keeps retrying. Correct spec.version or spec.image, let the node reach the registry, or load the image into it."
+                "The image of {name} cannot be pulled ({waiting}). The kubelet keeps retrying. Correct {}, let the node reach the registry, or load the image into it.",
+                image_field(pod, waiting)
             ),
         ));
     }
     let first_start = observed.record.cluster_id.is_none() || observed.record.joining.contains(name);
-    if first_start && pod.last_exit.is_none() {
+    // A member that joins or restores a backup needs as long as its data take.
+    let is_late = observed.record.cluster_id.is_none()
+        && observed.pods.len() > 1
+        && pod.running_since.is_some_and(|since| observed.now.duration_since(since) >= FORMING);
+    if first_start && pod.last_exit.is_none() && !is_late {
         return None; // It is starting for the first time, so nothing is wrong yet.
     }
     if let Some(report) = pod.standing_exit().filter(|_| pod.failure() == Some(Failure::BadFlags)) {
@@ -109,6 +117,8 @@ fn pod_finding(observed: &Observed, name: &str, pod: &MemberPod) -> Option<Findi
         Some(report) if pod.ended_recently || !pod.running => {
             let advice = if pod.failure() == Some(Failure::DiskFull) {
                 "Its volume is full: raise spec.storage.size. The kubelet keeps restarting it until there is space"
+            } else if pod.out_of_memory {
+                "It has run out of memory: raise the memory in spec.resources. The kubelet keeps restarting it"
             } else {
                 "The kubelet restarts it. See `kubectl quorate explain EtcdFailed`"
             };
@@ -125,7 +135,7 @@ fn pod_finding(observed: &Observed, name: &str, pod: &MemberPod) -> Option<Findi
         Some(_) | None => (
             Reason::MemberDown,
             format!(
-                "{name} does not answer: {silence}. After a start etcd answers only when a majority of the members runs. If the others run, check its log and its node."
+                "{name} does not answer: {silence}. After a start etcd answers only when a majority of the members runs. If the others run, check its log, its node, and that NetworkPolicies let the members reach each other on port 2380."
             ),
         ),
     };
@@ -187,6 +197,30 @@ fn refused(name: &str, report: &super::super::member_pod::GuardReport) -> Findin
         report.sentence().trim_end_matches('.')
     );
     Finding { reason, member: Some(name.to_owned()), message, stalled }
+}
+
+/// Where users set the image that the kubelet cannot pull.
+fn image_field(pod: &MemberPod, waiting: &str) -> &'static str {
+    if pod.guard_image.as_deref().is_some_and(|guard| waiting.contains(guard)) {
+        "the value `image` of Quorate's chart, from which the guard comes"
+    } else {
+        "spec.version or spec.image"
+    }
+}
+
+/// What users can do about a failed trial.
+fn cure_of_trial(pod: &MemberPod) -> String {
+    if pod.finds_no_room() {
+        return "That Pod needs room beside the members. Make room on a node, request less in spec.resources, edit spec.resources alone first (members get them while they run)".to_owned();
+    }
+    let field = match pod.waiting.as_deref() {
+        Some(waiting) if is_image_trouble(waiting) => image_field(pod, waiting),
+        _ if pod.unschedulable.is_some() => "spec.placement",
+        _ if pod.out_of_memory => "the memory in spec.resources",
+        _ if pod.failure() == Some(Failure::BadFlags) => "spec.extraArgs",
+        _ => "spec.image, spec.extraArgs or spec.podTemplate",
+    };
+    format!("Correct {field}")
 }
 
 fn is_image_trouble(waiting: &str) -> bool {
@@ -269,8 +303,11 @@ fn growing_volumes(look: Look) -> Option<Finding> {
     let grows = |name: &&String| observed.volumes.get(*name).is_some_and(Volume::grows);
     let growing: Vec<&str> = members.iter().filter(grows).map(String::as_str).collect();
     (!growing.is_empty()).then(|| {
-        let message =
-            format!("The storage driver has not enlarged these volumes yet: {}.", growing.join(", "));
+        let message = format!(
+            "The storage driver has not enlarged these volumes yet: {}. If that lasts, `kubectl describe pvc` says why; a member gets a new volume by kubectl quorate replace {} MEMBER.",
+            growing.join(", "),
+            desired.name
+        );
         Finding::waiting(Reason::VolumeGrowing, None, message)
     })
 }
@@ -347,10 +384,13 @@ fn roll_out(look: Look) -> Option<Finding> {
     let due: Vec<(&str, Cause)> =
         pods.iter().filter_map(|(name, pod)| Some((*name, restart::cause(look, name, pod)?))).collect();
     let trial = names::trial(&desired.name);
-    if let Some(why) = observed.trial.as_ref().filter(|_| !due.is_empty()).and_then(trial::failure) {
+    if let Some(pod) = observed.trial.as_ref().filter(|_| !due.is_empty())
+        && let Some(why) = trial::failure(pod)
+    {
         let message = format!(
-            "etcd does not start with this spec: {}. It was tried in the Pod {trial}, and no member was restarted for it. Correct the spec, or take the edit back.",
+            "etcd does not start with this spec: {}. It was tried in the Pod {trial}, and no member was restarted for it. {}, or take the edit back.",
             why.trim_end_matches('.'),
+            cure_of_trial(pod),
         );
         return Some(Finding::stalled(Reason::RollOutStopped, None, message));
     }
