@@ -9,15 +9,25 @@ use super::search::search;
 use super::story::{Act, CLASSES, LEVELS, MEMORY, VERSIONS};
 
 const SEQUENCES: u64 = 200;
+/// One sequence in so many uses certificates, since that takes four times as long.
+const TLS: u64 = 10;
+/// In one of so many sequences volumes and quota grow.
+const QUOTA: u64 = 3;
 
 /// Edits with pauses of up to half a minute, in which the operator works, and then the spec as it was.
 fn sequence(seed: u64) -> Vec<Act> {
     let random = &mut StdRng::seed_from_u64(seed);
     let (replicas, version) = (*[1, 3, 3, 5].choose(random).unwrap(), *VERSIONS.choose(random).unwrap());
-    let mut acts = vec![Act::Create(replicas, version, false), Act::Settle];
+    let mut acts = vec![Act::Create(replicas, version, seed.is_multiple_of(TLS)), Act::Settle];
     for _ in 0..random.random_range(2..8) {
         acts.push(any_edit(random));
         acts.extend(pause(random, 30));
+    }
+    if seed.is_multiple_of(QUOTA) {
+        // The CRD accepts this quota only with the larger volumes, and they cannot shrink again.
+        let at = StdRng::seed_from_u64(!seed).random_range(2..acts.len());
+        acts.splice(at..at, [Act::Size("16Gi"), Act::Quota("10Gi")]);
+        acts.push(Act::Quota("2Gi"));
     }
     // While a cluster sleeps, the CRD refuses another version.
     acts.push(Act::Asleep(false));

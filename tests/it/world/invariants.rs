@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate::api::quantity::parse_bytes;
 use quorate::etcd::identity::bootstrap_member_id;
 use quorate::etcd::membership::Call;
 use quorate::etcd::quorum::quorum;
@@ -240,6 +241,13 @@ pub(crate) fn created(world: &mut World, pod: &str) {
         || world.cluster().is_some_and(|cluster| cluster["status"]["rollOut"]["failed"].is_string());
     if is_tried && !spec["resources"].is_null() {
         spec["resources"] = etcd["resources"].clone();
+    }
+    // It keeps the members' quota until volumes and database are known to fit that of the spec.
+    let quota = spec["quotaBackend"].as_str().and_then(|quota| parse_bytes(quota).ok());
+    if quota
+        .is_some_and(|bytes| !etcd["command"].to_string().contains(&format!("--quota-backend-bytes={bytes}")))
+    {
+        spec["quotaBackend"] = Value::Null;
     }
     world.witness.specs.insert(uid_of(&pod).to_owned(), spec);
 }
