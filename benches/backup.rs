@@ -52,9 +52,9 @@ struct Plan {
 async fn follow(etcd: &Etcd, folder: &Path) -> Running {
     let mut command = quorate(&["follow", "--endpoints", &etcd.url(etcd.address(0)), "."], folder);
     let agent = Running::start(command.stdout(Stdio::null()));
-    until("it has a snapshot", async || kept(folder) > 0 || snapshots(folder) > 0).await;
-    // Its watch begins at once after that.
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    until("it has a snapshot", async || snapshots(folder) > 0).await;
+    let head = etcd.put("/begun", "").await;
+    until("it has caught up", async || kept(folder) >= head).await;
     agent
 }
 
@@ -131,11 +131,11 @@ async fn puts(etcd: &Etcd, rate: u32, length: Duration) -> (Vec<(i64, Instant)>,
     (done.into_iter().map(|(revision, sent, _)| (revision, sent)).collect(), late)
 }
 
-/// When each revision was the last one in the folder.
-async fn looks(folder: std::path::PathBuf) -> Vec<(i64, Instant)> {
-    let mut seen = vec![(kept(&folder), Instant::now())];
-    // The tail has no changes any more.
-    while seen.last().is_none_or(|(_, at)| at.elapsed() < Duration::from_secs(12)) {
+/// When each revision was the last one in the folder, until it has so many more.
+async fn looks(folder: std::path::PathBuf, more: u32) -> Vec<(i64, Instant)> {
+    let (mut seen, end) = (vec![(kept(&folder), Instant::now())], kept(&folder) + i64::from(more));
+    while let Some((_, at)) = seen.last().filter(|(last, _)| *last < end) {
+        assert!(at.elapsed() < Duration::from_mins(1), "no more changes are kept");
         tokio::time::sleep(Duration::from_millis(50)).await;
         let now = kept(&folder);
         if seen.last().is_some_and(|(last, _)| now > *last) {
@@ -155,24 +155,37 @@ fn oldest(sent: &[(i64, Instant)], seen: &[(i64, Instant)]) -> f64 {
     ages.fold(0.0, f64::max)
 }
 
+/// The files that are new after this time, projected to 30 days. Each is one request to a bucket.
+fn monthly(folder: &Path, before: &[String], length: Duration) -> String {
+    let new = names(folder).into_iter().filter(|name| !before.contains(name));
+    let sizes: Vec<u64> = new.map(|name| folder.join(name).metadata().unwrap().len()).collect();
+    let times = 30 * 24 * 3600 / length.as_secs();
+    format!("{} requests, {} GiB", sizes.len() as u64 * times, (sizes.iter().sum::<u64>() * times) >> 30)
+}
+
 async fn live(plan: &Plan, etcd: &Etcd, folder: &Path, text: &mut String, missed: &mut Vec<String>) -> f64 {
     let mut memory = 0.0_f64;
     for rate in &plan.rates {
         let (mut without, mut with, mut age) = (Vec::new(), Vec::new(), 0.0_f64);
+        let mut cost = String::new();
         for _ in 0..plan.runs {
             without.push(puts(etcd, *rate, plan.length).await.1);
             let agent = follow(etcd, folder).await;
-            let seen = tokio::spawn(looks(folder.to_owned()));
+            let before = names(folder);
+            let seen =
+                tokio::spawn(looks(folder.to_owned(), rate * u32::try_from(plan.length.as_secs()).unwrap()));
             let (sent, late) = puts(etcd, *rate, plan.length).await;
             with.push(late);
             age = age.max(oldest(&sent, &seen.await.unwrap()));
             memory = memory.max(memory::peak(agent.0.id()));
+            cost = monthly(folder, &before, plan.length);
         }
         let (without, with) = (Spread::of(without.into_iter()), Spread::of(with.into_iter()));
         let ratio = with.median / without.median;
         let line = format!(
             "| 99th percentile of puts, {rate} a second, ms | {:.1} ({:.1}–{:.1}) | {:.1} ({:.1}–{:.1}) | {ratio:.2} | {LATENCY} |\n\
-             | oldest change that was not kept, {rate} a second, s | | {age:.1} | | {AGE} |",
+             | oldest change that was not kept, {rate} a second, s | | {age:.1} | | {AGE} |\n\
+             | written in 30 days, {rate} a second | | {cost} | | |",
             without.median, without.least, without.most, with.median, with.least, with.most
         );
         println!("{line}");

@@ -26,7 +26,7 @@ use shared::{Bench, until};
 /// Runs of each side.
 const RUNS: usize = 5;
 /// Largest allowed ratio.
-const BUDGET: f64 = 1.25;
+const BUDGET: f64 = 1.1;
 const FLOOR: &str = "benches/floor-statefulset.yaml";
 const OURS: &str = "deploy/examples/cluster.yaml";
 

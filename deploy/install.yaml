@@ -899,7 +899,7 @@ spec:
                   rule: self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1m')
               quotaBackend:
                 default: 2Gi
-                description: "Maximum size of the database, as a whole number with Ki, Mi, Gi or Ti, or as a number of bytes. At this size etcd raises the alarm NOSPACE and refuses writes. It must be at least 16Mi and smaller than storage.size; a quarter of storage.size leaves enough room for etcd's log and a copy of the database. etcd recommends at most 8Gi. Default: 2Gi. An edit restarts the members one at a time."
+                description: "Maximum size of the database, as a whole number with Ki, Mi, Gi or Ti, or as a number of bytes. At this size etcd raises the alarm NOSPACE and refuses writes. It must be at least 16Mi and smaller than storage.size; a quarter of storage.size leaves enough room for etcd's log and a copy of the database. etcd recommends at most 8Gi. Default: 2Gi. An edit restarts the members one at a time; a lower quota waits until the database fits into it."
                 maxLength: 16
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
@@ -1057,6 +1057,9 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                    x-kubernetes-validations:
+                    - message: time must name the day and the zone. Use one such as 2026-12-24T14:03:00Z.
+                      rule: self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]+(Z|[+-][0-9:]+)$')
                 required:
                 - store
                 type: object
@@ -1388,6 +1391,13 @@ spec:
                 description: Name of the leader.
                 nullable: true
                 type: string
+              memberQuota:
+                description: >-
+                  Quota in bytes that the members have, or had last. They keep it while
+                  quotaBackend is too large for their volumes or too small for their data.
+                format: int64
+                nullable: true
+                type: integer
               members:
                 description: The members.
                 items:
@@ -1464,6 +1474,13 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              provenSettings:
+                description: >-
+                  Version, image, extraArgs, resources and podTemplate of the last spec with
+                  which a member has served, as JSON. New Pods get them while the present spec has
+                  failed its trial.
+                nullable: true
+                type: string
               raftTerm:
                 description: Raft term of the leader. It rises with every election.
                 format: int64
@@ -1502,6 +1519,10 @@ spec:
                   member waits for its restart.
                 nullable: true
                 properties:
+                  failed:
+                    description: Hash of the Pod template, if it has failed its trial.
+                    nullable: true
+                    type: string
                   raftIndex:
                     description: Raft index at which the roll-out began.
                     format: int64
@@ -3127,6 +3148,32 @@ spec:
                 description: The current state in one sentence.
                 nullable: true
                 type: string
+              windows:
+                description: "With continuous: the revisions that could come back when the last backup was made, at most the last ten ranges. Between two ranges changes are missing."
+                items:
+                  description: Revisions without a gap.
+                  properties:
+                    firstRevision:
+                      description: The first revision.
+                      format: int64
+                      type: integer
+                    from:
+                      description: Time of the first revision.
+                      type: string
+                    lastRevision:
+                      description: The last revision.
+                      format: int64
+                      type: integer
+                    to:
+                      description: Time of the last revision, or up to ten seconds before.
+                      type: string
+                  required:
+                  - firstRevision
+                  - from
+                  - lastRevision
+                  - to
+                  type: object
+                type: array
             type: object
         required:
         - spec
@@ -3439,6 +3486,32 @@ spec:
                 description: The current state in one sentence.
                 nullable: true
                 type: string
+              windows:
+                description: "With continuous: the revisions that could come back when the last backup was made, at most the last ten ranges. Between two ranges changes are missing."
+                items:
+                  description: Revisions without a gap.
+                  properties:
+                    firstRevision:
+                      description: The first revision.
+                      format: int64
+                      type: integer
+                    from:
+                      description: Time of the first revision.
+                      type: string
+                    lastRevision:
+                      description: The last revision.
+                      format: int64
+                      type: integer
+                    to:
+                      description: Time of the last revision, or up to ten seconds before.
+                      type: string
+                  required:
+                  - firstRevision
+                  - from
+                  - lastRevision
+                  - to
+                  type: object
+                type: array
             type: object
         required:
         - spec
@@ -3656,6 +3729,16 @@ spec:
       terminationGracePeriodSeconds: 20
       nodeSelector:
         kubernetes.io/os: linux
+      affinity:
+        nodeAffinity:
+          # Only preferred, since an image of your own may have another architecture.
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              preference:
+                matchExpressions:
+                  - key: kubernetes.io/arch
+                    operator: In
+                    values: [amd64, arm64]
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

@@ -203,6 +203,11 @@ pub struct BackupStatus {
     /// The last proven backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<BackupMade>,
+    /// With continuous: the revisions that could come back when the last backup was made, at most the last ten ranges. Between two
+    /// ranges changes are missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub windows: Vec<BackupWindow>,
     /// The last test whether a backup can be restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
@@ -235,6 +240,20 @@ pub struct BackupMade {
     pub size: String,
     /// How it was compared with another member.
     pub proof: String,
+}
+
+/// Revisions without a gap.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupWindow {
+    /// The first revision.
+    pub first_revision: i64,
+    /// The last revision.
+    pub last_revision: i64,
+    /// Time of the first revision.
+    pub from: String,
+    /// Time of the last revision, or up to ten seconds before.
+    pub to: String,
 }
 
 /// A test in which a backup was restored.
@@ -294,6 +313,7 @@ pub struct StartFrom {
     /// The same by its time, such as 2026-12-24T14:03:00Z. Default: that of the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
+    #[x_kube(validation = has_day_and_zone())]
     pub time: Option<String>,
     /// Cluster ID of an existing cluster whose present data are given up for the backup, as status.clusterID shows it. The cluster
     /// must sleep first (state: Hibernated). The volumes with the present data are kept. The new cluster has another ID, so this
@@ -330,6 +350,11 @@ pub struct BackupStore {
 fn is_one_moment() -> Rule {
     Rule::new("[has(self.file), has(self.revision), has(self.time)].filter(set, set).size() <= 1")
         .message("startFrom names one state. Use one of file, revision and time.")
+}
+
+fn has_day_and_zone() -> Rule {
+    Rule::new("self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]+(Z|[+-][0-9:]+)$')")
+        .message("time must name the day and the zone. Use one such as 2026-12-24T14:03:00Z.")
 }
 
 fn is_one_place() -> Rule {

@@ -62,7 +62,7 @@ pub(super) fn record_name((revision, place): Revision, deleted: bool) -> Vec<u8>
 }
 
 /// Reads the name of a record: 8 bytes, `_`, 8 bytes, and `t` if the key was deleted.
-fn revision(name: &[u8]) -> Option<(Revision, bool)> {
+pub(super) fn revision(name: &[u8]) -> Option<(Revision, bool)> {
     let number = |from: usize| Some(i64::from_be_bytes(name.get(from..from + 8)?.try_into().ok()?));
     let deleted = match name.get(17..)? {
         b"" => false,

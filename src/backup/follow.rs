@@ -4,12 +4,13 @@
 //! that is kept. etcd has the history until it is compacted.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::time::Duration;
 
-use etcd_client::{Client, Error, LeaseClient, WatchOptions};
+use etcd_client::{Client, Error, LeaseClient, WatchOptions, WatchResponse};
 use jiff::Timestamp;
 use prost::Message as _;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::contents::KeyValue;
 use super::log::{Entry, Piece, text};
@@ -19,12 +20,12 @@ use super::store::{Store, StoreError};
 /// Changes are kept so long after the first one.
 const PAUSE: Duration = Duration::from_secs(8);
 /// A file has no more bytes than this, apart from its last revision.
-const MOST_BYTES: usize = 16 << 20;
-/// How exactly a moment can be named.
-const EXACTLY: i64 = 1000;
+const MOST_BYTES: usize = 4 << 20;
+/// How exactly a moment can be named, in milliseconds.
+const EXACTLY: i64 = 10;
 /// Largest answer of a watch: etcd sends up to a thousand revisions in one.
 const ANSWER: usize = 1 << 30;
-/// How long etcd may take to tell the time to live of a lease.
+/// How long etcd may take to begin the watch, or to tell the time to live of a lease.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// What a lease gets that has ended before it was asked for.
 const ENDED_SECONDS: i64 = 60;
@@ -37,6 +38,9 @@ pub enum FollowError {
     /// etcd has compacted what comes next. A new snapshot is needed.
     #[error("etcd has compacted its history up to revision {0}, before it was kept")]
     Compacted(i64),
+    /// The watch has left a revision out, as after a restore that has raised the revision. A new snapshot is needed.
+    #[error("etcd has not sent revision {0}")]
+    Skipped(i64),
     /// The watch has ended.
     #[error("the watch has ended")]
     Etcd(#[from] Error),
@@ -61,12 +65,13 @@ pub struct Start {
 struct Pending {
     entries: Vec<Entry>,
     bytes: usize,
-    /// First and last revision.
-    revisions: Option<(i64, i64)>,
+    /// The revision before the first one, and the last one.
+    kept: i64,
+    last: i64,
     /// When the first one was seen, and the last time that is written, in milliseconds since 1970.
     begins: i64,
     timed: i64,
-    /// When they must be kept.
+    /// When they must be kept; `None` while there are none.
     due: Option<Instant>,
 }
 
@@ -77,65 +82,55 @@ pub async fn follow(
     series: &Series,
     start: Start,
     tell: impl Fn(i64),
-) -> FollowError {
-    match run(client, store, series, start, tell).await {
-        Err(error) => error,
-        Ok(()) => FollowError::Etcd(Error::WatchError("etcd has closed it".to_owned())),
-    }
-}
-
-async fn run(
-    client: &Client,
-    store: &Store,
-    series: &Series,
-    start: Start,
-    tell: impl Fn(i64),
-) -> Result<(), FollowError> {
-    let mut kept = start.kept;
+) -> Result<Infallible, FollowError> {
     // It begins with the last revision that is kept. Of that one nothing can be missed, while releases before 3.4.34 and
     // 3.5.16 lose deletes of the first revision if history is compacted up to it.
-    let options = WatchOptions::new().with_from_key().with_start_revision(kept.max(1)).with_fragment();
+    let options = WatchOptions::new().with_from_key().with_start_revision(start.kept.max(1)).with_fragment();
     let mut watches = client.watch_client().max_decoding_message_size(ANSWER);
-    let mut stream = watches.watch(vec![0], Some(options)).await?;
-    let (mut pending, mut leases, mut whole) = (Pending::default(), BTreeSet::new(), true);
+    let late = |_| Error::WatchError("etcd does not begin it".to_owned());
+    let mut stream = timeout(PATIENCE, watches.watch(vec![0], Some(options))).await.map_err(late)??;
+    let (mut pending, mut leases, mut whole) = (Pending::after(start.kept), BTreeSet::new(), true);
+    let keep = async |pending: &mut Pending| {
+        if pending.due.is_some() {
+            flush(store, series, std::mem::replace(pending, Pending::after(pending.last))).await?;
+            tell(pending.kept);
+        }
+        Ok::<(), StoreError>(())
+    };
     loop {
-        let due = pending.due;
-        let keep = async {
-            match due {
-                Some(due) => sleep_until(due).await,
-                None => std::future::pending().await,
-            }
-        };
-        let message = tokio::select! {
-            message = stream.message() => message?,
-            () = keep, if whole => {
-                pending = flush(store, series, &mut kept, pending).await?;
-                tell(kept);
+        let message = match pending.due.filter(|_| whole) {
+            Some(due) if due <= Instant::now() => {
+                keep(&mut pending).await?;
                 continue;
             }
+            Some(due) => match timeout_at(due, stream.message()).await {
+                Ok(message) => message,
+                Err(_) => continue,
+            },
+            None => stream.message().await,
         };
-        let Some(answer) = message.map(|message| message.0) else { return Ok(()) };
-        if answer.canceled {
-            return Err(if answer.compact_revision > 0 {
-                FollowError::Compacted(answer.compact_revision)
-            } else {
-                Error::WatchError(answer.cancel_reason).into()
-            });
-        }
+        let answer = match changes(message) {
+            Ok(answer) => answer.0,
+            // If etcd is lost for good, its last changes are here and nowhere else.
+            Err(end) if whole => return Err(keep(&mut pending).await.map_or_else(Into::into, |()| end)),
+            Err(end) => return Err(end),
+        };
         whole = !answer.fragment;
         let now = Timestamp::now().as_millisecond();
         for event in answer.events {
             let (Some(kv), deleted) = (event.kv, event.r#type == 1) else { continue };
-            if kv.mod_revision <= kept {
-                continue;
+            let revision = kv.mod_revision;
+            // Every revision changes a key.
+            if revision > pending.last + 1 {
+                keep(&mut pending).await?;
+                return Err(FollowError::Skipped(pending.last + 1));
             }
-            // After an outage, etcd sends up to a thousand revisions in one answer. Those before this one are whole.
-            if pending.bytes > MOST_BYTES && pending.last() < kv.mod_revision {
-                pending = flush(store, series, &mut kept, pending).await?;
-                tell(kept);
-            }
-            if pending.last() < kv.mod_revision {
-                pending.time(now, if kv.mod_revision <= start.head { start.since } else { 0 });
+            if revision > pending.last {
+                // After an outage, etcd sends up to a thousand revisions in one answer. Those before this one are whole.
+                if pending.bytes > MOST_BYTES {
+                    keep(&mut pending).await?;
+                }
+                pending.begin(revision, now, if revision <= start.head { start.since } else { 0 });
             }
             if leases.len() > LEASES {
                 leases.clear();
@@ -144,61 +139,54 @@ async fn run(
                 let seconds = life(client.lease_client(), kv.lease).await?;
                 pending.entries.push(Entry::Lease(kv.lease, seconds));
             }
-            pending.add(
-                kv.mod_revision,
-                if deleted {
-                    let name = KeyValue { key: kv.key, ..KeyValue::default() };
-                    Entry::Delete(kv.mod_revision, name.encode_to_vec())
-                } else {
-                    Entry::Put(kv.mod_revision, kv.encode_to_vec())
-                },
-            );
+            pending.bytes += kv.encoded_len();
+            pending.entries.push(if deleted {
+                Entry::Delete(revision, KeyValue { key: kv.key, ..KeyValue::default() }.encode_to_vec())
+            } else {
+                Entry::Put(revision, kv.encode_to_vec())
+            });
         }
+    }
+}
+
+/// The answer of a watch that goes on.
+fn changes(message: Result<Option<WatchResponse>, Error>) -> Result<WatchResponse, FollowError> {
+    match message? {
+        None => Err(Error::WatchError("etcd has closed it".to_owned()).into()),
+        Some(answer) if !answer.canceled() => Ok(answer),
+        Some(answer) if answer.compact_revision() > 0 => {
+            Err(FollowError::Compacted(answer.compact_revision()))
+        }
+        Some(answer) => Err(Error::WatchError(answer.0.cancel_reason).into()),
     }
 }
 
 impl Pending {
-    fn last(&self) -> i64 {
-        self.revisions.map_or(0, |(_, last)| last)
+    fn after(kept: i64) -> Self {
+        Self { kept, last: kept, ..Self::default() }
     }
 
-    /// Notes the time of the revision that comes next, if another one than before is worth a note.
-    fn time(&mut self, now: i64, since: i64) {
-        if self.revisions.is_none() {
-            self.begins = now;
-        } else if (now - self.timed).abs() < EXACTLY {
-            return;
+    /// Begins the next revision, and notes its time if that differs from the one before.
+    fn begin(&mut self, revision: i64, now: i64, since: i64) {
+        self.last = revision;
+        if self.due.is_none() {
+            (self.begins, self.due) = (now, Some(Instant::now() + PAUSE));
         }
-        self.timed = now;
-        self.entries.push(Entry::Time(now, since));
-    }
-
-    fn add(&mut self, revision: i64, entry: Entry) {
-        if let Entry::Put(_, record) | Entry::Delete(_, record) = &entry {
-            self.bytes += record.len();
+        if (now - self.timed).abs() >= EXACTLY {
+            self.timed = now;
+            self.entries.push(Entry::Time(now, since));
         }
-        self.entries.push(entry);
-        self.revisions = Some((self.revisions.map_or(revision, |(first, _)| first), revision));
-        self.due.get_or_insert_with(|| Instant::now() + PAUSE);
     }
 }
 
 /// Keeps the changes in a file.
-async fn flush(
-    store: &Store,
-    series: &Series,
-    kept: &mut i64,
-    pending: Pending,
-) -> Result<Pending, FollowError> {
-    let Some((_, last)) = pending.revisions else { return Ok(Pending::default()) };
-    // Every revision changes a key, so none is missing in between.
-    let piece = Piece::new(series, *kept + 1..=last, pending.begins);
+async fn flush(store: &Store, series: &Series, mut pending: Pending) -> Result<(), StoreError> {
+    let Piece { name, .. } = Piece::new(series, pending.kept + 1..=pending.last, pending.begins);
+    pending.entries.insert(0, Entry::Name(name.clone()));
     let mut file = store.begin()?;
     let written = std::io::Write::write_all(file.as_file_mut(), &text(&pending.entries));
-    written.map_err(|source| StoreError::File { what: format!("could not write {}", piece.name), source })?;
-    store.keep(file, &piece.name, true, |_, _| ()).await?;
-    *kept = last;
-    Ok(Pending::default())
+    written.map_err(|source| StoreError::File { what: format!("could not write {name}"), source })?;
+    store.keep(file, &name, true, |_, _| ()).await
 }
 
 /// The time to live with which a lease was granted.

@@ -1,7 +1,8 @@
 //! The changes of a cluster since a snapshot, in files that follow each other.
 //!
-//! A file begins and ends with a whole revision; both are in its name, and the time of the first. It ends with a checksum. Two agents may write the same
-//! revisions: of a revision that is known already, the changes are skipped.
+//! A file begins and ends with a whole revision; both are in its name, and the time of the first. It ends with a checksum.
+//! Two agents may write the same revisions, and the first file of a watch repeats the revision before it: of a revision that
+//! is known already, the changes are skipped.
 
 use std::ops::RangeInclusive;
 
@@ -30,6 +31,8 @@ pub enum Entry {
     Put(i64, Vec<u8>),
     /// A key was deleted in this revision: the same with the key's name only.
     Delete(i64, Vec<u8>),
+    /// The name under which the file was written, and so its cluster and its revisions.
+    Name(String),
 }
 
 /// The file is damaged.
@@ -76,6 +79,7 @@ pub fn text(entries: &[Entry]) -> Vec<u8> {
             Entry::Lease(id, seconds) => (1, *id, *seconds, &[]),
             Entry::Put(revision, record) => (2, *revision, 0, record),
             Entry::Delete(revision, record) => (3, *revision, 0, record),
+            Entry::Name(name) => (4, 0, 0, name.as_bytes()),
         };
         bytes.push(kind);
         bytes.extend(first.to_be_bytes());
@@ -108,6 +112,7 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Entry>, Damaged> {
             1 => Entry::Lease(first, second),
             2 => Entry::Put(first, record),
             3 => Entry::Delete(first, record),
+            4 => Entry::Name(String::from_utf8(record).map_err(|_| Damaged)?),
             _ => return Err(Damaged),
         });
         rest = after.get(end..).unwrap_or_default();
@@ -123,6 +128,7 @@ mod tests {
     #[test]
     fn entries_come_back_and_damage_is_found_wherever_it_is() {
         let entries = vec![
+            Entry::Name("main.log".to_owned()),
             Entry::Time(1_790_000_000_000, 1_780_000_000_000),
             Entry::Lease(-7, 60),
             Entry::Put(12, b"record".to_vec()),

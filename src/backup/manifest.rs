@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::ways::Window;
+
 /// The content of the file.
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
@@ -18,6 +20,9 @@ pub struct Manifest {
     pub proof: String,
     /// Whether it was compared, or there was no other member.
     pub proven: bool,
+    /// Only in the report of a command: the last revisions that can come back, where changes are kept.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub windows: Vec<Window>,
 }
 
 /// Ends the name of such a file.

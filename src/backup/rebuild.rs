@@ -1,7 +1,7 @@
 //! Makes a snapshot of a moment from an older one and the changes since then. Keys and leases are byte for byte what etcd
 //! had stored; users and roles are those of the older snapshot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
@@ -10,7 +10,7 @@ use prost::Message;
 use sha2::{Digest as _, Sha256};
 
 use super::bolt::Damage;
-use super::contents::{KEYS, record_name, used_leases};
+use super::contents::{KEYS, record_name, revision, used_leases};
 use super::inspect::Snapshot;
 use super::log::{Damaged, Entry, parse};
 use super::write::Writer;
@@ -46,8 +46,16 @@ pub enum RebuildError {
     #[error("the snapshot before it cannot be read")]
     Base(#[from] Damage),
     /// A file with changes is damaged.
-    #[error("{0}: {1}")]
-    Log(String, Damaged),
+    #[error("{0}: {1}. Revision {2} is the last one before it")]
+    Log(String, Damaged, i64),
+    /// A file with changes was written under another name.
+    #[error("{0} was written as {1}, so it has other revisions or those of another cluster")]
+    Renamed(String, String),
+    /// A file with changes continues another history.
+    #[error(
+        "{0} has another revision {1} than the files before it, because etcd's data were set back. Name that revision, an earlier one, or a later backup"
+    )]
+    Forked(String, i64),
     /// It is not known when the changes after this revision were made.
     #[error(
         "etcd was not watched at that time, so it is not known when the changes after revision {0} were made. Name a revision"
@@ -65,6 +73,27 @@ pub struct Rebuilt {
     pub revision: i64,
     /// Whether there were later changes than the moment. Otherwise it may lie after the last change that is known.
     pub passed: bool,
+}
+
+/// The last revision that is written. The first file of a watch repeats it, which shows whether it continues the same history.
+#[derive(Default)]
+struct Last {
+    revision: i64,
+    /// Checksums of its records.
+    records: BTreeSet<u32>,
+}
+
+impl Last {
+    fn add(&mut self, revision: i64, record: &[u8]) {
+        if self.revision != revision {
+            *self = Self { revision, ..Self::default() };
+        }
+        self.records.insert(crc32c::crc32c(record));
+    }
+
+    fn contradicts(&self, revision: i64, record: &[u8]) -> bool {
+        self.revision == revision && !self.records.contains(&crc32c::crc32c(record))
+    }
 }
 
 /// Whether each lease of a living key exists. No hash covers them.
@@ -101,12 +130,20 @@ pub fn rebuild(
             for (id, lease) in &leases {
                 bucket.put(id, lease)?;
             }
+        } else if name == KEYS {
+            let mut last = Last::default();
+            old.for_each(&mut |name, record| {
+                // A compaction may have removed some of its records.
+                let is_whole = |at: i64| at == rebuilt.revision && at > base.contents.compacted;
+                if revision(name).is_some_and(|((at, _), _)| is_whole(at)) {
+                    last.add(rebuilt.revision, record);
+                }
+                Ok(bucket.put(name, record)?)
+            })?;
+            let mut put = |name: &[u8], record: &[u8]| bucket.put(name, record);
+            rebuilt = changes(rebuilt, last, pieces, moment, &mut leases, &mut put)?;
         } else {
             old.for_each(&mut |key, value| Ok(bucket.put(key, value)?))?;
-        }
-        if name == KEYS {
-            let mut put = |name: &[u8], record: &[u8]| bucket.put(name, record);
-            rebuilt = changes(rebuilt, pieces, moment, &mut leases, &mut put)?;
         }
         bucket.finish()?;
     }
@@ -118,6 +155,7 @@ pub fn rebuild(
 /// Adds the changes up to the moment.
 fn changes(
     mut rebuilt: Rebuilt,
+    mut last: Last,
     pieces: &[(&str, &Path)],
     moment: Moment,
     leases: &mut BTreeMap<Vec<u8>, Vec<u8>>,
@@ -125,14 +163,17 @@ fn changes(
 ) -> Result<Rebuilt, RebuildError> {
     for (name, piece) in pieces {
         let entries = parse(&std::fs::read(piece)?);
-        let entries = entries.map_err(|damaged| RebuildError::Log((*name).to_owned(), damaged))?;
+        let entries =
+            entries.map_err(|damaged| RebuildError::Log((*name).to_owned(), damaged, rebuilt.revision))?;
         // Another agent may have written the first ones, too.
         let known = rebuilt.revision;
         // Place of a change in its revision, in the order in which etcd has stored them.
-        let (mut last, mut place) = (0, 0);
-        let mut seen = (0, 0);
+        let mut place = 0;
+        let (mut seen, mut is_forked) = ((0, 0), false);
         for entry in entries {
             let (revision, deleted, record) = match entry {
+                Entry::Name(written) if written == *name => continue,
+                Entry::Name(written) => return Err(RebuildError::Renamed((*name).to_owned(), written)),
                 Entry::Time(at, since) => {
                     seen = (at, since);
                     continue;
@@ -156,12 +197,17 @@ fn changes(
             if passed {
                 return Ok(Rebuilt { passed, ..rebuilt });
             }
-            place = if revision == last { place + 1 } else { 0 };
-            last = revision;
-            if revision > known {
-                put(&record_name((revision, place), deleted), &record)?;
-                rebuilt.revision = revision;
+            if revision <= known {
+                is_forked |= last.contradicts(revision, &record);
+                continue;
             }
+            if is_forked {
+                return Err(RebuildError::Forked((*name).to_owned(), known));
+            }
+            place = if revision == rebuilt.revision { place + 1 } else { 0 };
+            put(&record_name((revision, place), deleted), &record)?;
+            last.add(revision, &record);
+            rebuilt.revision = revision;
         }
     }
     Ok(rebuilt)

@@ -1,5 +1,7 @@
 //! Which snapshot and which changes lead to a moment, and what is missing in between.
 
+use serde::{Deserialize, Serialize};
+
 use super::log::Piece;
 use super::rebuild::Moment;
 
@@ -22,7 +24,7 @@ pub struct Base {
 }
 
 /// Revisions without a gap, each of which can come back.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Window {
     /// The first one.
     pub first: i64,
@@ -33,6 +35,29 @@ pub struct Window {
     /// A time before the last one, in milliseconds since 1970.
     pub at: i64,
 }
+
+/// Why a moment cannot come back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Missing {
+    /// No snapshot is old enough.
+    #[error("it is before the oldest backup")]
+    TooEarly,
+    /// The revision is above all that are kept.
+    #[error("etcd never had that revision, or it is not in the store yet")]
+    TooLate,
+    /// There are only snapshots.
+    #[error("there are only backups, without the changes between them")]
+    NoChanges,
+    /// Changes before it are missing.
+    #[error("changes before it are missing")]
+    Gap,
+    /// Later revisions have earlier times.
+    #[error("the clock was set back, so that time came twice. Name a revision")]
+    Twice,
+}
+
+/// A snapshot, and the files that lead on from it.
+pub type Way<'a> = (&'a Base, Vec<&'a Piece>);
 
 /// The files that lead on from a revision, in order, as far as none is missing.
 fn chain(after: i64, pieces: &[Piece]) -> Vec<&Piece> {
@@ -72,47 +97,56 @@ pub fn windows(bases: &[Base], pieces: &[Piece]) -> Vec<Window> {
             first: base.revision,
             last: last.map_or(base.revision, |piece| *piece.revisions.end()),
             since: base.made,
-            at: last.map_or(base.made, |piece| piece.begins),
+            at: last.map_or(base.made, |piece| piece.begins.max(base.made)),
         });
     }
     windows
 }
 
-/// The snapshot and the changes that lead to a moment; `None` if something in between is missing.
-pub fn way<'a>(moment: Moment, bases: &'a [Base], pieces: &'a [Piece]) -> Option<(&'a Base, Vec<&'a Piece>)> {
+/// Whether the cluster of these snapshots existed at a moment. Then no cluster before it has that moment.
+pub fn had_begun(moment: Moment, bases: &[Base]) -> bool {
+    bases.iter().any(|base| match moment {
+        Moment::Revision(revision) => base.revision <= revision,
+        Moment::Time(time) => base.made <= time,
+    })
+}
+
+/// The snapshot and the changes that lead to a moment.
+pub fn way<'a>(moment: Moment, bases: &'a [Base], pieces: &'a [Piece]) -> Result<Way<'a>, Missing> {
     let is_before = |base: &&Base| match moment {
         Moment::Revision(revision) => base.revision <= revision,
         Moment::Time(time) => base.made + SETTLED <= time,
     };
-    let newest = |proven: bool| {
+    let ends =
+        bases.iter().map(|base| base.revision).chain(pieces.iter().map(|piece| *piece.revisions.end()));
+    let end = ends.max().unwrap_or_default();
+    let from_newest = |proven: bool| {
         let fitting = bases.iter().filter(is_before).filter(|base| base.proven || !proven);
-        fitting.max_by_key(|base| (base.revision, base.made))
+        let base = fitting.max_by_key(|base| (base.revision, base.made)).ok_or(Missing::TooEarly)?;
+        Ok((base, needed(moment, base.revision, pieces, end)?))
     };
-    [newest(true), newest(false)].into_iter().flatten().find_map(|base| {
-        let (mut needed, mut reached) = (Vec::<&Piece>::new(), base.revision);
-        for piece in chain(base.revision, pieces) {
-            let is_enough = match moment {
-                Moment::Revision(revision) => reached >= revision,
-                Moment::Time(time) => needed.last().is_some_and(|last| last.begins > time),
-            };
-            if is_enough {
-                break;
+    from_newest(true).or_else(|_: Missing| from_newest(false))
+}
+
+/// The files that lead from the revision `after` to a moment. `end` is the last revision that is kept at all.
+fn needed(moment: Moment, after: i64, pieces: &[Piece], end: i64) -> Result<Vec<&Piece>, Missing> {
+    let mut chain = chain(after, pieces);
+    let last = match moment {
+        Moment::Revision(revision) if revision == after => return Ok(Vec::new()),
+        Moment::Revision(revision) if revision > end => return Err(Missing::TooLate),
+        _ if pieces.is_empty() => return Err(Missing::NoChanges),
+        Moment::Revision(revision) => chain.iter().position(|piece| *piece.revisions.end() >= revision),
+        // The first later file shows that nothing else had happened until then.
+        Moment::Time(time) => match chain.iter().position(|piece| piece.begins > time) {
+            Some(later) if chain.iter().skip(later).any(|piece| piece.begins <= time) => {
+                return Err(Missing::Twice);
             }
-            reached = *piece.revisions.end();
-            needed.push(piece);
-        }
-        let is_there = match moment {
-            Moment::Revision(revision) => reached >= revision,
-            // Nothing tells when the changes of a gap were made, or whether there were any if none were ever kept.
-            Moment::Time(_) if pieces.is_empty() => false,
-            Moment::Time(time) => {
-                let ends = bases.iter().map(|base| base.revision);
-                let ends = ends.chain(pieces.iter().map(|piece| *piece.revisions.end()));
-                needed.last().is_some_and(|last| last.begins > time) || ends.max() <= Some(reached)
-            }
-        };
-        is_there.then_some((base, needed))
-    })
+            None if chain.last().map_or(after, |piece| *piece.revisions.end()) == end => return Ok(chain),
+            later => later,
+        },
+    };
+    chain.truncate(last.ok_or(Missing::Gap)? + 1);
+    Ok(chain)
 }
 
 #[cfg(test)]
@@ -153,19 +187,29 @@ mod tests {
         let bases = [base(10, 50, true), base(40, 300, true)];
         let at = |seconds: i64| {
             let (base, pieces) = way(Moment::Time(seconds * 1000), &bases, &pieces)?;
-            Some((base.revision, pieces.last().map_or(0, |piece| *piece.revisions.end())))
+            Ok((base.revision, pieces.last().map_or(0, |piece| *piece.revisions.end())))
         };
-        assert_eq!(at(55), None, "before the first snapshot was whole");
-        assert_eq!(at(150), Some((10, 30)), "the next file tells that it is over");
-        assert_eq!(at(250), None, "changes 31 to 40 may have been made before or after");
-        assert_eq!(at(350), Some((40, 50)));
-        assert_eq!(at(900), Some((40, 50)), "nothing came later");
-        assert_eq!(way(Moment::Time(900_000), &bases, &[]), None, "no changes were kept");
+        assert_eq!(at(55), Err(Missing::TooEarly), "before the first snapshot was whole");
+        assert_eq!(at(150), Ok((10, 30)), "the next file tells that it is over");
+        assert_eq!(at(250), Err(Missing::Gap), "changes 31 to 40 may have been made before or after");
+        assert_eq!(at(350), Ok((40, 50)));
+        assert_eq!(at(900), Ok((40, 50)), "nothing came later");
+        assert_eq!(way(Moment::Time(900_000), &bases, &[]), Err(Missing::NoChanges));
         let of = |revision| way(Moment::Revision(revision), &bases, &pieces).map(|(base, _)| base.revision);
         assert_eq!(
-            (of(9), of(10), of(30), of(35), of(50), of(51)),
-            (None, Some(10), Some(10), None, Some(40), None)
+            [9, 10, 30, 35, 50, 51].map(of),
+            [Err(Missing::TooEarly), Ok(10), Ok(10), Err(Missing::Gap), Ok(40), Err(Missing::TooLate)]
         );
+    }
+
+    #[test]
+    fn a_time_that_came_twice_is_not_guessed() {
+        let pieces = pieces(&[(11, 20, 100), (21, 30, 300), (31, 40, 200), (41, 50, 400)]);
+        let bases = [base(10, 50, true)];
+        let files = |moment| way(moment, &bases, &pieces).map(|(_, pieces)| pieces.len());
+        let at = |seconds: i64| files(Moment::Time(seconds * 1000));
+        assert_eq!([150, 250, 350].map(at), [Ok(2), Err(Missing::Twice), Ok(4)]);
+        assert_eq!(files(Moment::Revision(35)), Ok(3));
     }
 
     #[test]
@@ -173,6 +217,6 @@ mod tests {
         let pieces = pieces(&[(11, 20, 100)]);
         let bases = [base(10, 50, true), base(15, 120, false), base(30, 130, false)];
         let of = |revision| way(Moment::Revision(revision), &bases, &pieces).map(|(base, _)| base.revision);
-        assert_eq!((of(18), of(30)), (Some(10), Some(30)));
+        assert_eq!((of(18), of(30)), (Ok(10), Ok(30)));
     }
 }

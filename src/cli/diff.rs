@@ -7,7 +7,8 @@ use crate::backup::restore::{Difference, Wanted};
 
 /// Shows every key that differs.
 pub(super) async fn execute(sides: Sides) -> anyhow::Result<Exit> {
-    let Compared { snapshot, difference, .. } = sides.compare().await?;
+    let Some(from) = &sides.from else { return sides.in_a_pod("diff", Vec::new()).await };
+    let Compared { snapshot, difference, .. } = sides.compare(from).await?;
     terminal::print(&report(&difference, snapshot.contents.revision))?;
     let Difference { gone, changed, only_now, leased, .. } = &difference;
     let is_same = gone.is_empty() && changed.is_empty() && only_now.is_empty() && *leased == 0;

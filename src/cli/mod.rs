@@ -65,6 +65,9 @@ enum Command {
     /// Save a snapshot of an etcd in a file and prove it, or check such a file.
     #[command(after_help = EXIT_CODES)]
     Backup(backup::Arguments),
+    /// List the backups of an EtcdCluster, and draw which moments can come back.
+    #[command(after_help = EXIT_CODES)]
+    Backups(backup::schedule::Named),
     /// Show which keys were deleted, changed or added since a snapshot, or since a moment.
     #[command(
         after_help = "Exit codes: 0 no key differs, 1 some differ, 2 failed, 3 wrong usage, 4 forbidden, 5 timed out."
@@ -197,6 +200,7 @@ fn run(arguments: Arguments) -> anyhow::Result<Exit> {
             Command::Replace(arguments) => replace::execute(arguments).await,
             Command::Restart(arguments) => restart::execute(arguments).await,
             Command::Backup(arguments) => backup::execute(arguments).await,
+            Command::Backups(cluster) => cluster.list().await,
             Command::Diff(sides) => diff::execute(sides).await,
             Command::RestoreKeys(arguments) => restore_keys::execute(arguments).await,
             Command::Crds(arguments) => crds::execute(&arguments),

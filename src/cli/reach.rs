@@ -39,7 +39,7 @@ pub(super) struct Target {
     #[command(flatten)]
     endpoints: Endpoints,
     #[command(flatten)]
-    connection: connect::Options,
+    pub(super) connection: connect::Options,
 }
 
 /// Addresses by the names of members, or by their URLs, and the certificate to use.

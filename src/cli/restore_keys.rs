@@ -1,12 +1,14 @@
 //! `restore-keys`: shows how keys differ from those in a snapshot, and writes them back when asked to.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use etcd_client::Client;
 
-use super::backup::moment::When;
 use super::backup::place::Access;
+use super::backup::schedule::Choice;
+use super::backup::when::When;
+use super::problem::Problem;
 use super::reach::{Members, Target};
 use super::terminal::Progress;
 use super::{Exit, backup, terminal};
@@ -39,8 +41,11 @@ pub(super) struct Sides {
     #[arg(value_name = "NAME")]
     name: Option<String>,
     /// The snapshot, from `backup save` or `etcdctl snapshot save`; or a folder or bucket, for the newest one in it.
-    #[arg(long, value_name = "FILE")]
-    from: PathBuf,
+    /// Default: the store of the cluster's EtcdBackupSchedule.
+    #[arg(long, value_name = "FILE", conflicts_with = "schedule")]
+    pub(super) from: Option<PathBuf>,
+    #[command(flatten)]
+    choice: Choice,
     #[command(flatten)]
     when: When,
     /// Only keys that begin so, such as /app/. An empty one means all.
@@ -61,10 +66,20 @@ pub(super) struct Compared {
 }
 
 impl Sides {
+    /// Runs the command `verb` where the backups of the cluster's schedule are.
+    pub(super) async fn in_a_pod(&self, verb: &str, mut flags: Vec<String>) -> anyhow::Result<Exit> {
+        let name = self.name.as_ref().filter(|_| !self.target.is_foreign());
+        let what = "give the NAME of an EtcdCluster, or --from and --endpoints";
+        let name = name.ok_or_else(|| Problem::Usage(what.to_owned()))?;
+        flags.push(format!("--prefix={}", self.prefix));
+        flags.extend(self.when.argument()?);
+        self.choice.find(&self.target.connection, name).await?.run_with_etcd(&[verb, "--from"], flags).await
+    }
+
     /// Compares them.
-    pub(super) async fn compare(self) -> anyhow::Result<Compared> {
-        let Self { name, from, when, prefix, access, target } = self;
-        let file = access.open(&from)?.newest(&when).await?;
+    pub(super) async fn compare(&self, from: &Path) -> anyhow::Result<Compared> {
+        let Self { name, when, prefix, access, target, .. } = self;
+        let file = access.open(from)?.newest(when).await?;
         let snapshot = backup::open(&file.path)?;
         let keys = Keys::under(&snapshot.database, prefix.as_bytes())?;
         let members = target.open(name.as_deref()).await?;
@@ -81,7 +96,13 @@ impl Sides {
 /// Compares, and writes with `--yes`.
 pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { sides, yes, overwrite } = arguments;
-    let Compared { snapshot, difference, mut client, _held } = sides.compare().await?;
+    let Some(from) = &sides.from else {
+        let flags = [yes.then_some("--yes"), overwrite.then_some("--overwrite")];
+        return sides
+            .in_a_pod("restore-keys", flags.into_iter().flatten().map(str::to_owned).collect())
+            .await;
+    };
+    let Compared { snapshot, difference, mut client, _held } = sides.compare(from).await?;
     terminal::print(&report(&difference, snapshot.contents.revision, overwrite))?;
     let mut wanted = difference.gone;
     if overwrite {

@@ -10,7 +10,7 @@ use quorate::api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster};
 use serde_json::{Value, json};
 
 use crate::faults::harm::{Damage, damage};
-use crate::support::{Story, dial, eventually, kubectl, measured, quorate, story};
+use crate::support::{Story, dial, eventually, full, kubectl, measured, quorate, story};
 
 #[tokio::test]
 async fn a_lost_cluster_is_made_anew_from_a_file() {
@@ -26,9 +26,9 @@ async fn a_lost_cluster_is_made_anew_from_a_file() {
         assert!(said.contains("300 keys") && said.contains("has the same data (HashKV "), "{said}");
         let (_, said, _) = quorate(&["status", "main", "-n", &story.namespace]);
         assert!(said.contains("Backup    ") && said.contains(" ago, revision 301, "), "{said}");
-        kubectl(&["apply", "-f", concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/examples/restore-keys.yaml")]);
-        kubectl(&["wait", "--for=condition=complete", "job/main-restore-keys", "--timeout=60s"]);
-        let said = kubectl(&["logs", "job/main-restore-keys"]);
+        let (code, said, wrong) =
+            quorate(&["restore-keys", "main", "--prefix", "/app/", "-n", &story.namespace]);
+        assert_eq!(code, Some(0), "{said}{wrong}");
         assert!(said.contains("Z.db is the newest") && said.contains("0 keys are as they were"), "{said}");
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("main.db").to_str().unwrap().to_owned();
@@ -40,6 +40,8 @@ async fn a_lost_cluster_is_made_anew_from_a_file() {
         clusters.delete("main", &kube::api::DeleteParams::foreground()).await.unwrap();
         eventually("main is gone", async || clusters.get_opt("main").await.unwrap().is_none().then_some(()))
             .await;
+        let (code, said, wrong) = quorate(&["backups", "main", "-n", &story.namespace]);
+        assert!(code == Some(0) && said.contains("  301  "), "{said}{wrong}");
         story.create(json!({})).await;
         story.condition("Ready", "Healthy").await;
         let load = ["restore-keys", "main", "--from", &file, "--prefix", "", "--yes", "-n", &story.namespace];
@@ -153,6 +155,22 @@ async fn a_revision_between_two_backups_comes_back() {
             said.ends_with("Every change since then is kept, too.").then_some(())
         })
         .await;
+        // The same keys, back in the cluster that has lost them.
+        let says = |arguments: &[&str], exit: i32, words: &str| {
+            let (code, said, wrong) = quorate(&[arguments, &["main", "-n", &story.namespace]].concat());
+            assert!(code == Some(exit) && said.contains(words), "{arguments:?}: {said}{wrong}");
+        };
+        let then = format!("--revision={revision}");
+        says(&["diff", &then, "--prefix=key-"], 1, "100 deleted (-)");
+        says(&["restore-keys", &then, "--prefix=key-", "--yes"], 0, "100 keys were written");
+        says(&["backup", "now"], 0, " 100 keys, ");
+        kubectl(&["create", "job", "next", "--from=cronjob/main"]);
+        let schedules = story.api::<EtcdBackupSchedule>();
+        eventually("the status has the kept revisions", async || {
+            let windows = schedules.get("main").await.unwrap().status?.windows;
+            windows.iter().any(|one| one.first_revision == 1 && one.last_revision >= revision).then_some(())
+        })
+        .await;
     })
     .await;
 }
@@ -261,16 +279,19 @@ async fn write_until_the_end(story: &Story) -> Vec<Instant> {
     }
 }
 
-/// Two of three volumes are wiped under load, so no majority can come back. The last member still gives its data.
+/// Two of three volumes are wiped under load, in the long form three of five, so no majority can come back. The last members
+/// still give their data.
 #[tokio::test]
 async fn a_quorum_that_is_lost_for_good_is_replaced_by_the_data_of_the_last_member() {
     story("last-member", async |story| {
-        story.create(json!({})).await;
+        let size = if full() { 5 } else { 3 };
+        let members: Vec<String> = (0..size).map(|number| format!("main-{number}")).collect();
+        story.create(json!({"replicas": size})).await;
         let first = story.healthy().await.cluster_id.unwrap();
         story.write("key-", 300).await;
         let harm = async {
             tokio::time::sleep(Duration::from_secs(2)).await;
-            for member in ["main-1", "main-2"] {
+            for member in &members[size / 2..] {
                 damage(story, member, &Damage::Wiped, false).await;
             }
         };
@@ -287,11 +308,11 @@ async fn a_quorum_that_is_lost_for_good_is_replaced_by_the_data_of_the_last_memb
         .await;
         println!("{said}");
         story.patch(json!({"state": "Hibernated"})).await;
-        for member in ["main-0", "main-1", "main-2"] {
+        for member in &members {
             eventually("no member runs", async || story.pod(member).await.is_none().then_some(())).await;
         }
         let from = json!({"store": {"claimName": "main-backups"}, "givesUp": first});
-        story.patch(json!({"state": "Running", "startFrom": from})).await;
+        story.patch(json!({"state": "Running", "replicas": 3, "startFrom": from})).await;
         let status = eventually("three members serve", async || {
             let status = story.status().await;
             (status.summary.as_deref() == Some("Healthy") && status.ready.as_deref() == Some("3/3"))
@@ -305,7 +326,7 @@ async fn a_quorum_that_is_lost_for_good_is_replaced_by_the_data_of_the_last_memb
         assert_ne!(status.cluster_id, Some(first));
         let member = &status.members[0].name;
         assert_eq!(story.count(member, "key-").await, 300);
-        // Only the last moments may be missing, which the two others have acknowledged without this member.
+        // Only the last moments may be missing, which the others have acknowledged without this member.
         let found = usize::try_from(story.count(member, "live-").await).unwrap();
         measured(&format!("{found} of {} acknowledged writes are there", acknowledged.len()));
         let last = acknowledged.last().unwrap();

@@ -10,11 +10,11 @@ use crate::scaling::watch;
 use crate::support::{Story, cluster_tool, identities, measured, story_alone};
 
 /// A node under `kubectl drain`. It is uncordoned at the end, whatever happens.
-struct Drained(String);
+pub(crate) struct Drained(String);
 
 impl Drained {
     /// Drains the node of the cluster's members only; no other Pods are evicted.
-    async fn of(node: &str) -> Self {
+    pub(crate) async fn of(node: &str) -> Self {
         let (node, output) = Self::try_of(node, "140s").await;
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         node

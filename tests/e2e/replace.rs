@@ -308,8 +308,16 @@ async fn a_member_moves_to_another_node_and_a_smaller_volume_of_another_class() 
         assert_eq!(spec["storageClassName"], json!(story.namespace));
         assert_eq!(spec["resources"]["requests"]["storage"], "3Gi");
         // An edit moves the others, too.
-        story.patch(json!({"storage": {"storageClassName": story.namespace}})).await;
-        let after = story.healthy().await;
+        let edit = async {
+            let begun = std::time::Instant::now();
+            story.patch(json!({"storage": {"storageClassName": story.namespace}})).await;
+            (story.healthy().await, begun.elapsed().as_secs_f64())
+        };
+        let ((after, seconds), verdict) = story.under_load(edit).await;
+        measured(&format!(
+            "two members moved to another storage class in {seconds:.1} s; {}",
+            verdict.summary()
+        ));
         let names: Vec<&str> = after.members.iter().map(|member| member.name.as_str()).collect();
         assert_eq!(names, ["main-3", "main-4", "main-5"]);
         classes.delete(&story.namespace, &DeleteParams::default()).await.unwrap();

@@ -1,7 +1,8 @@
 //! Edits of the spec reach running members: they restart one at a time, while clients write.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -9,7 +10,9 @@ use kube::api::ListParams;
 use quorate::operator::names;
 use serde_json::{Value, json};
 
-use crate::support::{Story, eventually, identities, measured, quorate, story};
+use crate::nodes::Drained;
+use crate::operator::kill_operators;
+use crate::support::{Story, eventually, full, identities, measured, quorate, story, story_alone};
 
 /// UIDs of the members' Pods.
 async fn pods(story: &Story) -> BTreeMap<String, String> {
@@ -41,35 +44,59 @@ async fn rolls_out(story: &Story, edit: Value) {
         "not every member has restarted for {edit}: {before:?} {after:?}"
     );
     assert_eq!(members(story).await, had);
-    let gap = verdict.longest_gap;
-    println!(
-        "{edit}: {:.1} s for {} members; {} writes, {} of unknown outcome, longest gap {:.1} s",
+    measured(&format!(
+        "{edit}: {:.1} s for {} members; {}",
         taken.as_secs_f64(),
         after.len(),
-        verdict.acknowledged,
-        verdict.unknown,
-        gap.to.saturating_sub(gap.from).as_secs_f64()
-    );
+        verdict.summary()
+    ));
 }
 
+/// In the long form a node is drained meanwhile, and the operators are killed every two seconds.
 #[tokio::test]
 async fn an_edit_reaches_every_member_under_load() {
-    story("rollout", async |story| {
+    if !full() {
+        let plain = async |story: &Story| {
+            story.create(json!({"version": "3.5"})).await;
+            through_all_versions(story).await;
+        };
+        return story("rollout", plain).await;
+    }
+    story_alone("rollout", async |story| {
+        let (stop, two) = (AtomicBool::new(false), Duration::from_secs(2));
+        let edits = async {
+            through_all_versions(story).await;
+            stop.store(true, Ordering::Relaxed);
+        };
+        let drain = async {
+            story.condition("UpToDate", "RollingOut").await;
+            let node = async || story.pod("main-1").await?.spec?.node_name;
+            drop(Drained::of(&eventually("main-1 has a node", node).await).await);
+        };
         story.create(json!({"version": "3.5"})).await;
-        story.healthy().await;
-        rolls_out(story, json!({"version": "3.6", "quotaBackend": "1Gi"})).await;
-        let status = story.status().await;
-        assert_eq!(status.version.and_then(|version| version.running).as_deref(), Some("3.6.16"));
-        // The log still has entries of 3.5, with which 3.7 would panic.
-        rolls_out(story, json!({"version": "3.7"})).await;
-        // And back, for which etcd must first store the data in the older format.
-        for version in ["3.6", "3.5"] {
-            rolls_out(story, json!({"version": version})).await;
-            let status = story.status().await.version.unwrap();
-            assert!(status.running.is_some_and(|running| running.starts_with(version)));
-        }
+        let ((), (), killed) = tokio::join!(edits, drain, kill_operators(two..=two, &stop));
+        measured(&format!("a node drained, and operators killed {killed} times"));
     })
     .await;
+}
+
+async fn through_all_versions(story: &Story) {
+    story.healthy().await;
+    let labels = json!({"metadata": {"labels": {"team": "storage"}}});
+    rolls_out(story, json!({"version": "3.6", "quotaBackend": "1Gi", "podTemplate": labels})).await;
+    let status = story.status().await;
+    assert_eq!(status.version.and_then(|version| version.running).as_deref(), Some("3.6.16"));
+    // The log still has entries of 3.5, with which 3.7 would panic.
+    rolls_out(story, json!({"version": "3.7", "image": {"pullPolicy": "Never"}})).await;
+    // And back, for which etcd must first store the data in the older format.
+    for version in ["3.6", "3.5"] {
+        rolls_out(story, json!({"version": version})).await;
+        let status = story.status().await.version.unwrap();
+        assert!(status.running.is_some_and(|running| running.starts_with(version)));
+    }
+    let pod = story.pod("main-0").await.unwrap();
+    assert_eq!(pod.labels()["team"], "storage");
+    assert_eq!(pod.spec.unwrap().containers[0].image_pull_policy.as_deref(), Some("Never"));
 }
 
 /// The cluster runs through an edit of its resources, and through one that its nodes cannot meet.
@@ -87,14 +114,18 @@ async fn members_get_other_resources_while_they_run() {
             };
             pods.into_iter().map(|pod| of(pod).unwrap()).collect::<Vec<_>>()
         };
-        let begun = Instant::now();
-        story.patch(json!({"resources": {"requests": {"memory": "300Mi"}}})).await;
-        let resized = async || memory().await.iter().all(|(memory, _)| memory == "300Mi").then_some(());
-        eventually("all members have the new resources", resized).await;
-        story.healthy().await;
-        measured(&format!(
-            "three members got other resources in {:.1} s, without a restart",
+        let resize = async {
+            let begun = Instant::now();
+            story.patch(json!({"resources": {"requests": {"memory": "300Mi"}}})).await;
+            let resized = async || memory().await.iter().all(|(memory, _)| memory == "300Mi").then_some(());
+            eventually("all members have the new resources", resized).await;
+            story.healthy().await;
             begun.elapsed().as_secs_f64()
+        };
+        let (seconds, verdict) = story.under_load(resize).await;
+        measured(&format!(
+            "three members got other resources in {seconds:.1} s, without a restart; {}",
+            verdict.summary()
         ));
         assert_eq!(memory().await, vec![("300Mi".to_owned(), 0); 3]);
         story.patch(json!({"resources": {"requests": {"cpu": "500"}}})).await;
@@ -114,18 +145,24 @@ async fn a_database_that_is_full_of_old_revisions_takes_writes_again_by_itself()
     story("space", async |story| {
         story.create(json!({"quotaBackend": "16Mi", "compaction": {"retention": "10s"}})).await;
         story.healthy().await;
-        story.fill().await;
-        let begun = Instant::now();
-        story.condition("Ready", "NoSpaceAlarm").await;
-        let members = story.healthy().await.members;
+        let recovery = async {
+            story.fill().await;
+            let begun = Instant::now();
+            story.condition("Ready", "NoSpaceAlarm").await;
+            (story.healthy().await.members, begun.elapsed().as_secs_f64())
+        };
+        let (members, seconds) = if full() {
+            let (recovered, verdict) = story.under_load(recovery).await;
+            measured(&verdict.summary());
+            recovered
+        } else {
+            recovery.await
+        };
         let mut sizes: Vec<i64> = members.into_iter().filter_map(|member| member.db_size).collect();
         sizes.sort_unstable();
         story.write("after", 1).await;
         assert!(sizes.len() == 3 && sizes[0] < 8 << 20 && sizes[2] < (16 << 20) / 10 * 9, "{sizes:?}");
-        measured(&format!(
-            "a full database of 16 MiB: writes again after {:.1} s",
-            begun.elapsed().as_secs_f64()
-        ));
+        measured(&format!("a full database of 16 MiB: writes again after {seconds:.1} s"));
         // Data that stay need a larger quota.
         story.patch(json!({"maintenance": {"growQuotaTo": "64Mi"}})).await;
         for number in 0..20 {

@@ -273,7 +273,6 @@ impl Story {
         self.api().create(&PostParams::default(), &limits).await.unwrap();
     }
 
-    /// Changes the spec.
     /// Writes values of 1 MiB until etcd refuses them, because the database has reached its quota.
     pub(crate) async fn fill(&self) {
         let mut etcd = self.etcd("main-0").await;

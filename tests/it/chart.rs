@@ -222,13 +222,16 @@ fn every_value_has_an_effect() {
 fn operator_members_and_agents_keep_to_the_same_architectures() {
     let all = objects(&[]);
     let operator = &all["Deployment quorate-system quorate-operator"]["spec"]["template"];
-    let nodes = |pod: &Value| pod["spec"]["affinity"]["nodeAffinity"].clone();
-    assert!(nodes(operator).to_string().contains(r#"["amd64","arm64"]"#), "{operator}");
+    let required = "/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms/0";
+    let preferred = "/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution/0/preference";
+    let nodes = |pod: &Value| pod.pointer(required).unwrap().clone();
+    let usual = operator.pointer(preferred).unwrap().clone();
+    assert!(usual.to_string().contains(r#"["amd64","arm64"]"#), "{operator}");
     let mut observed = healthy();
     observed.pods.clear();
     let plan = plan(&desired(&json!({}), &json!({})), &observed);
-    assert_eq!(nodes(created(&plan, "Pod")[0]), nodes(operator));
-    assert_eq!(nodes(&crate::mirror_plan::agent()), nodes(operator));
+    assert_eq!(nodes(created(&plan, "Pod")[0]), usual);
+    assert_eq!(nodes(&crate::mirror_plan::agent()), usual);
 }
 
 #[test]

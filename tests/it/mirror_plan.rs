@@ -277,6 +277,26 @@ fn the_agent_is_one_restricted_pod_of_the_operators_image() {
               }
             },
             "spec": {
+              "affinity": {
+                "nodeAffinity": {
+                  "requiredDuringSchedulingIgnoredDuringExecution": {
+                    "nodeSelectorTerms": [
+                      {
+                        "matchExpressions": [
+                          {
+                            "key": "kubernetes.io/arch",
+                            "operator": "In",
+                            "values": [
+                              "amd64",
+                              "arm64"
+                            ]
+                          }
+                        ]
+                      }
+                    ]
+                  }
+                }
+              },
               "automountServiceAccountToken": false,
               "containers": [
                 {

@@ -1,28 +1,61 @@
 //! Every revision of an etcd comes back from a snapshot and the changes after it, as the source had it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use etcd_client::{Client, CompactionOptions, DeleteOptions, PutOptions, Txn, TxnOp};
 use quorate::backup::inspect::inspect;
 use quorate::backup::log::{Entry, Piece, parse, text};
+use quorate::backup::rebuild::has_all_leases;
 use quorate::etcd::connect::Address;
 use quorate::etcd::survey::hashes;
 use quorate_pair::etcd::{Etcd, Settings};
 use quorate_pair::programs::{MINORS, Running, until};
+use quorate_pair::proxy::Proxy;
 use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
-/// Revisions that are made again, of each minor version.
-const MOMENTS: usize = 20;
+/// What a drill runs.
+const FROM_CHANGES: [&str; 5] = ["backup", "fetch", ".", "new", "--from-changes"];
+
+/// Of each minor version: the changes in a third of its history, and the revisions that are made again.
+fn numbers() -> (usize, usize) {
+    if crate::mirror_cases::full() { (700, 1000) } else { (150, 20) }
+}
 
 /// Starts `quorate backup follow`.
 fn follow(etcd: &Etcd, folder: &Path) -> Running {
+    Running::start(&mut follower(&etcd.url(etcd.address(0)), folder))
+}
+
+fn follower(url: &str, folder: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    command.args(["backup", "follow", "--endpoints", &etcd.url(etcd.address(0))]).arg(folder);
-    Running::start(command.stdin(Stdio::null()).stdout(Stdio::null()))
+    command
+        .args(["backup", "follow", "--endpoints", url])
+        .arg(folder)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null());
+    command
+}
+
+/// The files whose names end so, in order.
+fn files(folder: &Path, end: &str) -> Vec<PathBuf> {
+    let all = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
+    let mut found: Vec<_> = all.filter(|path| path.extension().is_some_and(|own| own == end)).collect();
+    found.sort();
+    found
+}
+
+async fn has_a_snapshot(folder: &Path) {
+    until("there is a snapshot", async || !files(folder, "json").is_empty()).await;
+}
+
+/// Makes the snapshot of a revision, in the file `new`.
+fn fetch(revision: i64, folder: &Path) -> (Option<i32>, String) {
+    quorate(&["backup", "fetch", ".", "new", "--revision", &revision.to_string()], folder)
 }
 
 fn quorate(arguments: &[&str], folder: &Path) -> (Option<i32>, String) {
@@ -76,23 +109,33 @@ async fn kept(etcd: &Etcd, folder: &Path) {
     .await;
 }
 
+#[expect(clippy::print_stdout, reason = "the check collects what tests have measured")]
 async fn every_moment_of(minor: &'static str) {
     let (mut etcd, folder) = (Etcd::start(Settings::of(minor)).await, TempDir::new().unwrap());
-    let random = &mut StdRng::seed_from_u64(minor.len() as u64);
+    let random = &mut StdRng::seed_from_u64(minor.replace('.', "").parse().unwrap());
+    let (changes, moments) = numbers();
     let mut client = etcd.client().await;
     let lease = client.lease_grant(3600, None).await.unwrap().id();
     etcd.fill("a/", 50, 100).await;
     let mut follower = follow(&etcd, folder.path());
     let first = etcd.head().await;
-    until("there is a snapshot", async || std::fs::read_dir(folder.path()).unwrap().count() >= 2).await;
+    has_a_snapshot(folder.path()).await;
+    let (mut leases, mut compacted) = (vec![lease], 0);
     for round in 0..3 {
-        for _ in 0..150 {
+        client.put("large", vec![b'v'; 1 << 20], None).await.unwrap();
+        for number in 0..changes {
+            if number % 25 == 0 {
+                leases.push(client.lease_grant(random.random_range(4000..9000), None).await.unwrap().id());
+            } else if number % 50 == 40 {
+                client.lease_revoke(leases.remove(1)).await.unwrap();
+            }
+            let lease = leases[random.random_range(0..leases.len())];
             change(&mut client, random, lease).await;
         }
         if round == 0 {
             kept(&etcd, folder.path()).await;
-            let revision = etcd.head().await - 40;
-            client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
+            compacted = etcd.head().await - 40;
+            client.compact(compacted, Some(CompactionOptions::new().with_physical())).await.unwrap();
         }
         // Killed at any moment; for a while there may be two.
         follower = follow(&etcd, folder.path());
@@ -101,11 +144,11 @@ async fn every_moment_of(minor: &'static str) {
     drop(follower);
     let (head, address) =
         (etcd.head().await, Address { dial: etcd.address(0).to_string(), name: String::new() });
-    let file = folder.path().join("new.db");
-    for _ in 0..MOMENTS {
-        let revision = random.random_range(head - 300..=head);
-        let text = revision.to_string();
-        let (code, said) = quorate(&["backup", "fetch", ".", "new.db", "--revision", &text], folder.path());
+    let file = folder.path().join("new");
+    let mut revisions: Vec<i64> = (compacted..=head).collect();
+    revisions.shuffle(random);
+    for &revision in &revisions[..moments] {
+        let (code, said) = fetch(revision, folder.path());
         assert_eq!(code, Some(0), "{minor}: {said}");
         let snapshot = inspect(&file).unwrap();
         assert_eq!(snapshot.contents.revision, revision, "{minor}");
@@ -113,10 +156,16 @@ async fn every_moment_of(minor: &'static str) {
         let theirs = *found["m"].as_ref().unwrap();
         let ours = snapshot.contents.hash(&snapshot.database, theirs.compact_revision).unwrap();
         assert_eq!(ours, theirs.hash, "{minor}: revision {revision} of {head}");
-        std::fs::remove_file(&file).unwrap();
+        assert!(has_all_leases(&snapshot).unwrap(), "{minor}: revision {revision}");
     }
-    let (code, said) = quorate(&["backup", "fetch", ".", "new.db", "--revision", "1"], folder.path());
-    assert!(code == Some(2) && said.contains("Revisions that can come back"), "{said}");
+    println!("measured: {minor}: {moments} of {head} revisions made again, all equal");
+    for (revision, why) in [(1, "before the oldest backup"), (head + 1, "never had that revision")] {
+        let (code, said) = fetch(revision, folder.path());
+        assert!(
+            code == Some(2) && said.contains(why) && said.contains("Revisions that can come back"),
+            "{said}"
+        );
+    }
     let (_, said) = quorate(&["backup", "list", "."], folder.path());
     assert!(said.contains(&format!(" to {head} (")) && first < head, "{said}");
 
@@ -124,11 +173,20 @@ async fn every_moment_of(minor: &'static str) {
 
     // etcd's own program and etcd take the file, too.
     let before = etcd.held("").await;
-    let (code, said) =
-        quorate(&["backup", "fetch", ".", "new.db", "--revision", &head.to_string()], folder.path());
+    let lives = async |etcd: &Etcd| {
+        let (mut client, mut lives) = (etcd.client().await, Vec::new());
+        for held in before.values().filter(|held| held.lease != 0) {
+            lives.push(client.lease_time_to_live(held.lease, None).await.unwrap().granted_ttl());
+        }
+        lives
+    };
+    let granted = lives(&etcd).await;
+    let (code, said) = quorate(&FROM_CHANGES, folder.path());
+    assert!(said.contains(" and the changes: whole"), "{said}");
     assert_eq!(code, Some(0), "{said}");
     etcd.restore(file.to_str().unwrap(), &[]).await;
     assert_eq!(etcd.held("").await, before, "{minor}");
+    assert!(granted.len() > 1 && lives(&etcd).await == granted, "{minor}: {granted:?}");
     assert_eq!(etcd.client().await.lease_time_to_live(lease, None).await.unwrap().granted_ttl(), 3600);
 }
 
@@ -139,8 +197,7 @@ fn the_changes_are_checked(etcd: &Etcd, folder: &Path) {
     assert_eq!(code, Some(0), "{said}");
     let (code, said) = quorate(&["backup", "check", "."], folder);
     assert!(code == Some(0) && said.contains("the changes between them are whole"), "{said}");
-    let pieces = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
-    let pieces = pieces.filter(|path| path.extension().is_some_and(|end| end == "log"));
+    let pieces = files(folder, "log").into_iter();
     let whole: Vec<_> = pieces.map(|path| (std::fs::read(&path).unwrap(), path)).collect();
     for (bytes, path) in &whole {
         let mut entries = parse(bytes).unwrap();
@@ -150,6 +207,8 @@ fn the_changes_are_checked(etcd: &Etcd, folder: &Path) {
     }
     let (code, said) = quorate(&["backup", "check", "."], folder);
     assert!(code == Some(1) && said.contains("the changes do not lead from one to the other"), "{said}");
+    let (code, said) = quorate(&FROM_CHANGES, folder);
+    assert!(code == Some(2) && said.contains("the changes do not lead from "), "{said}");
     for (bytes, path) in whole {
         std::fs::write(path, bytes).unwrap();
     }
@@ -187,11 +246,7 @@ async fn what_is_kept_is_right_whatever_happens_to_the_followers() {
         seen.push((revision, *found["m"].as_ref().unwrap()));
         tokio::time::sleep(Duration::from_millis(random.random_range(0..500))).await;
     }
-    let fetch = |revision: i64| {
-        let text = revision.to_string();
-        drop(std::fs::remove_file(folder.path().join("new.db")));
-        quorate(&["backup", "fetch", ".", "new.db", "--revision", &text], folder.path())
-    };
+    let fetch = |revision: i64| fetch(revision, folder.path());
     // After a gap, a snapshot has what was missed.
     let head = etcd.head().await;
     until("the last revision can come back", async || fetch(head).0 == Some(0)).await;
@@ -207,7 +262,7 @@ async fn what_is_kept_is_right_whatever_happens_to_the_followers() {
         let (code, said) = fetch(*revision);
         if code == Some(0) {
             back += 1;
-            let snapshot = inspect(&folder.path().join("new.db")).unwrap();
+            let snapshot = inspect(&folder.path().join("new")).unwrap();
             let ours = snapshot.contents.hash(&snapshot.database, theirs.compact_revision).unwrap();
             assert_eq!(ours, theirs.hash, "revision {revision}");
         } else {
@@ -216,8 +271,7 @@ async fn what_is_kept_is_right_whatever_happens_to_the_followers() {
     }
     assert!(back > 10, "{back} of {}", seen.len());
     println!("measured: {back} of {} revisions came back", seen.len());
-    let piece = std::fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().path());
-    let piece = piece.filter(|path| path.extension().is_some_and(|end| end == "log")).max().unwrap();
+    let piece = files(folder.path(), "log").pop().unwrap();
     let bytes = std::fs::read(&piece).unwrap();
     std::fs::write(&piece, &bytes[..bytes.len() / 2]).unwrap();
     let (code, said) = fetch(last);
@@ -232,7 +286,7 @@ async fn a_deleted_prefix_comes_back_as_it_was_at_a_time() {
     let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     etcd.put("/other", "1").await;
     let _follower = follow(&etcd, folder.path());
-    until("there is a snapshot", async || std::fs::read_dir(folder.path()).unwrap().count() >= 2).await;
+    has_a_snapshot(folder.path()).await;
     // A snapshot does not count for the first seconds after it.
     tokio::time::sleep(Duration::from_secs(10)).await;
     etcd.fill("/app/", 30, 10).await;
@@ -254,6 +308,66 @@ async fn a_deleted_prefix_comes_back_as_it_was_at_a_time() {
     let (code, said) = quorate(&restore, folder.path());
     assert!(code == Some(0) && said.contains("30 keys were written"), "{said}");
     assert_eq!(etcd.held("/app/").await.len(), before);
-    let (code, said) = quorate(&["backup", "fetch", ".", "x.db", "--at", "14:03"], folder.path());
-    assert!(code == Some(3) && said.contains("no time with its zone"), "{said}");
+    let (code, said) = quorate(&["backup", "fetch", ".", "x.db", "--at", "noon"], folder.path());
+    assert!(code == Some(3) && said.contains("no time such as 14:03"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_goes_on_after_it_was_cut_off_from_etcd_and_from_the_store() {
+    let (etcd, root) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
+    let [folder, away, errors] = ["store", "away", "errors"].map(|name| root.path().join(name));
+    std::fs::create_dir(&folder).unwrap();
+    let proxy = Proxy::to(etcd.address(0)).unwrap();
+    let mut command = follower(&etcd.url(proxy.address()), &folder);
+    let _follower = Running::start(command.stderr(std::fs::File::create(&errors).unwrap()));
+    has_a_snapshot(&folder).await;
+    // What it has seen is kept, though etcd is gone.
+    let sent = proxy.traffic().to_client;
+    let seen = etcd.put("/seen", vec![b'v'; 10_000]).await;
+    until("it has got the change", async || proxy.traffic().to_client > sent + 10_000).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    proxy.change(|link| link.refused = true);
+    proxy.cut();
+    kept(&etcd, &folder).await;
+    // The store is away for longer than etcd has its history.
+    std::fs::rename(&folder, &away).unwrap();
+    proxy.change(|link| link.refused = false);
+    let lost = etcd.put("/lost", "").await;
+    etcd.put("/later", "").await;
+    let head = etcd.compact().await;
+    let told = |words: &str| std::fs::read_to_string(&errors).unwrap().contains(words);
+    until("it names the store", async || told("could not read the folder")).await;
+    std::fs::rename(&away, &folder).unwrap();
+    until("there is a new snapshot", async || files(&folder, "json").len() == 2).await;
+    assert!(told("etcd has compacted its history"));
+    assert_eq!([seen, head].map(|revision| fetch(revision, &folder).0), [Some(0); 2]);
+    let (code, said) = fetch(lost, &folder);
+    assert!(code == Some(2) && said.contains("changes before it are missing"), "{said}");
+    let (_, said) = quorate(&["backup", "list", "."], &folder);
+    assert!(said.contains(&format!("none between {seen} and {head}")), "{said}");
+}
+
+/// etcd is restored under its old ID, and passes the last kept revision before the follower is back.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_of_two_histories_are_not_mixed() {
+    let (mut etcd, root) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
+    let folder = root.path();
+    etcd.snapshot("old.db");
+    let follower = follow(&etcd, folder);
+    has_a_snapshot(folder).await;
+    let first = etcd.put("/first", "").await;
+    kept(&etcd, folder).await;
+    drop(follower);
+    etcd.restore("old.db", &[]).await;
+    etcd.put("/second", "1").await;
+    let second = etcd.put("/second", "2").await;
+    let _follower = follow(&etcd, folder);
+    kept(&etcd, folder).await;
+    assert_eq!(fetch(first, folder).0, Some(0));
+    let (code, said) = fetch(second, folder);
+    assert!(code == Some(2) && said.contains("etcd's data were set back"), "{said}");
+    let pieces = files(folder, "log");
+    std::fs::copy(&pieces[1], &pieces[0]).unwrap();
+    let (code, said) = fetch(first, folder);
+    assert!(code == Some(2) && said.contains("other revisions or those of another cluster"), "{said}");
 }

@@ -10,7 +10,7 @@ use quorate::api::schema::all_crds;
 
 /// Files with these names do I/O. All others have nouns as names and are pure, so a file's name answers "can this fail
 /// because of the network?".
-const VERBS: [&str; 29] = [
+const VERBS: [&str; 30] = [
     "seal",
     "read",
     "observe",

@@ -38,16 +38,16 @@ spec:
       {{- end }}
       nodeSelector:
         {{- toYaml (merge (deepCopy .Values.nodeSelector) (dict "kubernetes.io/os" "linux")) | nindent 8 }}
-      {{- if not (hasKey .Values.nodeSelector "kubernetes.io/arch") }}
       affinity:
         nodeAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            nodeSelectorTerms:
-              - matchExpressions:
+          # Only preferred, since an image of your own may have another architecture.
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              preference:
+                matchExpressions:
                   - key: kubernetes.io/arch
                     operator: In
                     values: [amd64, arm64]
-      {{- end }}
       {{- with .Values.tolerations }}
       tolerations:
         {{- toYaml . | nindent 8 }}

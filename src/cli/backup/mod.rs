@@ -1,14 +1,17 @@
 //! `backup`: saves a snapshot in a file, folder or bucket, with the proof that it holds what the members do, and checks and
 //! lists what is kept.
 
-pub(super) mod moment;
+mod follow;
+mod moment;
+mod picture;
 pub(super) mod place;
 mod proof;
+pub(super) mod schedule;
+pub(super) mod when;
 
-use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use etcd_client::{Client, GetOptions, GetResponse};
@@ -21,27 +24,24 @@ use super::reach::{Members, Target};
 use super::terminal::Progress;
 use super::{Exit, terminal};
 use crate::api::quantity::format_bytes;
-use crate::backup::follow::{FollowError, Start, follow};
 use crate::backup::inspect::{Snapshot, Sum, examine, inspect};
 use crate::backup::manifest::{Manifest, beside};
 use crate::backup::save::{SaveError, save};
 use crate::backup::series::Series;
 use crate::backup::store::{Store, StoreError};
 use crate::etcd::ClusterId;
-use crate::etcd::connect::{Address, connect, connect_to_watch};
+use crate::etcd::connect::{Address, connect};
 use crate::etcd::version::{InvalidVersion, Minor};
-use moment::When;
+use follow::{Follow, keep_changes};
 use place::{Access, Place};
 use proof::{Proof, prove};
+use schedule::Named;
+use when::When;
 
 /// How long a member may take to tell its state.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Pause before changes are kept again after a failure.
-const AGAIN: Duration = Duration::from_secs(5);
-/// After so many failures in a row it gives up. A try that has kept changes, or has watched etcd for longer than this, begins a
-/// new row.
-const FAILURES: u32 = 10;
-const LASTING: Duration = Duration::from_mins(1);
+/// So many windows are in a report. Kubernetes keeps 4 KiB of it.
+const REPORTED: usize = 10;
 
 /// Arguments of `backup`.
 #[derive(clap::Args, Debug)]
@@ -53,6 +53,9 @@ pub(super) struct Arguments {
 /// The subcommands.
 #[derive(clap::Subcommand, Debug)]
 enum Command {
+    /// Make a backup in the store of an EtcdCluster's schedule, without waiting for the next one.
+    #[command(after_help = super::EXIT_CODES)]
+    Now(Named),
     /// Save a snapshot, check it, and compare it with another member.
     #[command(after_help = super::EXIT_CODES)]
     Save(Box<Save>),
@@ -72,6 +75,9 @@ enum Command {
         into: PathBuf,
         #[command(flatten)]
         when: When,
+        /// Test the kept changes, too: if they lead to the snapshot from the one before, make the file from them, and compare.
+        #[arg(long, conflicts_with_all = ["at", "revision"])]
+        from_changes: bool,
         /// Refuse a snapshot that this version of etcd cannot open, such as 3.6.
         #[arg(long = "for", value_name = "VERSION", value_parser = minor)]
         version: Option<Minor>,
@@ -88,21 +94,6 @@ struct Where {
     place: PathBuf,
     #[command(flatten)]
     access: Access,
-}
-
-#[derive(clap::Args, Debug)]
-#[command(override_usage = "quorate backup follow [OPTIONS] [NAME] <FOLDER>")]
-struct Follow {
-    /// Name of the EtcdCluster, which is left out with --endpoints; and the folder or bucket with its snapshots.
-    #[arg(value_names = ["NAME", "FOLDER"], num_args = 1..=2, required = true)]
-    what: Vec<PathBuf>,
-    /// With --endpoints, the cluster's name for the names of files.
-    #[arg(long = "name", value_name = "NAME", default_value = "etcd")]
-    series: String,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    target: Target,
 }
 
 #[derive(clap::Args, Debug)]
@@ -133,11 +124,12 @@ struct Save {
 /// Runs the subcommand.
 pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     match arguments.command {
+        Command::Now(cluster) => cluster.save().await,
         Command::Save(arguments) => take(*arguments).await,
         Command::Check(Where { place, access }) => access.open(&place)?.check().await,
         Command::Follow(arguments) => keep_changes(*arguments).await,
-        Command::Fetch { from: Where { place, access }, into, when, version } => {
-            bring(&access.open(&place)?, &into, &when, version).await
+        Command::Fetch { from: Where { place, access }, into, when, from_changes, version } => {
+            bring(&access.open(&place)?, &into, &when, from_changes, version).await
         }
         Command::List(Where { place, access }) => {
             let place = access.open(&place)?;
@@ -156,7 +148,13 @@ fn minor(text: &str) -> Result<Minor, String> {
 }
 
 /// Copies a snapshot into a file, which appears only if the snapshot is whole and of use.
-async fn bring(from: &Place, into: &Path, when: &When, version: Option<Minor>) -> anyhow::Result<Exit> {
+async fn bring(
+    from: &Place,
+    into: &Path,
+    when: &When,
+    from_changes: bool,
+    version: Option<Minor>,
+) -> anyhow::Result<Exit> {
     let file = into.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let folder = Store::folder(into.parent().unwrap_or(Path::new("")).to_owned());
     let mut part = folder.begin()?;
@@ -164,9 +162,13 @@ async fn bring(from: &Place, into: &Path, when: &When, version: Option<Minor>) -
         from.rebuild(moment, part.as_file_mut()).await?
     } else {
         let name = from.newest_name().await?;
-        let progress = Progress::new("read");
-        from.store.copy(&name, part.as_file_mut(), |done, all| progress.tell(done, all)).await?;
-        from.store.place(&name)
+        if from_changes && let Some(what) = from.remake(&name, &mut part).await? {
+            what
+        } else {
+            let progress = Progress::new("read");
+            from.store.copy(&name, part.as_file_mut(), |done, all| progress.tell(done, all)).await?;
+            from.store.place(&name)
+        }
     };
     let snapshot = inspect(part.path()).with_context(|| format!("{what} cannot be used"))?;
     if let (Some(wanted), Some(has)) = (version, snapshot.contents.minor) {
@@ -277,13 +279,10 @@ async fn snapshot_of(
         bytes: *bytes,
         proof: words.clone(),
         proven,
+        windows: Vec::new(),
     };
     // One that is not proven replaces no file, which may be better, and in a folder it does not count as one to keep.
     keep_it(place, part, &name, proven, &about).await?;
-    if let Some(report) = report {
-        let text = serde_json::to_string(&about).context("could not write the report")?;
-        std::fs::write(&report, text).with_context(|| format!("could not write {}", report.display()))?;
-    }
     let file = place.store.place(&name);
     terminal::print(&format!("{file}: saved from {member}. {} {words}\n", describe(&snapshot)))?;
     if let (Some(keep), true) = (keep, proven)
@@ -291,73 +290,16 @@ async fn snapshot_of(
     {
         terminal::complain(&sentences(&error));
     }
+    if let Some(report) = report {
+        // Credentials that may only write do not tell.
+        let mut windows = place.kept(&series).await.unwrap_or_default();
+        windows.retain(|window| window.first < window.last);
+        windows.drain(..windows.len().saturating_sub(REPORTED));
+        let text =
+            serde_json::to_string(&Manifest { windows, ..about }).context("could not write the report")?;
+        std::fs::write(&report, text).with_context(|| format!("could not write {}", report.display()))?;
+    }
     Ok(if proven { Exit::Done } else { Exit::Degraded })
-}
-
-/// Keeps all changes. What fails is tried again for a while; then the command ends, so that its supervisor tells.
-async fn keep_changes(arguments: Follow) -> anyhow::Result<Exit> {
-    let Follow { what, series, access, target } = arguments;
-    let (name, path) = named(what, &target)?;
-    let place = access.open(&path)?;
-    if place.name.is_some() {
-        return Err(Problem::Usage(format!("{} is no folder that exists", path.display())).into());
-    }
-    let (mut gap, mut failures) = (false, 0);
-    loop {
-        let (series, begun) = (name.as_deref().unwrap_or(&series), Instant::now());
-        let has_kept = Cell::new(false);
-        let failed = follow_once(&target, name.as_deref(), &place, series, (gap, &has_kept)).await;
-        gap = matches!(failed, Ok(FollowError::Compacted(_)));
-        let has_watched = begun.elapsed() > LASTING && matches!(failed, Ok(FollowError::Etcd(_)));
-        let problem = failed.map_or_else(|error| error, Into::into);
-        failures = if has_kept.get() || has_watched { 1 } else { failures + 1 };
-        if failures == FAILURES {
-            return Err(problem);
-        }
-        terminal::complain(&sentences(&problem));
-        tokio::time::sleep(AGAIN).await;
-    }
-}
-
-/// Keeps changes until that fails. They begin with a snapshot, and so does what comes after a gap.
-async fn follow_once(
-    target: &Target,
-    name: Option<&str>,
-    place: &Place,
-    series: &str,
-    (gap, has_kept): (bool, &Cell<bool>),
-) -> anyhow::Result<FollowError> {
-    let members = target.open(name).await?;
-    let member = members.best()?;
-    let address = members.addresses.get(member).context("its address is not known")?;
-    let mut client = connect_to_watch(address, members.identity.as_ref()).await?;
-    let answer = read(&mut client, member).await?;
-    let (cluster, head) = answer.header().map_or((0, 0), |header| (header.cluster_id(), header.revision()));
-    let files = Series::new(series, ClusterId(cluster));
-    let before = place.kept(&files).await?.filter(|_| !gap);
-    if let Some(before) = before.filter(|before| before.last > head) {
-        let what = format!(
-            "{member} is at revision {head}, but {} is kept already: its data were set back. Use another folder",
-            before.last
-        );
-        return Err(Problem::Other(what).into());
-    }
-    let (kept, since) =
-        before.map_or((head, Timestamp::now().as_millisecond()), |before| (before.last, before.at));
-    terminal::print(&format!("Every change of {member} is kept from revision {kept} on.\n"))?;
-    let start = Start { kept, since, head };
-    let follows = follow(&client, &place.store, &files, start, |_| has_kept.set(true));
-    // Meanwhile, since etcd may discard its history before a large one is saved.
-    let snapshot = async {
-        if before.is_none() {
-            snapshot_of(&members, place, series, (None, false), None).await?;
-        }
-        std::future::pending::<anyhow::Result<FollowError>>().await
-    };
-    tokio::select! {
-        failed = follows => Ok(failed),
-        failed = snapshot => failed,
-    }
 }
 
 /// Reads with quorum, after which the member does not lag.

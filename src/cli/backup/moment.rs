@@ -8,40 +8,19 @@ use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tempfile::NamedTempFile;
 
-use super::open;
 use super::place::{AT_ONCE, Place};
+use super::{open, picture};
 use crate::backup::inspect::Snapshot;
 use crate::backup::log::Piece;
 use crate::backup::rebuild::{Moment, Rebuilt, has_all_leases, rebuild};
 use crate::backup::series::{self, Series};
 use crate::backup::store::{Kept, Local};
-use crate::backup::ways::{Base, Window, way, windows};
+use crate::backup::ways::{Base, Missing, Window, had_begun, way, windows};
+use crate::cli::look::Look;
 use crate::cli::problem::Problem;
 use crate::cli::terminal;
 
-/// A moment between two snapshots. `quorate backup follow` keeps what it takes.
-#[derive(clap::Args, Debug)]
-pub(in crate::cli) struct When {
-    /// The state at the end of this revision of etcd, where every change is kept.
-    #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..), conflicts_with = "at")]
-    revision: Option<i64>,
-    /// The state at this time, such as 2026-12-24T14:03:00Z, where every change is kept.
-    #[arg(long, value_name = "TIME")]
-    at: Option<String>,
-}
-
-impl When {
-    pub(super) fn moment(&self) -> anyhow::Result<Option<Moment>> {
-        let Some(at) = &self.at else { return Ok(self.revision.map(Moment::Revision)) };
-        let time: jiff::Timestamp = at.parse().map_err(|_| {
-            Problem::Usage(format!("{at} is no time with its zone, such as 2026-12-24T14:03:00Z"))
-        })?;
-        if time > jiff::Timestamp::now() {
-            return Err(Problem::Usage(format!("{at} is in the future")).into());
-        }
-        Ok(Some(Moment::Time(time.as_millisecond())))
-    }
-}
+const KEPT: &str = "Revisions that can come back, and their times (UTC)";
 
 impl Place {
     /// Makes the snapshot of a moment in an empty file. Returns what it is.
@@ -62,14 +41,19 @@ impl Place {
         for cluster in names {
             clusters.push((self.bases(&files, cluster).await, changes(&files, cluster)));
         }
-        let found = clusters.iter().find_map(|(bases, pieces)| way(moment, bases, pieces));
-        let (base, needed) = found.ok_or_else(|| {
-            let all = clusters.iter().flat_map(|(bases, pieces)| windows(bases, pieces)).collect();
-            Problem::Other(format!("that moment is not kept. {}", told(all)))
+        let then = clusters.iter().find(|(bases, _)| had_begun(moment, bases));
+        let found = then.map_or(Err(Missing::TooEarly), |(bases, pieces)| way(moment, bases, pieces));
+        let (base, needed) = found.map_err(|why| {
+            let all = clusters.iter().rev().flat_map(|(bases, pieces)| windows(bases, pieces));
+            let all = all.map(|window| picture::words(&window)).collect::<Vec<_>>().join(", ");
+            Problem::Other(format!("that moment is not kept: {why}. {KEPT}: {all}."))
         })?;
         let Rebuilt { revision, passed } = self.make(base, &needed, moment, into).await?;
-        let later = matches!(moment, Moment::Time(_)) && !passed;
-        let more = if later { ", the last one that is kept" } else { "" };
+        let more = match moment {
+            Moment::Revision(_) => String::new(),
+            Moment::Time(time) if passed => format!(", as at {} UTC", picture::time(time)),
+            Moment::Time(_) => ", the last one that is kept".to_owned(),
+        };
         Ok(format!("Revision {revision}{more}, from {}", self.store.place(&base.name)))
     }
 
@@ -101,9 +85,12 @@ impl Place {
             for pair in bases.windows(2) {
                 let [before, after] = pair else { continue };
                 let moment = Moment::Revision(after.revision);
-                let Some((_, needed)) = way(moment, std::slice::from_ref(before), &pieces) else { continue };
-                let found = match self.is_reached(before, &needed, after).await {
-                    _ if needed.is_empty() => continue,
+                let Ok((_, needed)) = way(moment, std::slice::from_ref(before), &pieces) else { continue };
+                if needed.is_empty() {
+                    continue;
+                }
+                let mut file = NamedTempFile::new().context("no file can be made")?;
+                let found = match self.is_reached(before, &needed, after, &mut file).await {
                     Ok(true) => {
                         right += 1;
                         "the changes between them are whole".to_owned()
@@ -127,9 +114,36 @@ impl Place {
         Ok((right, wrong))
     }
 
+    /// Makes a snapshot once more in an empty file, from the one before it and the changes, and compares the two. Returns what
+    /// it is; `None` if no changes lead to it.
+    pub(super) async fn remake(
+        &self,
+        name: &str,
+        into: &mut NamedTempFile,
+    ) -> anyhow::Result<Option<String>> {
+        let Some(series::Name { cluster, .. }) = series::parse(name) else { return Ok(None) };
+        let files = self.store.list().await?;
+        let (mut bases, pieces) = (self.bases(&files, cluster).await, changes(&files, cluster));
+        let Some(after) = bases.iter().find(|base| base.name == name).cloned() else { return Ok(None) };
+        bases.retain(|base| base.revision < after.revision);
+        let Ok((before, needed)) = way(Moment::Revision(after.revision), &bases, &pieces) else {
+            return Ok(None);
+        };
+        let wrong = || format!("the changes do not lead from {} to {name}", before.name);
+        if !self.is_reached(before, &needed, &after, into).await.with_context(wrong)? {
+            return Err(Problem::Other(wrong()).into());
+        }
+        Ok(Some(format!("{}, made from {} and the changes", self.store.place(name), before.name)))
+    }
+
     /// Whether the changes make the same database of the earlier snapshot as the later one has, by etcd's own hash.
-    async fn is_reached(&self, before: &Base, needed: &[&Piece], after: &Base) -> anyhow::Result<bool> {
-        let mut file = NamedTempFile::new().context("no file can be made")?;
+    async fn is_reached(
+        &self,
+        before: &Base,
+        needed: &[&Piece],
+        after: &Base,
+        file: &mut NamedTempFile,
+    ) -> anyhow::Result<bool> {
         self.make(before, needed, Moment::Revision(after.revision), file.as_file_mut()).await?;
         let (made, wanted) = (open(file.path())?, open(&self.fetch(&after.name).await?.path)?);
         if wanted.contents.keys() == 0 {
@@ -141,11 +155,11 @@ impl Place {
         Ok(hash(&made)? == hash(&wanted)? && has_all_leases(&made)?)
     }
 
-    /// The last revisions of a cluster that are kept without a gap; `None` without a snapshot.
-    pub(super) async fn kept(&self, series: &Series) -> anyhow::Result<Option<Window>> {
+    /// The revisions of a cluster that can come back, in order.
+    pub(super) async fn kept(&self, series: &Series) -> anyhow::Result<Vec<Window>> {
         let files = self.store.list().await?;
         let bases = self.bases(&files, series.begin()).await;
-        Ok(windows(&bases, &changes(&files, series.begin())).pop())
+        Ok(windows(&bases, &changes(&files, series.begin())))
     }
 
     /// The snapshots of a cluster of which it is known what they hold.
@@ -161,13 +175,13 @@ impl Place {
     }
 
     /// Says which revisions can come back, for each cluster of which changes are kept.
-    pub(super) async fn tell_windows(&self) -> anyhow::Result<String> {
+    pub(super) async fn tell_windows(&self, look: &Look) -> anyhow::Result<String> {
         let (files, mut text) = (self.store.list().await?, String::new());
         for cluster in clusters(&files) {
             let pieces = changes(&files, cluster);
             if !pieces.is_empty() {
                 let windows = windows(&self.bases(&files, cluster).await, &pieces);
-                text.push_str(&format!("{cluster}: {}\n", told(windows)));
+                text.push_str(&format!("\n{KEPT}, of {cluster}:\n{}", picture::draw(&windows, look)));
             }
         }
         Ok(text)
@@ -204,18 +218,4 @@ fn clusters(files: &[Kept]) -> BTreeSet<&str> {
 
 fn changes(files: &[Kept], cluster: &str) -> Vec<Piece> {
     files.iter().filter_map(|file| Piece::parse(&file.name, cluster)).collect()
-}
-
-/// The revisions in words.
-fn told(windows: Vec<Window>) -> String {
-    let time =
-        |at: i64| jiff::Timestamp::from_millisecond(at).unwrap_or_default().strftime("%Y-%m-%d %H:%M:%S");
-    let shown = windows.into_iter().map(|Window { first, last, since, at }| {
-        if first == last {
-            format!("{first} ({})", time(since))
-        } else {
-            format!("{first} to {last} ({} to {})", time(since), time(at.max(since)))
-        }
-    });
-    format!("Revisions that can come back, and their times (UTC): {}.", shown.collect::<Vec<_>>().join(", "))
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use futures::{StreamExt as _, stream};
 
-use super::moment::When;
+use super::when::When;
 use super::{describe, open};
 use crate::api::quantity::format_bytes;
 use crate::backup::manifest::{Manifest, beside};
@@ -217,7 +217,7 @@ impl Place {
             Look { color: Color::Auto.wanted(), ascii: false, width: None, now: jiff::Timestamp::now() };
         let text = table(&rows, &look);
         terminal::print(&text)?;
-        terminal::print(&self.tell_windows().await?)?;
+        terminal::print(&self.tell_windows(&look).await?)?;
         Ok(Exit::Done)
     }
 

@@ -7,20 +7,25 @@ use crate::api::EtcdBackupSchedule;
 use crate::api::condition::{STALLED, is_true};
 use crate::cli::connect::Host;
 use crate::cli::look::{Ink, Look, grouped};
-use crate::cli::problem::Request;
+use crate::cli::problem::{Problem, Request};
 
-/// What the schedules of a cluster say; `None` if there are none, or if this user may not read them.
-pub(super) async fn line(host: &Host, cluster: &str, look: &Look) -> Option<String> {
+/// The schedules of a cluster.
+pub(in crate::cli) async fn schedules(
+    host: &Host,
+    cluster: &str,
+) -> Result<Vec<EtcdBackupSchedule>, Problem> {
     let resource = ApiResource::erase::<EtcdBackupSchedule>(&());
     let api: Api<DynamicObject> = Api::namespaced_with(host.client.clone(), &host.namespace, &resource);
     let plural = EtcdBackupSchedule::plural(&());
     let request = Request { verb: "list", resource: &plural, name: None, namespace: Some(&host.namespace) };
-    let found = host.call(request, api.list(&ListParams::default())).await.ok()?;
+    let found = host.call(request, api.list(&ListParams::default())).await?;
     let schedules = found.items.into_iter().filter_map(|found| found.try_parse::<EtcdBackupSchedule>().ok());
-    let told: Vec<String> = schedules
-        .filter(|schedule| schedule.spec.cluster_ref.name == cluster)
-        .map(|schedule| about(&schedule, look))
-        .collect();
+    Ok(schedules.filter(|schedule| schedule.spec.cluster_ref.name == cluster).collect())
+}
+
+/// What they say; `None` if there are none, or if this user may not read them.
+pub(super) async fn line(host: &Host, cluster: &str, look: &Look) -> Option<String> {
+    let told: Vec<String> = schedules(host, cluster).await.ok()?.iter().map(|one| about(one, look)).collect();
     (!told.is_empty()).then(|| told.join("; "))
 }
 

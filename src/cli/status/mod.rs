@@ -1,6 +1,6 @@
 //! `status`: shows the state of clusters, once or at every change.
 
-mod backups;
+pub(super) mod backups;
 mod picture;
 mod verdict;
 mod watch;

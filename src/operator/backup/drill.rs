@@ -1,4 +1,5 @@
-//! Regular tests whether a backup can be restored: etcd serves the newest one in a Pod of its own.
+//! Regular tests whether a backup can be restored: etcd serves the newest one in a Pod of its own. Where changes are kept, it
+//! is made from them and the backup before, and compared.
 //!
 //! | the Pod | the status | next |
 //! |---|---|---|
@@ -14,6 +15,7 @@ use super::observed::{DrillPod, Observed};
 use super::task::Task;
 use crate::api::backup::{BackupStatus, Drill, StartFrom};
 use crate::operator::cluster::desired::Desired;
+use crate::operator::cluster::manifests::restore;
 use crate::operator::cluster::manifests::trial::{trial, with_resources_of_member};
 use crate::operator::cluster::plan::trial::failure;
 use crate::operator::installation::Installation;
@@ -23,6 +25,8 @@ use crate::operator::manifest::is_controlled_by;
 const PATIENCE: SignedDuration = SignedDuration::from_mins(10);
 /// A test that has failed is repeated after this time, since there may be a newer backup.
 const AGAIN: SignedDuration = SignedDuration::from_hours(1);
+/// After this time a change is in the store.
+const KEPT: SignedDuration = SignedDuration::from_secs(10);
 
 /// What to do next.
 #[derive(Debug, PartialEq)]
@@ -86,7 +90,9 @@ pub fn next(
         let at: Timestamp = drill.time.parse().ok()?;
         at.checked_add(pause(drill)).ok()
     });
-    if until.is_some_and(|until| now < until) {
+    // The last changes before a backup reach the store some seconds after it.
+    let kept = last.time.parse::<Timestamp>().ok().and_then(|made| made.checked_add(KEPT).ok());
+    if until.max(kept.filter(|_| rhythm.continuous)).is_some_and(|until| now < until) {
         return None;
     }
     let cluster = observed.cluster.as_ref()?;
@@ -95,6 +101,9 @@ pub fn next(
     let (store, file) = (task.store.clone(), Some(last.file.clone()));
     let from = StartFrom { store, file, revision: None, time: None, gives_up: None };
     let mut pod = trial(&desired, member, Some(&from));
+    let containers = pod.pointer_mut("/spec/initContainers")?.as_array_mut()?;
+    let fetch = containers.iter_mut().find(|container| container["name"] == restore::CONTAINER)?;
+    fetch.get_mut("args")?.as_array_mut()?.push("--from-changes".into());
     let mut own = metadata(task, &name(task));
     if let (Some(own), Value::Object(marks)) = (own.as_object_mut(), marks(task, "drill")) {
         own.extend(marks);
@@ -163,6 +172,7 @@ mod tests {
         assert_eq!(step(None, &nothing, &before, 0), None);
         let Some(Step::Begin([pod, _])) = step(Some(7), &nothing, &before, 0) else { panic!("no Pod") };
         assert!(pod.to_string().contains("/backups/main-7.db") && pod["metadata"]["name"] == "main-drill");
+        assert!(pod.to_string().contains("--from-changes"));
 
         let ready = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": at(1)}]});
         let seen = drilled(&ready, 2);

@@ -7,7 +7,7 @@ use crate::api::EtcdCluster;
 use crate::api::cluster::TlsMode;
 use crate::etcd::flags::CLIENT_PORT;
 use crate::operator::installation::Installation;
-use crate::operator::manifest::{NO_LINKERD, NO_MESH, labels, run_as, sealed, secrets};
+use crate::operator::manifest::{NO_LINKERD, NO_MESH, is_controlled_by, labels, run_as, sealed, secrets};
 use crate::operator::names;
 use crate::operator::snapshots::{Access, access};
 
@@ -20,7 +20,7 @@ const COMPONENT: &str = "app.kubernetes.io/component";
 /// Folder of the client certificate in the container.
 const TLS: &str = "/tls";
 /// A backup that takes longer, or whose Pod waits for so long, has failed. Otherwise it would hold up all later ones.
-const LONGEST_SECONDS: u32 = 3 * 3600;
+pub const LONGEST_SECONDS: u32 = 3 * 3600;
 /// After this time a missed backup is not made up for.
 const LATEST_SECONDS: u32 = 600;
 /// So often a failed backup is tried again.
@@ -127,6 +127,42 @@ fn work(task: &Task, cluster: &EtcdCluster, installation: &Installation) -> Valu
     })
 }
 
+/// The flags with which such a Pod reaches the members.
+pub fn endpoints(task: &Task, cluster: &EtcdCluster) -> Vec<String> {
+    let tls = cluster.spec.tls.mode != TlsMode::Disabled;
+    let scheme = if tls { "https" } else { "http" };
+    // Without a quorum, only the second one still leads to a member.
+    let urls = [task.cluster.clone(), names::peers(&task.cluster)]
+        .map(|service| format!("--endpoints={scheme}://{service}.{}.svc:{CLIENT_PORT}", task.namespace));
+    let files = [("cacert", "ca.crt"), ("cert", "tls.crt"), ("key", "tls.key")]
+        .map(|(flag, file)| format!("--{flag}={TLS}/{file}"));
+    urls.into_iter().chain(files.into_iter().filter(|_| tls)).collect()
+}
+
+/// A Pod like those of the schedule's own CronJob, for a user's command. By its container's name it does not count as a backup.
+pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> Option<Value> {
+    let template = cron_job.pointer("/spec/jobTemplate/spec/template");
+    let mut pod = template.filter(|_| is_controlled_by(&task.uid, cron_job))?.clone();
+    let mut set = |at: &str, field: &str, value: Value| {
+        pod.pointer_mut(at)?.as_object_mut()?.insert(field.to_owned(), value);
+        Some(())
+    };
+    set("/metadata", "generateName", format!("{}-command-", task.name).into())?;
+    set("/metadata", "ownerReferences", task.owner.clone())?;
+    // That would take a further right on OpenShift.
+    set("/metadata/ownerReferences/0", "blockOwnerDeletion", false.into())?;
+    set("/spec", "activeDeadlineSeconds", LONGEST_SECONDS.into())?;
+    set("/spec/containers/0", "name", "command".into())?;
+    // Kubernetes would put variables in the place of $(NAME).
+    set("/spec/containers/0", "args", arguments.iter().map(|word| word.replace('$', "$$")).collect())?;
+    // The certificate goes with the EtcdCluster, and then its backups are needed most.
+    let volumes = pod.pointer_mut("/spec/volumes")?.as_array_mut()?;
+    for volume in volumes.iter_mut().filter(|volume| volume["name"] == "tls") {
+        volume.get_mut("secret")?.as_object_mut()?.insert("optional".to_owned(), true.into());
+    }
+    Some(pod)
+}
+
 /// The Pod without a name.
 fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, work: &Work) -> Value {
     let tls = cluster.spec.tls.mode != TlsMode::Disabled;
@@ -145,11 +181,7 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
         command.extend(task.rhythm.as_ref().map(|rhythm| format!("--keep={}", rhythm.keep)));
         command.push("--report=/dev/termination-log".to_owned());
     }
-    let scheme = if tls { "https" } else { "http" };
-    // Without a quorum, only the second one still leads to a member.
-    for service in [task.cluster.clone(), names::peers(&task.cluster)] {
-        command.push(format!("--endpoints={scheme}://{service}.{}.svc:{CLIENT_PORT}", task.namespace));
-    }
+    command.extend(endpoints(task, cluster));
     command.push(format!("--name={}", task.cluster));
     if let (None, Work::Backup) = (&task.rhythm, work) {
         command.push("--lasting".to_owned());
@@ -158,10 +190,6 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
     volumes.push(json!({"name": "tmp", "emptyDir": {}}));
     mounts.push(json!({"name": "tmp", "mountPath": "/tmp"}));
     if tls {
-        command.extend(
-            [("cacert", "ca.crt"), ("cert", "tls.crt"), ("key", "tls.key")]
-                .map(|(flag, file)| format!("--{flag}={TLS}/{file}")),
-        );
         volumes.push(json!({"name": "tls", "secret": {"secretName": secret, "defaultMode": 0o440}}));
         mounts.push(json!({"name": "tls", "mountPath": TLS, "readOnly": true}));
     }
@@ -194,7 +222,7 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
         pod.insert("imagePullSecrets".to_owned(), secrets(&installation.pull_secrets));
     }
     gather(&mut pod, task);
-    json!({"metadata": marks(task, work.component()), "spec": pod})
+    json!({"metadata": marks(task, work.component()), "spec": installation.fit(pod)})
 }
 
 fn usual_resources() -> Value {
@@ -222,7 +250,9 @@ pub(super) fn gather(pod: &mut Value, task: &Task) {
             "topologyKey": "kubernetes.io/hostname",
         });
         let preferred = json!([{"weight": 100, "podAffinityTerm": beside}]);
-        let affinity = json!({"podAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}});
-        pod.insert("affinity".to_owned(), affinity);
+        if let Value::Object(affinity) = pod.entry("affinity").or_insert_with(|| json!({})) {
+            let rule = json!({"preferredDuringSchedulingIgnoredDuringExecution": preferred});
+            affinity.insert("podAffinity".to_owned(), rule);
+        }
     }
 }

@@ -5,10 +5,11 @@ use jiff::Timestamp;
 use super::drill;
 use super::observed::{End, Observed};
 use super::task::Task;
-use crate::api::backup::{BackupMade, BackupStatus, Drill};
+use crate::api::backup::{BackupMade, BackupStatus, BackupWindow, Drill};
 use crate::api::condition::{self, PAUSED, READY, RECONCILING, STALLED, Statement, headline};
 use crate::api::quantity::format_bytes;
 use crate::api::reason::Reason;
+use crate::backup::ways::Window;
 
 /// What stands in the way of the Jobs: a reason and a sentence.
 pub type Finding = (Reason, String);
@@ -31,6 +32,7 @@ pub fn status(
             size: format_bytes(made.bytes),
             proof: made.proof.clone(),
         });
+        after.windows = made.windows.iter().map(window).collect();
     }
     after.drill = drill::result(task, observed, now)
         .or(after.drill)
@@ -38,6 +40,12 @@ pub fn status(
     let (reason, message) = finding.cloned().unwrap_or_else(|| told(&after, task, observed, now));
     tell(&mut after, before, task, (reason, message), now);
     after
+}
+
+fn window(window: &Window) -> BackupWindow {
+    let time = |at: i64| Timestamp::from_millisecond(at).unwrap_or_default().to_string();
+    let (from, to) = (time(window.since), time(window.at));
+    BackupWindow { first_revision: window.first, last_revision: window.last, from, to }
 }
 
 fn is_continuous(task: &Task) -> bool {

@@ -56,7 +56,7 @@ pub fn deployment(desired: &Desired, mounts: &[Mount], replicas: i32) -> Value {
             "selector": {"matchLabels": {names::MIRROR: desired.name, names::MIRROR_UID: desired.uid}},
             "template": {
                 "metadata": pod_metadata(&pod_labels, &text(user.annotations)),
-                "spec": pod(desired, &template, mounts),
+                "spec": desired.installation.fit(pod(desired, &template, mounts)),
             },
         },
     }))

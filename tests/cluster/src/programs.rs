@@ -255,8 +255,10 @@ fn go_build(module: &Module, source: &Path, folder: &Path) -> Result<()> {
     build
         .current_dir(source)
         .envs([("CGO_ENABLED", if module.c { "1" } else { "0" }), ("GOFLAGS", "-mod=mod"), ("GOWORK", "off")])
+        // The compiler spends much of its time on its garbage, and on debug information that the linker drops.
+        .env("GOGC", "400")
         // With -v it prints each package that it builds.
-        .args(["build", "-v", "-trimpath"])
+        .args(["build", "-v", "-trimpath", "-gcflags=all=-dwarf=false"])
         .args(module.flags)
         // The slash marks a folder. Without it a single program would be written to a file with this name.
         .arg("-o")

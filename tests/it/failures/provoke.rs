@@ -74,7 +74,8 @@ pub(super) fn run_unguarded(member: &Member) -> String {
 
 /// The guard's message for a DNS name that is never published, without the usual minute of waiting.
 pub(super) fn unresolved() -> String {
-    let patience = Patience { limit: Duration::from_millis(500), interval: Duration::from_millis(100) };
+    let pause = Duration::from_millis(100);
+    let patience = Patience { limit: Duration::from_millis(500), shortest: pause, longest: pause };
     let name = OwnName { address: "main-0.invalid".to_owned(), pod_ip: "127.0.0.1".parse().unwrap() };
     let (sender, events) = mpsc::channel();
     let refusal = resolve::wait(&name, patience, &events, &sender, look_up).unwrap_err();

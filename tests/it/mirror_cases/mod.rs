@@ -67,7 +67,7 @@ use tokio::net::TcpStream;
 const MEMORY: u64 = 128;
 
 /// Whether the cases run in their full length, as in `cargo verify --full`.
-fn full() -> bool {
+pub(crate) fn full() -> bool {
     std::env::var("QUORATE_FULL").is_ok_and(|full| full == "1")
 }
 

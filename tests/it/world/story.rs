@@ -595,7 +595,7 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         Act::DeletePod(member) => strangers::removed(world, "Pod", member),
         Act::Restart(member) => {
             world.api.change(&key("Pod", member), |pod| {
-                pod["metadata"]["annotations"][names::RESTART] = json!(now)
+                pod["metadata"]["annotations"][names::RESTART] = json!(now);
             });
         }
         Act::Evict(member) => {

@@ -300,6 +300,32 @@ spec:
                 description: The current state in one sentence.
                 nullable: true
                 type: string
+              windows:
+                description: "With continuous: the revisions that could come back when the last backup was made, at most the last ten ranges. Between two ranges changes are missing."
+                items:
+                  description: Revisions without a gap.
+                  properties:
+                    firstRevision:
+                      description: The first revision.
+                      format: int64
+                      type: integer
+                    from:
+                      description: Time of the first revision.
+                      type: string
+                    lastRevision:
+                      description: The last revision.
+                      format: int64
+                      type: integer
+                    to:
+                      description: Time of the last revision, or up to ten seconds before.
+                      type: string
+                  required:
+                  - firstRevision
+                  - from
+                  - lastRevision
+                  - to
+                  type: object
+                type: array
             type: object
         required:
         - spec

@@ -903,7 +903,7 @@ spec:
                   rule: self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1m')
               quotaBackend:
                 default: 2Gi
-                description: "Maximum size of the database, as a whole number with Ki, Mi, Gi or Ti, or as a number of bytes. At this size etcd raises the alarm NOSPACE and refuses writes. It must be at least 16Mi and smaller than storage.size; a quarter of storage.size leaves enough room for etcd's log and a copy of the database. etcd recommends at most 8Gi. Default: 2Gi. An edit restarts the members one at a time."
+                description: "Maximum size of the database, as a whole number with Ki, Mi, Gi or Ti, or as a number of bytes. At this size etcd raises the alarm NOSPACE and refuses writes. It must be at least 16Mi and smaller than storage.size; a quarter of storage.size leaves enough room for etcd's log and a copy of the database. etcd recommends at most 8Gi. Default: 2Gi. An edit restarts the members one at a time; a lower quota waits until the database fits into it."
                 maxLength: 16
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
@@ -1061,6 +1061,9 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                    x-kubernetes-validations:
+                    - message: time must name the day and the zone. Use one such as 2026-12-24T14:03:00Z.
+                      rule: self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]+(Z|[+-][0-9:]+)$')
                 required:
                 - store
                 type: object
@@ -1392,6 +1395,13 @@ spec:
                 description: Name of the leader.
                 nullable: true
                 type: string
+              memberQuota:
+                description: >-
+                  Quota in bytes that the members have, or had last. They keep it while
+                  quotaBackend is too large for their volumes or too small for their data.
+                format: int64
+                nullable: true
+                type: integer
               members:
                 description: The members.
                 items:
@@ -1468,6 +1478,13 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              provenSettings:
+                description: >-
+                  Version, image, extraArgs, resources and podTemplate of the last spec with
+                  which a member has served, as JSON. New Pods get them while the present spec has
+                  failed its trial.
+                nullable: true
+                type: string
               raftTerm:
                 description: Raft term of the leader. It rises with every election.
                 format: int64
@@ -1506,6 +1523,10 @@ spec:
                   member waits for its restart.
                 nullable: true
                 properties:
+                  failed:
+                    description: Hash of the Pod template, if it has failed its trial.
+                    nullable: true
+                    type: string
                   raftIndex:
                     description: Raft index at which the roll-out began.
                     format: int64

@@ -123,7 +123,7 @@ pub fn pod(desired: &Desired, member: &Member) -> Value {
             "annotations": annotations,
             "ownerReferences": owner(desired),
         },
-        "spec": guard::with_resources_of_etcd(on_linux(spec(desired, member))),
+        "spec": desired.installation.fit(guard::with_resources_of_etcd(on_linux(spec(desired, member)))),
     });
     if let Some(from) = member.starts_from {
         restore::add(&mut pod, desired, from);

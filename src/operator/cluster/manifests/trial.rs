@@ -48,6 +48,9 @@ pub fn trial(desired: &Desired, member: &str, from: Option<&StartFrom>) -> Value
             from.map_or(LONGEST_SECONDS, |_| LONGEST_RESTORE_SECONDS).into(),
         );
     }
+    if let Some(spec) = trial.get_mut("spec") {
+        *spec = desired.installation.fit(spec.take());
+    }
     let volumes = trial.pointer_mut("/spec/volumes").and_then(Value::as_array_mut);
     if let Some(data) = volumes.into_iter().flatten().find(|volume| is_named(volume, "data")) {
         *data = json!({"name": "data", "emptyDir": {}});
@@ -121,7 +124,7 @@ mod tests {
                 .all(|one| !labels.contains_key(*one))
         );
         let spec = trial["spec"].as_object().unwrap();
-        assert!(!spec.contains_key("affinity") && !spec.contains_key("topologySpreadConstraints"));
+        assert!(spec["affinity"].as_object().unwrap().keys().eq(["nodeAffinity"]) && !spec.contains_key("topologySpreadConstraints"));
         assert!(!trial.to_string().contains("persistentVolumeClaim"), "{trial}");
         let command = trial["spec"]["containers"][0]["command"].to_string();
         assert!(command.ends_with(r#""--listen-peer-urls=https://localhost:2380"]"#), "{command}");
@@ -157,7 +160,8 @@ mod tests {
             json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": "pool", "operator": "Exists"}]}]});
         let affinity = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}});
         let desired = desired(&json!({"placement": {"affinity": affinity}}), "quorate:v0.1.0");
-        assert_eq!(trial(&desired, "main-0", None)["spec"]["affinity"], affinity);
+        let wanted = desired.installation.fit(json!({"affinity": affinity}));
+        assert_eq!(trial(&desired, "main-0", None)["spec"]["affinity"], wanted["affinity"]);
     }
 
     /// A member's Pod is told no version, so that it stays as it is.
