@@ -3174,6 +3174,7 @@ spec:
                   - to
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
             type: object
         required:
         - spec
@@ -3512,6 +3513,7 @@ spec:
                   - to
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
             type: object
         required:
         - spec

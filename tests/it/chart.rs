@@ -222,8 +222,10 @@ fn every_value_has_an_effect() {
 fn operator_members_and_agents_keep_to_the_same_architectures() {
     let all = objects(&[]);
     let operator = &all["Deployment quorate-system quorate-operator"]["spec"]["template"];
-    let required = "/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms/0";
-    let preferred = "/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution/0/preference";
+    let required =
+        "/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms/0";
+    let preferred =
+        "/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution/0/preference";
     let nodes = |pod: &Value| pod.pointer(required).unwrap().clone();
     let usual = operator.pointer(preferred).unwrap().clone();
     assert!(usual.to_string().contains(r#"["amd64","arm64"]"#), "{operator}");

@@ -154,7 +154,7 @@ pub struct Record {
     pub versions: BTreeMap<String, Version>,
     /// The quota in bytes to which the operator has raised that of the spec.
     pub grown_quota: Option<u64>,
-    /// The quota in bytes that the members had last.
+    /// The quota in bytes that the members had last, or a lower one that they were about to get.
     pub member_quota: Option<u64>,
     /// The last settings with which a member has served, as JSON.
     pub proven_settings: Option<String>,

@@ -39,7 +39,9 @@ pub fn of_members(observed: &Observed) -> Option<u64> {
 /// The members' quota, if they keep it instead of a lower one.
 fn kept_for_data(desired: &Desired, observed: &Observed) -> Option<u64> {
     let present = of_members(observed).filter(|present| *present > desired.quota_bytes)?;
-    let fits = largest_database(observed).is_some_and(|bytes| bytes < desired.quota_bytes / 10 * 9);
+    // While the only member restarts for the lower quota, none tells its size.
+    let did_fit = observed.record.member_quota.is_some_and(|quota| quota <= desired.quota_bytes);
+    let fits = largest_database(observed).map_or(did_fit, |bytes| bytes < desired.quota_bytes / 10 * 9);
     // An edit from before an upgrade of Quorate waits for the user. Another quota would look like a new edit.
     let waits =
         observed.pods.values().any(|pod| Difference::of(desired, pod) == Some(Difference::EditedBefore));

@@ -48,7 +48,8 @@ pub fn status(
     status.raft_term = leader.and_then(|member| member.raft_term);
     status.revision = picture.answers().map(|answer| answer.revision).max().or(before.revision);
     status.db = db(picture.look, &members).or_else(|| before.db.clone());
-    status.member_quota = of_members(observed).and_then(|bytes| i64::try_from(bytes).ok());
+    status.member_quota =
+        of_members(observed).and_then(|bytes| i64::try_from(bytes.min(desired.quota_bytes)).ok());
     status.alarms = observed
         .alarms()
         .into_iter()

@@ -290,6 +290,7 @@ spec:
                   - to
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
             type: object
         required:
         - spec

@@ -124,7 +124,10 @@ mod tests {
                 .all(|one| !labels.contains_key(*one))
         );
         let spec = trial["spec"].as_object().unwrap();
-        assert!(spec["affinity"].as_object().unwrap().keys().eq(["nodeAffinity"]) && !spec.contains_key("topologySpreadConstraints"));
+        assert!(
+            spec["affinity"].as_object().unwrap().keys().eq(["nodeAffinity"])
+                && !spec.contains_key("topologySpreadConstraints")
+        );
         assert!(!trial.to_string().contains("persistentVolumeClaim"), "{trial}");
         let command = trial["spec"]["containers"][0]["command"].to_string();
         assert!(command.ends_with(r#""--listen-peer-urls=https://localhost:2380"]"#), "{command}");
