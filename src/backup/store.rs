@@ -369,10 +369,10 @@ impl Store {
 
 /// The words of a setting. Lines that begin with # are comments, as in the files of `age-keygen`.
 fn words_of<'a>(settings: &'a Settings, name: &str) -> impl Iterator<Item = &'a str> {
-    let lines = settings.get(name).map_or("", String::as_str).lines();
+    let lines = settings.get(name).map_or("", String::as_str).split(['\n', '\r']);
     lines
         .filter(|line| !line.starts_with('#'))
-        .flat_map(|line| line.split([' ', ',', '\r']))
+        .flat_map(|line| line.split([' ', ',']))
         .filter(|word| !word.is_empty())
 }
 
