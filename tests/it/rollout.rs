@@ -561,3 +561,14 @@ fn the_status_shows_the_first_writes() {
     let at = |revision| EtcdClusterStatus { revision: Some(revision), ..EtcdClusterStatus::default() };
     assert!(differs(&at(1), &at(8)) && !differs(&at(100), &at(108)));
 }
+
+#[test]
+fn a_roll_out_lasts_while_the_last_old_pod_is_ending() {
+    let (spec, mut observed) = (edited(&json!({"logLevel": "Warn"})), running());
+    for name in ["main-0", "main-1"] {
+        observed.pods.get_mut(name).unwrap().settings = Some(settings::hash(&spec));
+    }
+    observed.pods.get_mut("main-2").unwrap().deleting = true;
+    let findings = plan(&spec, &observed).findings;
+    assert!(findings.iter().any(|finding| finding.reason == Reason::RollingOut), "{findings:?}");
+}

@@ -380,7 +380,11 @@ fn roll_out(look: Look) -> Option<Finding> {
     let Look { desired, observed } = look;
     let recorded = observed.record.members.keys();
     let pods = recorded.clone().filter_map(|name| Some((name.as_str(), observed.pods.get(name)?)));
-    let pods: Vec<(&str, &MemberPod)> = pods.filter(|(_, pod)| !pod.deleting).collect();
+    let (ending, pods): (Vec<_>, Vec<_>) = pods.partition(|(_, pod)| pod.deleting);
+    // Until its kubelet acts, such a member answers and is ready.
+    let last = ending.iter().find(|(_, pod)| {
+        matches!(Difference::of(desired, pod), Some(Difference::Edited | Difference::Requested))
+    });
     let due: Vec<(&str, Cause)> =
         pods.iter().filter_map(|(name, pod)| Some((*name, restart::cause(look, name, pod)?))).collect();
     let trial = names::trial(&desired.name);
@@ -431,6 +435,8 @@ fn roll_out(look: Look) -> Option<Finding> {
             recorded.len(),
             larger.join(", ")
         )
+    } else if let Some((name, _)) = last {
+        format!("{name} is the last member that restarts.")
     } else if let Some(moving) = other_volumes(look) {
         moving
     } else if observed.trial.is_none() {
