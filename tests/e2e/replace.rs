@@ -93,11 +93,11 @@ pub(crate) async fn lowest_margin(story: &Story, stop: &std::sync::atomic::Atomi
 
 #[tokio::test]
 async fn every_member_is_replaced_under_load() {
-    story("exchange", async |story| {
+    story("add-first", async |story| {
         story.create(json!({})).await;
         let before = story.healthy().await;
         let stop = std::sync::atomic::AtomicBool::new(false);
-        let exchange = async {
+        let replace_all = async {
             for member in ["main-0", "main-1", "main-2"] {
                 let name = format!("new-{member}");
                 ask(story, &name, json!({"member": member})).await.unwrap();
@@ -109,14 +109,14 @@ async fn every_member_is_replaced_under_load() {
             stop.store(true, std::sync::atomic::Ordering::Relaxed);
         };
         let (((), lowest), verdict) =
-            story.under_load(async { tokio::join!(exchange, lowest_margin(story, &stop)) }).await;
+            story.under_load(async { tokio::join!(replace_all, lowest_margin(story, &stop)) }).await;
         let after = story.healthy().await;
         let names: Vec<&str> = after.members.iter().map(|member| member.name.as_str()).collect();
         assert_eq!(names, ["main-3", "main-4", "main-5"]);
         assert_eq!(before.cluster_id, after.cluster_id);
         assert!(lowest >= 1, "for a moment one more failure would have cost the quorum");
         measured(&format!(
-            "every member exchanged, the new one first: lowest margin {lowest}; {}",
+            "every member replaced, the new one first: lowest margin {lowest}; {}",
             verdict.summary()
         ));
     })
@@ -258,11 +258,11 @@ async fn a_replacement_that_cannot_finish_is_undone() {
         let said = becomes(story, "left", Phase::Failed).await.message.unwrap();
         assert!(said.contains("main-0 has left"), "{said}");
         // The status of the EtcdCluster may be a little older than that of the replacement.
-        let exchanged = async || {
+        let is_replaced = async || {
             let after = story.healthy().await.members;
             (after.len() == 3 && after.iter().all(|member| member.name != "main-0")).then_some(())
         };
-        eventually("another member has replaced main-0", exchanged).await;
+        eventually("another member has replaced main-0", is_replaced).await;
         Api::<Node>::all(story.client.clone())
             .delete(&story.namespace, &DeleteParams::default())
             .await

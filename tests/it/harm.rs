@@ -20,7 +20,7 @@ use quorate::operator::cluster::member_pod::MemberPod;
 use quorate::operator::cluster::member_volume::{Volume, VolumeState};
 use quorate::operator::cluster::observed::{Look, NodeState, Observed};
 use quorate::operator::cluster::plan::{Ensure, Finding, Plan, Step, plan};
-use quorate::operator::cluster::request::Request;
+use quorate::operator::cluster::replacement::Replacement;
 use quorate::operator::cluster::status::status;
 use quorate::operator::context::{Authority, Context};
 use quorate::operator::installation::Installation;
@@ -310,11 +310,11 @@ fn a_member_that_shares_a_node_moves_if_another_node_has_room() {
         let plan = of(crowded(nodes)).2;
         created(&plan, "EtcdMemberReplacement").into_iter().cloned().collect::<Vec<_>>()
     };
-    let requests = asked(&[("n1", false), ("n2", false), ("n3", false)]);
-    assert_eq!(requests.len(), 1);
-    assert_eq!(requests[0]["metadata"]["labels"]["quorate.dev/member"], "main-1");
-    assert_eq!(requests[0]["spec"]["strategy"], "AddFirst");
-    assert!(requests[0].to_string().contains("it runs on the node n1 with main-0"), "{requests:?}");
+    let replacements = asked(&[("n1", false), ("n2", false), ("n3", false)]);
+    assert_eq!(replacements.len(), 1);
+    assert_eq!(replacements[0]["metadata"]["labels"]["quorate.dev/member"], "main-1");
+    assert_eq!(replacements[0]["spec"]["strategy"], "AddFirst");
+    assert!(replacements[0].to_string().contains("it runs on the node n1 with main-0"), "{replacements:?}");
     assert!(asked(&[("n1", false), ("n2", false)]).is_empty(), "n2 would be shared then");
     assert!(asked(&[("n1", false), ("n2", false), ("n3", true)]).is_empty(), "n3 is cordoned");
 }
@@ -323,10 +323,10 @@ fn a_member_that_shares_a_node_moves_if_another_node_has_room() {
 fn a_member_that_shares_a_node_moves_only_to_a_better_node_and_is_tried_once_a_day() {
     let mut found = crowded(&[("n1", false), ("n2", false), ("n3", false)]);
     let (desired, _, first) = of(found.clone());
-    let mut request = created(&first, "EtcdMemberReplacement")[0].clone();
-    request["status"] = json!({"phase": "Running", "member": "main-1", "memberID": MemberId(1).to_string(),
+    let mut replacement = created(&first, "EtcdMemberReplacement")[0].clone();
+    replacement["status"] = json!({"phase": "Running", "member": "main-1", "memberID": MemberId(1).to_string(),
         "strategy": "AddFirst", "volume": "New"});
-    found.requests = vec![Request::of(&serde_json::from_value(request.clone()).unwrap())];
+    found.replacements = vec![Replacement::of(&serde_json::from_value(replacement.clone()).unwrap())];
     found.record.next_serial = 4;
     found
         .volumes
@@ -335,8 +335,8 @@ fn a_member_that_shares_a_node_moves_only_to_a_better_node_and_is_tried_once_a_d
         quorate::operator::cluster::places::full(Look { desired: &desired, observed: &found }, "main-1");
     assert_eq!(places.nodes.iter().collect::<Vec<_>>(), ["n1", "n2"]);
     found.volumes.remove("main-3");
-    request["status"]["phase"] = "Failed".into();
-    found.requests = vec![Request::of(&serde_json::from_value(request).unwrap())];
+    replacement["status"]["phase"] = "Failed".into();
+    found.replacements = vec![Replacement::of(&serde_json::from_value(replacement).unwrap())];
     assert!(created(&plan(&desired, &found), "EtcdMemberReplacement").is_empty());
     found.now += jiff::SignedDuration::from_hours(25);
     assert_eq!(created(&plan(&desired, &found), "EtcdMemberReplacement").len(), 1);
@@ -371,16 +371,16 @@ fn a_volume_is_kept_when_the_user_removes_its_deletion_time() {
 #[test]
 fn a_replacement_ends_with_the_deletion_of_its_cluster() {
     let mut found = healthy();
-    let request = json!({
+    let replacement = json!({
         "metadata": {"name": "late", "namespace": "test", "uid": "u", "resourceVersion": "1"},
         "spec": {"clusterRef": {"name": "main"}, "member": "main-0"},
         "status": {"phase": "Running", "step": "AddLearner", "member": "main-0"},
     });
-    found.requests = vec![Request::of(&serde_json::from_value(request).unwrap())];
+    found.replacements = vec![Replacement::of(&serde_json::from_value(replacement).unwrap())];
     let mut desired = desired(&json!({}), &json!({}));
     desired.deleting = true;
     let plan = plan(&desired, &found);
-    let told = &plan.requests[0].status;
+    let told = &plan.replacements[0].status;
     assert_eq!(told.phase, Some(Phase::Failed));
     assert!(told.message.as_ref().unwrap().contains("is being deleted"), "{told:?}");
     assert!(plan.step.is_none() && plan.ensure.is_empty(), "{plan:?}");
@@ -388,15 +388,15 @@ fn a_replacement_ends_with_the_deletion_of_its_cluster() {
 
 /// The phase of a replacement while main-1 answers late: at the first pass, at the second, and after 30 seconds.
 fn phases_while_one_is_late(member: &str, strategy: &str) -> [Option<Phase>; 3] {
-    let request = json!({
+    let replacement = json!({
         "apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdMemberReplacement", "metadata": {"name": "new"},
         "spec": {"clusterRef": {"name": "main"}, "member": member, "strategy": strategy},
     });
     let mut found = healthy();
-    found.requests = vec![Request::of(&serde_json::from_value(request).unwrap())];
+    found.replacements = vec![Replacement::of(&serde_json::from_value(replacement).unwrap())];
     found.survey.insert("main-1".to_owned(), Err("no answer within 3s".to_owned()));
     let desired = desired(&json!({}), &json!({}));
-    let phase = |found: &Observed| plan(&desired, found).requests[0].status.phase;
+    let phase = |found: &Observed| plan(&desired, found).replacements[0].status.phase;
     let first = phase(&found);
     found.record.unhealthy_since.insert("main-1".to_owned(), found.now);
     let second = phase(&found);

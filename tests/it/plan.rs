@@ -21,7 +21,7 @@ use quorate::operator::cluster::member_pod::{GuardReport, MemberPod};
 use quorate::operator::cluster::member_volume::{Intent, Volume, VolumeState};
 use quorate::operator::cluster::observed::{Observed, Record};
 use quorate::operator::cluster::plan::{Change, Ensure, Plan, Premise, Step, plan};
-use quorate::operator::cluster::request::Request;
+use quorate::operator::cluster::replacement::Replacement;
 use quorate::operator::cluster::settings;
 use quorate::operator::installation::Installation;
 use quorate::operator::names;
@@ -81,7 +81,7 @@ pub(crate) fn nothing() -> Observed {
         homeless: false,
         peers: BTreeMap::new(),
         hashes: None,
-        requests: Vec::new(),
+        replacements: Vec::new(),
         nodes: Ok(BTreeMap::new()),
         room: BTreeMap::new(),
         zones: BTreeMap::new(),
@@ -385,7 +385,7 @@ fn any_cluster(random: &mut StdRng) -> (Desired, Observed) {
         observed = cluster(&voters, &learners);
         if random.random_bool(0.5) {
             let mut observed = almost_well(random, observed);
-            any_requests(random, &mut observed);
+            any_replacements(random, &mut observed);
             return (desired, observed);
         }
         observed.pods.clear();
@@ -408,7 +408,7 @@ fn any_cluster(random: &mut StdRng) -> (Desired, Observed) {
             _ => {}
         }
     }
-    any_requests(random, &mut observed);
+    any_replacements(random, &mut observed);
     if random.random_bool(0.1) {
         observed.missing_storage_class = Some("standard".to_owned());
     }
@@ -416,7 +416,7 @@ fn any_cluster(random: &mut StdRng) -> (Desired, Observed) {
 }
 
 /// Adds replacements in any state, marks for them on any volume, and random hashes.
-fn any_requests(random: &mut StdRng, observed: &mut Observed) {
+fn any_replacements(random: &mut StdRng, observed: &mut Observed) {
     let phases = [Phase::Pending, Phase::Running, Phase::Complete];
     let strategies =
         [ReplacementStrategy::Auto, ReplacementStrategy::AddFirst, ReplacementStrategy::RemoveFirst];
@@ -436,7 +436,7 @@ fn any_requests(random: &mut StdRng, observed: &mut Observed) {
             "apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdMemberReplacement",
             "metadata": {"name": format!("ask-{number}")}, "spec": spec, "status": status,
         });
-        observed.requests.push(Request::of(&serde_json::from_value(object).unwrap()));
+        observed.replacements.push(Replacement::of(&serde_json::from_value(object).unwrap()));
     }
     for volume in observed.volumes.values_mut() {
         let Some((_, id)) = volume.identity else { continue };

@@ -102,7 +102,7 @@ pub async fn apply(
     while let Some(done) = writes.try_next().await? {
         applied.add(done);
     }
-    for told in &plan.requests {
+    for told in &plan.replacements {
         let subject = Subject { part: "/status", ..Subject::of("EtcdMemberReplacement", &told.name) };
         let work = async {
             tell(context, &desired.namespace, told).await?;

@@ -142,10 +142,10 @@ fn pod_deletion(observed: &Observed, premise: &Premise) -> Option<&'static str> 
 /// Whether a replacement is running that stops this member before the new one joins.
 fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
     let Some(id) = member.map(|member| member.id.to_string()) else { return false };
-    observed.requests.iter().any(|request| {
-        let status = &request.status;
+    observed.replacements.iter().any(|replacement| {
+        let status = &replacement.status;
         let first = status.strategy == Some(ReplacementStrategy::RemoveFirst);
-        request.phase() == Phase::Running && first && status.member_id.as_deref() == Some(&id)
+        replacement.phase() == Phase::Running && first && status.member_id.as_deref() == Some(&id)
     })
 }
 

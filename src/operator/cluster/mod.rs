@@ -43,7 +43,7 @@ pub mod places;
 pub mod plan;
 pub mod quota;
 pub mod reconcile;
-pub mod request;
+pub mod replacement;
 pub mod rotation;
 pub mod settings;
 pub mod status;

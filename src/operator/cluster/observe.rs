@@ -21,7 +21,7 @@ use super::observed::{Look, NodeState, Nodes, Observed, Record};
 use super::plan::apart;
 use super::plan::repair::has_been_down_too_long;
 use super::plan::trial::failure;
-use super::request::Request;
+use super::replacement::Replacement;
 use super::translation::{Translated, translated};
 use super::verify::verify;
 use crate::api::EtcdMemberReplacement;
@@ -65,13 +65,13 @@ pub async fn observe(
     status: Option<&EtcdClusterStatus>,
 ) -> Result<Observed, ObserveError> {
     let mut record = Record::of(status);
-    let (pods, volumes, (children, mut taken), requests) = tokio::try_join!(
+    let (pods, volumes, (children, mut taken), replacements) = tokio::try_join!(
         pods(context, desired),
         volumes(context, desired),
         children(context, desired),
-        requests(context, &desired.namespace, &desired.name)
+        replacements(context, &desired.namespace, &desired.name)
     )?;
-    let requests: Vec<Request> = requests.iter().map(Request::of).collect();
+    let replacements: Vec<Replacement> = replacements.iter().map(Replacement::of).collect();
     let roll_out = status.and_then(|status| status.roll_out.clone());
     // An edit may have ended the need for it.
     let is_edited = status.is_some_and(|status| status.observed_generation != Some(desired.generation));
@@ -87,8 +87,8 @@ pub async fn observe(
     let (mut credentials, classes, missing_classes, placeless, nodes) = tokio::try_join!(
         certificates(context, desired, &record, &volumes),
         classes(context, desired, &volumes),
-        missing_classes(context, desired, &volumes, &requests),
-        placeless(context, desired, &requests),
+        missing_classes(context, desired, &volumes, &replacements),
+        placeless(context, desired, &replacements),
         nodes(context, desired, &pods)
     )?;
     let (missing_storage_class, expandable_classes) = classes;
@@ -128,7 +128,7 @@ pub async fn observe(
         expandable_classes,
         addresses,
         survey,
-        requests,
+        replacements,
         nodes,
         room: BTreeMap::new(),
         zones: fleet(context).await.zones,
@@ -206,7 +206,7 @@ async fn peers(context: &Context, observed: &Observed) -> Peers {
 }
 
 /// Reads the EtcdMemberReplacements of a cluster, oldest first.
-pub(super) async fn requests(
+pub(super) async fn replacements(
     context: &Context,
     namespace: &str,
     cluster: &str,
@@ -222,8 +222,9 @@ pub(super) async fn requests(
         parsed.map_err(told).ok()
     };
     let typed = list.items.into_iter().filter_map(typed);
-    let mut found: Vec<_> = typed.filter(|request| request.spec.cluster_ref.name == cluster).collect();
-    found.sort_by_key(|request| (request.creation_timestamp(), request.name_any()));
+    let mut found: Vec<_> =
+        typed.filter(|replacement| replacement.spec.cluster_ref.name == cluster).collect();
+    found.sort_by_key(|replacement| (replacement.creation_timestamp(), replacement.name_any()));
     Ok(found)
 }
 
@@ -233,10 +234,11 @@ async fn missing_classes(
     context: &Context,
     desired: &Desired,
     volumes: &BTreeMap<String, Volume>,
-    requests: &[Request],
+    replacements: &[Replacement],
 ) -> Result<BTreeSet<String>, ObserveError> {
-    let waiting = requests.iter().filter(|request| request.phase() == Phase::Pending);
-    let names = waiting.filter_map(|request| request.spec.storage.as_ref()?.storage_class_name.clone());
+    let waiting = replacements.iter().filter(|replacement| replacement.phase() == Phase::Pending);
+    let names =
+        waiting.filter_map(|replacement| replacement.spec.storage.as_ref()?.storage_class_name.clone());
     let moves = volumes.values().any(|volume| volume.is_outdated(desired));
     let own = desired.spec.storage.storage_class_name.clone().filter(|class| moves && !class.is_empty());
     let names: BTreeSet<String> = names.chain(own).collect();
@@ -255,14 +257,14 @@ async fn missing_classes(
 async fn placeless(
     context: &Context,
     desired: &Desired,
-    requests: &[Request],
+    replacements: &[Replacement],
 ) -> Result<BTreeSet<String>, ObserveError> {
     let api: Api<Node> = Api::all(context.client.clone());
     let mut found = BTreeSet::new();
-    for request in requests.iter().filter(|request| request.phase() == Phase::Pending) {
-        let Some(placement) = request.spec.placement.as_ref() else { continue };
+    for replacement in replacements.iter().filter(|replacement| replacement.phase() == Phase::Pending) {
+        let Some(placement) = replacement.spec.placement.as_ref() else { continue };
         if !has_node(&api, desired, &placement.node_selector).await? {
-            found.insert(request.name.clone());
+            found.insert(replacement.name.clone());
         }
     }
     Ok(found)

@@ -10,7 +10,7 @@ use super::credentials::Credentials;
 use super::desired::Desired;
 use super::member_pod::MemberPod;
 use super::member_volume::Volume;
-use super::request::Request;
+use super::replacement::Replacement;
 use super::translation::Translated;
 use crate::api::cluster::{BootstrapStatus, EtcdClusterStatus, RollOutStatus};
 use crate::etcd::connect::Address;
@@ -85,7 +85,7 @@ pub struct Observed {
     /// Hashes of the current voters' data, as of their last comparison.
     pub hashes: Option<Hashes>,
     /// EtcdMemberReplacements of this cluster, oldest first.
-    pub requests: Vec<Request>,
+    pub replacements: Vec<Replacement>,
     /// Nodes of the Pods; only read with `spec.disruption.surge`.
     pub nodes: Nodes,
     /// Nodes that may have room for one of the members that share a node or zone. Only read while members do, and then

@@ -13,12 +13,12 @@ use super::apply::apply;
 use super::desired::Desired;
 use super::member_pod::MemberPod;
 use super::metrics::ClusterSample;
-use super::observe::{observe, requests};
+use super::observe::{observe, replacements};
 use super::observed::{Observed, Record};
-use super::plan::requests::without_cluster;
+use super::plan::phases::without_cluster;
 use super::plan::{Plan, Told};
 use super::quota::fitting;
-use super::request::Request;
+use super::replacement::Replacement;
 use super::status;
 use super::watch::watch;
 use super::write::tell;
@@ -205,10 +205,10 @@ fn pause(observed: &Observed, stands: bool) -> Duration {
 
 /// Rejects replacements for a cluster that does not exist, because no reconcile of a cluster would do it.
 async fn reject_orphans(context: &Context, namespace: &str, cluster: &str) -> Result<(), ReconcileError> {
-    for object in requests(context, namespace, cluster).await? {
-        let request = Request::of(&object);
-        let Some(status) = without_cluster(&request, context.now()) else { continue };
-        let Request { name, resource_version, .. } = request;
+    for object in replacements(context, namespace, cluster).await? {
+        let replacement = Replacement::of(&object);
+        let Some(status) = without_cluster(&replacement, context.now()) else { continue };
+        let Replacement { name, resource_version, .. } = replacement;
         tell(context, namespace, &Told { name, resource_version, status, note: None }).await?;
     }
     Ok(())

@@ -22,11 +22,13 @@ pub(super) fn watch(scope: &Scope, client: &Client) -> Controller<Seen<EtcdClust
         Scope::All => Api::all_with(client.clone(), &resource),
         Scope::One(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
     };
-    clusters.watches_with(replacements, resource, watcher::Config::default(), |request| replaced(&request))
+    clusters.watches_with(replacements, resource, watcher::Config::default(), |replacement| {
+        replaced(&replacement)
+    })
 }
 
 /// The cluster that a replacement belongs to. The spec is not parsed, so an invalid replacement does not hide others.
-fn replaced(request: &DynamicObject) -> Option<ObjectRef<Seen<EtcdCluster>>> {
-    let cluster = request.data.pointer("/spec/clusterRef/name")?.as_str()?;
-    Some(ObjectRef::new(cluster).within(&request.namespace()?))
+fn replaced(replacement: &DynamicObject) -> Option<ObjectRef<Seen<EtcdCluster>>> {
+    let cluster = replacement.data.pointer("/spec/clusterRef/name")?.as_str()?;
+    Some(ObjectRef::new(cluster).within(&replacement.namespace()?))
 }

@@ -264,10 +264,12 @@ fn decides_on_the_look_before(desired: &Desired, observed: &Observed) -> Plan {
     plan(desired, last.as_ref().map_or(observed, |(_, last)| last))
 }
 
-fn exchanges_who_is_down_the_new_one_first(desired: &Desired, observed: &Observed) -> Plan {
+fn adds_first_for_a_member_that_is_down(desired: &Desired, observed: &Observed) -> Plan {
     let mut seen = observed.clone();
-    for request in seen.requests.iter_mut().filter(|request| request.status.strategy.is_some()) {
-        request.status.strategy = Some(ReplacementStrategy::AddFirst);
+    for replacement in
+        seen.replacements.iter_mut().filter(|replacement| replacement.status.strategy.is_some())
+    {
+        replacement.status.strategy = Some(ReplacementStrategy::AddFirst);
     }
     plan(desired, &seen)
 }
@@ -712,7 +714,7 @@ const BUGS: [Bug; 40] = [
         what: "waits until a member with bad data is healthy",
         seed: 89,
         theme: None,
-        planner: exchanges_who_is_down_the_new_one_first,
+        planner: adds_first_for_a_member_that_is_down,
     },
     Bug {
         rule: "ESR",

@@ -16,8 +16,8 @@ use super::super::desired::Desired;
 use super::super::member_volume::Volume;
 use super::super::observed::{Look, NodeState};
 use super::super::places::{Places, full, shared_by_all};
-use super::super::request::{Cause, Request};
-use super::replacement::Replacement;
+use super::super::replacement::{Cause, Replacement};
+use super::replacement::Running;
 use super::roster::{Member, Roster};
 use super::surge::unfit;
 use crate::api::cluster::{RepairMode, Spread};
@@ -29,21 +29,21 @@ const PAUSE: SignedDuration = SignedDuration::from_hours(24);
 /// Whether one of the members may be replaced now. Only then are nodes searched.
 pub(in super::super) fn is_wanted(look: Look) -> bool {
     let Look { desired, observed } = look;
-    let in_vain = |request: &Request| {
-        let lately = observed.now.duration_since(request.created) < PAUSE;
-        request.cause == Cause::SharesPlace
+    let in_vain = |replacement: &Replacement| {
+        let lately = observed.now.duration_since(replacement.created) < PAUSE;
+        replacement.cause == Cause::SharesPlace
             && lately
-            && matches!(request.phase(), Phase::Failed | Phase::Rejected)
+            && matches!(replacement.phase(), Phase::Failed | Phase::Rejected)
     };
     let settled =
         observed.record.voters(&desired.name) == desired.replicas && observed.record.joining.is_empty();
-    let busy = |request: &Request| in_vain(request) || !request.phase().is_over();
+    let busy = |replacement: &Replacement| in_vain(replacement) || !replacement.phase().is_over();
     let names = observed.record.member_names(&desired.name);
     desired.spec.repair.mode != RepairMode::Manual
         && names.iter().all(|name| observed.serves(name))
         && desired.spec.placement.spread != Spread::None
         && settled
-        && !observed.requests.iter().any(busy)
+        && !observed.replacements.iter().any(busy)
         && shared_by_all(look).is_some()
 }
 
@@ -88,8 +88,8 @@ pub(super) fn is_needed(look: Look, member: &Member) -> bool {
 /// Nodes and zones that the Pod must avoid, if its volume was created for such a replacement.
 pub(super) fn avoided(look: Look, volume: &Volume) -> Places {
     let observed = look.observed;
-    let replacement = Replacement::of(observed)
-        .filter(|replacement| replacement.request.cause == Cause::SharesPlace && !volume.started);
+    let replacement = Running::of(observed)
+        .filter(|replacement| replacement.object.cause == Cause::SharesPlace && !volume.started);
     let leaver = replacement.filter(|replacement| volume.replaces == Some(replacement.id));
     leaver.map(|replacement| full(look, replacement.name)).unwrap_or_default()
 }

@@ -74,7 +74,7 @@ fn unfinished(look: Look, pods: &[(&String, &MemberPod)]) -> Option<&'static str
     };
     if pods.is_empty() {
         None
-    } else if observed.requests.iter().any(|request| request.phase() == Phase::Running) {
+    } else if observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running) {
         Some("the running replacement has ended")
     } else if !record.joining.is_empty() || record.voters(&desired.name) != desired.replicas {
         Some("the cluster has spec.replicas members")

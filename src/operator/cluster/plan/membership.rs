@@ -40,7 +40,7 @@ use super::super::manifests::volume as volumes;
 use super::super::member_pod::MemberPod;
 use super::super::member_volume::Intent;
 use super::super::observed::{Look, Observed};
-use super::replacement::{How, Replacement, is_marked, replaced_now, wanted};
+use super::replacement::{How, Running, is_marked, replaced_now, wanted};
 use super::roster::{Member, Roster};
 use super::safety::{has_quorum_without, may_be_removed};
 use super::turnover::{Joiners, learners_at_once, leaving, ready_to_vote};
@@ -193,7 +193,7 @@ fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
 fn new_volumes(look: Look, joiners: &Joiners, plan: &mut Plan) {
     let Look { desired, observed } = look;
     let first = observed.record.next_serial;
-    let mut replacement = Replacement::of(observed).filter(|replacement| !replacement.has_volume(observed));
+    let mut replacement = Running::of(observed).filter(|replacement| !replacement.has_volume(observed));
     for serial in (first..).take(joiners.lacking) {
         let name = names::member(&desired.name, serial);
         let special =
@@ -205,8 +205,8 @@ fn new_volumes(look: Look, joiners: &Joiners, plan: &mut Plan) {
     }
 }
 
-fn special<'a>(replacement: &Replacement<'a>) -> volumes::Special<'a> {
-    let spec = &replacement.request.spec;
+fn special<'a>(replacement: &Running<'a>) -> volumes::Special<'a> {
+    let spec = &replacement.object.spec;
     volumes::Special {
         replaces: Some(replacement.id),
         storage: spec.storage.as_ref(),
@@ -323,7 +323,7 @@ fn leave(roster: &Roster, leaving: &[&Member], why: &str, plan: &mut Plan) {
 /// before.
 fn still_uses_its_volume(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
     let observed = roster.look.observed;
-    let wiped = Replacement::of(observed).is_some_and(|it| it.id == member.id && it.how == How::SameVolume);
+    let wiped = Running::of(observed).is_some_and(|it| it.id == member.id && it.how == How::SameVolume);
     if !wiped || !has_quorum_without(roster, member) {
         return false;
     }

@@ -9,7 +9,7 @@
 //! 3. [`leftovers`]: Pods and empty volumes of a failed first start are deleted.
 //! 4. [`surroundings`]: certificates, Services, PodDisruptionBudget, ConfigMap and etcd's auth.
 //! 5. [`hibernation`]: all members stop, and none of the rules below applies.
-//! 6. [`replacement`]: the running replacement of a member, and [`requests`]: the status of EtcdMemberReplacements.
+//! 6. [`replacement`]: the running replacement of a member, and [`phases`]: the status of EtcdMemberReplacements.
 //! 7. [`members`]: volumes and Pods. All missing Pods are created at once, also without quorum, because a Pod on an
 //!    existing volume can only help. At most one Pod or volume is deleted in a pass, and none that serves.
 //! 8. [`trial`]: the Pod in which an edited spec was tried is deleted.
@@ -33,11 +33,11 @@ mod hibernation;
 mod leftovers;
 mod members;
 pub(super) mod membership;
+pub(super) mod phases;
 pub(super) mod proven;
 mod records;
 pub(super) mod repair;
 pub(super) mod replacement;
-pub(super) mod requests;
 pub(super) mod restart;
 pub(super) mod restore;
 mod retire;
@@ -77,7 +77,7 @@ pub struct Plan {
     /// The only action that may delete something or change the member list.
     pub step: Option<Step>,
     /// New status of EtcdMemberReplacements.
-    pub requests: Vec<Told>,
+    pub replacements: Vec<Told>,
     /// Finished repairs whose EtcdMemberReplacements are deleted.
     pub forgotten: Vec<String>,
     /// Messages for users, worst first.
@@ -281,7 +281,7 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
     let in_order = roster.filter(|roster| roster.strangers.is_empty() && roster.has_quorum());
     let mut plan = Plan::default();
     if desired.deleting || desired.spec.paused {
-        requests::rule(look, roster, &mut plan);
+        phases::rule(look, roster, &mut plan);
         return Plan { findings: hibernation::asleep(look).into_iter().collect(), ..plan };
     }
     if let Some(plan) = restore::rule(look) {
@@ -297,13 +297,13 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
     }
     surroundings::rule(look, roster, &mut plan);
     if hibernation::rule(look, roster, &mut plan) {
-        requests::rule(look, roster, &mut plan);
+        phases::rule(look, roster, &mut plan);
         return plan;
     }
     if let Some(roster) = in_order {
         replacement::rule(roster, &mut plan);
     }
-    requests::rule(look, roster, &mut plan);
+    phases::rule(look, roster, &mut plan);
     members::rule(look, roster, &mut plan);
     trial::rule(look, &mut plan);
     if let Some(roster) = in_order {

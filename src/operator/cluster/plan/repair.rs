@@ -22,7 +22,7 @@ use serde_json::json;
 use super::super::manifests::{labels, owner};
 use super::super::member_pod::MemberPod;
 use super::super::observed::{Look, Observed};
-use super::super::request::{Cause, Request};
+use super::super::replacement::{Cause, Replacement};
 use super::roster::{Member, Roster};
 use super::safety::has_quorum_without;
 use super::trial::has_less;
@@ -48,8 +48,6 @@ struct Diagnosis<'a> {
     member: &'a Member<'a>,
     cause: Cause,
     volume: ReplacementVolume,
-    /// Whether only an edit of the spec asks for it. Many clusters may have the same edit.
-    edited: bool,
     why: String,
 }
 
@@ -61,7 +59,7 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         && !found.iter().any(|one| one.member.id == member.id)
     {
         let volume = ReplacementVolume::New;
-        found.push(Diagnosis { member, cause: Cause::SharesPlace, volume, edited: false, why });
+        found.push(Diagnosis { member, cause: Cause::SharesPlace, volume, why });
     }
     // Members with bad data come first, then those that are only down, and healthy ones last.
     found.sort_by_key(|one| (one.member.healthy, one.cause == Cause::Down));
@@ -86,11 +84,13 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         return;
     }
     let Some(next) = found.first() else { return };
-    let of_it = |request: &Request| request.spec.member_id == Some(next.member.id.to_string());
-    let unfinished =
-        observed.requests.iter().filter(|request| request.cause.is_repair() && !request.phase().is_over());
+    let of_it = |replacement: &Replacement| replacement.spec.member_id == Some(next.member.id.to_string());
+    let unfinished = observed
+        .replacements
+        .iter()
+        .filter(|replacement| replacement.cause.is_repair() && !replacement.phase().is_over());
     // The replacement of a healthy member waits for those of unhealthy ones.
-    if unfinished.clone().any(|request| of_it(request) || is_urgent(roster, request)) {
+    if unfinished.clone().any(|replacement| of_it(replacement) || is_urgent(roster, replacement)) {
         if unfinished.clone().any(of_it) {
             unstall(plan, next.member);
         }
@@ -104,8 +104,9 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         return;
     }
     unstall(plan, next.member);
-    let manifest = request(roster.look, next);
-    plan.ensure.push(if next.edited {
+    let manifest = manifest(roster.look, next);
+    // Many clusters may have the same edit.
+    plan.ensure.push(if next.cause == Cause::StorageEdited {
         Ensure::Move { manifest }
     } else {
         Ensure::Create { kind: "EtcdMemberReplacement", manifest }
@@ -113,10 +114,10 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
 }
 
 /// Whether a repair replaces a member that is not healthy.
-pub(super) fn is_urgent(roster: &Roster, request: &Request) -> bool {
-    let id: Option<MemberId> = request.spec.member_id.as_ref().and_then(|id| id.parse().ok());
+pub(super) fn is_urgent(roster: &Roster, replacement: &Replacement) -> bool {
+    let id: Option<MemberId> = replacement.spec.member_id.as_ref().and_then(|id| id.parse().ok());
     let well = roster.voters.iter().any(|member| Some(member.id) == id && member.healthy);
-    matches!(request.cause, Cause::BadData | Cause::Down) && !well
+    matches!(replacement.cause, Cause::BadData | Cause::Down) && !well
 }
 
 /// Members that are being replaced need no user.
@@ -200,7 +201,7 @@ fn obstacle(roster: &Roster, found: &Diagnosis) -> Option<Finding> {
             found.why
         )));
     }
-    let recent = observed.requests.iter().filter(|request| counts(observed, request));
+    let recent = observed.replacements.iter().filter(|replacement| counts(observed, replacement));
     let (recent, most) = (recent.count(), desired.spec.repair.max_per_hour);
     if i32::try_from(recent).unwrap_or(i32::MAX) >= most {
         return Some(refusal(format!(
@@ -219,18 +220,18 @@ fn requests_too_much(roster: &Roster, pod: &MemberPod) -> bool {
 }
 
 /// Whether a repair counts for `maxPerHour`.
-pub(super) fn counts(observed: &Observed, request: &Request) -> bool {
-    request.cause == Cause::Down && observed.now.duration_since(request.created) < COUNTED
+pub(super) fn counts(observed: &Observed, replacement: &Replacement) -> bool {
+    replacement.cause == Cause::Down && observed.now.duration_since(replacement.created) < COUNTED
 }
 
 /// A repair of this member that has just failed. Its cause has probably not changed yet.
-fn failed_lately<'a>(observed: &'a Observed, member: &Member) -> Option<&'a Request> {
+fn failed_lately<'a>(observed: &'a Observed, member: &Member) -> Option<&'a Replacement> {
     let id = member.id.to_string();
-    observed.requests.iter().rev().find(|request| {
-        let of_it = request.cause.is_repair() && request.spec.member_id.as_ref() == Some(&id);
-        let ended = request.status.finished_at.as_ref().and_then(|at| at.parse().ok());
-        let since = observed.now.duration_since(ended.unwrap_or(request.created));
-        request.phase() == Phase::Failed && of_it && since < AGAIN
+    observed.replacements.iter().rev().find(|replacement| {
+        let of_it = replacement.cause.is_repair() && replacement.spec.member_id.as_ref() == Some(&id);
+        let ended = replacement.status.finished_at.as_ref().and_then(|at| at.parse().ok());
+        let since = observed.now.duration_since(ended.unwrap_or(replacement.created));
+        replacement.phase() == Phase::Failed && of_it && since < AGAIN
     })
 }
 
@@ -263,16 +264,16 @@ pub(in super::super) fn has_been_down_too_long(look: Look, name: &str) -> bool {
 
 /// Whether a member still needs the requested repair. If the new member was to join first, the old one may have failed
 /// meanwhile.
-pub(super) fn is_needed(look: Look, member: &Member, request: &Request) -> bool {
-    if request.cause == Cause::SharesPlace {
+pub(super) fn is_needed(look: Look, member: &Member, replacement: &Replacement) -> bool {
+    if replacement.cause == Cause::SharesPlace {
         return apart::is_needed(look, member);
     }
-    diagnose(look, member).is_some_and(|found| found.cause.strategy() == request.spec.strategy)
+    diagnose(look, member).is_some_and(|found| found.cause.strategy() == replacement.spec.strategy)
 }
 
 fn diagnose<'a>(look: Look, member: &'a Member<'a>) -> Option<Diagnosis<'a>> {
     let Look { desired, observed } = look;
-    let of = |cause, volume, why: String| Some(Diagnosis { member, cause, volume, edited: false, why });
+    let of = |cause, volume, why: String| Some(Diagnosis { member, cause, volume, why });
     let name = &member.name;
     let volume = observed.volumes.get(name);
     let usable = volume.is_some_and(|volume| is_usable(desired, volume));
@@ -290,8 +291,7 @@ fn diagnose<'a>(look: Look, member: &'a Member<'a>) -> Option<Diagnosis<'a>> {
         let is_there = class.is_none_or(|class| !observed.missing_classes.contains(class));
         let outdated = is_there && volume.is_some_and(|volume| volume.is_outdated(desired));
         let why = format!("spec.storage asks for another storage class or access mode than {name} has");
-        let found = of(Cause::Moves, ReplacementVolume::New, why).filter(|_| outdated);
-        return found.map(|found| Diagnosis { edited: true, ..found });
+        return of(Cause::StorageEdited, ReplacementVolume::New, why).filter(|_| outdated);
     }
     // While its Pod is running, the member may answer again.
     let stopped = member.pod.is_none_or(|pod| !pod.running);
@@ -353,15 +353,15 @@ fn is_merely_down(observed: &Observed, member: &Member) -> bool {
     !spoke && pod.waiting.as_deref().is_none_or(|waiting| !waiting.contains("Image"))
 }
 
-fn request(look: Look, found: &Diagnosis) -> serde_json::Value {
+fn manifest(look: Look, found: &Diagnosis) -> serde_json::Value {
     let Look { desired, observed } = look;
     let name = &found.member.name;
     let incarnation = found.member.volume.map_or(0, |volume| volume.incarnation);
     let taken = |number: &u32| {
         let wanted = format!("{name}-r{number}");
-        observed.requests.iter().any(|request| request.name == wanted)
+        observed.replacements.iter().any(|replacement| replacement.name == wanted)
     };
-    let most = u32::try_from(observed.requests.len()).unwrap_or_default();
+    let most = u32::try_from(observed.replacements.len()).unwrap_or_default();
     let number = (incarnation + 1..=incarnation + 1 + most).find(|number| !taken(number)).unwrap_or_default();
     let mut labels = labels(desired);
     labels.insert(names::CREATED_BY.to_owned(), names::REPAIR.into());

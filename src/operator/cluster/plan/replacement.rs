@@ -2,7 +2,7 @@
 //!
 //! # States
 //!
-//! An accepted EtcdMemberReplacement (`requests`) has the ID of the member to replace. The next step follows from
+//! An accepted EtcdMemberReplacement (`phases`) has the ID of the member to replace. The next step follows from
 //! the member list and the volumes alone. So a replacement continues correctly after a crash between any two steps, or
 //! with a second operator:
 //!
@@ -24,7 +24,7 @@ use super::super::manifests::volume as volumes;
 use super::super::member_pod::MemberPod;
 use super::super::member_volume::{Intent, Volume, VolumeState};
 use super::super::observed::{Look, Observed};
-use super::super::request::{Cause, Request};
+use super::super::replacement::{Cause, Replacement};
 use super::roster::{Member, Roster};
 use super::safety::{has_quorum_without, may_leave};
 use super::{Ensure, Plan, Step, is_usable, owns};
@@ -34,8 +34,8 @@ use crate::etcd::failure::Failure;
 use crate::etcd::hash::{Comparison, compare};
 
 /// An accepted EtcdMemberReplacement that is not finished.
-pub(in super::super) struct Replacement<'a> {
-    pub(in super::super) request: &'a Request,
+pub(in super::super) struct Running<'a> {
+    pub(in super::super) object: &'a Replacement,
     /// Name of the member to replace.
     pub(in super::super) name: &'a str,
     /// ID of the member to replace.
@@ -54,23 +54,23 @@ pub(in super::super) enum How {
     AddFirst,
 }
 
-impl<'a> Replacement<'a> {
+impl<'a> Running<'a> {
     pub(in super::super) fn of(observed: &'a Observed) -> Option<Self> {
-        observed.requests.iter().find_map(Self::accepted)
+        observed.replacements.iter().find_map(Self::accepted)
     }
 
-    fn accepted(request: &'a Request) -> Option<Self> {
-        if request.phase() != Phase::Running || request.deleting {
+    fn accepted(object: &'a Replacement) -> Option<Self> {
+        if object.phase() != Phase::Running || object.deleting {
             return None;
         }
-        let status = &request.status;
+        let status = &object.status;
         let how = match (status.strategy?, status.volume?) {
             (ReplacementStrategy::AddFirst, _) => How::AddFirst,
             (_, ReplacementVolume::Keep) => How::SameVolume,
             _ => How::NewVolume,
         };
         Some(Self {
-            request,
+            object,
             name: status.member.as_deref()?,
             id: status.member_id.as_deref()?.parse().ok()?,
             how,
@@ -102,7 +102,7 @@ impl<'a> Replacement<'a> {
 /// old one leaves.
 pub(in super::super) fn wanted(roster: &Roster) -> usize {
     let Look { desired, observed } = roster.look;
-    let adds = Replacement::of(observed)
+    let adds = Running::of(observed)
         .is_some_and(|replacement| replacement.how == How::AddFirst && replacement.member(roster).is_some());
     let voters = roster.voters.len();
     if adds && voters == desired.replicas { voters + 1 } else { desired.replicas }
@@ -112,8 +112,8 @@ pub(in super::super) fn wanted(roster: &Roster) -> usize {
 pub(in super::super) fn replaced_now<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
     let Look { desired, observed } = roster.look;
     let voters = roster.voters.len();
-    let asked = Replacement::of(observed)
-        .and_then(|replacement| Some((replacement.how, replacement.member(roster)?)));
+    let asked =
+        Running::of(observed).and_then(|replacement| Some((replacement.how, replacement.member(roster)?)));
     if let Some((How::SameVolume | How::NewVolume, member)) = asked {
         let waits = is_one_of_several(roster);
         return Some(member).filter(|member| !waits && may_leave(roster, member, voters).is_ok());
@@ -128,10 +128,12 @@ pub(in super::super) fn replaced_now<'r>(roster: &'r Roster<'r>) -> Option<&'r M
 /// been removed.
 pub(in super::super) fn is_one_of_several(roster: &Roster) -> bool {
     let observed = roster.look.observed;
-    let Some(replacement) = Replacement::of(observed) else { return false };
+    let Some(replacement) = Running::of(observed) else { return false };
     // A healthy member that had to move may have lost its data meanwhile. Then it leaves first, too.
-    let has_bad_data = match replacement.request.cause {
-        Cause::BadData | Cause::Moves | Cause::SharesPlace => replacement.how != How::AddFirst,
+    let has_bad_data = match replacement.object.cause {
+        Cause::BadData | Cause::Moves | Cause::StorageEdited | Cause::SharesPlace => {
+            replacement.how != How::AddFirst
+        }
         Cause::Requested | Cause::Down => false,
     };
     has_bad_data && replacement.member(roster).is_some_and(|old| is_another_bad(roster, old))
@@ -146,7 +148,7 @@ pub(in super::super) fn is_another_bad(roster: &Roster, one: &Member) -> bool {
 /// late, the recorded change stays.
 pub(in super::super) fn intent(roster: &Roster, name: &str, volume: &Volume) -> Option<Intent> {
     let Look { desired, observed } = roster.look;
-    let replacement = Replacement::of(observed).and_then(|replacement| replacement.intent());
+    let replacement = Running::of(observed).and_then(|replacement| replacement.intent());
     let of_it = |intent: &Intent| match intent {
         Intent::Wipe(id) | Intent::Leave(id) | Intent::Compare(id) => {
             volume.identity.is_some_and(|(_, own)| own == *id)
@@ -197,14 +199,14 @@ pub(in super::super) fn is_left_over(observed: &Observed, volume: &Volume) -> bo
 
 /// Whether a volume was created for the running replacement.
 pub(in super::super) fn is_asked_for(observed: &Observed, volume: &Volume) -> bool {
-    let replacement = Replacement::of(observed);
+    let replacement = Running::of(observed);
     replacement.is_some_and(|replacement| volume.replaces == Some(replacement.id))
 }
 
 /// Records the planned change on a volume that is being deleted; `members` does so for all others.
 fn mark_what_ends(roster: &Roster, plan: &mut Plan) {
     let Look { desired, observed } = roster.look;
-    let Some(replacement) = Replacement::of(observed) else { return };
+    let Some(replacement) = Running::of(observed) else { return };
     let Some(member) = replacement.member(roster) else { return };
     let Some(volume) = member.volume.filter(|volume| volume.deleting && volume.identity.is_some()) else {
         return;
@@ -220,7 +222,7 @@ fn mark_what_ends(roster: &Roster, plan: &mut Plan) {
 /// Whether the volume of the replaced member already shows that it leaves when the new member votes.
 pub(in super::super) fn is_marked(roster: &Roster) -> bool {
     let observed = roster.look.observed;
-    let replacement = Replacement::of(observed).filter(|replacement| replacement.how == How::AddFirst);
+    let replacement = Running::of(observed).filter(|replacement| replacement.how == How::AddFirst);
     let Some(member) = replacement.as_ref().and_then(|replacement| replacement.member(roster)) else {
         return true;
     };

@@ -11,7 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::super::manifests::volume as volumes;
 use super::super::member_volume::{Volume, VolumeState};
 use super::super::observed::Look;
-use super::replacement::{Replacement, is_asked_for, is_given_up};
+use super::replacement::{Running, is_asked_for, is_given_up};
 use super::roster::Roster;
 use super::turnover::Joiners;
 use super::{Ensure, Finding, Plan, Step, Unlisted, duration_or, is_ours, owns};
@@ -119,7 +119,7 @@ fn delete_after(look: Look, volume: &Volume, owned: bool) -> Option<Timestamp> {
     let Look { desired, observed } = look;
     let replaced = volume.identity.is_some_and(|(_, id)| {
         observed.volumes.values().any(|other| other.replaces == Some(id))
-            || Replacement::of(observed).is_some_and(|replacement| replacement.id == id)
+            || Running::of(observed).is_some_and(|replacement| replacement.id == id)
     });
     let given_up = volume.identity.is_some_and(|(cluster, _)| Some(cluster) != observed.record.cluster_id);
     if given_up {

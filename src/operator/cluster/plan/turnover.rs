@@ -3,8 +3,8 @@
 use super::super::member_volume::{Volume, VolumeState};
 use super::super::observed::{Look, Observed};
 use super::is_ours;
-use super::replacement::{How, Replacement, is_asked_for, is_given_up, is_left_over, replaced_now, wanted};
-use super::requests::named;
+use super::phases::named;
+use super::replacement::{How, Running, is_asked_for, is_given_up, is_left_over, replaced_now, wanted};
 use super::roster::{Member, Roster};
 use crate::etcd::MemberId;
 use crate::etcd::version::Minor;
@@ -74,7 +74,7 @@ impl<'a> Joiners<'a> {
 
 /// The member that leaves for good. No other member starts on its volume.
 fn given_up(observed: &Observed) -> Option<&str> {
-    let replacement = Replacement::of(observed).filter(|replacement| replacement.how == How::NewVolume);
+    let replacement = Running::of(observed).filter(|replacement| replacement.how == How::NewVolume);
     replacement.map(|replacement| replacement.name)
 }
 
@@ -159,13 +159,12 @@ pub(in super::super) fn leaving<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<'a
     }
     // A member that is replaced, or that the operator is about to replace, leaves before those that stay otherwise, and the
     // leader last.
-    let replaced = Replacement::of(observed).map(|replacement| replacement.id);
-    let repaired = observed
-        .requests
-        .iter()
-        .filter(|request| request.cause.is_repair() && !request.deleting && !request.phase().is_over());
+    let replaced = Running::of(observed).map(|replacement| replacement.id);
+    let repaired = observed.replacements.iter().filter(|replacement| {
+        replacement.cause.is_repair() && !replacement.deleting && !replacement.phase().is_over()
+    });
     let repaired: Vec<MemberId> =
-        repaired.filter_map(|request| Some(named(roster, request).ok()?.id)).collect();
+        repaired.filter_map(|replacement| Some(named(roster, replacement).ok()?.id)).collect();
     let mut order: Vec<&Member> = newest_first().collect();
     order.sort_by_key(|member| {
         let stays = Some(member.id) != replaced && !repaired.contains(&member.id);

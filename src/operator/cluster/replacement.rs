@@ -9,7 +9,7 @@ use crate::operator::names;
 
 /// An EtcdMemberReplacement.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Request {
+pub struct Replacement {
     /// Name of the EtcdMemberReplacement.
     pub name: String,
     /// resourceVersion of the EtcdMemberReplacement.
@@ -41,6 +41,9 @@ pub enum Cause {
     Down,
     /// It is healthy, but its volume is being deleted, or it must leave its node.
     Moves,
+    /// It is healthy, but `spec.storage` asks for another kind of volume. That matters only until the
+    /// EtcdMemberReplacement is created, which is then read as [`Self::Moves`].
+    StorageEdited,
     /// It is healthy, but the failure of the node or zone that it shares with others would stop writes.
     SharesPlace,
 }
@@ -56,7 +59,7 @@ impl Cause {
         match self {
             Self::Requested => ReplacementStrategy::Auto,
             Self::BadData | Self::Down => ReplacementStrategy::RemoveFirst,
-            Self::Moves | Self::SharesPlace => ReplacementStrategy::AddFirst,
+            Self::Moves | Self::StorageEdited | Self::SharesPlace => ReplacementStrategy::AddFirst,
         }
     }
 
@@ -77,7 +80,7 @@ impl Cause {
     }
 }
 
-impl Request {
+impl Replacement {
     /// Reads an EtcdMemberReplacement.
     pub fn of(object: &EtcdMemberReplacement) -> Self {
         Self {

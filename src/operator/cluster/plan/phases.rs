@@ -10,9 +10,9 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::super::desired::Desired;
 use super::super::observed::{Look, Observed};
-use super::super::request::{Cause, Request};
+use super::super::replacement::{Cause, Replacement};
 use super::repair::{counts, is_urgent};
-use super::replacement::{How, Replacement, is_another_bad, is_one_of_several};
+use super::replacement::{How, Running, is_another_bad, is_one_of_several};
 use super::roster::{Member, Roster};
 use super::safety::may_leave;
 use super::{Finding, Plan, Told, duration_or, is_usable};
@@ -35,65 +35,68 @@ const TIME_LIMIT: SignedDuration = SignedDuration::from_hours(1);
 
 pub(super) fn rule(look: Look, roster: Option<&Roster>, plan: &mut Plan) {
     let Look { desired, observed } = look;
-    let mut busy = observed.requests.iter().any(|request| request.phase() == Phase::Running);
-    let mut requests: Vec<&Request> = observed.requests.iter().filter(|request| !request.deleting).collect();
-    let urgent = |request: &Request| roster.is_some_and(|roster| is_urgent(roster, request));
-    requests.sort_by_key(|request| (!urgent(request), !request.cause.is_repair()));
-    for request in requests {
-        let verdict = match request.phase() {
+    let mut busy = observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running);
+    let mut replacements: Vec<&Replacement> =
+        observed.replacements.iter().filter(|replacement| !replacement.deleting).collect();
+    let urgent = |replacement: &Replacement| roster.is_some_and(|roster| is_urgent(roster, replacement));
+    replacements.sort_by_key(|replacement| (!urgent(replacement), !replacement.cause.is_repair()));
+    for replacement in replacements {
+        let verdict = match replacement.phase() {
             Phase::Running if desired.deleting => Verdict::new(Phase::Failed, "Done", is_deleted(desired)),
-            Phase::Running if gives_way(look, roster, request) => {
+            Phase::Running if waits_again(look, roster, replacement) => {
                 Verdict::pending("Another member is not healthy, and is replaced first.".to_owned())
             }
             Phase::Running if roster.is_some_and(|roster| is_one_of_several(roster)) => several(),
-            Phase::Running => progress(look, roster, request),
-            Phase::Pending => consider(look, roster, request, busy),
+            Phase::Running => progress(look, roster, replacement),
+            Phase::Pending => consider(look, roster, replacement, busy),
             Phase::Complete | Phase::Rejected | Phase::Failed => continue,
         };
         busy |= verdict.phase == Phase::Running;
-        let status = told(request, &verdict, observed.now);
-        if status != request.status {
-            plan.requests.push(Told {
-                name: request.name.clone(),
-                resource_version: request.resource_version.clone(),
+        let status = told(replacement, &verdict, observed.now);
+        if status != replacement.status {
+            plan.replacements.push(Told {
+                name: replacement.name.clone(),
+                resource_version: replacement.resource_version.clone(),
                 status,
-                note: verdict.note(request),
+                note: verdict.note(replacement),
             });
         }
     }
     forget(observed, plan);
-    if let Some(replacement) = Replacement::of(observed) {
-        let message = replacement.request.status.message.clone().unwrap_or_default();
+    if let Some(replacement) = Running::of(observed) {
+        let message = replacement.object.status.message.clone().unwrap_or_default();
         plan.findings.push(Finding::waiting(
             Reason::Replacing,
             None,
-            format!("{} is being replaced ({}): {message}", replacement.name, replacement.request.name),
+            format!("{} is being replaced ({}): {message}", replacement.name, replacement.object.name),
         ));
     }
 }
 
 /// Deletes finished repairs. The newest are kept for users, and all that count for `maxPerHour`.
 fn forget(observed: &Observed, plan: &mut Plan) {
-    let over =
-        observed.requests.iter().filter(|request| request.cause.is_repair() && request.phase().is_over());
-    let over: Vec<&Request> = over.filter(|request| !request.deleting).collect();
+    let over = observed
+        .replacements
+        .iter()
+        .filter(|replacement| replacement.cause.is_repair() && replacement.phase().is_over());
+    let over: Vec<&Replacement> = over.filter(|replacement| !replacement.deleting).collect();
     let old = over.len().saturating_sub(KEPT);
-    let old = over.into_iter().take(old).filter(|request| !counts(observed, request));
-    plan.forgotten.extend(old.map(|request| request.name.clone()));
+    let old = over.into_iter().take(old).filter(|replacement| !counts(observed, replacement));
+    plan.forgotten.extend(old.map(|replacement| replacement.name.clone()));
 }
 
 /// Whether a running replacement must wait again, because another member needs an urgent repair. Either only a learner
 /// has joined so far; or the new member already votes, but an increase of `spec.replicas` has counted it as one of its
 /// own, so that another member would have to join first.
-fn gives_way(look: Look, roster: Option<&Roster>, request: &Request) -> bool {
+fn waits_again(look: Look, roster: Option<&Roster>, replacement: &Replacement) -> bool {
     let Look { desired, observed } = look;
-    let (Some(roster), Some(replacement)) = (roster, Replacement::of(observed)) else { return false };
+    let (Some(roster), Some(running)) = (roster, Running::of(observed)) else { return false };
     let waits =
-        |other: &Request| is_urgent(roster, other) && other.phase() == Phase::Pending && !other.deleting;
-    let new = new_member(roster, &replacement);
-    let votes = votes(roster, &replacement, new.as_deref());
-    let begun = replacement.member(roster).is_none() || (votes && roster.voters.len() > desired.replicas);
-    !is_urgent(roster, request) && observed.requests.iter().any(waits) && !begun
+        |other: &Replacement| is_urgent(roster, other) && other.phase() == Phase::Pending && !other.deleting;
+    let new = new_member(roster, &running);
+    let votes = votes(roster, &running, new.as_deref());
+    let begun = running.member(roster).is_none() || (votes && roster.voters.len() > desired.replicas);
+    !is_urgent(roster, replacement) && observed.replacements.iter().any(waits) && !begun
 }
 
 fn is_deleted(desired: &Desired) -> String {
@@ -107,16 +110,16 @@ fn several() -> Verdict {
 /// The status of a replacement whose EtcdCluster does not exist; `None` if the replacement is finished. Kubernetes
 /// deletes repairs together with their EtcdCluster.
 pub(in super::super) fn without_cluster(
-    request: &Request,
+    replacement: &Replacement,
     now: Timestamp,
 ) -> Option<EtcdMemberReplacementStatus> {
-    let message = format!("There is no EtcdCluster {} in this namespace.", request.spec.cluster_ref.name);
-    let verdict = match request.phase() {
+    let message = format!("There is no EtcdCluster {} in this namespace.", replacement.spec.cluster_ref.name);
+    let verdict = match replacement.phase() {
         Phase::Pending => Verdict::rejected(&message),
         Phase::Running => Verdict::new(Phase::Failed, "Done", format!("{message} It was deleted meanwhile.")),
         Phase::Complete | Phase::Rejected | Phase::Failed => return None,
     };
-    (!request.deleting && !request.cause.is_repair()).then(|| told(request, &verdict, now))
+    (!replacement.deleting && !replacement.cause.is_repair()).then(|| told(replacement, &verdict, now))
 }
 
 /// The result of checking a replacement, from which its status is made.
@@ -164,9 +167,9 @@ impl Verdict {
     }
 
     /// An event if the phase has changed.
-    fn note(&self, request: &Request) -> Option<(Reason, String)> {
-        (self.phase != request.phase() || request.status.phase.is_none())
-            .then(|| (reason(self.phase), format!("{}: {}", request.name, self.message)))
+    fn note(&self, replacement: &Replacement) -> Option<(Reason, String)> {
+        (self.phase != replacement.phase() || replacement.status.phase.is_none())
+            .then(|| (reason(self.phase), format!("{}: {}", replacement.name, self.message)))
             .filter(|(reason, _)| *reason != Reason::ReplacementPending)
     }
 }
@@ -182,9 +185,9 @@ fn reason(phase: Phase) -> Reason {
 }
 
 /// The new status.
-fn told(request: &Request, verdict: &Verdict, now: Timestamp) -> EtcdMemberReplacementStatus {
-    let mut status = request.status.clone();
-    status.observed_generation = Some(request.generation);
+fn told(replacement: &Replacement, verdict: &Verdict, now: Timestamp) -> EtcdMemberReplacementStatus {
+    let mut status = replacement.status.clone();
+    status.observed_generation = Some(replacement.generation);
     status.phase = Some(verdict.phase);
     if let Some(resolved) = &verdict.resolved {
         status.member = Some(resolved.member.clone());
@@ -223,7 +226,7 @@ fn told(request: &Request, verdict: &Verdict, now: Timestamp) -> EtcdMemberRepla
         }
     }
     status.conditions =
-        condition::set(&request.status.conditions, &statements(verdict), request.generation, now);
+        condition::set(&replacement.status.conditions, &statements(verdict), replacement.generation, now);
     status
 }
 
@@ -243,7 +246,7 @@ fn statements(verdict: &Verdict) -> Vec<Statement> {
 }
 
 /// Decides whether a pending replacement starts now.
-fn consider(look: Look, roster: Option<&Roster>, request: &Request, busy: bool) -> Verdict {
+fn consider(look: Look, roster: Option<&Roster>, replacement: &Replacement, busy: bool) -> Verdict {
     let Look { desired, observed } = look;
     if desired.deleting {
         return Verdict::rejected(&is_deleted(desired));
@@ -257,7 +260,7 @@ fn consider(look: Look, roster: Option<&Roster>, request: &Request, busy: bool) 
             desired.name
         ));
     };
-    let member = match named(roster, request) {
+    let member = match named(roster, replacement) {
         Ok(member) => member,
         Err(why) => return Verdict::rejected(&why),
     };
@@ -268,7 +271,7 @@ fn consider(look: Look, roster: Option<&Roster>, request: &Request, busy: bool) 
         );
     }
     let settled = roster.voters.len() == desired.replicas && roster.learners.is_empty();
-    if !settled && !request.cause.is_repair() {
+    if !settled && !replacement.cause.is_repair() {
         return Verdict::pending(format!(
             "The cluster has {} of {} voters, and {} joining members. The replacement starts after that change.",
             roster.voters.len(),
@@ -276,14 +279,14 @@ fn consider(look: Look, roster: Option<&Roster>, request: &Request, busy: bool) 
             roster.learners.len()
         ));
     }
-    if request.cause.is_repair()
-        && request.cause != Cause::Down
+    if replacement.cause.is_repair()
+        && replacement.cause != Cause::Down
         && !member.healthy
         && is_another_bad(roster, member)
     {
         return several();
     }
-    if request.cause.is_repair() && !super::repair::is_needed(look, member, request) {
+    if replacement.cause.is_repair() && !super::repair::is_needed(look, member, replacement) {
         // The member may be unhealthy for another reason than before, such as when its Pod has ended while its volume
         // was being deleted.
         let why = if member.healthy {
@@ -294,7 +297,7 @@ fn consider(look: Look, roster: Option<&Roster>, request: &Request, busy: bool) 
         return Verdict::rejected(&format!("{} {why}", member.name));
     }
     // If the member is healthy after all, the new one must join first.
-    if request.spec.strategy == ReplacementStrategy::Auto && is_late(observed, member) {
+    if replacement.spec.strategy == ReplacementStrategy::Auto && is_late(observed, member) {
         return Verdict::pending(format!(
             "{} does not answer at the moment, although its Pod is ready. If it answers again, the new member joins first; otherwise the old one leaves first.",
             member.name
@@ -302,9 +305,9 @@ fn consider(look: Look, roster: Option<&Roster>, request: &Request, busy: bool) 
     }
     // A repair waits where a user's replacement would be rejected with advice. Every replacement waits while a voter
     // may only be late.
-    let waits = request.cause.is_repair() || roster.voters.iter().any(|voter| is_late(observed, voter));
+    let waits = replacement.cause.is_repair() || roster.voters.iter().any(|voter| is_late(observed, voter));
     let refused = |why: String| if waits { Verdict::pending(why) } else { Verdict::rejected(&why) };
-    preflight(roster, request, member).unwrap_or_else(refused)
+    preflight(roster, replacement, member).unwrap_or_else(refused)
 }
 
 /// Whether a member has only just stopped answering, although its Pod is ready.
@@ -314,8 +317,8 @@ fn is_late(observed: &Observed, member: &Member) -> bool {
 }
 
 /// Finds the member that the replacement names.
-pub(super) fn named<'r>(roster: &'r Roster<'r>, request: &Request) -> Result<&'r Member<'r>, String> {
-    let spec = &request.spec;
+pub(super) fn named<'r>(roster: &'r Roster<'r>, replacement: &Replacement) -> Result<&'r Member<'r>, String> {
+    let spec = &replacement.spec;
     let known = || roster.members().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
     let found: Vec<&Member> = match (&spec.member, &spec.member_id, &spec.node) {
         (Some(name), _, _) => roster.members().filter(|member| member.name == *name).collect(),
@@ -344,11 +347,11 @@ pub(super) fn named<'r>(roster: &'r Roster<'r>, request: &Request) -> Result<&'r
     }
 }
 
-fn preflight(roster: &Roster, request: &Request, member: &Member) -> Result<Verdict, String> {
+fn preflight(roster: &Roster, replacement: &Replacement, member: &Member) -> Result<Verdict, String> {
     let observed = roster.look.observed;
     let name = &member.name;
-    let (strategy, mut volume) = resolve(request, member);
-    if request.cause.is_repair() && !has_usable_volume(roster.look, name) {
+    let (strategy, mut volume) = resolve(replacement, member);
+    if replacement.cause.is_repair() && !has_usable_volume(roster.look, name) {
         volume = ReplacementVolume::New;
     }
     let voters = roster.voters.len();
@@ -360,18 +363,18 @@ fn preflight(roster: &Roster, request: &Request, member: &Member) -> Result<Verd
         ));
     }
     // An autoscaler may create a node when a Pod waits for one. Until then the old member must stay.
-    let wait = match placeless(observed, request) {
+    let wait = match placeless(observed, replacement) {
         Some(why) if strategy != ReplacementStrategy::AddFirst => return Err(why),
         Some(why) => format!(" {why} The new member waits for one until spec.timeLimit."),
         None => String::new(),
     };
-    storage(roster, request)?;
+    storage(roster, replacement)?;
     let how = match (strategy, volume) {
         (ReplacementStrategy::AddFirst, _) => "another member joins, then it leaves",
         (_, ReplacementVolume::Keep) => "it leaves, its data are put aside, and a new one uses its volume",
         _ => "it leaves, then another joins with a new volume",
     };
-    let why = request.why.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
+    let why = replacement.why.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
     let mut verdict = Verdict::new(
         Phase::Running,
         "Preflight",
@@ -385,8 +388,9 @@ fn preflight(roster: &Roster, request: &Request, member: &Member) -> Result<Verd
 }
 
 /// A message if no node has the labels that the new member needs.
-fn placeless(observed: &Observed, request: &Request) -> Option<String> {
-    let placement = request.spec.placement.clone().filter(|_| observed.placeless.contains(&request.name))?;
+fn placeless(observed: &Observed, replacement: &Replacement) -> Option<String> {
+    let placement =
+        replacement.spec.placement.clone().filter(|_| observed.placeless.contains(&replacement.name))?;
     let labels = placement.node_selector.iter().map(|(key, value)| format!("{key}={value}"));
     let labels = labels.collect::<Vec<_>>().join(" and ");
     Some(format!(
@@ -395,8 +399,8 @@ fn placeless(observed: &Observed, request: &Request) -> Option<String> {
 }
 
 /// Determines order and volume if the replacement does not set them.
-fn resolve(request: &Request, member: &Member) -> (ReplacementStrategy, ReplacementVolume) {
-    let spec = &request.spec;
+fn resolve(replacement: &Replacement, member: &Member) -> (ReplacementStrategy, ReplacementVolume) {
+    let spec = &replacement.spec;
     let strategy = spec.strategy.resolve(member.healthy, spec.volume);
     let can_be_kept = member.has_bad_data()
         && spec.storage.is_none()
@@ -411,9 +415,9 @@ fn resolve(request: &Request, member: &Member) -> (ReplacementStrategy, Replacem
 }
 
 /// Checks that the storage class of the new volume exists, and that the data fit into it.
-fn storage(roster: &Roster, request: &Request) -> Result<(), String> {
+fn storage(roster: &Roster, replacement: &Replacement) -> Result<(), String> {
     let Look { desired, observed } = roster.look;
-    let Some(storage) = &request.spec.storage else { return Ok(()) };
+    let Some(storage) = &replacement.spec.storage else { return Ok(()) };
     if let Some(class) =
         storage.storage_class_name.as_ref().filter(|class| observed.missing_classes.contains(*class))
     {
@@ -441,35 +445,35 @@ fn storage(roster: &Roster, request: &Request) -> Result<(), String> {
 }
 
 /// The progress of a running replacement.
-fn progress(look: Look, roster: Option<&Roster>, request: &Request) -> Verdict {
+fn progress(look: Look, roster: Option<&Roster>, replacement: &Replacement) -> Verdict {
     let observed = look.observed;
-    let step = request.status.step.clone().unwrap_or_default();
-    let (Some(roster), Some(replacement)) = (roster, Replacement::of(observed)) else {
+    let step = replacement.status.step.clone().unwrap_or_default();
+    let (Some(roster), Some(running)) = (roster, Running::of(observed)) else {
         return Verdict::new(
             Phase::Running,
             known_step(&step),
             "The replacement continues when the cluster has quorum.".to_owned(),
         );
     };
-    let new = new_member(roster, &replacement);
-    let mut verdict = at(roster, &replacement, new.as_deref());
+    let new = new_member(roster, &running);
+    let mut verdict = at(roster, &running, new.as_deref());
     verdict.new_member = new;
-    if let Some(volume) = failed_meanwhile(roster, &replacement).filter(|_| verdict.phase == Phase::Running) {
+    if let Some(volume) = failed_meanwhile(roster, &running).filter(|_| verdict.phase == Phase::Running) {
         verdict.strategy = Some(ReplacementStrategy::RemoveFirst);
         verdict.volume = Some(volume);
-        verdict.message = format!("{} has failed meanwhile, so it leaves first.", replacement.name);
+        verdict.message = format!("{} has failed meanwhile, so it leaves first.", running.name);
         return verdict;
     }
-    let held = observed.pods.get(replacement.name).is_some_and(|pod| pod.is_overdue(observed.now));
+    let held = observed.pods.get(running.name).is_some_and(|pod| pod.is_overdue(observed.now));
     if verdict.phase == Phase::Running
-        && replacement.how == How::SameVolume
-        && (held || !has_usable_volume(look, replacement.name))
+        && running.how == How::SameVolume
+        && (held || !has_usable_volume(look, running.name))
     {
         verdict.volume = Some(ReplacementVolume::New);
         let why = if held { "is used by a Pod that does not end" } else { "is gone or being deleted" };
-        verdict.message = format!("The volume {} {why}, so a new one is created.", replacement.name);
-    } else if verdict.phase == Phase::Running && overdue(observed, request) {
-        late(roster, &replacement, &mut verdict);
+        verdict.message = format!("The volume {} {why}, so a new one is created.", running.name);
+    } else if verdict.phase == Phase::Running && overdue(observed, replacement) {
+        late(roster, &running, &mut verdict);
     }
     verdict
 }
@@ -478,12 +482,12 @@ const STEPS: [&str; 6] = ["Preflight", "Stop", "RemoveOld", "AddLearner", "Catch
 
 /// If the member was to leave last, but has lost its data or its volume, it leaves first. Returns which volume the new
 /// member gets then.
-fn failed_meanwhile(roster: &Roster, replacement: &Replacement) -> Option<ReplacementVolume> {
+fn failed_meanwhile(roster: &Roster, replacement: &Running) -> Option<ReplacementVolume> {
     let old = replacement.member(roster).filter(|old| replacement.how == How::AddFirst && old.is_down())?;
     if !has_usable_volume(roster.look, replacement.name) {
         return Some(ReplacementVolume::New);
     }
-    let asked = &replacement.request.spec;
+    let asked = &replacement.object.spec;
     let keeps = asked.storage.is_none() && asked.placement.is_none();
     let bad = old.has_bad_data();
     bad.then_some(if keeps { ReplacementVolume::Keep } else { ReplacementVolume::New })
@@ -499,7 +503,7 @@ fn known_step(word: &str) -> &'static str {
     STEPS.into_iter().find(|step| *step == word).unwrap_or("Preflight")
 }
 
-fn new_member(roster: &Roster, replacement: &Replacement) -> Option<String> {
+fn new_member(roster: &Roster, replacement: &Running) -> Option<String> {
     let observed = roster.look.observed;
     if replacement.how == How::SameVolume {
         return roster
@@ -510,17 +514,17 @@ fn new_member(roster: &Roster, replacement: &Replacement) -> Option<String> {
     let made_for_it = |volume: &super::super::member_volume::Volume| volume.replaces == Some(replacement.id);
     let mut names =
         observed.volumes.iter().filter(|(_, volume)| made_for_it(volume)).map(|(name, _)| name.clone());
-    names.find(|name| roster.member(name).is_some()).or_else(|| replacement.request.status.new_member.clone())
+    names.find(|name| roster.member(name).is_some()).or_else(|| replacement.object.status.new_member.clone())
 }
 
 /// Whether the new member already votes. If the volume is used again, it has the name of the old one.
-fn votes(roster: &Roster, replacement: &Replacement, new: Option<&str>) -> bool {
+fn votes(roster: &Roster, replacement: &Running, new: Option<&str>) -> bool {
     new.is_some_and(|new| {
         roster.voters.iter().any(|member| member.name == new && member.id != replacement.id)
     })
 }
 
-fn at(roster: &Roster, replacement: &Replacement, new: Option<&str>) -> Verdict {
+fn at(roster: &Roster, replacement: &Running, new: Option<&str>) -> Verdict {
     let Look { desired, observed } = roster.look;
     let old = replacement.member(roster);
     let votes = votes(roster, replacement, new);
@@ -580,17 +584,17 @@ fn at(roster: &Roster, replacement: &Replacement, new: Option<&str>) -> Verdict 
     verdict
 }
 
-fn overdue(observed: &Observed, request: &Request) -> bool {
-    let limit = duration_or(&request.spec.time_limit, TIME_LIMIT);
-    let begun: Option<Timestamp> = request.status.started_at.as_ref().and_then(|at| at.parse().ok());
+fn overdue(observed: &Observed, replacement: &Replacement) -> bool {
+    let limit = duration_or(&replacement.spec.time_limit, TIME_LIMIT);
+    let begun: Option<Timestamp> = replacement.status.started_at.as_ref().and_then(|at| at.parse().ok());
     // The time starts at the creation of the replacement at the earliest, even if the clock of an earlier operator was
     // wrong.
-    begun.is_some_and(|begun| observed.now.duration_since(begun.max(request.created)) > limit)
+    begun.is_some_and(|begun| observed.now.duration_since(begun.max(replacement.created)) > limit)
 }
 
 /// After the time limit the replacement is undone while that is possible; otherwise it continues with another volume.
-fn late(roster: &Roster, replacement: &Replacement, verdict: &mut Verdict) {
-    let limit = &replacement.request.spec.time_limit;
+fn late(roster: &Roster, replacement: &Running, verdict: &mut Verdict) {
+    let limit = &replacement.object.spec.time_limit;
     if replacement.member(roster).is_some() {
         verdict.phase = Phase::Failed;
         verdict.message = format!(
