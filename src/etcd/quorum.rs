@@ -1,5 +1,7 @@
 //! Majority arithmetic (raft thesis, section 3.3).
 
+use std::fmt;
+
 /// How many of `voters` form a quorum.
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
@@ -29,6 +31,26 @@ pub enum Needed {
     },
 }
 
+impl fmt::Display for Needed {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        match self {
+            Self::Quorum { beside, quorum } => {
+                write!(formatter, "without it only {beside} voters would be healthy, and quorum is {quorum}")
+            }
+            Self::OtherDown { healthy, voters } => write!(
+                formatter,
+                "only {healthy} of {voters} voters are healthy, and a healthy one leaves only while all are"
+            ),
+        }
+    }
+}
+
+/// Checks whether the healthy voters `beside` one have quorum in a list of `list` voters.
+pub fn others_have_quorum(beside: usize, list: usize) -> Result<(), Needed> {
+    let quorum = quorum(list);
+    if beside < quorum { Err(Needed::Quorum { beside, quorum }) } else { Ok(()) }
+}
+
 /// Checks whether a cluster can do without a voter. The others must have quorum in a list of `list` voters, and a healthy
 /// voter leaves only while all are healthy. Returns the number of other healthy voters. `healthy` counts all healthy
 /// voters, including this one.
@@ -37,9 +59,7 @@ pub fn can_do_without(is_healthy: bool, healthy: usize, voters: usize, list: usi
     if is_healthy && healthy < voters {
         return Err(Needed::OtherDown { healthy, voters });
     }
-    if beside < quorum(list) {
-        return Err(Needed::Quorum { beside, quorum: quorum(list) });
-    }
+    others_have_quorum(beside, list)?;
     Ok(beside)
 }
 

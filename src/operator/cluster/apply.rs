@@ -21,6 +21,7 @@ use super::manifests::trial::with_resources_of_member;
 use super::member_pod::MemberPod;
 use super::observe::pods;
 use super::observed::{Look, Observed};
+use super::plan::safety::{self, Stays};
 use super::plan::{Change, Ensure, Finding, Plan, Premise, Step, Unlisted};
 use super::write::{
     Done, create, create_authority, create_pod, delete, fields_patch, merge, put, put_leaf, stored_authority,
@@ -30,7 +31,7 @@ use crate::api::reason::Reason;
 use crate::etcd::MemberId;
 use crate::etcd::authorize;
 use crate::etcd::membership::{Call, ChangeError, Roll};
-use crate::etcd::survey::{Answer, ListedMember, Silence, chain};
+use crate::etcd::survey::{ListedMember, chain};
 use crate::operator::context::Context;
 use crate::operator::manifest::name_of;
 use crate::operator::names;
@@ -336,8 +337,8 @@ async fn take(
     let Look { desired, observed } = look;
     match step {
         Step::DeletePod(premise) => {
-            if !is_still_expendable(context, look, &premise.name).await {
-                applied.refused = Some(changed_meanwhile());
+            if let Err(why) = still_expendable(context, look, &premise.name).await {
+                applied.refused = Some(called_off(why));
                 return Ok(());
             }
             let subject = Subject { part: "/deletion", ..Subject::of("Pod", &premise.name) };
@@ -362,8 +363,8 @@ async fn take(
         }
         Step::Restart(_) if !context.takes_turn(&desired.uid) => {}
         Step::Restart(premise) => {
-            if !still_answer(context, look).await {
-                applied.refused = Some(changed_meanwhile());
+            if let Err(why) = still_answer(context, look).await {
+                applied.refused = Some(called_off(why));
                 return Ok(());
             }
             let subject = Subject { part: "/restart", ..Subject::of("Pod", &premise.name) };
@@ -413,29 +414,19 @@ impl Applied {
     }
 }
 
-/// Whether the Pod may still be deleted; the observation may be half a minute old. If the member served then, all
+/// Checks that the Pod may still be deleted; the observation may be half a minute old. If the member served then, all
 /// members that answered are asked again, because the others must have quorum without it. If it did not serve, it keeps
 /// its Pod if it serves now. All other reasons for a deletion are visible in the Pod itself, whose resourceVersion must
 /// be the observed one.
-async fn is_still_expendable(context: &Context, look: Look<'_>, member: &str) -> bool {
+async fn still_expendable(context: &Context, look: Look<'_>, member: &str) -> Result<(), Stays> {
     let observed = look.observed;
-    if observed.survey.get(member).is_some_and(reads) {
-        still_answer(context, look).await
-    } else {
-        still_silent(context, observed, member).await
+    if safety::silent(&observed.survey, member).is_err() {
+        return still_answer(context, look).await;
     }
-}
-
-fn reads(answer: &Result<Answer, Silence>) -> bool {
-    answer.as_ref().is_ok_and(|answer| answer.quorum.is_some())
-}
-
-/// Whether a member that could not answer a linearizable read still cannot.
-async fn still_silent(context: &Context, observed: &Observed, member: &str) -> bool {
-    let Some(address) = observed.addresses.get(member) else { return true };
+    let Some(address) = observed.addresses.get(member) else { return Ok(()) };
     let members = BTreeMap::from([(member.to_owned(), address.clone())]);
-    let answers = context.etcd.survey(members, observed.credentials.operator.clone()).await;
-    !answers.get(member).is_some_and(reads)
+    let now = context.etcd.survey(members, observed.credentials.operator.clone()).await;
+    safety::silent(&now, member)
 }
 
 /// Deletes a Pod. If its container ends and restarts all the time, the Pod has always changed since the observation.
@@ -566,8 +557,12 @@ async fn make(
             return Ok(());
         }
     };
-    if !is_premise(change, &roll) || !still_answer(context, look).await {
+    if !is_premise(change, &roll) {
         applied.refused = Some(changed_meanwhile());
+        return Ok(());
+    }
+    if let Err(why) = still_answer(context, look).await {
+        applied.refused = Some(called_off(why));
         return Ok(());
     }
     for call in &change.calls {
@@ -585,27 +580,16 @@ async fn make(
     Ok(())
 }
 
-/// Whether all members that answered still answer in the same way, learners included: a change of the member list
-/// depends on each of them, and the observation may be outdated by the other writes of this pass. The Pods must still
-/// exist, too, because an etcd whose Pod was just deleted answers for up to a second.
-async fn still_answer(context: &Context, look: Look<'_>) -> bool {
+/// Reads the Pods again, and asks all members that answered, because the other writes of this pass have taken time.
+async fn still_answer(context: &Context, look: Look<'_>) -> Result<(), Stays> {
     let Look { desired, observed } = look;
-    let Ok(pods) = pods(context, desired).await else { return false };
-    let stays = |(name, pod): (&String, &MemberPod)| {
-        pods.get(name).is_some_and(|now| now.uid == pod.uid && !now.deleting)
-    };
-    if !observed.pods.iter().filter(|(_, pod)| !pod.deleting).all(stays) {
-        return false;
-    }
+    let Ok(pods) = pods(context, desired).await else { return Err(Stays::PodsUnknown) };
+    safety::same_pods(observed, &pods)?;
     let answered = |name: &String| observed.survey.get(name).is_some_and(Result::is_ok);
     let members = observed.addresses.iter().filter(|(name, _)| answered(name));
     let members: BTreeMap<_, _> = members.map(|(name, address)| (name.clone(), address.clone())).collect();
     let now = context.etcd.survey(members, observed.credentials.operator.clone()).await;
-    let what = |answer: &Answer| (answer.member_id, answer.quorum.is_some());
-    now.iter().all(|(name, answer)| {
-        let before = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
-        before.map(what) == answer.as_ref().ok().map(what)
-    })
+    safety::same_answers(observed, &now)
 }
 
 /// Whether the member list is still the observed one. Names are not compared, because a member publishes its own name
@@ -638,10 +622,13 @@ fn unreachable(member: &str) -> Finding {
     refused(&ChangeError::Wait(format!("{member} cannot be asked, because its Pod has no IP address")))
 }
 
+fn called_off(why: Stays) -> Finding {
+    refused(&ChangeError::Wait(format!("it was not asked, because {why}")))
+}
+
 fn changed_meanwhile() -> Finding {
     refused(&ChangeError::Wait(
-        "it was not asked, because the members, the leader or their answers have changed meanwhile"
-            .to_owned(),
+        "it was not asked, because the members or the leader have changed meanwhile".to_owned(),
     ))
 }
 

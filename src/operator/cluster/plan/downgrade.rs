@@ -5,7 +5,7 @@ use super::super::observed::Look;
 use super::super::version::{can_go_down, going_down};
 use super::membership::change;
 use super::roster::Roster;
-use super::safety::may_restart;
+use super::safety::{self, Disruption};
 use super::{Finding, Plan};
 use crate::api::reason::Reason;
 use crate::etcd::membership::Call;
@@ -25,7 +25,7 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         }
         (_, _) => return,
     };
-    if plan.step.is_none() && may_restart(roster) {
+    if plan.step.is_none() && safety::allows(roster, Disruption::Restart).is_ok() {
         change(roster, plan, vec![call], why);
     }
 }

@@ -42,7 +42,7 @@ use super::super::member_volume::Intent;
 use super::super::observed::{Look, Observed};
 use super::replacement::{How, Running, is_marked, replaced_now, wanted};
 use super::roster::{Member, Roster};
-use super::safety::{has_quorum_without, may_be_removed};
+use super::safety::{self, Disruption};
 use super::turnover::{Joiners, learners_at_once, leaving, ready_to_vote};
 use super::{Change, Ensure, Finding, Plan, Step, budget, owns};
 use crate::api::reason::Reason;
@@ -283,7 +283,7 @@ fn leave(roster: &Roster, leaving: &[&Member], why: &str, plan: &mut Plan) {
     {
         return;
     }
-    if !may_be_removed(roster, leaving) {
+    if safety::allows(roster, Disruption::Removal(leaving)).is_err() {
         return;
     }
     // The budget must protect enough of the remaining voters before the list gets shorter. If the leaving member is
@@ -324,7 +324,7 @@ fn leave(roster: &Roster, leaving: &[&Member], why: &str, plan: &mut Plan) {
 fn still_uses_its_volume(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
     let observed = roster.look.observed;
     let wiped = Running::of(observed).is_some_and(|it| it.id == member.id && it.how == How::SameVolume);
-    if !wiped || !has_quorum_without(roster, member) {
+    if !wiped || safety::allows(roster, Disruption::Absence(member)).is_err() {
         return false;
     }
     let marked = member.intent() == Some(Intent::Wipe(member.id));

@@ -14,7 +14,7 @@ use super::super::replacement::{Cause, Replacement};
 use super::repair::{counts, is_urgent};
 use super::replacement::{How, Running, is_another_bad, is_one_of_several};
 use super::roster::{Member, Roster};
-use super::safety::may_leave;
+use super::safety::{self, Disruption};
 use super::{Finding, Plan, Told, duration_or, is_usable};
 use crate::api::condition::{self, READY, RECONCILING, STALLED, Statement};
 use crate::api::quantity::{format_bytes, parse_bytes};
@@ -554,7 +554,7 @@ fn at(roster: &Roster, replacement: &Running, new: Option<&str>) -> Verdict {
     if let Some(old) = old.filter(|_| replacement.how != How::AddFirst || votes) {
         // A new member that votes already is one voter more than the list will have.
         let list = if replacement.how == How::AddFirst { voters - 1 } else { voters };
-        if let Err(why) = may_leave(roster, old, list) {
+        if let Err(why) = safety::allows(roster, Disruption::Leave { member: old, list }) {
             return running("RemoveOld", format!("{name} stays for now: {why}."));
         }
         if replacement.how == How::SameVolume && observed.pods.contains_key(name) {

@@ -24,7 +24,7 @@ use super::super::member_pod::MemberPod;
 use super::super::observed::{Look, Observed};
 use super::super::replacement::{Cause, Replacement};
 use super::roster::{Member, Roster};
-use super::safety::has_quorum_without;
+use super::safety::{self, Disruption};
 use super::trial::has_less;
 use super::{Ensure, Finding, Plan, apart, duration_or, is_ours, is_usable, surge};
 use crate::api::cluster::RepairMode;
@@ -158,7 +158,7 @@ fn obstacle(roster: &Roster, found: &Diagnosis) -> Option<Finding> {
             refusal(message)
         });
     }
-    if !first && !has_quorum_without(roster, found.member) {
+    if !first && safety::allows(roster, Disruption::Absence(found.member)).is_err() {
         return Some(refusal(format!(
             "{name} should be replaced ({}), but without it only {beside} of {voters} voters would be healthy, and quorum is {}. Bring the others back first.",
             found.why,

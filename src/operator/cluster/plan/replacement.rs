@@ -26,7 +26,7 @@ use super::super::member_volume::{Intent, Volume, VolumeState};
 use super::super::observed::{Look, Observed};
 use super::super::replacement::{Cause, Replacement};
 use super::roster::{Member, Roster};
-use super::safety::{has_quorum_without, may_leave};
+use super::safety::{self, Disruption};
 use super::{Ensure, Plan, Step, is_usable, owns};
 use crate::api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
 use crate::etcd::MemberId;
@@ -116,11 +116,13 @@ pub(in super::super) fn replaced_now<'r>(roster: &'r Roster<'r>) -> Option<&'r M
         Running::of(observed).and_then(|replacement| Some((replacement.how, replacement.member(roster)?)));
     if let Some((How::SameVolume | How::NewVolume, member)) = asked {
         let waits = is_one_of_several(roster);
-        return Some(member).filter(|member| !waits && may_leave(roster, member, voters).is_ok());
+        let leave = Disruption::Leave { member, list: voters };
+        return (!waits && safety::allows(roster, leave).is_ok()).then_some(member);
     }
     let marked = || roster.voters.iter().find(|member| member.intent() == Some(Intent::Leave(member.id)));
     let replaced = asked.map(|(_, member)| member).or_else(marked)?;
-    (voters > desired.replicas && may_leave(roster, replaced, voters - 1).is_ok()).then_some(replaced)
+    let leave = Disruption::Leave { member: replaced, list: voters - 1 };
+    (voters > desired.replicas && safety::allows(roster, leave).is_ok()).then_some(replaced)
 }
 
 /// Whether the running replacement is a repair of bad data that must stop, because another member has bad data, too.
@@ -177,7 +179,8 @@ fn to_be_compared(roster: &Roster, name: &str) -> Option<Intent> {
     let member = roster.voters.iter().find(|member| member.name == name)?;
     let stopped = member.pod?.failure() == Some(Failure::PeersDiffer);
     let compares = |member: &Member| matches!(member.intent(), Some(Intent::Compare(_)));
-    let alone = has_quorum_without(roster, member) && !roster.voters.iter().any(compares);
+    let alone =
+        safety::allows(roster, Disruption::Absence(member)).is_ok() && !roster.voters.iter().any(compares);
     (stopped && alone).then_some(Intent::Compare(member.id))
 }
 

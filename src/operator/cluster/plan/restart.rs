@@ -15,7 +15,7 @@ use super::super::observed::Look;
 use super::super::version::can_open;
 use super::membership::change;
 use super::roster::{Member, Roster};
-use super::safety::may_restart;
+use super::safety::{self, Disruption};
 use super::trial::is_proven;
 use super::{Ensure, Finding, Plan, Step};
 use crate::api::cluster::Defragment;
@@ -32,7 +32,7 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
     let due = |member: &Member| cause(roster.look, &member.name, member.pod?);
     let outdated: Vec<(&Member, Cause)> =
         roster.voters.iter().filter_map(|member| Some((member, due(member)?))).collect();
-    if outdated.is_empty() || is_busy(plan) || !may_restart(roster) {
+    if outdated.is_empty() || is_busy(plan) || safety::allows(roster, Disruption::Restart).is_err() {
         return;
     }
     let leads = |member: &Member| Some(member.id) == roster.leader;

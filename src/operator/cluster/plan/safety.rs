@@ -4,83 +4,142 @@
 //! - A voter that is down leaves while the healthy ones have quorum.
 //! - A voter that only the operator cannot reach stays, because it may still vote.
 //!
-//! The numbers are compared in `etcd/quorum.rs`, which the command line uses, too. Directly before the step `apply` asks
-//! the members once more.
+//! Rules ask [`allows`]. Directly before the step `apply` looks once more, and asks here whether the answer still holds.
+//! The numbers are compared in `etcd/quorum.rs`, which the command line uses, too.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use super::super::observed::Look;
+use super::super::member_pod::MemberPod;
+use super::super::observed::{Look, Observed};
 use super::owns;
 use super::roster::{Member, Roster};
 use crate::etcd::hash::{Comparison, compare};
-use crate::etcd::quorum::{Needed, can_do_without, quorum};
-use crate::etcd::survey::Alarm;
+use crate::etcd::quorum::{Needed, can_do_without, others_have_quorum};
+use crate::etcd::survey::{Alarm, Answer, Survey};
 
-/// Why a voter stays for now.
+/// What a rule wants to do to voters.
+#[derive(Clone, Copy)]
+pub(super) enum Disruption<'a> {
+    /// A replaced voter begins to leave. The others must have quorum in a list of `list` voters.
+    Leave { member: &'a Member<'a>, list: usize },
+    /// A voter does not vote, and is still in the list.
+    Absence(&'a Member<'a>),
+    /// Voters are removed from the list together.
+    Removal(&'a [&'a Member<'a>]),
+    /// Any one of the healthy members restarts.
+    Restart,
+}
+
+/// Why a member stays for now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in super::super) enum Stays {
-    /// Its Pod is ready, and only the operator does not reach it.
     MayVote,
-    /// The others cannot do without it.
     Needed(Needed),
+    OtherSilent,
+    Unsettled,
+    NoLeader,
+    NotServing,
+    DataDiffer,
+    PodsUnknown,
+    PodDeleted,
+    AnswerChanged,
+    ServesAgain,
 }
 
 impl fmt::Display for Stays {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
-        match self {
-            Self::MayVote => formatter.write_str("its Pod is ready, although the operator does not reach it"),
-            Self::Needed(Needed::Quorum { beside, quorum }) => {
-                write!(formatter, "without it only {beside} voters would be healthy, and quorum is {quorum}")
-            }
-            Self::Needed(Needed::OtherDown { healthy, voters }) => write!(
-                formatter,
-                "only {healthy} of {voters} voters are healthy, and a healthy one leaves only while all are"
-            ),
+        let words = match self {
+            Self::MayVote => "its Pod is ready, although the operator does not reach it",
+            Self::Needed(needed) => return write!(formatter, "{needed}"),
+            Self::OtherSilent => "a voter that is to remain does not answer",
+            Self::Unsettled => "members are joining or leaving, or a Pod is missing",
+            Self::NoLeader => "the voters do not agree on a leader",
+            Self::NotServing => "not every member is healthy and serves clients",
+            Self::DataDiffer => "the members' data differ",
+            Self::PodsUnknown => "the members' Pods could not be read again",
+            Self::PodDeleted => "a member's Pod was deleted meanwhile",
+            Self::AnswerChanged => "the members' answers have changed meanwhile",
+            Self::ServesAgain => "the member that was down serves again",
+        };
+        formatter.write_str(words)
+    }
+}
+
+/// Checks whether the cluster can bear a disruption now.
+pub(super) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stays> {
+    let voters = roster.voters.len();
+    match disruption {
+        Disruption::Leave { member, list } => {
+            require(member.healthy || member.is_down(), Stays::MayVote)?;
+            can_do_without(member.healthy, roster.healthy(), voters, list).map(drop).map_err(Stays::Needed)
         }
+        Disruption::Absence(member) => {
+            others_have_quorum(roster.healthy_beside(member), voters).map_err(Stays::Needed)
+        }
+        Disruption::Removal(leaving) => removal(roster, leaving),
+        Disruption::Restart => restart(roster),
     }
 }
 
-/// Checks whether a voter may leave, if the others must have quorum in a list of `list` voters.
-pub(in super::super) fn may_leave(roster: &Roster, member: &Member, list: usize) -> Result<(), Stays> {
-    if !member.healthy && !member.is_down() {
-        return Err(Stays::MayVote);
-    }
-    let (healthy, voters) = (roster.healthy(), roster.voters.len());
-    can_do_without(member.healthy, healthy, voters, list).map(drop).map_err(Stays::Needed)
-}
-
-/// Whether the other healthy voters have quorum in the present list.
-pub(in super::super) fn has_quorum_without(roster: &Roster, member: &Member) -> bool {
-    roster.healthy_beside(member) >= quorum(roster.voters.len())
-}
-
-/// Whether voters may be removed together now. A member that answers also votes, whatever Kubernetes reports about its
-/// Pod. So it stays while a voter that is to remain does not answer.
-pub(in super::super) fn may_be_removed(roster: &Roster, leaving: &[&Member]) -> bool {
+/// A member that answers also votes, whatever Kubernetes reports about its Pod. So it stays while a voter that is to
+/// remain does not answer.
+fn removal(roster: &Roster, leaving: &[&Member]) -> Result<(), Stays> {
     let votes = |member: &Member| member.answer.is_some_and(|answer| answer.quorum.is_some());
     let stays = |member: &&Member| !leaving.iter().any(|left| left.id == member.id);
-    !leaving.iter().any(|member| votes(member)) || roster.voters.iter().filter(stays).all(votes)
+    let costs_a_vote = leaving.iter().any(|member| votes(member));
+    require(!costs_a_vote || roster.voters.iter().filter(stays).all(votes), Stays::OtherSilent)
 }
 
-/// Whether a healthy member may be restarted: the recorded members, and no others, are in etcd's list; each of them votes,
-/// is healthy, and serves clients; they agree on the leader, and neither an alarm nor their hashes say that data differ:
-/// etcd compares them when it starts, and may end on a member whose data are right. (A database that is
-/// full needs a restart to get a larger quota.)
-pub(in super::super) fn may_restart(roster: &Roster) -> bool {
+fn restart(roster: &Roster) -> Result<(), Stays> {
     let Look { desired, observed } = roster.look;
-    let serves =
-        |member: &Member| member.pod.is_some_and(|pod| owns(desired, pod) && pod.ready && pod.voter_label);
     let voters = &roster.voters;
-    let no_others = roster.learners.is_empty()
+    let settled = roster.learners.is_empty()
         && roster.strangers.is_empty()
         && voters.len() == observed.record.members.len()
-        && voters.len() == observed.pods.len();
+        && voters.len() == observed.pods.len()
+        && voters.iter().all(|member| member.recorded);
+    require(settled, Stays::Unsettled)?;
+    let serves =
+        |member: &Member| member.pod.is_some_and(|pod| owns(desired, pod) && pod.ready && pod.voter_label);
+    require(roster.all_healthy() && voters.iter().all(serves), Stays::NotServing)?;
+    require(roster.leader.is_some(), Stays::NoLeader)?;
+    // etcd compares the data when it starts, and may end on a member whose data are right. The alarm of a full database
+    // does not count: it needs a restart to get a larger quota.
     let differ =
         matches!(observed.hashes.as_ref().map(compare), Some(Comparison::Differ(_) | Comparison::NoMajority));
-    no_others
-        && !differ
-        && roster.leader.is_some()
-        && roster.all_healthy()
-        && !observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt)
-        && voters.iter().all(|member| member.recorded && serves(member))
+    let corrupt = observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
+    require(!differ && !corrupt, Stays::DataDiffer)
+}
+
+/// Checks that no Pod was deleted since the observation. Answers do not show that: an etcd whose Pod was just deleted
+/// answers for up to a second.
+pub(in super::super) fn same_pods(
+    observed: &Observed,
+    now: &BTreeMap<String, MemberPod>,
+) -> Result<(), Stays> {
+    let stays = |(name, pod): (&String, &MemberPod)| {
+        now.get(name).is_some_and(|now| now.uid == pod.uid && !now.deleting)
+    };
+    require(observed.pods.iter().filter(|(_, pod)| !pod.deleting).all(stays), Stays::PodDeleted)
+}
+
+/// Checks that members answer as in the observation, learners included: a change of the member list depends on each.
+pub(in super::super) fn same_answers(observed: &Observed, now: &Survey) -> Result<(), Stays> {
+    let what = |answer: &Answer| (answer.member_id, answer.quorum.is_some());
+    let same = now.iter().all(|(name, answer)| {
+        let before = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
+        before.map(what) == answer.as_ref().ok().map(what)
+    });
+    require(same, Stays::AnswerChanged)
+}
+
+/// Checks that a member has answered no linearizable read, so that the cluster loses nothing with its Pod.
+pub(in super::super) fn silent(survey: &Survey, member: &str) -> Result<(), Stays> {
+    let answer = survey.get(member).and_then(|answer| answer.as_ref().ok());
+    require(answer.is_none_or(|answer| answer.quorum.is_none()), Stays::ServesAgain)
+}
+
+fn require(holds: bool, otherwise: Stays) -> Result<(), Stays> {
+    if holds { Ok(()) } else { Err(otherwise) }
 }
