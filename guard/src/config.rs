@@ -22,7 +22,6 @@ const DEFAULT_TERMINATION_LOG: &str = "/dev/termination-log";
 /// Reads one environment variable.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
-/// The guard's configuration.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// UID of the EtcdCluster.

@@ -9,7 +9,6 @@ use crate::stamp::{Phase, Stamp};
 use crate::volume::{LogFound, Volume};
 use crate::wal::{Position, Summary};
 
-/// What the guard does.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
     /// Start etcd with this stamp on the volume.

@@ -17,7 +17,6 @@ pub enum Found<T> {
     Nothing,
     /// The file exists, but has an invalid format.
     Unreadable(String),
-    /// The content.
     Value(T),
 }
 

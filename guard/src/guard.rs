@@ -28,7 +28,6 @@ use crate::volume::{self, LogFound, Volume};
 /// How the guard ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
-    /// With an exit code.
     Exit(u8),
     /// By the same signal as etcd.
     Signal(i32),

@@ -13,7 +13,6 @@ pub struct HexId(pub u64);
 /// The two IDs in the metadata record of a WAL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster's ID.
     pub cluster: HexId,
     /// The member's ID; new at every add.
     pub member: HexId,

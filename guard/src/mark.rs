@@ -13,10 +13,8 @@ pub const MARK: &str = "mark.json";
 /// The log position of one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark {
-    /// The cluster's ID.
     #[serde(rename = "clusterID")]
     pub cluster_id: HexId,
-    /// The member's ID.
     #[serde(rename = "memberID")]
     pub member_id: HexId,
     /// The term of the hard state, which never decreases.
@@ -29,7 +27,6 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// The mark for a log.
     pub fn of(summary: &Summary) -> Self {
         Self {
             cluster_id: summary.identity.cluster,
@@ -40,7 +37,6 @@ impl Mark {
         }
     }
 
-    /// The member's IDs.
     pub fn identity(&self) -> Identity {
         Identity { cluster: self.cluster_id, member: self.member_id }
     }

@@ -30,7 +30,6 @@ pub enum Cause {
     BadConfiguration,
 }
 
-/// A cause with a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     /// The cause, for the operator.
@@ -40,7 +39,6 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Creates a refusal.
     pub fn new(cause: Cause, sentence: impl Into<String>) -> Self {
         Self { cause, sentence: sentence.into() }
     }

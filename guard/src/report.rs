@@ -36,10 +36,8 @@ pub struct Report {
     pub term: Option<u64>,
     /// Index of the last entry.
     pub index: Option<u64>,
-    /// The cluster's ID.
     #[serde(rename = "clusterID")]
     pub cluster_id: Option<HexId>,
-    /// The member's ID.
     #[serde(rename = "memberID")]
     pub member_id: Option<HexId>,
     /// Whether the volume ever had a log; only then the member may have voted.
@@ -47,13 +45,11 @@ pub struct Report {
 }
 
 impl Report {
-    /// Adds a refusal.
     #[must_use]
     pub fn with_refusal(self, refusal: &Refusal) -> Self {
         Self { cause: Some(refusal.cause), message: refusal.sentence.clone(), ..self }
     }
 
-    /// Adds the log position.
     #[must_use]
     pub fn with_log(self, log: Option<Summary>) -> Self {
         Self {

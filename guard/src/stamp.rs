@@ -19,7 +19,6 @@ pub enum Phase {
     Started,
 }
 
-/// Content of the stamp.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
     /// UID of the EtcdCluster.

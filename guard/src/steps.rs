@@ -33,12 +33,7 @@ pub enum Step {
     /// Set the data directory's modification time, which tells when the data were put aside.
     TouchData,
     /// Rename data.
-    Move {
-        /// The old name.
-        from: String,
-        /// The new name.
-        to: String,
-    },
+    Move { from: String, to: String },
     /// Delete the data that were moved to `discarded/`.
     DeleteDiscarded,
     /// Make file names in the volume's root durable.
@@ -101,7 +96,6 @@ fn keeps_old_data(config: &Config, volume: &Volume) -> bool {
     volume.free_bytes >= database.saturating_mul(FREE_DBS).saturating_add(FREE_BYTES)
 }
 
-/// Carries out one step.
 pub fn perform(step: &Step, config: &Config) -> Result<(), Refusal> {
     let (volume, state) = (config.volume.as_path(), config.state.as_path());
     let result = match step {

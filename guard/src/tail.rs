@@ -34,9 +34,7 @@ pub enum TailError {
     /// The directory cannot be read.
     #[error("could not list {path}")]
     List {
-        /// The directory.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
@@ -47,7 +45,6 @@ pub enum TailError {
         segment: String,
         /// Offset of the first bad record.
         offset: u64,
-        /// What is wrong.
         #[source]
         problem: Problem,
     },

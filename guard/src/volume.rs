@@ -53,13 +53,11 @@ pub enum LogFound {
 /// Everything that a decision depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Volume {
-    /// The stamp.
     pub stamp: Found<Stamp>,
     /// The mark of this Pod.
     pub mark: Found<Mark>,
     /// The note of this Pod.
     pub note: Found<Note>,
-    /// The log.
     pub log: LogFound,
     /// Whether etcd's database exists.
     pub database: bool,
@@ -71,7 +69,6 @@ pub struct Volume {
     pub discarded: bool,
     /// The highest number of a `bak-<n>/`.
     pub last_backup: u32,
-    /// Free space on the volume.
     pub free_bytes: u64,
 }
 

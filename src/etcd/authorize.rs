@@ -26,7 +26,6 @@ const UNKNOWN_USER: &str = "etcdserver: authentication failed, invalid user ID o
 /// Auth could not be queried, enabled or disabled. Whether the change took effect is unknown.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthError {
-    /// No connection.
     #[error("no member was reached")]
     Connect(#[from] ConnectError),
     /// etcd refused.
@@ -34,7 +33,6 @@ pub enum AuthError {
     Refused {
         /// What was tried.
         what: &'static str,
-        /// Why.
         source: etcd_client::Error,
     },
     /// No answer.

@@ -45,7 +45,6 @@ pub enum ConnectError {
     Refused {
         /// What was dialled.
         dial: String,
-        /// Why.
         source: etcd_client::Error,
     },
 }

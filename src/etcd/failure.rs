@@ -15,7 +15,6 @@ use std::ops::RangeInclusive;
 /// How a container ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Exit<'a> {
-    /// The exit code.
     pub exit: Option<i32>,
     /// The signal that ended it, if any.
     pub signal: Option<i32>,
@@ -79,7 +78,6 @@ pub enum Failure {
     JoinStale,
     /// No peer gives the joining member the member list (etcdserver/cluster_util.go).
     PeersUnreachable,
-    /// The disk is full.
     DiskFull,
     /// The disk fails, or is read-only.
     DiskBroken,
@@ -88,11 +86,9 @@ pub enum Failure {
     /// The data, or the cluster, are of a newer minor (etcdserver/version, storage/schema). A joining member also
     /// reports this when no peer tells its version.
     VersionRefused,
-    /// The container ran out of memory.
     OutOfMemory,
     /// Ended by a signal that did not come from the kubelet.
     Killed {
-        /// Its number.
         signal: i32,
     },
     /// None of the above.

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 
 use super::version::{Minor, Version};
 
-/// Port for clients.
 pub const CLIENT_PORT: u16 = 2379;
-/// Port for peers.
 pub const PEER_PORT: u16 = 2380;
 /// Port for metrics and probes, in plain HTTP.
 pub const METRICS_PORT: u16 = 2381;
@@ -40,17 +38,14 @@ pub enum InitialState {
 /// What etcd's command line depends on.
 #[derive(Clone, Debug)]
 pub struct Flags<'a> {
-    /// The member's name.
     pub name: &'a str,
     /// DNS name of the member.
     pub address: &'a str,
     /// Names and DNS names of all members of the first start, including this one.
     pub initial_cluster: &'a [(String, String)],
-    /// `new` or `existing`.
     pub initial_state: InitialState,
     /// `--initial-cluster-token`.
     pub token: &'a str,
-    /// Whether connections are TLS.
     pub tls: bool,
     /// etcd's release.
     pub version: Version,
@@ -58,7 +53,6 @@ pub struct Flags<'a> {
     pub quota_bytes: u64,
     /// `--auto-compaction-mode` and `--auto-compaction-retention`; `None` compacts nothing.
     pub compaction: Option<(&'a str, &'a str)>,
-    /// `--log-level`.
     pub log_level: &'a str,
     /// Whether etcd compares its data with its peers' at start.
     pub checked: bool,

@@ -21,7 +21,6 @@ pub struct KeyHash {
 /// Hashes of all voters, by member ID.
 pub type Hashes = BTreeMap<MemberId, KeyHash>;
 
-/// Result of comparing the voters' hashes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Comparison {
     /// All voters have the same data.
@@ -34,7 +33,6 @@ pub enum Comparison {
     Incomparable,
 }
 
-/// Compares the hashes.
 pub fn compare(hashes: &Hashes) -> Comparison {
     let histories: BTreeSet<i64> = hashes.values().map(|hash| hash.compact_revision).collect();
     if histories.len() > 1 {

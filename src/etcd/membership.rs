@@ -40,9 +40,7 @@ pub enum Call {
 pub struct Roll {
     /// The cluster that answered.
     pub cluster_id: ClusterId,
-    /// Current leader.
     pub leader: Option<MemberId>,
-    /// Members of the cluster.
     pub members: Vec<ListedMember>,
 }
 

@@ -17,7 +17,6 @@ use super::connect::{Address, ClientIdentity};
 /// How long the TCP and TLS handshakes may take together.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// Result of a handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Handshake {
     /// The member accepted our certificate and served this one (DER).

@@ -30,15 +30,11 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 /// What one member answered.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
-    /// ID of its cluster.
     pub cluster_id: ClusterId,
-    /// Its own ID.
     pub member_id: MemberId,
     /// The leader that it follows; `None` if it sees no leader.
     pub leader: Option<MemberId>,
-    /// Whether it is a learner.
     pub learner: bool,
-    /// Its raft term.
     pub raft_term: u64,
     /// Raft index that it has applied.
     pub applied_index: u64,
@@ -63,7 +59,6 @@ pub struct Answer {
 /// What a member answered after a linearizable read, so it is current.
 #[derive(Clone, Debug, PartialEq)]
 pub struct QuorumAnswer {
-    /// The member list.
     pub members: Vec<ListedMember>,
     /// Active alarms, by member.
     pub alarms: Vec<(MemberId, Alarm)>,
@@ -72,17 +67,13 @@ pub struct QuorumAnswer {
 /// One entry of the member list.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListedMember {
-    /// Its ID.
     pub id: MemberId,
     /// Its name; empty until it has started once.
     pub name: String,
-    /// Its peer URLs.
     pub peer_urls: Vec<String>,
-    /// Whether it is a learner.
     pub learner: bool,
 }
 
-/// An etcd alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Alarm {
     /// The database is full.

@@ -6,20 +6,15 @@ use std::str::FromStr;
 /// A supported minor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Minor {
-    /// 3.5
     V3_5,
-    /// 3.6
     V3_6,
-    /// 3.7
     V3_7,
 }
 
 /// An etcd release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
-    /// The minor.
     pub minor: Minor,
-    /// The patch.
     pub patch: u32,
 }
 

@@ -46,7 +46,6 @@ pub enum Use {
 /// One of the user's own Secrets, with the requirements for it.
 #[derive(Clone, Debug)]
 pub struct Brought<'a> {
-    /// Purpose of the Secret.
     pub use_: Use,
     /// Name of the Secret.
     pub secret: &'a str,

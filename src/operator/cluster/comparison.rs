@@ -49,7 +49,6 @@ pub struct Voters {
 pub struct Place {
     /// The highest revision that all voters have.
     pub revision: i64,
-    /// The leader.
     pub leader: Option<MemberId>,
 }
 

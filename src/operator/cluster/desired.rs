@@ -18,13 +18,10 @@ use crate::operator::names;
 /// An EtcdCluster with a valid spec.
 #[derive(Clone, Debug)]
 pub struct Desired {
-    /// Namespace of the EtcdCluster.
     pub namespace: String,
-    /// Name of the EtcdCluster.
     pub name: String,
     /// UID of the EtcdCluster, which all of its objects contain.
     pub uid: String,
-    /// Generation of the EtcdCluster.
     pub generation: i64,
     /// The original spec.
     pub spec: EtcdClusterSpec,
@@ -47,11 +44,9 @@ pub struct Desired {
     pub adopt: Option<String>,
     /// Whether the user has decided that the volumes of earlier EtcdClusters stay unused.
     pub begins_empty: bool,
-    /// Validity periods of certificates.
     pub lives: Lives,
     /// Value of the annotation that requests new certificate authorities.
     pub rotation_request: Option<String>,
-    /// Whether the EtcdCluster is being deleted.
     pub deleting: bool,
     /// Settings of the installation, which apply unless the spec sets something else.
     pub installation: Installation,
@@ -171,7 +166,6 @@ impl Desired {
         self.grown_quota().map(volume_for).filter(is_more).map_or_else(|| size.clone(), mebibytes)
     }
 
-    /// Whether connections use TLS.
     pub fn tls(&self) -> bool {
         match self.spec.tls.mode {
             TlsMode::OperatorManaged | TlsMode::Secrets => true,
@@ -201,7 +195,6 @@ impl Desired {
         }
     }
 
-    /// Peer URL of a member.
     pub fn peer_url(&self, member: &str) -> String {
         url(self.tls(), &self.address(member), PEER_PORT)
     }

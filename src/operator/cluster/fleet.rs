@@ -27,7 +27,6 @@ impl Fleet {
         Self { zones: BTreeMap::new(), mounts_images: true }
     }
 
-    /// Adds a node.
     pub fn add(&mut self, node: &Node) {
         let zone = node.labels().get(ZONE);
         self.zones.extend(zone.map(|zone| (node.name_any(), zone.clone())));

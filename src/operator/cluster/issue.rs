@@ -23,7 +23,6 @@ pub enum IssueError {
     Certificate {
         /// Common name of the certificate.
         name: String,
-        /// The cause.
         source: rcgen::Error,
     },
     /// The certificate authority cannot be read.

@@ -33,23 +33,18 @@ const OUT_OF_MEMORY: &str = "OOMKilled";
 #[expect(clippy::struct_excessive_bools, reason = "properties that do not depend on each other")]
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct MemberPod {
-    /// UID of the Pod.
     pub uid: String,
-    /// resourceVersion of the Pod.
     pub resource_version: String,
     /// UID of its controller, normally the EtcdCluster.
     pub owner_uid: Option<String>,
     /// `Pending`, `Running`, `Succeeded`, `Failed` or `Unknown`.
     pub phase: String,
-    /// IP address of the Pod.
     pub ip: Option<String>,
     /// Name of its node.
     pub node: Option<String>,
-    /// Whether the Pod is being deleted.
     pub deleting: bool,
     /// The time at which its grace period ends, while the Pod is being deleted.
     pub ends_by: Option<jiff::Timestamp>,
-    /// Whether the Pod is ready.
     pub ready: bool,
     /// Whether the kubelet's last report says that the etcd container is ready. If the Pod is not ready all the same,
     /// the kubelet does not report any more: the control plane then changes the Pod's condition, but not the state of
@@ -70,9 +65,7 @@ pub struct MemberPod {
     pub restart_requested: bool,
     /// The image of etcd.
     pub image: Option<String>,
-    /// The image of the guard.
     pub guard_image: Option<String>,
-    /// When the Pod was created.
     pub created: Option<jiff::Timestamp>,
     /// Hash of the certificates of which its kubelet was last notified.
     pub certificates: Option<String>,
@@ -137,7 +130,6 @@ pub struct GuardReport {
 }
 
 impl MemberPod {
-    /// Reads a Pod.
     pub fn of(pod: &Pod, now: jiff::Timestamp) -> Self {
         let status = pod.status.clone().unwrap_or_default();
         let containers = status.container_statuses.clone().unwrap_or_default();
@@ -313,7 +305,6 @@ impl GuardReport {
     }
 }
 
-/// The etcd container.
 fn etcd_of(pod: &Pod) -> Option<&Container> {
     pod.spec.as_ref()?.containers.iter().find(|container| container.name == "etcd")
 }

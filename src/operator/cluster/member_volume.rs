@@ -16,21 +16,16 @@ use crate::operator::names;
 #[expect(clippy::struct_excessive_bools, reason = "properties that do not depend on each other")]
 #[derive(Clone, Debug, PartialEq)]
 pub struct Volume {
-    /// UID of the claim.
     pub uid: String,
-    /// resourceVersion of the claim.
     pub resource_version: String,
     /// UID of the EtcdCluster that the volume belongs to; `None` if Quorate has not created it.
     pub cluster_uid: Option<String>,
     /// Whether Kubernetes deletes it together with the EtcdCluster.
     pub owned: bool,
-    /// Whether the claim is bound.
     pub bound: bool,
     /// Whether it is bound to a PersistentVolume that was not provisioned for it, and so may contain other data.
     pub preexisting: bool,
-    /// Whether the claim is being deleted.
     pub deleting: bool,
-    /// Storage class of the claim.
     pub storage_class: Option<String>,
     /// The requested size.
     pub requested: String,
@@ -97,7 +92,6 @@ impl VolumeState {
 }
 
 impl Volume {
-    /// Reads a claim.
     pub fn of(claim: &PersistentVolumeClaim) -> Self {
         let annotation = |name: &str| claim.annotations().get(name).map(String::as_str);
         let identity = annotation(names::CLUSTER_ID)

@@ -18,7 +18,6 @@ use crate::operator::names;
 /// State of a cluster when it was last observed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterSample {
-    /// Whether the cluster is Ready.
     pub ready: bool,
     /// Number of recorded members.
     pub known: i64,

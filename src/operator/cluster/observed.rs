@@ -107,14 +107,11 @@ pub struct NodeState {
     pub cordoned: bool,
     /// Whether the kubelet does not report, or reports that the node is not ready.
     pub unreachable: bool,
-    /// Taints of the node.
     pub taints: Vec<Taint>,
-    /// Labels of the node.
     pub labels: BTreeMap<String, String>,
 }
 
 impl NodeState {
-    /// Reads the properties of `node`.
     pub fn of(node: &Node) -> Self {
         let spec = node.spec.clone().unwrap_or_default();
         let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
@@ -127,7 +124,6 @@ impl NodeState {
         }
     }
 
-    /// Zone of the node.
     pub fn zone(&self) -> Option<&str> {
         self.labels.get(ZONE).map(String::as_str)
     }

@@ -28,9 +28,7 @@ impl Shared<'_> {
 /// Names of nodes and zones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Places {
-    /// Nodes.
     pub nodes: BTreeSet<String>,
-    /// Zones.
     pub zones: BTreeSet<String>,
 }
 

@@ -10,23 +10,15 @@ use crate::operator::names;
 /// An EtcdMemberReplacement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Replacement {
-    /// Name of the EtcdMemberReplacement.
     pub name: String,
-    /// resourceVersion of the EtcdMemberReplacement.
     pub resource_version: String,
-    /// Generation of the EtcdMemberReplacement.
     pub generation: i64,
-    /// When the EtcdMemberReplacement was created.
     pub created: jiff::Timestamp,
-    /// Whether the EtcdMemberReplacement is being deleted.
     pub deleting: bool,
-    /// Why the member is replaced.
     pub cause: Cause,
     /// The operator's reason in words.
     pub why: Option<String>,
-    /// The spec.
     pub spec: EtcdMemberReplacementSpec,
-    /// The status.
     pub status: EtcdMemberReplacementStatus,
 }
 
@@ -81,7 +73,6 @@ impl Cause {
 }
 
 impl Replacement {
-    /// Reads an EtcdMemberReplacement.
     pub fn of(object: &EtcdMemberReplacement) -> Self {
         Self {
             name: object.name_any(),
@@ -96,7 +87,6 @@ impl Replacement {
         }
     }
 
-    /// Phase of the replacement.
     pub fn phase(&self) -> Phase {
         self.status.phase.unwrap_or_default()
     }

@@ -23,9 +23,7 @@ use crate::operator::write::{self, ApplyError, api, put_status, write};
 
 /// Result of a write that was not refused.
 pub(super) enum Done {
-    /// Something has changed.
     Changed,
-    /// Nothing has changed.
     Unchanged,
     /// The name belongs to an object of another owner.
     Taken(Holder),

@@ -54,7 +54,6 @@ pub struct Which {
 
 /// A broken promise.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "the sentences say what the fields are")]
 pub enum Violation {
     #[error("{which}, acknowledged at revision {revision}, is lost: no watcher saw it")]
     Lost { which: Which, revision: Revision },

@@ -26,11 +26,9 @@ const DEFAULT_GRACE_SECONDS: i64 = 60;
 #[expect(clippy::struct_excessive_bools, reason = "properties that do not depend on each other")]
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member<'a> {
-    /// Name of the member.
     pub name: &'a str,
     /// Names of all members in `--initial-cluster`.
     pub initial: &'a [String],
-    /// `new` or `existing`.
     pub state: InitialState,
     /// Value of `--initial-cluster-token`.
     pub token: &'a str,

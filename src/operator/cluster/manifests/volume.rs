@@ -71,7 +71,6 @@ pub struct Known {
     pub identity: Option<(ClusterId, MemberId)>,
     /// Whether etcd has run on the volume.
     pub started: bool,
-    /// State of the volume's member.
     pub state: VolumeState,
     /// The requested size.
     pub size: String,

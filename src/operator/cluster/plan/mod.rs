@@ -91,7 +91,6 @@ pub struct Told {
     pub name: String,
     /// resourceVersion from which the status was made.
     pub resource_version: String,
-    /// The new status.
     pub status: EtcdMemberReplacementStatus,
     /// An event about the change.
     pub note: Option<(Reason, String)>,
@@ -107,19 +106,9 @@ pub enum Ensure {
     /// The next stage in the replacement of the certificate authorities.
     ChangeAuthority(rotation::Change),
     /// Sets an annotation of a Pod.
-    Annotate {
-        /// Name of the Pod.
-        pod: String,
-        /// UID of the Pod.
-        uid: String,
-        /// Name of the annotation.
-        annotation: &'static str,
-        /// Its value.
-        value: String,
-    },
+    Annotate { pod: String, uid: String, annotation: &'static str, value: String },
     /// Gives a running Pod the resources of the spec.
     Resize {
-        /// The Pod.
         pod: Premise,
         /// Resources of its etcd container.
         resources: Value,
@@ -127,10 +116,7 @@ pub enum Ensure {
         annotations: Value,
     },
     /// Creates the Pod that tries the edited spec.
-    Try {
-        /// The complete manifest.
-        manifest: Value,
-    },
+    Try { manifest: Value },
     /// Deletes this Pod.
     EndTrial {
         /// UID of the Pod.
@@ -140,7 +126,6 @@ pub enum Ensure {
     Auth(bool),
     /// Server-side apply to an object of this cluster.
     Apply {
-        /// Kind of the object.
         kind: &'static str,
         /// The fields to set.
         manifest: Value,
@@ -151,23 +136,14 @@ pub enum Ensure {
         manifest: Value,
     },
     /// Creates the EtcdMemberReplacement of a member that moves for an edit of the spec, as soon as it is this cluster's turn.
-    Move {
-        /// The complete manifest.
-        manifest: Value,
-    },
+    Move { manifest: Value },
     /// Creates an object. An existing object of that name is not changed.
-    Create {
-        /// Kind of the object.
-        kind: &'static str,
-        /// The complete manifest.
-        manifest: Value,
-    },
+    Create { kind: &'static str, manifest: Value },
 }
 
 /// An action that deletes something or changes the member list, with the observation for which it is right.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// Deletes a Pod.
     DeletePod(Premise),
     /// Deletes the Pod of a healthy member, which is recreated on its volume.
     Restart(Premise),
@@ -196,9 +172,7 @@ pub struct Unlisted {
 pub struct Change {
     /// The member that is asked: the leader, if it is known.
     pub via: String,
-    /// The calls.
     pub calls: Vec<Call>,
-    /// The cluster ID.
     pub cluster_id: ClusterId,
     /// The observed member list.
     pub members: Vec<ListedMember>,
@@ -211,11 +185,8 @@ pub struct Change {
 /// The object that a step deletes, as it was observed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Premise {
-    /// Name of the object.
     pub name: String,
-    /// UID of the object.
     pub uid: String,
-    /// resourceVersion of the object.
     pub resource_version: String,
     /// The reason, for the event.
     pub why: String,
@@ -272,7 +243,6 @@ impl Finding {
     }
 }
 
-/// Makes the plan.
 pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
     let look = Look { desired, observed };
     let roster = Roster::of(look);

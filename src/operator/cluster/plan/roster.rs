@@ -29,7 +29,6 @@ pub(in super::super) struct Roster<'a> {
     pub(in super::super) look: Look<'a>,
     /// The list by a linearizable read.
     pub(in super::super) listed: &'a [ListedMember],
-    /// The cluster ID.
     pub(in super::super) cluster_id: ClusterId,
     /// The leader, if the healthy voters agree.
     pub(in super::super) leader: Option<MemberId>,
@@ -92,7 +91,6 @@ impl<'a> Roster<'a> {
         self.voters.iter().filter(|other| other.healthy && other.id != member.id).count()
     }
 
-    /// Whether all voters are healthy.
     pub(in super::super) fn all_healthy(&self) -> bool {
         self.healthy() == self.voters.len()
     }
@@ -107,7 +105,6 @@ impl<'a> Roster<'a> {
         self.voters.iter().chain(&self.learners)
     }
 
-    /// The member with this name.
     pub(in super::super) fn member(&self, name: &str) -> Option<&Member<'a>> {
         self.members().find(|member| member.name == name)
     }
