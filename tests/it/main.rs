@@ -27,7 +27,6 @@ mod hashes;
 mod judges;
 mod metrics;
 mod mirror;
-mod mirror_cases;
 mod mirror_plan;
 mod mirror_reconcile;
 mod moments;

@@ -23,7 +23,7 @@ const FROM_CHANGES: [&str; 5] = ["backup", "fetch", ".", "new", "--from-changes"
 
 /// Of each minor version: the changes in a third of its history, and the revisions that are made again.
 fn numbers() -> (usize, usize) {
-    if crate::mirror_cases::full() { (700, 1000) } else { (150, 20) }
+    if crate::mirror::full() { (700, 1000) } else { (150, 20) }
 }
 
 /// Starts `quorate backup follow`.

@@ -257,7 +257,7 @@ fn run(command: Command) -> Result<()> {
 
 /// Runs the searches of `cargo verify` at the same time. They read their time limit from the environment.
 fn explore(minutes: u64) -> Result<()> {
-    let searches = ["world::search::no_schedule", "mirror::no_history"];
+    let searches = ["world::search::no_schedule", "mirror::model::no_history"];
     let words = [&["test", "--locked", "--test", "it", "--", "--nocapture"][..], &searches].concat();
     let status = process::cargo()
         .args(words)

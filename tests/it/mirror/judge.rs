@@ -1,253 +1,203 @@
-//! Checks the invariants I1 to I7 of `src/mirror/mod.rs` after every transaction of a mirror.
+//! Checks the target's history against the source's: invariants I1, I2, I5 and I7, at every revision of the target.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::mirror::checkpoint::{Checkpoint, Position, Scan};
-use quorate::mirror::config::{Config, Leases, MirrorId};
-use quorate::mirror::keyspace::{Fate, Keyspace, OWN_KEYS};
-use quorate::mirror::resync::Owned;
-use quorate::mirror::transaction::Lease;
+use quorate::mirror::checkpoint::{Checkpoint, Position};
+use quorate_pair::Change;
 
-use super::etcd::{Etcd, Happened, parking};
-use super::keyspace;
-use super::pair::Pair;
+/// Keys of one side, under their target names.
+type Keys = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Keys by their source names.
-type State = BTreeMap<Vec<u8>, (Vec<u8>, i64)>;
-
-/// Checks the change from `before` by the last transaction.
-pub(super) fn transaction(pair: &mut Pair, before: &Etcd) -> Result<(), String> {
-    let id = MirrorId::new("default").unwrap();
-    let key = id.key("checkpoint");
-    let at = usize::try_from(pair.target.revision).unwrap();
-    let changed = pair.target.history[at].clone();
-    let data: Vec<&[u8]> =
-        changed.iter().map(|change| change.key.as_slice()).filter(|key| !key.starts_with(OWN_KEYS)).collect();
-    let wrote = changed.iter().any(|change| change.key == key);
-    if !data.is_empty() && !wrote {
-        return Err(format!("I2 one step: {} keys without a checkpoint", data.len()));
-    }
-    if !wrote {
-        return Ok(());
-    }
-    let parse = |etcd: &Etcd| etcd.stored(&key).map(|stored| Checkpoint::parse(&stored.value).unwrap());
-    let (old, new) = (parse(before), parse(&pair.target).unwrap());
-    if let Some(old) = &old {
-        counter(old, &new)?;
-        forward(old, &new)?;
-    }
-    pair.divided += u64::from(matches!(new.position, Position::Stream { offset: 1.., .. }));
-    let keyspace = keyspace(&new.config);
-    own_keys_only(pair, before, &keyspace, &data, old.as_ref())?;
-    exact(pair, &keyspace, &new)
+/// Counts of the check, so that a test can see that it was not empty.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Verdict {
+    /// Checkpoints at which both sides were compared.
+    pub(super) exact: usize,
+    /// Changes of mirrored keys in the target.
+    pub(super) changes: usize,
+    /// Checkpoints of scans.
+    pub(super) scans: usize,
 }
 
-/// The counter increases by one: no transaction was applied twice, and no other writer came in between.
-fn counter(old: &Checkpoint, new: &Checkpoint) -> Result<(), String> {
-    if new.counter == old.counter + 1 {
-        return Ok(());
-    }
-    Err(format!("I6 once: checkpoint {} after {}", new.counter, old.counter))
-}
-
-fn forward(old: &Checkpoint, new: &Checkpoint) -> Result<(), String> {
-    // A user has approved a new start after the source was restored to an older state.
-    if new.source.applied < old.source.applied {
-        return Ok(());
-    }
-    match (&old.position, &new.position) {
-        (Position::Stream { revision: old, .. }, Position::Stream { revision: new, .. }) if new < old => {
-            Err(format!("I5 forward: revision {new} after {old}"))
-        }
-        _ => Ok(()),
-    }
-}
-
-fn own_keys_only(
-    pair: &mut Pair,
-    before: &Etcd,
-    keyspace: &Keyspace,
-    data: &[&[u8]],
-    old: Option<&Checkpoint>,
-) -> Result<(), String> {
-    for key in data {
-        let shown = key.escape_ascii();
-        let Fate::Mirrored(source) = keyspace.of_target(key) else {
-            return Err(format!("I7 its own: {shown} is not mirrored"));
-        };
-        if !pair.foreign.contains(*key) {
+/// Checks the recordings of a source and a target whose mirrored parts were empty at the start. `name` returns the
+/// target name of a mirrored source key, and `ours` says whether a target key may belong to the mirror.
+pub(super) fn judge(
+    source: &[Change],
+    target: &[Change],
+    name: impl Fn(&[u8]) -> Option<Vec<u8>>,
+    ours: impl Fn(&[u8]) -> bool,
+) -> Verdict {
+    let mut judge = Judge::default();
+    let mut source = source.iter().peekable();
+    for revision in target.chunk_by(|one, other| one.revision == other.revision) {
+        let at = revision[0].revision;
+        let (own, data): (Vec<_>, Vec<_>) =
+            revision.iter().partition(|change| change.key.starts_with(b"/__quorate/"));
+        let checkpoint = own.iter().find(|change| change.key.ends_with(b"/checkpoint"));
+        let Some(checkpoint) = checkpoint.and_then(|change| change.value.as_ref()) else {
+            assert!(data.is_empty(), "I2: revision {at} of the target has data and no checkpoint: {data:?}");
             continue;
-        }
-        // In the range that the mirror had passed before this transaction, another client may have created the key
-        // since.
-        let passed = match old.map(|old| &old.position) {
-            None => false,
-            Some(Position::Stream { .. } | Position::Resync(_)) => true,
-            Some(Position::First(scan)) => {
-                scan.cursor.as_ref().is_some_and(|cursor| source < *cursor)
-                    || Owned::new(scan).unwrap().has(key, 0)
-                    || came_later(before, keyspace, scan, key, &source)
-            }
         };
-        if !passed && !pair.policy.overwrite && !pair.policy.prune {
-            return Err(format!("I7 its own: {shown} existed before, and was changed without permission"));
+        for change in data {
+            assert!(ours(&change.key), "I7: revision {at} of the target changes {:?}", shown(&change.key));
+            judge.verdict.changes += 1;
+            judge.target(&change.key, change.value.clone());
         }
-        pair.foreign.remove(*key);
-    }
-    Ok(())
-}
-
-/// Whether the scan had already compared later keys, and added some of them, when this key was created. A checkpoint
-/// does not contain its own revision.
-fn came_later(before: &Etcd, keyspace: &Keyspace, scan: &Scan, key: &[u8], source: &[u8]) -> bool {
-    let modified = |key: &[u8]| before.stored(key).map(|stored| stored.modified);
-    let newest = modified(&MirrorId::new("default").unwrap().key("checkpoint"));
-    let is_later = |change: &Happened| matches!(keyspace.of_target(&change.key), Fate::Mirrored(other) if *other > *source);
-    let added_later = |revision: i64| before.history[usize::try_from(revision).unwrap()].iter().any(is_later);
-    let mut added = scan.written.iter().copied().chain(newest);
-    added.any(|revision| modified(key).is_some_and(|made| revision < made) && added_later(revision))
-}
-
-fn exact(pair: &Pair, keyspace: &Keyspace, new: &Checkpoint) -> Result<(), String> {
-    let held = target(&pair.target, keyspace, pair);
-    let sources = || pair.before.iter().chain([&pair.source]);
-    // Keys deleted with an expired target lease are missing until they are written again, at the latest by the end.
-    let stays = |key: &[u8]| match keyspace.of_source(key) {
-        Fate::Mirrored(target) => !pair.target.lapsed.contains(&target),
-        Fate::Ignored | Fate::Own | Fate::Outside | Fate::Nameless => true,
-    };
-    let at = |etcd: &Etcd, revision| {
-        let mut state = source(etcd, revision, keyspace, &new.config, pair);
-        state.retain(|key, _| stays(key));
-        state
-    };
-    match &new.position {
-        Position::Stream { revision, offset: 0 } => {
-            if sources().any(|etcd| at(etcd, *revision) == held) {
-                return Ok(());
+        let checkpoint = Checkpoint::parse(checkpoint).unwrap();
+        let Position::Stream { revision, offset } = checkpoint.position else {
+            judge.verdict.scans += 1;
+            continue;
+        };
+        assert!(revision >= judge.reached, "I5: {revision} after {} at {at} of the target", judge.reached);
+        judge.reached = revision;
+        while let Some(change) = source.next_if(|change| change.revision <= revision) {
+            if let Some(key) = name(&change.key) {
+                judge.source(&key, change.value.clone());
             }
-            let want = at(&pair.source, *revision);
-            Err(format!("I1 exact: at {revision} {}", difference(&want, &held)))
         }
-        Position::Stream { revision, .. } => {
-            let either = |etcd: &Etcd| {
-                let (one, other) = (at(etcd, revision - 1), at(etcd, *revision));
-                held.iter().all(|(key, value)| one.get(key) == Some(value) || other.get(key) == Some(value))
-            };
-            if sources().any(either) { Ok(()) } else { Err(format!("I4 whole: at {revision}, in part")) }
-        }
-        Position::First(scan) | Position::Resync(scan) => {
-            let Some(cursor) = &scan.cursor else { return Ok(()) };
-            let done = |state: &State| -> State {
-                state.range(..cursor.clone()).map(|(key, value)| (key.clone(), value.clone())).collect()
-            };
-            let held = done(&held);
-            // A divided revision is partly done, and its checkpoint does not say so.
-            let divided = pair.limits.level < 128;
-            if divided || sources().any(|etcd| done(&at(etcd, scan.revision)) == held) {
-                return Ok(());
-            }
-            let want = done(&at(&pair.source, scan.revision));
-            Err(format!(
-                "I1 exact: scan at {} before {}: {}",
-                scan.revision,
-                cursor.escape_ascii(),
-                difference(&want, &held)
-            ))
+        if offset == 0 {
+            judge.compare(at, revision);
         }
     }
+    judge.verdict
 }
 
-/// Whether another client has written this target key.
-fn beside(pair: &Pair, target: &[u8]) -> bool {
-    pair.foreign.contains(target) || pair.meddled.contains(target)
+/// The changes of one mirror in the recording of a side that several mirrors use: keys with this prefix, and the
+/// mirror's own keys.
+pub(super) fn only(changes: &[Change], id: &str, prefix: &str) -> Vec<Change> {
+    let own = format!("/__quorate/mirror/{id}/");
+    let concerns =
+        |change: &&Change| [prefix, &own].iter().any(|front| change.key.starts_with(front.as_bytes()));
+    changes.iter().filter(concerns).cloned().collect()
 }
 
-/// Mirrored source keys at a revision.
-fn source(etcd: &Etcd, revision: i64, keyspace: &Keyspace, config: &Config, pair: &Pair) -> State {
-    let copied = etcd.state_at(revision).into_iter().filter_map(|(key, (value, lease))| {
-        let Fate::Mirrored(target) = keyspace.of_source(&key) else { return None };
-        let kept = !beside(pair, &target) && (lease == 0 || config.leases != Leases::Skip);
-        let lease = match config.leases.of(lease) {
-            Lease::None => 0,
-            Lease::Parking => parking().of(&target),
-            Lease::Same(id) => id,
-        };
-        kept.then_some((key, (value, lease)))
-    });
-    copied.collect()
+/// Number of writes that did not change the value. Deletes of missing keys are not counted, because etcd makes no
+/// revision for them.
+pub(super) fn needless(changes: &[Change]) -> usize {
+    let mut held = Keys::new();
+    let mut needless = 0;
+    for change in changes.iter().filter(|change| !change.key.starts_with(b"/__quorate/")) {
+        needless += usize::from(change.value.is_some() && held.get(&change.key) == change.value.as_ref());
+        set(&mut held, &change.key, change.value.clone());
+    }
+    needless
 }
 
-/// Mirrored target keys, by their source names.
-fn target(etcd: &Etcd, keyspace: &Keyspace, pair: &Pair) -> State {
-    let kept = etcd.keys.iter().filter(|(key, _)| !beside(pair, key));
-    let named = kept.filter_map(|(key, value)| match keyspace.of_target(key) {
-        Fate::Mirrored(source) => Some((source, (value.bytes.clone(), value.lease))),
-        Fate::Ignored | Fate::Own | Fate::Outside | Fate::Nameless => None,
-    });
-    named.collect()
+#[derive(Default)]
+struct Judge {
+    source: Keys,
+    target: Keys,
+    /// Keys that differ between both sides.
+    differing: BTreeSet<Vec<u8>>,
+    reached: i64,
+    verdict: Verdict,
 }
 
-fn difference(want: &State, held: &State) -> String {
-    let keys = want.keys().chain(held.keys());
-    let differing = keys.filter(|key| want.get(*key) != held.get(*key));
-    let shown = differing.take(4).map(|key| {
-        let value = |state: &State| {
-            state
-                .get(key)
-                .map_or("-".to_owned(), |(value, lease)| format!("{}*{lease}", value.escape_ascii()))
-        };
-        format!("{} should be {} and is {}", key.escape_ascii(), value(want), value(held))
-    });
-    shown.collect::<Vec<_>>().join(", ")
-}
+impl Judge {
+    fn source(&mut self, key: &[u8], value: Option<Vec<u8>>) {
+        set(&mut self.source, key, value);
+        self.look(key);
+    }
 
-fn checkpoint(pair: &Pair) -> Option<Checkpoint> {
-    let stored = pair.target.stored(&MirrorId::new("default").unwrap().key("checkpoint"));
-    stored.map(|stored| Checkpoint::parse(&stored.value).unwrap())
-}
+    fn target(&mut self, key: &[u8], value: Option<Vec<u8>>) {
+        set(&mut self.target, key, value);
+        self.look(key);
+    }
 
-/// Whether the key is missing in the target, and no mirror has reached it yet.
-pub(super) fn untouched(pair: &Pair, key: &[u8]) -> bool {
-    let position = checkpoint(pair).map(|checkpoint| checkpoint.position);
-    let keyspace = keyspace(&pair.config);
-    let Fate::Mirrored(source) = keyspace.of_target(key) else { return false };
-    let before = match position {
-        None => true,
-        Some(Position::First(scan)) => {
-            scan.cursor.is_none_or(|cursor| source >= cursor) && scan.owned.is_empty()
+    fn look(&mut self, key: &[u8]) {
+        if self.source.get(key) == self.target.get(key) {
+            self.differing.remove(key);
+        } else {
+            self.differing.insert(key.to_vec());
         }
-        Some(Position::Resync(_) | Position::Stream { .. }) => false,
-    };
-    before && !pair.target.keys.contains_key(key)
+    }
+
+    fn compare(&mut self, at: i64, revision: i64) {
+        let differing: Vec<_> = self.differing.iter().take(5).map(|key| shown(key)).collect();
+        let number = self.differing.len();
+        assert!(
+            differing.is_empty(),
+            "I1: at revision {at} of the target, which says that it is revision {revision} of the source, {number} \
+             keys differ, such as {differing:?}"
+        );
+        self.verdict.exact += 1;
+    }
 }
 
-/// The source's applied index in the checkpoint.
-pub(super) fn applied(pair: &Pair) -> Option<u64> {
-    checkpoint(pair).map(|checkpoint| checkpoint.source.applied)
+fn set(keys: &mut Keys, key: &[u8], value: Option<Vec<u8>>) {
+    match value {
+        Some(value) => drop(keys.insert(key.to_vec(), value)),
+        None => drop(keys.remove(key)),
+    }
 }
 
-/// Whether the first sync has ended.
-pub(super) fn streams(pair: &Pair) -> bool {
-    checkpoint(pair).is_some_and(|checkpoint| matches!(checkpoint.position, Position::Stream { .. }))
+fn shown(key: &[u8]) -> String {
+    String::from_utf8_lossy(key).into_owned()
 }
 
-/// Whether it has ended with the current configuration.
-pub(super) fn follows(pair: &Pair) -> bool {
-    streams(pair) && checkpoint(pair).is_some_and(|checkpoint| checkpoint.config == pair.config)
-}
+/// Faults that the judge must find.
+mod planted {
+    use std::panic::catch_unwind;
 
-/// At the end both sides must be equal, whatever other clients have written.
-pub(super) fn end(pair: &mut Pair) -> Result<(), String> {
-    let meddled = std::mem::take(&mut pair.meddled);
-    let alike = alike(pair);
-    pair.meddled = meddled;
-    alike
-}
+    use quorate::etcd::ClusterId;
+    use quorate::mirror::checkpoint::Identity;
+    use quorate::mirror::config::{Config, Policy};
 
-fn alike(pair: &Pair) -> Result<(), String> {
-    let keyspace = keyspace(&pair.config);
-    let want = source(&pair.source, pair.source.revision, &keyspace, &pair.config, pair);
-    let held = target(&pair.target, &keyspace, pair);
-    if want == held { Ok(()) } else { Err(format!("end: {}", difference(&want, &held))) }
+    use super::*;
+
+    fn change(revision: i64, key: &str, value: Option<&str>) -> Change {
+        let value = value.map(|value| value.as_bytes().to_vec());
+        Change { revision, key: key.as_bytes().to_vec(), value }
+    }
+
+    fn checkpoint(at: i64, revision: i64) -> Change {
+        let source = Identity { cluster: ClusterId(1), term: 2, applied: 3 };
+        let position = Position::Stream { revision, offset: 0 };
+        let policy = Policy::default();
+        let config = Config::whole();
+        let checkpoint = Checkpoint { counter: 1, position, source, config, policy, looked: 0 };
+        let key = b"/__quorate/mirror/default/checkpoint".to_vec();
+        Change { revision: at, key, value: Some(checkpoint.text()) }
+    }
+
+    fn verdict(target: &[Change]) -> Result<Verdict, String> {
+        let source = [change(2, "a", Some("1")), change(3, "b", Some("1")), change(4, "a", None)];
+        let judged = catch_unwind(|| judge(&source, target, |key| Some(key.to_vec()), |key| key != b"own"));
+        judged.map_err(|panic| {
+            panic.downcast::<String>().map_or_else(|_| String::new(), |text| text[..2].to_owned())
+        })
+    }
+
+    #[test]
+    fn what_is_written_again_is_counted() {
+        let put = |at, value| change(at, "/a/k", Some(value));
+        let once = [put(5, "1"), put(6, "2"), put(7, "1"), change(8, "/a/k", None), put(9, "1")];
+        assert_eq!(needless(&once), 0);
+        assert_eq!(needless(&[&once[..], &[put(10, "1"), checkpoint(11, 3), checkpoint(12, 3)]].concat()), 1);
+    }
+
+    #[test]
+    fn what_others_do_is_not_judged() {
+        let changes =
+            [change(5, "/a/k", None), change(5, "/ab", None), checkpoint(5, 3), change(6, "/b/k", None)];
+        assert_eq!(only(&changes, "default", "/a/"), [changes[0].clone(), changes[2].clone()]);
+        assert_eq!(only(&changes, "other", "/b/"), changes[3..]);
+    }
+
+    #[test]
+    fn the_judge_finds_what_is_wrong() {
+        let (a, b, gone) = (change(5, "a", Some("1")), change(6, "b", Some("1")), change(7, "a", None));
+        let good = [a.clone(), checkpoint(5, 2), b.clone(), checkpoint(6, 3), gone.clone(), checkpoint(7, 4)];
+        assert_eq!(verdict(&good), Ok(Verdict { exact: 3, changes: 3, scans: 0 }));
+        let ahead = [a.clone(), checkpoint(5, 3)];
+        let behind = [a.clone(), checkpoint(5, 2), b, checkpoint(6, 4)];
+        let apart = [a.clone(), checkpoint(6, 2)];
+        let back = [a.clone(), checkpoint(5, 2), checkpoint(8, 1)];
+        let foreign = [a, change(5, "own", Some("1")), checkpoint(5, 2)];
+        for (wrong, invariant) in
+            [(&ahead[..], "I1"), (&behind, "I1"), (&apart, "I2"), (&back, "I5"), (&foreign, "I7")]
+        {
+            assert_eq!(verdict(wrong), Err(invariant.to_owned()));
+        }
+    }
 }
