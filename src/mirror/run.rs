@@ -120,6 +120,15 @@ impl Board {
     pub fn read(&self) -> MutexGuard<'_, Report> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Lets the lag grow while no machine runs, until this is dropped.
+    pub(super) async fn grow_older(&self) -> Infallible {
+        let (before, begun) = (self.read().lag_seconds, Instant::now());
+        loop {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            self.read().lag_seconds = before + begun.elapsed().as_secs_f64();
+        }
+    }
 }
 
 /// Why a mirror has ended.
@@ -161,14 +170,11 @@ pub async fn run(
         tracing::warn!(reason = stop.reason(), "stopped, looks again in {} s: {stop}", wait.as_secs());
         let waited = async {
             tokio::time::sleep(wait).await;
-            if stop.reads_all() {
-                changed(&order, &keyspace, &settings.epoch, read_at, &board).await
-            } else {
-                None
-            }
+            if stop.reads_all() { changed(&order, &keyspace, &settings.epoch, read_at).await } else { None }
         };
         let now = tokio::select! {
             now = waited => now,
+            never = board.grow_older() => match never {},
             () = &mut told => return Ok(Ended::Told),
         };
         read_at = now;
@@ -179,13 +185,7 @@ pub async fn run(
 
 /// Waits until a side may have changed since `before`, when the turn `epoch` began. Until then a full read would find the
 /// same. Returns where the sides are now, if both answer.
-async fn changed(
-    order: &Order,
-    keyspace: &Keyspace,
-    epoch: &str,
-    before: Option<Heads>,
-    board: &Board,
-) -> Option<Heads> {
+async fn changed(order: &Order, keyspace: &Keyspace, epoch: &str, before: Option<Heads>) -> Option<Heads> {
     let begun = Instant::now();
     loop {
         let now = heads(&order.source, &order.target, keyspace, &order.settings.id, epoch).await?;
@@ -193,7 +193,6 @@ async fn changed(
             return Some(now);
         }
         tokio::time::sleep(LOOK_AGAIN).await;
-        board.read().lag_seconds += LOOK_AGAIN.as_secs_f64();
     }
 }
 
@@ -481,11 +480,13 @@ impl<'a> Turn<'a> {
         self.scans = scans;
         let mut report = self.board.read();
         report.lag = self.lag.age(now, reached);
-        report.lag_seconds = self.lag.seconds(now, reached);
         // The old reason stays until the mirror has made progress: a stopped mirror tries again every few seconds.
         if view.exact || view.stats.transactions > 0 {
             report.stopped = None;
         }
+        // Another try does not make the target newer.
+        let least = if report.stopped.is_some() { report.lag_seconds } else { 0.0 };
+        report.lag_seconds = self.lag.seconds(now, reached).max(least);
         report.view = Some(view);
         if !owes {
             // The write took effect, only its answer was lost.

@@ -827,6 +827,18 @@ fn a_mirror_that_follows_is_reported_as_healthy() {
 }
 
 #[test]
+fn a_target_that_differs_has_no_lag_and_no_synced_keys() {
+    let desired = desired(&json!({}));
+    let before = told(&desired, &answering(&desired, streaming()));
+    let problem =
+        Some(Problem { reason: ProblemReason::TargetDiffers, message: "north differs.".to_owned() });
+    let observed = answering(&desired, AgentStatus { phase: AgentPhase::Stopped, problem, ..streaming() });
+    let after = status(&before, &desired, &observed, &plan(&desired, &observed, &before), now());
+    assert!(after.checkpoint.is_none() && after.lag.is_none() && after.synced.is_none(), "{after:?}");
+    assert!(!conditions(&after).contains("InSync"), "{after:?}");
+}
+
+#[test]
 fn the_agents_report_becomes_conditions() {
     let desired = desired(&json!({}));
     let problem = |reason, message: &str| Some(Problem { reason, message: message.to_owned() });

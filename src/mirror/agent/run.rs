@@ -205,12 +205,7 @@ impl Agent {
 
     /// Copies nothing, until this is dropped. The target grows older meanwhile.
     pub(super) async fn stand_still(&self) -> Infallible {
-        let (before, begun) = (self.board.read().lag_seconds, Instant::now());
-        let mut clock = tokio::time::interval(READ_AGAIN);
-        loop {
-            clock.tick().await;
-            self.board.read().lag_seconds = before + begun.elapsed().as_secs_f64();
-        }
+        self.board.grow_older().await
     }
 
     /// Stands still for a pause or an invalid file. Writers do not wait for the end of either.

@@ -73,6 +73,8 @@ impl Known {
 pub fn status(config: &AgentConfig, report: &Report, known: &Known, now: Instant) -> AgentStatus {
     let config = &known.carried_out(config);
     let problem = known.problem.clone().or_else(|| standing(config, report, now));
+    // The source's keys are the target's only after the first sync.
+    let copied = report.source_keys.filter(|_| known.synced);
     let mut status = AgentStatus {
         fingerprint: config.fingerprint.clone(),
         started_at: known.started_at,
@@ -88,7 +90,7 @@ pub fn status(config: &AgentConfig, report: &Report, known: &Known, now: Instant
         plan: known.plan.clone().or_else(|| report.stopped.as_ref().and_then(plan)),
         // While a returned site waits for approval, neither site is polled.
         sites: if known.plan.is_some() { Vec::new() } else { seen(config, report) },
-        keys: known.verification.as_ref().map(|verification| verification.keys).or(report.source_keys),
+        keys: known.verification.as_ref().map(|verification| verification.keys).or(copied),
         ..AgentStatus::default()
     };
     if let Some(view) = &report.view {

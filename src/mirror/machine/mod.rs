@@ -421,7 +421,7 @@ pub struct Resynced {
 pub struct View {
     /// `looking`, `first`, `resync`, `stream`, `counting`, `over`.
     pub phase: &'static str,
-    /// The source revision that the target has.
+    /// The source revision that the target has; 0 if none is known.
     pub revision: i64,
     /// The newest known revision of the source.
     pub head: i64,
@@ -536,9 +536,12 @@ impl Machine {
             Stage::Over => "over",
             Stage::Running => self.position.phase(),
         };
+        // The revision of such a scan says what was read, not what the target has.
+        let unwritten =
+            matches!(self.stage, Stage::Counting(_) | Stage::Over) && self.position.scan().is_some();
         View {
             phase,
-            revision: self.position.revision(),
+            revision: if unwritten { 0 } else { self.position.revision() },
             head: self.sample.as_ref().map_or(0, |sample| sample.head).max(self.assembler.known()),
             exact: matches!(self.position, Position::Stream { offset: 0, .. })
                 && self.stage == Stage::Running,

@@ -124,6 +124,10 @@ fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
     status.checkpoint = agent.checkpoint_revision.or(status.checkpoint);
     status.lag = Some(LagStatus { revisions: agent.lag_revisions, time: agent.lag_seconds.map(age) });
     status.synced = synced(agent).or_else(|| status.synced.take());
+    if target_differs(agent) {
+        // The target has no state of the source, and earlier numbers were of another target or of other keys.
+        (status.checkpoint, status.lag, status.synced) = (None, None, None);
+    }
     if let Some(resync) = &agent.last_resync {
         status.last_resync = Some(ResyncStatus {
             reason: resync.reason.clone(),
@@ -154,6 +158,10 @@ fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
         status.sites = agent.sites.iter().map(site).collect();
     }
     status.measured_at = Some(now.to_string());
+}
+
+fn target_differs(agent: &AgentStatus) -> bool {
+    agent.problem.as_ref().is_some_and(|problem| problem.reason == ProblemReason::TargetDiffers)
 }
 
 fn count(number: u64) -> i64 {
@@ -314,7 +322,7 @@ impl Picture<'_> {
 
     /// Whether the lag is within its objective; `None` if the lag is unknown.
     fn in_time(&self) -> Option<bool> {
-        let agent = self.agent?;
+        let agent = self.agent.filter(|agent| !target_differs(agent))?;
         let objective = &self.desired.spec.lag_objective;
         let in_time = agent.lag_seconds? <= self.desired.lag_objective.as_secs_f64();
         let in_revisions =

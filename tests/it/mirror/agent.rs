@@ -152,6 +152,14 @@ async fn an_agent_reports_an_invalid_file_and_continues_after_the_correction() {
     file.change(|config| config.ignore.clear());
     let said = until_it_says(&agent, "that keys differ", is(ProblemReason::TargetDiffers)).await;
     assert_eq!(said.phase, AgentPhase::Stopped);
+    assert_eq!(
+        (said.checkpoint_revision, said.lag_revisions, said.keys),
+        (None, None, None),
+        "nothing was copied"
+    );
+    until("the target is behind", async || agent.metric("lag_revisions").await > 0.0).await;
+    let lag = agent.metric("lag_seconds").await;
+    until("the target grows older", async || agent.metric("lag_seconds").await > lag + 0.5).await;
     assert_eq!(held(&pair.target, "/k").await[&b"/k".to_vec()].value, b"target");
     file.change(|config| config.overwrite = true);
     level(&pair.source, &pair.target).await;
