@@ -1,5 +1,7 @@
 //! Sends the machine's requests to the source, each with a deadline, and returns the results as events.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use etcd_client::{Compare, CompareOp, GetOptions, GetResponse, KvClient, StatusResponse, Txn, TxnOp};
@@ -20,6 +22,8 @@ use crate::etcd::ClusterId;
 
 /// Deadline of a linearizable read and a status: etcd itself gives up after 5 s plus two election timeouts.
 const PROBE_DEADLINE: Duration = Duration::from_secs(8);
+/// How long a sample waits behind unread watches before the spare connection is asked, too.
+const SPARE_AFTER: Duration = Duration::from_secs(1);
 /// Deadline of a page, long enough for a slow network.
 pub(super) const PAGE_DEADLINE: Duration = Duration::from_secs(30);
 /// Owners that are read in one transaction: fewer than etcd's limit of operations.
@@ -31,6 +35,11 @@ pub(super) struct Source {
     keyspace: Keyspace,
     site: Vec<u8>,
     connection: Connection,
+    /// For samples while watches are not read. Three of them fill the HTTP/2 window that all answers on a connection
+    /// share, and a larger window would cost memory.
+    spare: Connection,
+    /// Whether watches are not read.
+    held_up: Arc<AtomicBool>,
     turn: usize,
     /// Tasks that use the current connection.
     running: Vec<AbortHandle>,
@@ -53,6 +62,8 @@ impl Source {
             keyspace,
             site: id.key("site"),
             connection: Connection::default(),
+            spare: Connection::default(),
+            held_up: Arc::default(),
             turn: 0,
             running: Vec::new(),
             watch: None,
@@ -81,9 +92,30 @@ impl Source {
             self.hang_up();
             self.turn += 1;
             self.connection = Connection::default();
+            self.spare = Connection::default();
         }
         let (line, key, site) = (self.line(wait), self.keyspace.hull(Side::Source).start, self.site.clone());
-        self.spawn(async move { came(line.sample(key, site).await) });
+        let spare = Line { connection: self.spare.clone(), ..self.line(Duration::ZERO) };
+        let held_up = Arc::clone(&self.held_up);
+        self.spawn(async move {
+            // The sample that precedes a watch never goes this way: only a running watch is held up.
+            let beside = async {
+                loop {
+                    tokio::time::sleep(SPARE_AFTER).await;
+                    if held_up.load(Ordering::Relaxed) {
+                        return Box::pin(spare.sample(key.clone(), site.clone())).await;
+                    }
+                }
+            };
+            tokio::select! {
+                sample = line.sample(key.clone(), site.clone()) => came(sample),
+                sample = beside => came(sample),
+            }
+        });
+    }
+
+    pub(super) fn set_held_up(&self, held_up: bool) {
+        self.held_up.store(held_up, Ordering::Relaxed);
     }
 
     pub(super) fn read(&mut self, number: u64, span: Span, keys: usize) {

@@ -299,6 +299,7 @@ impl<'a> Turn<'a> {
             };
             self.note(&event, problem);
             commands = self.machine.handle(event);
+            self.source.set_held_up(self.machine.is_held_up());
             self.report();
             if let Some(stop) = self.denied() {
                 return (stop, self.machine.has_checkpoint());

@@ -508,6 +508,11 @@ impl Machine {
         self.waiting_bytes < self.limits.queue_bytes
     }
 
+    /// Whether the stream of changes is left unread because the target is slow.
+    pub fn is_held_up(&self) -> bool {
+        self.link == Link::Watching && self.position.scan().is_none() && !self.wants_events()
+    }
+
     /// Whether the machine has read or written a checkpoint.
     pub fn has_checkpoint(&self) -> bool {
         self.stored.is_some()

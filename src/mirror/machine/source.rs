@@ -230,7 +230,8 @@ impl Machine {
             return;
         }
         if self.link == Link::Watching {
-            self.silent_ticks += 1;
+            // A watch that is not read is not silent.
+            self.silent_ticks += u32::from(!self.is_held_up());
             let behind = self.sample.as_ref().is_some_and(|sample| sample.head > self.assembler.known());
             if self.silent_ticks > SILENT_TICKS && behind {
                 self.unanswered = self.believes_progress();

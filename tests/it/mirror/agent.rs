@@ -10,7 +10,7 @@ use quorate::mirror::agent::config::{AgentConfig, Fence, RunState};
 use quorate::mirror::agent::order::order;
 use quorate::mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
 use quorate::mirror::config::Config;
-use quorate::mirror::connect::{Access, Connection, reach};
+use quorate::mirror::connect::{Access, Connection, UserName, reach};
 use quorate::mirror::inspect::discarded;
 use quorate::mirror::machine::Mode;
 use quorate::mirror::run::{Board, Ended, run};
@@ -519,6 +519,41 @@ async fn a_failed_srv_lookup_leaves_the_other_endpoints() {
     let connection = Connection::default();
     assert!(connection.client(&access, 0).await.is_err_and(|error| error.0.starts_with(&domain)));
     assert!(connection.client(&access, 1).await.is_ok());
+}
+
+/// With a narrow role each prefix has a watch of its own, as each window of a long history has.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn watches_that_wait_for_the_target_do_not_make_the_source_look_silent() {
+    const PREFIXES: [&str; 4] = ["/a/", "/b/", "/c/", "/d/"];
+    let mut pair = Pair::of("3.6").await;
+    pair.source.etcd.put("/a/first", "1").await;
+    let read = PREFIXES.map(|prefix| Permission::read(prefix).with_prefix()).to_vec();
+    let password = super::access::user(&mut pair.source.etcd, read).await;
+    let mut file = File::of(&pair);
+    for prefix in PREFIXES {
+        file.config.mappings.push(["a", "b"].map(|site| (site.to_owned(), prefix.to_owned())).into());
+    }
+    let mut narrow = order(&file.config, false).unwrap();
+    narrow.source.user = Some((UserName::Said("mirror".to_owned()), password.path().to_owned()));
+    narrow.settings.active = None;
+    narrow.settings.limits.queue_bytes = 1 << 16;
+    let board = Board::default();
+    let view = || board.read().view.clone().unwrap_or_default();
+    let checked = Box::pin(async {
+        level(&pair.source, &pair.target).await;
+        pair.source.etcd.put("/a/watched", "1").await;
+        level(&pair.source, &pair.target).await;
+        let watches = view().stats.watches;
+        pair.target.hold(true);
+        // 4 MB for each watch: more than its buffers and its part of the connection's window.
+        for prefix in PREFIXES.repeat(40) {
+            pair.source.etcd.put(format!("{prefix}large"), vec![b'v'; 100_000]).await;
+        }
+        let head = pair.source.etcd.head().await;
+        until("the source's revision is known", async || view().head >= head).await;
+        assert_eq!(view().stats.watches, watches, "the connection was given up");
+    });
+    assert_eq!(run(narrow, board.clone(), checked).await.unwrap(), Ended::Told);
 }
 
 /// A switch may copy the rest in this way, and its status is made from the report.
