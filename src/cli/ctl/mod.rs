@@ -48,8 +48,8 @@ pub(super) struct Arguments {
     /// The etcdctl program; default: the one in PATH.
     #[arg(long, env = "ETCDCTL", value_name = "FILE", default_value = "etcdctl")]
     etcdctl: PathBuf,
-    /// Arguments of etcdctl, after `--`, such as: -- endpoint status -w table
-    #[arg(last = true, required = true, value_name = "ETCDCTL ARGUMENTS")]
+    /// Arguments of etcdctl, such as: get hello. With flags, write `--` first: -- endpoint status -w table
+    #[arg(required = true, value_name = "ETCDCTL ARGUMENTS")]
     pub(super) rest: Vec<OsString>,
 }
 
@@ -280,6 +280,29 @@ mod tests {
 
     fn words(line: &str) -> Vec<OsString> {
         line.split(' ').map(OsString::from).collect()
+    }
+
+    #[derive(clap::Parser)]
+    struct Line {
+        #[command(flatten)]
+        ctl: Arguments,
+    }
+
+    #[test]
+    fn only_flags_of_etcdctl_need_two_dashes() {
+        let parsed = |line: &str| <Line as clap::Parser>::try_parse_from(words(line)).map(|line| line.ctl);
+        for (line, rest, root) in [
+            ("ctl main get hello", "get hello", false),
+            ("ctl main user list --root", "user list", true),
+            ("ctl main get / -- --prefix", "get / --prefix", false),
+            ("ctl main -- put k -- --root", "put k -- --root", false),
+        ] {
+            let ctl = parsed(line).unwrap();
+            assert_eq!((ctl.rest, ctl.root), (words(rest), root), "{line}");
+        }
+        let refused = parsed("ctl main get / --prefix").unwrap_err().to_string();
+        assert!(refused.contains("use '-- --prefix'"), "{refused}");
+        assert!(parsed("ctl main").is_err());
     }
 
     #[test]
