@@ -127,6 +127,14 @@ struct Cloud {
 /// For a Google store that asks for no credentials.
 const UNSIGNED: &str = "google_skip_signature";
 
+/// Credentials that the libraries use only together with further settings.
+const NEEDS: [(&str, &[&str]); 4] = [
+    ("aws_web_identity_token_file", &["aws_role_arn"]),
+    ("aws_container_credentials_full_uri", &["aws_container_authorization_token_file"]),
+    ("azure_client_secret", &["azure_client_id", "azure_tenant_id"]),
+    ("azure_federated_token_file", &["azure_client_id", "azure_tenant_id"]),
+];
+
 const CLOUDS: [Cloud; 3] = [
     Cloud {
         scheme: "s3",
@@ -160,6 +168,24 @@ const CLOUDS: [Cloud; 3] = [
         told: "AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
     },
 ];
+
+impl Cloud {
+    /// Why the settings have no whole credentials. The libraries would then ask the cloud's metadata service.
+    fn lack(&self, settings: &Settings) -> Option<String> {
+        let mut why = format!("there are no credentials: set {}", self.told);
+        for name in self.credentials {
+            let Some(value) = settings.get(*name) else { continue };
+            let is_on = ["1", "true", "on", "yes", "y"].contains(&value.to_lowercase().as_str());
+            if name.ends_with("_skip_signature") && !is_on {
+                continue;
+            }
+            let mut needed = NEEDS.iter().filter(|(own, _)| own == name).flat_map(|(_, more)| *more);
+            let missing = needed.find(|more| !settings.contains_key(**more))?;
+            why = format!("{} needs {}, too", name.to_uppercase(), missing.to_uppercase());
+        }
+        Some(why)
+    }
+}
 
 impl Local {
     /// A file that was made here, and goes when this is dropped.
@@ -398,9 +424,8 @@ impl Bucket {
         if bucket.is_empty() {
             return Err(unusable("it names no bucket"));
         }
-        // Without any, the libraries would ask the cloud's metadata service.
-        if !cloud.credentials.iter().any(|name| settings.contains_key(*name)) {
-            return Err(unusable(&format!("there are no credentials: set {}", cloud.told)));
+        if let Some(why) = cloud.lack(settings) {
+            return Err(unusable(&why));
         }
         let prefix =
             Key::parse(prefix.trim_end_matches('/')).map_err(|error| unusable(&error.to_string()))?;
@@ -583,6 +608,10 @@ mod tests {
         );
         assert!(why("gs://b", &[]).contains("GOOGLE_SERVICE_ACCOUNT_KEY"));
         assert!(why("az://b", &[]).contains("AZURE_STORAGE_ACCOUNT_NAME"));
+        assert!(why("s3://b", &[("aws_skip_signature", "false")]).contains("there are no credentials"));
+        assert!(why("s3://b", &[("aws_web_identity_token_file", "token")]).contains("needs AWS_ROLE_ARN"));
+        let half = [("azure_client_secret", "s"), ("azure_client_id", "i")];
+        assert_eq!(why("az://b", &half), "az://b: AZURE_CLIENT_SECRET needs AZURE_TENANT_ID, too");
         assert!(why("ftp://b", &[]).contains("or in s3://BUCKET/"));
         assert!(why("s3:///x", &[("aws_access_key_id", "a")]).contains("names no bucket"));
         assert_eq!(why("/backups", &[]), "");
