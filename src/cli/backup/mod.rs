@@ -20,7 +20,7 @@ use jiff::Timestamp;
 use tempfile::NamedTempFile;
 
 use super::problem::{Problem, sentences};
-use super::reach::{Members, Target};
+use super::reach::{Members, Target, addresses};
 use super::terminal::Progress;
 use super::{Exit, terminal};
 use crate::api::quantity::format_bytes;
@@ -31,6 +31,7 @@ use crate::backup::series::Series;
 use crate::backup::store::{Store, StoreError};
 use crate::etcd::ClusterId;
 use crate::etcd::connect::{Address, connect};
+use crate::etcd::survey::survey;
 use crate::etcd::version::{InvalidVersion, Minor};
 use follow::{Follow, keep_changes};
 use place::{Access, Place};
@@ -240,6 +241,12 @@ async fn snapshot_of(
     };
     let mut client = connect(&address, members.identity.as_ref()).await?;
     let cluster = client.status().await?.header().map_or(0, etcd_client::ResponseHeader::cluster_id);
+    if !has_quorum && let Some(url) = majority(members, &mut client).await {
+        let what = format!(
+            "{member} is cut off from a majority that still serves, so its data are old and were not saved. Save those of {url}"
+        );
+        return Err(Problem::Other(what).into());
+    }
     let series = Series::new(series, ClusterId(cluster));
     if let Some(keep) = keep {
         // Also before, so that a full volume gets room, but without the last one that may go only for a new one. And a bucket that
@@ -292,7 +299,8 @@ async fn snapshot_of(
     }
     if let Some(report) = report {
         // Credentials that may only write do not tell.
-        let mut windows = place.kept(&series).await.unwrap_or_default();
+        let files = place.store.list().await.unwrap_or_default();
+        let mut windows = place.followed(&files, series.begin()).await;
         windows.retain(|window| window.first < window.last);
         windows.drain(..windows.len().saturating_sub(REPORTED));
         let text =
@@ -349,6 +357,26 @@ async fn fetch(
         Err(error @ SaveError::Silent) => Err(Problem::Late(format!("{member}: {error}")).into()),
         Err(error) => Err(error).with_context(|| format!("could not save a snapshot of {member}")),
     }
+}
+
+/// The URL of a member that reads with quorum while this one does not. A copy of this one would count as the newest backup.
+async fn majority(members: &Members, client: &mut Client) -> Option<String> {
+    let list = tokio::time::timeout(PATIENCE, client.member_list()).await.ok()?.ok()?;
+    let own = list.header()?;
+    let urls = list.members().iter().flat_map(etcd_client::Member::client_urls);
+    let listed = urls.filter_map(|url| addresses(std::slice::from_ref(url)).ok()?.pop_first());
+    let mut found = None;
+    for (url, answer) in survey(listed.collect(), members.identity.as_ref()).await {
+        let Ok(answer) = answer else { continue };
+        // An advertised address may lead to another cluster from here.
+        if answer.quorum.is_some() && answer.cluster_id.0 == own.cluster_id() {
+            if answer.member_id.0 == own.member_id() {
+                return None;
+            }
+            found = Some(url);
+        }
+    }
+    found
 }
 
 /// Without quorum, the member that has applied the most. It still sends its database. An endpoint may be the name of several.

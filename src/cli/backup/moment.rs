@@ -162,6 +162,12 @@ impl Place {
         Ok(windows(&bases, &changes(&files, series.begin())))
     }
 
+    /// The windows of a cluster; none if no changes are kept, which saves a request for each snapshot.
+    pub(super) async fn followed(&self, files: &[Kept], cluster: &str) -> Vec<Window> {
+        let pieces = changes(files, cluster);
+        if pieces.is_empty() { Vec::new() } else { windows(&self.bases(files, cluster).await, &pieces) }
+    }
+
     /// The snapshots of a cluster of which it is known what they hold.
     async fn bases(&self, files: &[Kept], cluster: &str) -> Vec<Base> {
         let known = files.iter().filter_map(|file| Some((file, series::parse(&file.name)?)));
@@ -178,9 +184,8 @@ impl Place {
     pub(super) async fn tell_windows(&self, look: &Look) -> anyhow::Result<String> {
         let (files, mut text) = (self.store.list().await?, String::new());
         for cluster in clusters(&files) {
-            let pieces = changes(&files, cluster);
-            if !pieces.is_empty() {
-                let windows = windows(&self.bases(&files, cluster).await, &pieces);
+            let windows = self.followed(&files, cluster).await;
+            if !windows.is_empty() {
                 text.push_str(&format!("\n{KEPT}, of {cluster}:\n{}", picture::draw(&windows, look)));
             }
         }
