@@ -253,6 +253,18 @@ async fn a_backup_is_made_once_and_says_what_it_lacks() {
         kubectl(&["delete", "job", "one"]);
         tokio::time::sleep(Duration::from_secs(3)).await;
         assert_eq!(kubectl(&["get", "jobs", "-o", "name"]).trim(), "");
+        let schedules = story.api::<EtcdBackupSchedule>();
+        for (name, field, wrong) in [("line", "schedule", "61 * * * *"), ("zone", "timeZone", "Europe/Atlantis")] {
+            let spec = json!({"clusterRef": {"name": "main"}, "store": {"claimName": "backups"}, "paused": true, field: wrong});
+            let schedule = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdBackupSchedule", "metadata": {"name": name}, "spec": spec});
+            schedules.create(&PostParams::default(), &serde_json::from_value(schedule).unwrap()).await.unwrap();
+            eventually(&format!("the status names spec.{field}"), async || {
+                let conditions = schedules.get(name).await.unwrap().status?.conditions;
+                conditions.into_iter().find(|one| one.message.contains(&format!("spec.{field}")) && one.message.contains(wrong))
+            })
+            .await;
+            kubectl(&["delete", "ebs", name]);
+        }
         // Nothing listens there.
         let secret = json!({"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_ENDPOINT_URL": "http://127.0.0.1:9"});
         let secret = json!({"metadata": {"name": "s3"}, "stringData": secret});

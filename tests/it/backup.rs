@@ -4,6 +4,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use axum::Router;
+use axum::extract::Request;
+use axum::middleware::{Next, from_fn};
+use axum::response::IntoResponse as _;
 use etcd_client::{CompactionOptions, PutOptions};
 use quorate::backup::inspect::inspect;
 use quorate::backup::store::{Store, StoreError};
@@ -21,7 +25,7 @@ const PUBLIC: &str = "age12ykm8lg2cks8sem43k67aza8fpr4fjpfmgt799gt8kjt4zveruhs5e
 const SECRET: &str = "AGE-SECRET-KEY-1UPYP3Y02TVHEMKL2ZLATYF5FREC0MSZNJUMLV4VWKPQCGAFXVEXSEP5QLZ";
 
 /// Runs the program; returns its exit code and all that it prints.
-fn quorate(arguments: &[&str]) -> (Option<i32>, String) {
+pub(crate) fn quorate(arguments: &[&str]) -> (Option<i32>, String) {
     run(Command::new(env!("CARGO_BIN_EXE_quorate")).args(arguments))
 }
 
@@ -40,7 +44,7 @@ fn save(etcd: &Etcd, file: &Path) -> (Option<i32>, String) {
 }
 
 /// Keys that were changed, deleted and made again, with and without leases, and a compaction in between.
-async fn fill(etcd: &Etcd) {
+pub(crate) async fn fill(etcd: &Etcd) {
     let mut client = etcd.client().await;
     let lease = client.lease_grant(3600, None).await.unwrap().id();
     for round in 0..4 {
@@ -253,6 +257,11 @@ async fn an_encrypted_backup_needs_its_key() {
     );
     let (code, said) = quorate(&["backup", "check", place]);
     assert!(code == Some(2) && said.contains("no key of AGE_IDENTITY fits"), "{said}");
+    let other =
+        bech32::encode_upper::<bech32::Bech32>(bech32::Hrp::parse("age-secret-key-").unwrap(), &[7; 32])
+            .unwrap();
+    let (code, said) = with_credentials(&[("AGE_IDENTITY", &other)], &["backup", "check", place]);
+    assert!(code == Some(2) && said.contains("no key of AGE_IDENTITY fits"), "{said}");
     // It also has comments, as `age-keygen` writes them.
     let key = format!("# public key: {PUBLIC}\n{SECRET}");
     let (code, said) = with_credentials(&[("AGE_IDENTITY", &key)], &["backup", "check", place]);
@@ -316,25 +325,34 @@ async fn damaged_pages_end_in_an_error() {
     assert!(refused > 20, "{refused}");
 }
 
-/// Serves the folders in `root` as buckets of S3, for the key `me`, or for everyone.
-async fn buckets(root: &Path, secret: Option<&str>) -> String {
+/// The folders in `root` as buckets of S3, for the key `me`, or for everyone.
+pub(crate) fn buckets(root: &Path, secret: Option<&str>) -> Router {
     let mut service = s3s::service::S3ServiceBuilder::new(s3s_fs::FileSystem::new(root).unwrap());
     if let Some(secret) = secret {
         service.set_auth(s3s::auth::SimpleAuth::from_single("me", secret));
     }
     let service = service.build();
     let is_open = secret.is_none();
-    let answer = async move |mut request: axum::extract::Request| {
+    let answer = async move |mut request: Request| {
         // Google's library sends an empty token where it needs none.
         if is_open {
             request.headers_mut().remove("authorization");
         }
         service.clone().oneshot(request).await.unwrap()
     };
+    Router::new().fallback(answer)
+}
+
+/// Returns the server's URL.
+pub(crate) async fn serve(buckets: Router) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async { axum::serve(listener, axum::Router::new().fallback(answer)).await });
+    tokio::spawn(async { axum::serve(listener, buckets).await });
     url
+}
+
+pub(crate) fn s3_settings(url: &str) -> [(&str, &str); 3] {
+    [("AWS_ACCESS_KEY_ID", "me"), ("AWS_SECRET_ACCESS_KEY", "secret"), ("AWS_ENDPOINT_URL", url)]
 }
 
 /// Runs the program with these settings of a bucket as the files of a Secret.
@@ -362,8 +380,9 @@ async fn a_bucket_is_used_like_a_folder() {
     let urls = urls(&etcd);
     let root = TempDir::new().unwrap();
     std::fs::create_dir(root.path().join("backups")).unwrap();
-    let (s3, google) = (buckets(root.path(), Some("secret")).await, buckets(root.path(), None).await);
-    let s3 = [("AWS_ACCESS_KEY_ID", "me"), ("AWS_SECRET_ACCESS_KEY", "secret"), ("AWS_ENDPOINT_URL", &s3)];
+    let s3 = serve(buckets(root.path(), Some("secret"))).await;
+    let google = serve(buckets(root.path(), None)).await;
+    let s3 = s3_settings(&s3);
     let google = [("GOOGLE_SKIP_SIGNATURE", "true"), ("GOOGLE_BASE_URL", &google)];
     for (settings, place) in [(&s3[..], "s3://backups/etcd"), (&google[..], "gs://backups/google")] {
         let save = |place: &str| {
@@ -386,6 +405,14 @@ async fn a_bucket_is_used_like_a_folder() {
         assert!(code == Some(0) && said.contains(&format!("{restored} keys were written")), "{said}");
         assert!(restored > 40 && before - restored <= 1, "a key with a lease does not come back");
     }
+    // With the key of a service account the program signs its own token.
+    let key = include_str!("../fixtures/certificates/pkcs1.key");
+    let account =
+        serde_json::json!({"private_key": key, "private_key_id": "1", "client_email": "me"}).to_string();
+    let signed = [("GOOGLE_SERVICE_ACCOUNT_KEY", account.as_str()), google[1]];
+    let (code, said) =
+        with_credentials(&signed, &["backup", "save", "gs://backups/signed", "--endpoints", &urls]);
+    assert_eq!(code, Some(0), "{said}");
     // Nothing is replaced by a snapshot that is not proven.
     let settings = s3.iter().map(|(name, value)| (name.to_lowercase(), (*value).to_owned())).collect();
     drop(rustls::crypto::ring::default_provider().install_default());
@@ -405,4 +432,48 @@ async fn a_bucket_is_used_like_a_folder() {
         let (code, said) = with_credentials(settings, &["backup", "list", place]);
         assert!(code != Some(0) && said.contains(words), "{said}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bucket_that_refuses_is_quoted_and_keeps_its_backups() {
+    let (etcd, root) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
+    let folder = root.path().join("backups");
+    std::fs::create_dir(&folder).unwrap();
+    assert_eq!(save(&etcd, &folder).0, Some(0));
+    // Names have whole seconds.
+    tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
+    // S3 deletes by POST, too. A bucket that only refuses deletes gets the new backup.
+    for (allowed, words, tried, exit, backups) in [
+        ("", "The provided token has expired", "could not list", 2, 1),
+        ("GET HEAD", "The bucket is read-only", "could not write", 2, 1),
+        ("GET HEAD PUT", "The object is locked", "could not delete", 0, 2),
+    ] {
+        let refuse = move |request: Request, next: Next| async move {
+            if allowed.contains(request.method().as_str()) {
+                return next.run(request).await;
+            }
+            // An answer before the end of the request may reach the client as a broken connection.
+            axum::body::to_bytes(request.into_body(), usize::MAX).await.unwrap();
+            let error = format!("<Error><Code>AccessDenied</Code><Message>{words}</Message></Error>");
+            (http::StatusCode::FORBIDDEN, error).into_response()
+        };
+        let url = serve(buckets(root.path(), Some("secret")).layer(from_fn(refuse))).await;
+        let save = ["backup", "save", "s3://backups", "--keep", "1", "--endpoints", &urls(&etcd)];
+        let (code, said) = with_credentials(&s3_settings(&url), &save);
+        assert!(code == Some(exit) && said.contains(tried) && said.contains(words), "{said}");
+        let (_, said) = quorate(&["backup", "check", folder.to_str().unwrap()]);
+        assert_eq!(said.matches(".db: whole.").count(), backups, "{said}");
+    }
+}
+
+#[tokio::test]
+async fn a_full_volume_is_told_and_keeps_no_half_file() {
+    let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
+    etcd.fill("/large/", 100, 1000).await;
+    let script = r#"mount -t tmpfs -o size=64k none "$1" && "$0" backup save "$1" --endpoints "$2"
+        echo "exit $?, files [$(ls -A "$1")]""#;
+    let mut command = Command::new("unshare");
+    command.args(["--map-root-user", "--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_quorate")]);
+    let (_, said) = run(command.arg(folder.path()).arg(urls(&etcd)));
+    assert!(said.contains("exit 2, files []") && said.contains("No space left on device"), "{said}");
 }

@@ -32,6 +32,7 @@ mod mirror_reconcile;
 mod moments;
 mod offline;
 mod plan;
+mod restores;
 mod rollout;
 mod rotation;
 mod seeds;

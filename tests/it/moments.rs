@@ -2,9 +2,15 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use axum::extract::Request;
+use axum::middleware::{Next, from_fn};
 use etcd_client::{Client, CompactionOptions, DeleteOptions, PutOptions, Txn, TxnOp};
+use futures::FutureExt as _;
+use futures::future::join_all;
 use quorate::backup::inspect::inspect;
 use quorate::backup::log::{Entry, Piece, parse, text};
 use quorate::backup::rebuild::has_all_leases;
@@ -17,6 +23,8 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
+
+use crate::backup::{buckets, s3_settings, serve};
 
 /// What a drill runs.
 const FROM_CHANGES: [&str; 5] = ["backup", "fetch", ".", "new", "--from-changes"];
@@ -370,4 +378,73 @@ async fn changes_of_two_histories_are_not_mixed() {
     std::fs::copy(&pieces[1], &pieces[0]).unwrap();
     let (code, said) = fetch(first, folder);
     assert!(code == Some(2) && said.contains("other revisions or those of another cluster"), "{said}");
+}
+
+/// Runs a follower on the bucket `backups` in `root`, and kills it while it waits for the answer to its request number `last`.
+async fn kill_at_request(etcd: &Etcd, root: &Path, last: usize, takes_effect: bool) {
+    let (requests, waits) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+    let shared = (requests, Arc::clone(&waits));
+    let hold = move |request: Request, next: Next| {
+        let (requests, waits) = shared.clone();
+        async move {
+            let number = requests.fetch_add(1, Ordering::SeqCst);
+            if number < last {
+                return next.run(request).await;
+            }
+            if number == last {
+                if takes_effect {
+                    drop(next.run(request).await);
+                }
+                waits.store(true, Ordering::SeqCst);
+            }
+            std::future::pending().await
+        }
+    };
+    let url = serve(buckets(root, Some("secret")).layer(from_fn(hold))).await;
+    let mut command = follower(&etcd.url(etcd.address(0)), Path::new("s3://backups"));
+    let _follower = Running::start(command.envs(s3_settings(&url)));
+    until("the follower waits for the store", async || waits.load(Ordering::SeqCst)).await;
+}
+
+/// A follower leaves nothing behind but its files. So wherever it ends, that is the same as before or after one of its requests
+/// to the store: the list, the snapshot, its manifest, and the files with changes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_next_follower_goes_on_wherever_the_last_one_has_ended() {
+    let etcd = Etcd::start(Settings::of("3.6")).await;
+    let mut client = etcd.client().await;
+    let requests: usize = if crate::mirror_cases::full() { 8 } else { 5 };
+    let cases = join_all((0..2 * requests).map(async |case| {
+        let root = TempDir::new().unwrap();
+        let folder = root.path().join("backups");
+        std::fs::create_dir(&folder).unwrap();
+        kill_at_request(&etcd, root.path(), case / 2, case % 2 == 1).await;
+        etcd.put("unwatched", "").await;
+        let next = follow(&etcd, &folder);
+        has_a_snapshot(&folder).await;
+        (next, folder, root)
+    }));
+    let ended = std::cell::Cell::new(false);
+    let writes = async {
+        while !ended.get() {
+            let lease = client.lease_grant(3600, None).await.unwrap().id();
+            let put = TxnOp::put(format!("leased/{lease}"), "", Some(PutOptions::new().with_lease(lease)));
+            client.txn(Txn::new().and_then([put, TxnOp::delete("unwatched", None)])).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    let (cases, ()) = tokio::join!(cases.inspect(|_| ended.set(true)), writes);
+    let head = etcd.put("last", "").await;
+    // Nothing is compacted, so the hash covers each change, and one that is missing or doubled shows.
+    let theirs = client.hash_kv(head).await.unwrap();
+    for (case, (_, folder, _)) in cases.iter().enumerate() {
+        kept(&etcd, folder).await;
+        let (_, said) = quorate(&["backup", "list", "."], folder);
+        assert!(said.contains("can come back") && !said.contains("none between"), "case {case}: {said}");
+        let (code, said) = fetch(head, folder);
+        assert_eq!(code, Some(0), "case {case}: {said}");
+        let snapshot = inspect(&folder.join("new")).unwrap();
+        let ours = snapshot.contents.hash(&snapshot.database, theirs.compact_version()).unwrap();
+        assert_eq!(ours, theirs.hash(), "case {case}");
+        assert!(has_all_leases(&snapshot).unwrap(), "case {case}");
+    }
 }
