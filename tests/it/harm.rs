@@ -12,7 +12,7 @@ use quorate::api::reason::Reason;
 use quorate::api::replacement::Phase;
 use quorate::etcd::MemberId;
 use quorate::etcd::change::Dialled;
-use quorate::operator::cluster::credentials::Auth;
+use quorate::operator::cluster::credentials::{Auth, Credentials};
 use quorate::operator::cluster::desired::Desired;
 use quorate::operator::cluster::manifests::pod::template_hash;
 use quorate::operator::cluster::manifests::volume::{Known, record};
@@ -514,4 +514,39 @@ async fn an_event_is_folded_only_into_one_with_the_same_text() {
         publish_mistake(&context, &cluster, text).await;
     }
     assert_eq!(*methods.lock().unwrap(), ["POST", "POST", "PATCH"]);
+}
+
+#[test]
+fn adopted_members_raise_no_alarm_while_they_start() {
+    let desired =
+        desired(&json!({"quorate.dev/adopt": EARLIER_UID}), &json!({"tls": {"mode": "OperatorManaged"}}));
+    let mut found = Observed { credentials: Credentials::default(), ..healthy() };
+    found.survey.clear();
+    found.pods.values_mut().for_each(|pod| pod.owner_uid = Some(EARLIER_UID.to_owned()));
+    let findings = plan(&desired, &found).findings;
+    let mut told = EtcdClusterStatus::default();
+    for (second, reason) in
+        [(0, "Recovering"), (119, "Recovering"), (120, "Unreachable"), (121, "Unreachable")]
+    {
+        told = status(&told, &desired, &found, &findings, Timestamp::from_second(second).unwrap());
+        assert_eq!(told.reason.as_deref(), Some(reason), "after {second} s: {findings:?}");
+    }
+}
+
+#[test]
+fn the_summary_of_a_lost_quorum_names_a_refusal_or_the_memory() {
+    let (desired, mut found, _) = of(healthy());
+    found.survey.clear();
+    for pod in found.pods.values_mut() {
+        (pod.ready, pod.out_of_memory, pod.ended_recently) = (false, true, true);
+    }
+    let summary = |findings: &[Finding]| {
+        status(&EtcdClusterStatus::default(), &desired, &found, findings, Timestamp::UNIX_EPOCH)
+            .summary
+            .unwrap()
+    };
+    let lost = "QuorumLost: 0 of 3 members answer; quorum is 2";
+    assert_eq!(summary(&[]), format!("{lost}, and etcd needs more memory."));
+    let refused = Finding::refused(&desired, "main-0", "exceeded quota: team", "Raise it.");
+    assert_eq!(summary(&[refused]), format!("{lost}, and Kubernetes refuses a write: exceeded quota: team."));
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::credentials::{Auth, LeafState, SecretState, Stage};
 use super::desired::Desired;
@@ -30,6 +30,8 @@ use crate::operator::names;
 
 /// Number of refused writes whose messages are in a condition.
 const MOST_REFUSALS: usize = 3;
+/// Members that wake up or were adopted have lost no quorum while they start, for at most so long.
+const STARTING: SignedDuration = SignedDuration::from_mins(2);
 
 /// The new status, after an observation and a plan.
 pub fn status(
@@ -274,8 +276,12 @@ impl<'a> Picture<'a> {
 
     /// A message for each member that is not healthy.
     fn trouble(&self) -> String {
-        let silent =
-            self.names.iter().filter(|name| !self.healthy.iter().any(|(healthy, _)| healthy == name));
+        self.trouble_beside(None)
+    }
+
+    fn trouble_beside(&self, told: Option<&String>) -> String {
+        let others = self.names.iter().filter(|name| Some(*name) != told);
+        let silent = others.filter(|name| !self.healthy.iter().any(|(healthy, _)| healthy == name));
         let words = silent.map(|name| {
             self.finding(name)
                 .map_or_else(|| format!("{name} does not answer."), |finding| finding.message.clone())
@@ -293,7 +299,7 @@ fn statements(before: &EtcdClusterStatus, picture: &Picture, now: Timestamp) -> 
         Some(asleep) => say(type_, false, asleep.reason, asleep.message.clone()),
         None => of(picture),
     };
-    let ready = unless_asleep(READY, ready);
+    let ready = starting(before, picture, now).unwrap_or_else(|| unless_asleep(READY, ready));
     let members = unless_asleep(ALL_MEMBERS_HEALTHY, all_members);
     let mut statements = vec![members.clone(), up_to_date(picture)];
     // A cluster that sleeps on purpose is neither ready nor in trouble, and kstatus waits for a `Ready` that is False.
@@ -306,6 +312,24 @@ fn statements(before: &EtcdClusterStatus, picture: &Picture, now: Timestamp) -> 
     let stands = standstill(picture);
     statements.extend(stands.or_else(|| progress(before, picture, &ready, &members, now)));
     statements
+}
+
+/// Reports members that start on their kept volumes, unless something is known to be wrong with them.
+fn starting(before: &EtcdClusterStatus, picture: &Picture, now: Timestamp) -> Option<Statement> {
+    let Look { desired, observed } = picture.look;
+    let message = "The members start on their kept volumes, as soon as their former Pods have ended.";
+    let starts = match before.conditions.iter().find(|condition| condition.type_ == READY) {
+        None => desired.adopt.is_some() || before.reason == Some(Reason::Hibernated.to_string()),
+        Some(ready) => {
+            ready.message == message && now.duration_since(ready.last_transition_time.0) < STARTING
+        }
+    };
+    let usual =
+        [Reason::Recovering, Reason::MemberDown, Reason::Deleting, Reason::NameTaken, Reason::RollingOut];
+    let all_is_usual =
+        picture.findings.iter().all(|finding| !finding.stalled && usual.contains(&finding.reason));
+    let waits = observed.record.cluster_id.is_some() && picture.healthy.is_empty() && !desired.deleting;
+    (starts && waits && all_is_usual).then(|| say(READY, false, Reason::Recovering, message.to_owned()))
 }
 
 fn ready(picture: &Picture) -> Statement {
@@ -393,21 +417,29 @@ fn no_service(picture: &Picture) -> Statement {
             ),
         );
     }
-    // If Kubernetes refuses a write, that is the problem to solve, and no data are lost.
-    let backup = match picture.refused() {
-        Some(_) => "",
-        None => {
-            " If too few members can come back, go on from the data of one that still runs, or from a backup: docs/backup.md."
-        }
+    say(READY, false, Reason::QuorumLost, lost_quorum(picture))
+}
+
+/// A cause that a user can remove stands in the first sentence, which is the summary.
+fn lost_quorum(picture: &Picture) -> String {
+    let (answering, voters) = (picture.answering, picture.voters);
+    let count = format!("{answering} of {voters} members answer; quorum is {}", quorum(voters));
+    let of_member = |finding: &&Finding| finding.reason == Reason::ReconcileError && finding.member.is_some();
+    if let Some(refused) = picture.refusals().find(of_member) {
+        let others = picture.trouble_beside(refused.member.as_ref());
+        return format!("{count}, and {} {others}", refused.message).trim_end().to_owned();
+    }
+    let starved = picture.look.observed.pods.values().any(|pod| pod.out_of_memory && pod.ended_recently);
+    let cause = if starved { ", and etcd needs more memory" } else { "" };
+    // In both cases no data are lost.
+    let backup = if starved || picture.refused().is_some() {
+        ""
+    } else {
+        " If too few members can come back, go on from the data of one that still runs, or from a backup: docs/backup.md."
     };
-    say(
-        READY,
-        false,
-        Reason::QuorumLost,
-        format!(
-            "{answering} of {voters} members answer; quorum is {needed}. Missing Pods are recreated on their volumes; no member is added, removed or started empty. {}{backup}",
-            picture.trouble()
-        ),
+    format!(
+        "{count}{cause}. Missing Pods are recreated on their volumes; no member is added, removed or started empty. {}{backup}",
+        picture.trouble()
     )
 }
 

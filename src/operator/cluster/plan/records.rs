@@ -27,7 +27,7 @@ pub(super) fn rule(look: Look, roster: Option<&Roster>) -> Option<Plan> {
 }
 
 /// A user has taken the backup back before a member has started from it. So the cluster goes on with its former data: an empty one
-/// in their place was never asked for.
+/// in their place was never asked for. A Pod that can fetch the backup counts as a start: its kubelet restores it without the operator.
 fn taken_back(look: Look) -> Option<Plan> {
     let Look { desired, observed } = look;
     let has_begun = |name: &String| {

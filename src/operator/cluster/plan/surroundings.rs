@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::super::credentials::{Auth, LeafState, Problem, SecretState, wanted};
 use super::super::manifests::{network, says_all};
+use super::super::member_pod::MemberPod;
 use super::super::member_volume::holders;
 use super::super::observed::{Look, Observed};
 use super::super::rotation;
@@ -80,6 +81,7 @@ fn certificates(look: Look, plan: &mut Plan) -> Option<String> {
     if observed.taken.contains_key(&("Secret", secret.clone())) {
         return None;
     }
+    let of_another = |pod: &MemberPod| pod.owner_uid.is_some() && !owns(desired, pod);
     match &observed.credentials.authority {
         SecretState::Usable(authority) => {
             leafs(look, plan);
@@ -97,6 +99,12 @@ fn certificates(look: Look, plan: &mut Plan) -> Option<String> {
         SecretState::Missing if observed.credentials.leafs.is_empty() && observed.pods.is_empty() => {
             plan.ensure.push(Ensure::Authority);
             leafs(look, plan);
+            None
+        }
+        // Pods of a deleted EtcdCluster of this name end later than its Secrets.
+        SecretState::Missing
+            if observed.credentials.leafs.is_empty() && observed.pods.values().all(of_another) =>
+        {
             None
         }
         SecretState::Missing => {
