@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::apiserver::{Request, has_voter_label, identity, name_of, text, uid_of};
 use super::etcd::{self, Millis, Start};
-use super::{World, strangers};
+use super::{CLUSTER, World, kubelet, strangers};
 
 /// The greatest age of observations that are acted on: the time limits of a request and of the survey before it.
 const FRESH: Millis = 15_000;
@@ -691,6 +691,10 @@ pub(crate) fn data_are_taken_back(world: &mut World) {
         .filter_map(|disk| disk.data.data.as_deref())
         .any(|data| !is_former(data))
         || world.etcd.running().filter_map(|process| world.etcd.data(process)).any(|data| !is_former(data));
+    // No operator can keep a kubelet from starting such a Pod.
+    let restores =
+        |pod: &Value| kubelet::starts_from_backup(pod) && names::serial(CLUSTER, &identity(pod).0).is_some();
+    let begun = begun || (!world.backup_is_lost && world.api.all("Pod").any(restores));
     // It goes on, too, if the backup was never tried.
     let is_recorded = text(&cluster, "/status/clusterID").is_none_or(|id| former.contains(&id));
     if !begun && is_recorded {

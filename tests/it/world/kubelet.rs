@@ -204,7 +204,7 @@ fn trial(world: &mut World, name: &str) {
     }
 }
 
-fn starts_from_backup(pod: &Value) -> bool {
+pub(super) fn starts_from_backup(pod: &Value) -> bool {
     pod["metadata"]["annotations"][names::START_FROM].is_string()
 }
 
