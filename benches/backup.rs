@@ -19,7 +19,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::{Running, until};
+use quorate_pair::programs::{Running, program, until};
 use results::Spread;
 use tempfile::TempDir;
 use tokio::task::JoinSet;
@@ -27,9 +27,10 @@ use tokio::task::JoinSet;
 const MINOR: &str = "3.6";
 /// Size of a value in the large database.
 const VALUE: usize = 10 << 10;
-/// Budgets: a backup against `etcdctl`, latency with the agent against that without it, age of what is not kept, memory of
-/// the agent, and the time until a revision serves again.
-const SAVE: f64 = 1.5;
+/// Budgets: a backup and a restore against etcd's tools, latency during a backup and with the agent against that without them, age
+/// of what is not kept, memory of the agent, and the time until a revision serves again.
+const TOOLS: f64 = 1.5;
+const MEANWHILE: f64 = 1.1;
 const LATENCY: f64 = 1.05;
 const AGE: f64 = 10.0;
 const MEMORY: f64 = 64.0;
@@ -86,28 +87,93 @@ async fn filled(settings: Settings, plan: &Plan) -> Etcd {
     etcd
 }
 
-/// Seconds of `etcdctl snapshot save` and of `quorate backup save`.
-async fn saves(plan: &Plan) -> Vec<(f64, f64)> {
-    let (etcd, folder) = (filled(Settings::of(MINOR).members(3), plan).await, TempDir::new().unwrap());
-    let mut runs = Vec::new();
-    // One more before the first is not counted.
-    for number in 0..=plan.runs {
-        let begun = Instant::now();
-        etcd.snapshot("theirs.db");
-        let theirs = begun.elapsed().as_secs_f64();
-        let (url, name) = (etcd.url(etcd.address(0)), format!("{number}.db"));
-        let others = [etcd.url(etcd.address(1)), etcd.url(etcd.address(2))].join(",");
-        let begun = Instant::now();
-        let done =
-            quorate(&["save", "--endpoints", &format!("{url},{others}"), &name], folder.path()).output();
-        let ours = begun.elapsed().as_secs_f64();
-        let done = done.unwrap();
-        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-        std::fs::remove_file(folder.path().join(name)).unwrap();
-        println!("saved: etcdctl {theirs:.1} s, Quorate {ours:.1} s");
-        runs.push((theirs, ours));
+/// The rows so far, and those that miss their budgets.
+struct Table {
+    text: String,
+    missed: Vec<String>,
+}
+
+impl Table {
+    /// A row of runs in pairs: without Quorate, and with it.
+    fn compare(&mut self, what: &str, runs: &[(f64, f64)], budget: f64) {
+        let theirs = Spread::of(runs.iter().map(|run| run.0));
+        let ours = Spread::of(runs.iter().map(|run| run.1));
+        let ratio = ours.median / theirs.median;
+        let show = |Spread { median, least, most }: Spread| format!("{median:.1} ({least:.1}–{most:.1})");
+        self.row(what, &format!("{} | {} | {ratio:.2} | {budget}", show(theirs), show(ours)), ratio > budget);
     }
-    runs.split_off(1)
+
+    fn limit(&mut self, what: &str, value: f64, budget: f64) {
+        self.row(what, &format!("| {value:.1} | | {budget}"), value > budget);
+    }
+
+    fn row(&mut self, what: &str, cells: &str, missed: bool) {
+        println!("{what}: {cells}");
+        writeln!(self.text, "| {what} | {cells} |").unwrap();
+        self.missed.extend(missed.then(|| what.to_owned()));
+    }
+}
+
+/// Seconds that a command takes.
+fn run(mut command: Command) -> f64 {
+    let begun = Instant::now();
+    let done = command.output().unwrap();
+    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    begun.elapsed().as_secs_f64()
+}
+
+/// `quorate backup save` against `etcdctl snapshot save`, and what writers feel of them. It leaves `ours.db` in the folder.
+async fn saves(plan: &Plan, folder: &Path, table: &mut Table) {
+    let etcd = filled(Settings::of(MINOR).members(3), plan).await;
+    let urls = [0, 1, 2].map(|member| etcd.url(etcd.address(member)));
+    let theirs = || {
+        let mut command = Command::new(program(MINOR, "etcdctl"));
+        command.args(["--endpoints", &urls[0], "snapshot", "save", "theirs.db"]).current_dir(folder);
+        command
+    };
+    let ours = || quorate(&["save", "--endpoints", &urls.join(","), "ours.db"], folder);
+    // One more before the first is not counted.
+    let runs = (0..=plan.runs).map(|_| (run(theirs()), run(ours()))).collect::<Vec<_>>().split_off(1);
+    table.compare(&format!("a backup of {} MiB, s", plan.mebibytes), &runs, TOOLS);
+
+    let length = Duration::from_secs_f64(Spread::of(runs.iter().map(|run| run.1)).median.ceil());
+    let during = async |command: Command| {
+        let saved = tokio::task::spawn_blocking(|| run(command));
+        let late = puts(&etcd, 100, length).await.1;
+        saved.await.unwrap();
+        late
+    };
+    let (mut against_none, mut against_theirs) = (Vec::new(), Vec::new());
+    for _ in 0..plan.runs {
+        let (none, theirs) = (puts(&etcd, 100, length).await.1, during(theirs()).await);
+        let ours = during(ours()).await;
+        against_none.push((none, ours));
+        against_theirs.push((theirs, ours));
+    }
+    table.compare("99th percentile of puts during it, against no backup, ms", &against_none, MEANWHILE);
+    table.compare("the same against a backup by `etcdctl`, ms", &against_theirs, MEANWHILE);
+}
+
+/// From a backup in a folder to a member that serves it. Both sides copy it first, as from a store.
+async fn restores(plan: &Plan, folder: &Path, table: &mut Table) {
+    let mut etcd = Etcd::start(Settings::of(MINOR).durable().flag("quota-backend-bytes", 8_u64 << 30)).await;
+    let mut serves = async |copy: Command, flags: &[&str]| {
+        let (begun, file) = (Instant::now(), folder.join("copy.db"));
+        run(copy);
+        etcd.restore(file.to_str().unwrap(), flags).await;
+        let took = begun.elapsed().as_secs_f64();
+        std::fs::remove_file(file).unwrap();
+        took
+    };
+    let mut runs = Vec::new();
+    for _ in 0..plan.runs {
+        let mut copy = Command::new("cp");
+        copy.args(["ours.db", "copy.db"]).current_dir(folder);
+        let theirs = serves(copy, &[]).await;
+        let fetch = quorate(&["fetch", "ours.db", "copy.db"], folder);
+        runs.push((theirs, serves(fetch, &["--bump-revision=1000000000", "--mark-compacted"]).await));
+    }
+    table.compare("from that backup to a member that serves, s", &runs, TOOLS);
 }
 
 /// Puts at fixed times. Returns when each revision was sent, and the 99th percentile of the latencies in milliseconds.
@@ -163,35 +229,30 @@ fn monthly(folder: &Path, before: &[String], length: Duration) -> String {
     format!("{} requests, {} GiB", sizes.len() as u64 * times, (sizes.iter().sum::<u64>() * times) >> 30)
 }
 
-async fn live(plan: &Plan, etcd: &Etcd, folder: &Path, text: &mut String, missed: &mut Vec<String>) -> f64 {
+async fn live(plan: &Plan, etcd: &Etcd, folder: &Path, table: &mut Table) -> f64 {
     let mut memory = 0.0_f64;
     for rate in &plan.rates {
-        let (mut without, mut with, mut age) = (Vec::new(), Vec::new(), 0.0_f64);
+        let (mut runs, mut age) = (Vec::new(), 0.0_f64);
         let mut cost = String::new();
         for _ in 0..plan.runs {
-            without.push(puts(etcd, *rate, plan.length).await.1);
+            let without = puts(etcd, *rate, plan.length).await.1;
             let agent = follow(etcd, folder).await;
             let before = names(folder);
             let seen =
                 tokio::spawn(looks(folder.to_owned(), rate * u32::try_from(plan.length.as_secs()).unwrap()));
             let (sent, late) = puts(etcd, *rate, plan.length).await;
-            with.push(late);
+            runs.push((without, late));
             age = age.max(oldest(&sent, &seen.await.unwrap()));
             memory = memory.max(memory::peak(agent.0.id()));
             cost = monthly(folder, &before, plan.length);
         }
-        let (without, with) = (Spread::of(without.into_iter()), Spread::of(with.into_iter()));
-        let ratio = with.median / without.median;
-        let line = format!(
-            "| 99th percentile of puts, {rate} a second, ms | {:.1} ({:.1}–{:.1}) | {:.1} ({:.1}–{:.1}) | {ratio:.2} | {LATENCY} |\n\
-             | oldest change that was not kept, {rate} a second, s | | {age:.1} | | {AGE} |\n\
-             | written in 30 days, {rate} a second | | {cost} | | |",
-            without.median, without.least, without.most, with.median, with.least, with.most
+        table.compare(
+            &format!("99th percentile of puts with `backup follow`, {rate} a second, ms"),
+            &runs,
+            LATENCY,
         );
-        println!("{line}");
-        writeln!(text, "{line}").unwrap();
-        missed.extend((ratio > LATENCY).then(|| format!("latency at {rate} puts a second")));
-        missed.extend((age > AGE).then(|| format!("age at {rate} puts a second")));
+        table.limit(&format!("oldest change that was not kept, {rate} a second, s"), age, AGE);
+        table.row(&format!("written in 30 days, {rate} a second"), &format!("| {cost} | |"), false);
     }
     memory
 }
@@ -206,9 +267,8 @@ async fn back(plan: &Plan, etcd: &Etcd, folder: &Path) -> (f64, f64) {
     drop(agent);
     let mut other = Etcd::start(Settings::of(MINOR).durable().flag("quota-backend-bytes", 8_u64 << 30)).await;
     let begun = Instant::now();
-    let done = quorate(&["fetch", ".", "back.db", "--revision", &head.to_string()], folder).output().unwrap();
-    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-    println!("fetched in {:.1} s", begun.elapsed().as_secs_f64());
+    let fetched = run(quorate(&["fetch", ".", "back.db", "--revision", &head.to_string()], folder));
+    println!("fetched in {fetched:.1} s");
     other.restore(folder.join("back.db").to_str().unwrap(), &[]).await;
     let took = begun.elapsed().as_secs_f64();
     assert_eq!(other.head().await, head);
@@ -224,33 +284,22 @@ async fn main() {
     } else {
         Plan { mebibytes: 1024, changes: 1_000_000, runs: 3, rates: vec![100, 2000], length: seconds(15) }
     };
-    let (load, mut missed) = (results::load(), Vec::new());
-    let mut text = String::from("| | etcd alone | with Quorate | ratio | budget |\n|---|---|---|---|---|\n");
-    let saved = saves(&plan).await;
-    let theirs = Spread::of(saved.iter().map(|(theirs, _)| *theirs));
-    let ours = Spread::of(saved.iter().map(|(_, ours)| *ours));
-    let ratio = ours.median / theirs.median;
-    writeln!(
-        text,
-        "| a backup of {} MiB, s | {:.1} ({:.1}–{:.1}) | {:.1} ({:.1}–{:.1}) | {ratio:.2} | {SAVE} |",
-        plan.mebibytes, theirs.median, theirs.least, theirs.most, ours.median, ours.least, ours.most
-    )
-    .unwrap();
-    missed.extend((ratio > SAVE).then(|| "a backup".to_owned()));
+    let head = "| | etcd alone | with Quorate | ratio | budget |\n|---|---|---|---|---|\n";
+    let (load, mut table) = (results::load(), Table { text: head.to_owned(), missed: Vec::new() });
+    let folder = TempDir::new().unwrap();
+    saves(&plan, folder.path(), &mut table).await;
+    restores(&plan, folder.path(), &mut table).await;
     let (etcd, folder) = (filled(Settings::of(MINOR), &plan).await, TempDir::new().unwrap());
-    let lived = live(&plan, &etcd, folder.path(), &mut text, &mut missed).await;
+    let lived = live(&plan, &etcd, folder.path(), &mut table).await;
     let (took, caught) = back(&plan, &etcd, folder.path()).await;
-    let memory = lived.max(caught);
-    writeln!(text, "| most memory of `backup follow`, MiB | | {memory:.0} | | {MEMORY} |").unwrap();
-    writeln!(
-        text,
-        "| {} MiB and {} changes after it, until they serve, s | | {took:.1} | | {BACK} |",
-        plan.mebibytes, plan.changes
-    )
-    .unwrap();
-    missed.extend((memory > MEMORY).then(|| "memory".to_owned()));
-    missed.extend((took > BACK).then(|| "the way back".to_owned()));
-    let missed = if missed.is_empty() { "none".to_owned() } else { missed.join(", ") };
+    table.limit("most memory of `backup follow`, MiB", lived.max(caught), MEMORY);
+    table.limit(
+        &format!("{} MiB and {} changes after it, until they serve, s", plan.mebibytes, plan.changes),
+        took,
+        BACK,
+    );
+    let Table { mut text, missed } = table;
+    let missed = if missed.is_empty() { "none".to_owned() } else { missed.join("; ") };
     write!(text, "\nBudgets missed: {missed}. {} runs. {}", plan.runs, results::measured(&load)).unwrap();
     println!("{text}");
     if !small {

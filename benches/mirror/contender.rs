@@ -21,6 +21,13 @@ pub(crate) enum Contender {
     Watch,
     /// `quorate mirror`.
     Quorate,
+    /// `quorate mirror` of another build.
+    Other,
+}
+
+/// The program of [`Contender::Other`].
+pub(crate) fn other() -> Option<String> {
+    std::env::args().skip_while(|argument| argument != "against").nth(1)
 }
 
 /// A running program that copies.
@@ -34,7 +41,8 @@ impl Agent {
             Contender::MakeMirror => {
                 make_mirror(&source, &pair.target.proxies[0].address().to_string(), after)
             }
-            Contender::Quorate => quorate(&source, &pair.target.endpoints()),
+            Contender::Quorate => quorate(env!("CARGO_BIN_EXE_quorate"), &source, &pair.target.endpoints()),
+            Contender::Other => quorate(&other().unwrap(), &source, &pair.target.endpoints()),
             Contender::Bare | Contender::Watch => unreachable!("it is no process"),
         };
         let log = File::create(std::env::temp_dir().join(format!("bench-{contender:?}.log"))).unwrap();
@@ -72,8 +80,8 @@ fn make_mirror(source: &str, target: &str, after: Option<i64>) -> Command {
     command
 }
 
-fn quorate(source: &str, target: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+fn quorate(program: &str, source: &str, target: &str) -> Command {
+    let mut command = Command::new(program);
     command.args(["mirror", "--source", source, "--target", target]);
     command
 }

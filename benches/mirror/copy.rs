@@ -68,7 +68,12 @@ impl Bench<'_> {
                 let all = [Contender::MakeMirror, Contender::Bare, Contender::Quorate];
                 // The watch does not depend on the target or its distance.
                 let watch = (load == Load::CatchUp && distance.is_zero()).then_some(Contender::Watch);
-                for contender in all.into_iter().skip(usize::from(run > 0)).chain(watch) {
+                let contenders = if self.plan.peer == Contender::Other {
+                    vec![Contender::Other, Contender::Quorate]
+                } else {
+                    all.into_iter().skip(usize::from(run > 0)).chain(watch).collect()
+                };
+                for contender in contenders {
                     let (rate, memory) = self.run(load, contender, distance).await;
                     println!("{load:?} at {distance:?}: {contender:?} {rate:.0} keys/s, {memory:.0} MiB");
                     samples.push(Copied { load, contender, distance, rate, memory });
@@ -89,7 +94,7 @@ impl Bench<'_> {
             Contender::Bare => (self.bare().await, 0.0),
             Contender::Watch => (self.watch().await, 0.0),
             Contender::MakeMirror => self.make_mirror(load).await,
-            Contender::Quorate => self.quorate().await,
+            Contender::Quorate | Contender::Other => self.quorate(contender).await,
         }
     }
 
@@ -127,9 +132,9 @@ impl Bench<'_> {
     }
 
     /// Measures from the start of the process until the target has everything.
-    async fn quorate(&self) -> (f64, f64) {
+    async fn quorate(&self, contender: Contender) -> (f64, f64) {
         let begun = Instant::now();
-        let mut agent = Agent::start(Contender::Quorate, &self.pair, None);
+        let mut agent = Agent::start(contender, &self.pair, None);
         self.arrived(&mut agent).await;
         let seconds = begun.elapsed().as_secs_f64();
         self.compare().await;

@@ -44,7 +44,7 @@ pub(crate) async fn measure(plan: &Plan, samples: &mut Vec<Lived>) {
     let mut pair = Pair::start(settings(), settings()).await;
     for distance in &plan.distances {
         for (rate, length) in &plan.rates {
-            for contender in [Contender::MakeMirror, Contender::Quorate] {
+            for contender in [plan.peer, Contender::Quorate] {
                 let lived = run(&mut pair, contender, *distance, (*rate, *length)).await;
                 println!("{}", lived.line());
                 samples.push(lived);

@@ -4,7 +4,7 @@
 //! The two real etcds have one member each, on loopback, and store their data on disk with fsync; a proxy simulates the
 //! distance to the target. The copying program runs beside the source, which is the worse place. Both copies end with a
 //! comparison of both sides. The results go to docs/benchmarks.md; `small` only tests the bench itself, and writes
-//! nothing.
+//! nothing. `-- against PROGRAM` prints the same runs for this build and another one of Quorate, in turn.
 
 #![expect(
     clippy::unwrap_used,
@@ -25,6 +25,7 @@ mod table;
 
 use std::time::Duration;
 
+use self::contender::Contender;
 use self::copy::Copied;
 use self::live::Lived;
 
@@ -33,6 +34,8 @@ const MINOR: &str = "3.6";
 
 /// Settings of the measurement.
 struct Plan {
+    /// What takes turns with Quorate.
+    peer: Contender,
     /// Round-trip times to the target.
     distances: Vec<Duration>,
     /// Keys of the initial copy, and revisions to catch up with.
@@ -49,6 +52,7 @@ impl Plan {
     fn whole() -> Self {
         let seconds = Duration::from_secs;
         Self {
+            peer: Contender::MakeMirror,
             distances: [0, 1, 30, 100].map(Duration::from_millis).to_vec(),
             keys: 100_000,
             runs: 3,
@@ -59,9 +63,16 @@ impl Plan {
         }
     }
 
+    /// Neither build falls behind, so short runs show their lag.
+    fn against_other() -> Self {
+        let rates = Self::whole().rates.into_iter().map(|(rate, length)| (rate, length / 5)).collect();
+        Self { peer: Contender::Other, rates, ..Self::whole() }
+    }
+
     fn small() -> Self {
         let seconds = Duration::from_secs;
         Self {
+            peer: Contender::MakeMirror,
             distances: [0, 30].map(Duration::from_millis).to_vec(),
             keys: 20_000,
             runs: 1,
@@ -81,11 +92,20 @@ struct Samples {
 #[tokio::main]
 async fn main() {
     let small = std::env::args().any(|argument| argument == "small");
-    let plan = if small { Plan::small() } else { Plan::whole() };
+    let plan = if small {
+        Plan::small()
+    } else if contender::other().is_some() {
+        Plan::against_other()
+    } else {
+        Plan::whole()
+    };
     let load = results::load();
     let mut samples = Samples::default();
     copy::measure(&plan, &mut samples.copied).await;
     live::measure(&plan, &mut samples.lived).await;
+    if plan.peer == Contender::Other {
+        return;
+    }
     let table = table::write(&plan, &samples, &load);
     println!("{table}");
     if !small {

@@ -136,9 +136,9 @@ impl Contents {
         Ok(contents)
     }
 
-    /// Number of keys.
+    /// Number of keys. `etcdutl` leaves a record without a key when it raises the revision.
     pub fn keys(&self) -> usize {
-        self.living.len()
+        self.living.len() - usize::from(self.living.contains_key(&self.hasher.hash_one(Vec::<u8>::new())))
     }
 
     /// The hash that a member with these data computes for the last revision, if its history is compacted up to
