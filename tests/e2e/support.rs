@@ -106,14 +106,13 @@ impl Drop for Turn {
     }
 }
 
-/// The part of the processors' time that nothing used, or only what runs at a lower priority.
+/// The part of the processors' time that nothing used.
 async fn free() -> f64 {
     let before = processor_times();
     tokio::time::sleep(MEASURED).await;
     let spent: Vec<f64> = processor_times().iter().zip(before).map(|(now, before)| now - before).collect();
     // user, nice, system, idle, iowait, irq, softirq, steal (proc_stat(5))
-    let (nice, idle) = (spent[1], spent[3]);
-    (nice + idle) / spent.iter().sum::<f64>().max(1.0)
+    spent[3] / spent.iter().sum::<f64>().max(1.0)
 }
 
 fn processor_times() -> Vec<f64> {

@@ -166,7 +166,6 @@ fn cni(cluster: &Cluster, node: u8) -> Value {
             "ranges": [[{"subnet": cluster.pod_network(node)}]],
             "routes": [{"dst": if cluster.kind.ipv6 { "::/0" } else { "0.0.0.0/0" }}],
         }},
-        {"type": "portmap", "capabilities": {"portMappings": true}},
     ]})
 }
 
@@ -187,6 +186,7 @@ state = \"{run}/containerd\"
   [plugins.'io.containerd.cri.v1.runtime'.cni]
     bin_dirs = [\"{programs}/cni\"]
     conf_dir = \"{folder}/cni\"
+    use_internal_loopback = true
   [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc]
     runtime_type = \"io.containerd.runc.v2\"
     [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.options]
