@@ -18,10 +18,9 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::mirror::SecretRef;
-use super::replacement::ClusterRef;
+use super::crd::{self, bound_resources, change};
+use super::reference::{ClusterRef, SecretRef};
 use super::rules;
-use super::schema::{self, bound_resources, change};
 
 /// What to back up, and where to. It cannot be changed: create another EtcdBackup.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -281,7 +280,7 @@ fn default_keep() -> i32 {
 /// The CRDs.
 pub(super) fn definitions() -> [CustomResourceDefinition; 2] {
     let bound = |root: &mut JSONSchemaProps| change(root, &["spec", "resources"], bound_resources);
-    [schema::definition::<EtcdBackup>(bound), schema::definition::<EtcdBackupSchedule>(bound)]
+    [crd::definition::<EtcdBackup>(bound), crd::definition::<EtcdBackupSchedule>(bound)]
 }
 
 fn stays() -> Rule {

@@ -20,8 +20,9 @@ use serde::{Deserialize, Serialize};
 
 use super::access::AccessSpec;
 use super::backup::StartFrom;
-use super::schema::{MOST_ENTRIES, bound_resources, bound_values, change, drop_descriptions, take_bytes};
-use super::{rules, schema};
+use super::crd::{MOST_ENTRIES, bound_resources, bound_values, change, drop_descriptions, take_bytes};
+use super::pod::PodMetadata;
+use super::{crd, rules};
 
 /// Settings of the etcd cluster. Every field has a default: an empty spec gives three members with TLS, volumes of 8Gi
 /// and a PodDisruptionBudget.
@@ -459,23 +460,6 @@ pub struct PodTemplateSpec {
     pub run_as_user: Option<i64>,
 }
 
-/// Additional labels and annotations of Pods.
-#[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Default)]
-pub struct PodMetadata {
-    /// Additional labels of the Pods. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default:
-    /// none.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 32))]
-    #[x_kube(validation = rules::keys_are_free("labels"))]
-    pub labels: BTreeMap<String, String>,
-    /// Additional annotations of the Pods. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused.
-    /// Default: none.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 32))]
-    #[x_kube(validation = rules::keys_are_free("annotations"))]
-    pub annotations: BTreeMap<String, String>,
-}
-
 /// Encryption and authentication of connections.
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Default)]
 #[x_kube(validation = rules::secrets_are_named())]
@@ -876,7 +860,7 @@ pub struct MemberStatus {
 
 /// The CRD.
 pub(super) fn definition() -> CustomResourceDefinition {
-    schema::definition::<EtcdCluster>(|root| {
+    crd::definition::<EtcdCluster>(|root| {
         change(root, &["spec", "resources"], bound_resources);
         change(root, &["spec", "quotaBackend"], take_bytes);
         change(root, &["spec", "maintenance", "growQuotaTo"], take_bytes);

@@ -18,9 +18,10 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::cluster::PodMetadata;
-use super::schema::{bound_resources, bound_values, change};
-use super::{mirror_rules, rules, schema};
+use super::crd::{bound_resources, bound_values, change};
+use super::pod::PodMetadata;
+use super::reference::SecretRef;
+use super::{crd, mirror_rules, rules};
 
 /// Settings of the mirror. Only the two sites and the active one are required: by default the whole keyspace of the
 /// active site is copied to the other one.
@@ -266,14 +267,6 @@ pub struct ExternalSite {
     /// Secret in this namespace with the username and password of an etcd user. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth_secret_ref: Option<SecretRef>,
-}
-
-/// Reference to a Secret in this namespace.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq, Default)]
-pub struct SecretRef {
-    /// Name of the Secret.
-    #[schemars(length(min = 1, max = 253))]
-    pub name: String,
 }
 
 /// A key prefix to mirror.
@@ -676,7 +669,7 @@ const LONGEST_PREFIX: i64 = 512;
 
 /// The CRD.
 pub(super) fn definition() -> CustomResourceDefinition {
-    schema::definition::<EtcdMirror>(|root| {
+    crd::definition::<EtcdMirror>(|root| {
         change(root, &["spec", "agent", "resources"], bound_resources);
         change(root, &["spec", "mappings"], |mappings| {
             let Some(JSONSchemaPropsOrArray::Schema(mapping)) = &mut mappings.items else { return };

@@ -15,8 +15,9 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::schema::{bound_values, change, take_bytes};
-use super::{rules, schema};
+use super::crd::{bound_values, change, take_bytes};
+use super::reference::ClusterRef;
+use super::{crd, rules};
 
 /// Settings of the replacement. They cannot be changed: create another EtcdMemberReplacement, or delete this one. If it
 /// is deleted before the old member has left, the replacement is undone; after that the new member still joins.
@@ -122,14 +123,6 @@ pub struct EtcdMemberReplacementSpec {
     #[schemars(length(max = 16))]
     #[x_kube(validation = rules::is_duration("timeLimit"))]
     pub time_limit: String,
-}
-
-/// An EtcdCluster in the same namespace.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq, Default)]
-pub struct ClusterRef {
-    /// Name of the EtcdCluster.
-    #[schemars(length(min = 1, max = 63))]
-    pub name: String,
 }
 
 /// Order of the steps: AddFirst (the new member votes before the old one leaves) or RemoveFirst.
@@ -296,7 +289,7 @@ fn default_time_limit() -> String {
 
 /// The CRD.
 pub(super) fn definition() -> CustomResourceDefinition {
-    schema::definition::<EtcdMemberReplacement>(|root| {
+    crd::definition::<EtcdMemberReplacement>(|root| {
         change(root, &["spec", "placement", "nodeSelector"], bound_values);
         change(root, &["spec", "storage", "size"], take_bytes);
     })

@@ -18,9 +18,10 @@ use super::{Exit, status, terminal};
 use crate::api::EtcdMemberReplacement;
 use crate::api::cluster::{EtcdClusterStatus, MemberStatus};
 use crate::api::duration::parse_duration;
+use crate::api::reference::ClusterRef;
 use crate::api::replacement::{
-    ClusterRef, EtcdMemberReplacementSpec, EtcdMemberReplacementStatus, Phase, ReplacementPlacement,
-    ReplacementStorage, ReplacementStrategy, ReplacementVolume,
+    EtcdMemberReplacementSpec, EtcdMemberReplacementStatus, Phase, ReplacementPlacement, ReplacementStorage,
+    ReplacementStrategy, ReplacementVolume,
 };
 use crate::etcd::quorum::may_be_replaced;
 

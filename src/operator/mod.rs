@@ -20,6 +20,7 @@ pub mod read;
 pub mod reconcile;
 pub mod refusals;
 pub mod run;
+pub mod scope;
 pub mod serve;
 pub mod snapshots;
 pub mod watch;

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::context::{Context, REQUEST_DEADLINE};
 use super::failure::ReconcileError;
 use super::metrics::Sample;
-use super::watch::{Scope, Seen};
+use super::scope::{Scope, Seen};
 use super::write::{Notes, publish, put_status};
 use crate::api::condition::STALLED;
 use crate::api::reason::Reason;

@@ -20,10 +20,10 @@ use super::lead::Candidate;
 use super::listen::{ListenError, listen};
 use super::metrics::{Metrics, ReconcileLabels};
 use super::reconcile::{Kind, gone, reconcile};
+use super::scope::{Scope, Seen};
 use super::serve::serve;
-use super::watch::{Scope, Seen};
 use super::write::publish_mistake;
-use crate::api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdMirror};
+use crate::api;
 use crate::etcd::change::Dialled;
 use crate::etcd::survey::chain;
 
@@ -136,10 +136,10 @@ async fn controllers(config: &Config, context: &Arc<Context>) {
     };
     let kinds = async |scope: Scope| {
         tokio::join!(
-            control::<EtcdCluster>(&scope, context),
-            control::<EtcdMirror>(&scope, context),
-            control::<EtcdBackup>(&scope, context),
-            control::<EtcdBackupSchedule>(&scope, context)
+            control::<api::EtcdCluster>(&scope, context),
+            control::<api::EtcdMirror>(&scope, context),
+            control::<api::EtcdBackup>(&scope, context),
+            control::<api::EtcdBackupSchedule>(&scope, context)
         );
     };
     futures::future::join_all(scopes.into_iter().map(kinds)).await;

@@ -7,50 +7,17 @@
 use std::time::Duration;
 
 use k8s_openapi::NamespaceResourceScope;
-use kube::core::PartialObjectMeta;
 use kube::runtime::controller::{Config as ControllerConfig, Controller};
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::utils::Backoff;
 use kube::runtime::watcher;
-use kube::{Api, Client, Resource, ResourceExt};
+use kube::{Client, Resource, ResourceExt};
 
 use super::reconcile::Kind;
+use super::scope::{Scope, Seen};
 
 /// Number of concurrent reconciles of a kind. Each spends most of its time waiting for the network.
 const CONCURRENCY: u16 = 32;
-
-/// The namespaces that the operator watches.
-#[derive(Clone, Debug)]
-pub enum Scope {
-    /// All.
-    All,
-    /// This one.
-    One(String),
-}
-
-impl Scope {
-    /// The namespace; `None` for all.
-    pub fn namespace(&self) -> Option<&str> {
-        match self {
-            Self::All => None,
-            Self::One(namespace) => Some(namespace),
-        }
-    }
-
-    /// The objects of a kind in these namespaces.
-    pub fn api<K>(&self, client: &Client) -> Api<K>
-    where
-        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
-    {
-        match self {
-            Self::All => Api::all(client.clone()),
-            Self::One(namespace) => Api::namespaced(client.clone(), namespace),
-        }
-    }
-}
-
-/// The watched part of an object.
-pub type Seen<K> = PartialObjectMeta<K>;
 
 /// Watches the objects of a kind. Its queue is limited by their number: kube keeps one entry for each object, and runs one
 /// reconcile at a time for it.

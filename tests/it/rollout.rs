@@ -9,11 +9,13 @@ use quorate::etcd::version::Minor;
 use quorate::operator::cluster::desired::Desired;
 use quorate::operator::cluster::manifests::pod::template_hash;
 use quorate::operator::cluster::member_pod::{GuardReport, MemberPod};
-use quorate::operator::cluster::observed::{Observed, Record};
+use quorate::operator::cluster::observed::Observed;
 use quorate::operator::cluster::plan::{Ensure, Finding, Plan, Step, plan};
 use quorate::operator::cluster::quota::fitting;
+use quorate::operator::cluster::record::Record;
 use quorate::operator::cluster::settings;
 use quorate::operator::cluster::status::{differs, status};
+use quorate::operator::context::Planner;
 use serde_json::{Value, json};
 
 use crate::plan::{created, desired, healthy, pod, with_status};
@@ -571,4 +573,71 @@ fn a_roll_out_lasts_while_the_last_old_pod_is_ending() {
     observed.pods.get_mut("main-2").unwrap().deleting = true;
     let findings = plan(&spec, &observed).findings;
     assert!(findings.iter().any(|finding| finding.reason == Reason::RollingOut), "{findings:?}");
+}
+
+const UNTRIED: &str = "restarts a member for an edit that was never tried";
+const TWO_RESIZES: &str = "resizes a member while the resize of another one is pending";
+
+/// The rule of roll-outs that a plan breaks. It is held against the look from which it was made, so the age of that look
+/// does not matter.
+fn broken_rule(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+    let proves = |pod: &MemberPod| pod.ready && pod.settings == Some(settings::hash(desired));
+    if restarts(plan).is_some() && !observed.pods.values().chain(&observed.trial).any(proves) {
+        return Some(UNTRIED);
+    }
+    let is_second = |ensure: &Ensure| {
+        let Ensure::Resize { pod, .. } = ensure else { return false };
+        observed.pods.iter().any(|(name, other)| *name != pod.name && other.resizing.is_some())
+    };
+    plan.ensure.iter().any(is_second).then_some(TWO_RESIZES)
+}
+
+/// The first rule that a planner breaks, whatever the state of the trial, and whichever members have the edit or wait for
+/// resources.
+fn first_broken_rule(planner: Planner) -> Option<&'static str> {
+    let (before, cluster) = (edited(&json!({})), running());
+    for edit in [json!({"logLevel": "Warn"}), json!({"resources": {"requests": {"memory": "1Gi"}}})] {
+        let spec = edited(&edit);
+        let starting = MemberPod { ready: false, ..with(&spec) };
+        for trial in [None, Some(starting), Some(with(&before)), Some(with(&spec))] {
+            // Two bits for each of the three members.
+            for states in 0..64_usize {
+                let mut observed = tried(cluster.clone(), trial.clone());
+                for (number, pod) in observed.pods.values_mut().enumerate() {
+                    let state = states >> (2 * number);
+                    let has = if state & 1 == 0 { &before } else { &spec };
+                    pod.settings = Some(settings::hash(has));
+                    pod.resources = Some(has.spec.resources.clone());
+                    pod.resizing = (state & 2 != 0).then(|| "there is no room".to_owned());
+                }
+                if let Some(rule) = broken_rule(&spec, &observed, &planner(&spec, &observed)) {
+                    return Some(rule);
+                }
+            }
+        }
+    }
+    None
+}
+
+fn takes_every_edit_for_tried(desired: &Desired, observed: &Observed) -> Plan {
+    plan(desired, &tried(observed.clone(), Some(with(desired))))
+}
+
+fn overlooks_pending_resizes(desired: &Desired, observed: &Observed) -> Plan {
+    let mut seen = observed.clone();
+    for pod in seen.pods.values_mut() {
+        pod.resizing = None;
+    }
+    plan(desired, &seen)
+}
+
+#[test]
+fn no_member_restarts_for_an_untried_edit_or_is_resized_beside_another() {
+    assert_eq!(first_broken_rule(plan), None);
+}
+
+#[test]
+fn a_planner_that_breaks_a_rule_of_roll_outs_is_found() {
+    assert_eq!(first_broken_rule(takes_every_edit_for_tried), Some(UNTRIED));
+    assert_eq!(first_broken_rule(overlooks_pending_resizes), Some(TWO_RESIZES));
 }

@@ -26,7 +26,7 @@ use crate::operator::failure::ReconcileError;
 use crate::operator::manifest::{is_as_sealed, is_controlled_by, judged, name_of};
 use crate::operator::names;
 use crate::operator::reconcile::{Kind, Pass, write_status};
-use crate::operator::watch::{Scope, Seen};
+use crate::operator::scope::{Scope, Seen};
 use crate::operator::write::{ApplyError, Notes, api, end_trial, put, refusal};
 
 /// Time until the next look. Events of its Jobs and Pods cause one at once.

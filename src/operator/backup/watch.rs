@@ -7,7 +7,8 @@ use kube::Client;
 use kube::runtime::controller::Controller;
 
 use crate::operator::reconcile::Kind;
-use crate::operator::watch::{Scope, Seen, children, objects};
+use crate::operator::scope::{Scope, Seen};
+use crate::operator::watch::{children, objects};
 
 /// Watches the objects of a kind, and what belongs to them.
 pub(super) fn watch<K: Kind>(scope: &Scope, client: &Client) -> Controller<Seen<K>> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use kube::ResourceExt;
 
-use super::version::Release;
+use super::choice::Release;
 use crate::api::cluster::{CompactionMode, EtcdCluster, EtcdClusterSpec, LogLevel, TlsMode, TlsSecrets};
 use crate::api::duration::parse_duration;
 use crate::api::quantity::{format_bytes, parse_bytes};

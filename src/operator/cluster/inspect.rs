@@ -12,7 +12,7 @@ use super::credentials::{self, Auth, Credentials, LeafKind, LeafState, Presented
 use super::desired::Desired;
 use super::issue::issue_old_client;
 use super::member_volume::{Volume, holders};
-use super::observed::Record;
+use super::record::Record;
 use crate::api::cluster::EtcdClusterStatus;
 use crate::etcd::authorize::{AuthError, has_role, is_enabled};
 use crate::etcd::connect::{Address, ClientIdentity};

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::member_pod::MemberPod;
-use super::observed::Record;
+use super::record::Record;
 use crate::etcd::MemberId;
 use crate::etcd::survey::{Answer, Survey};
 

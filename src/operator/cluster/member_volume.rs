@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimCon
 use kube::ResourceExt;
 
 use super::desired::Desired;
-use super::observed::Record;
+use super::record::Record;
 use crate::api::cluster::{AccessMode, StorageSpec};
 use crate::api::quantity::parse_bytes;
 use crate::etcd::{ClusterId, MemberId};

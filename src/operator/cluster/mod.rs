@@ -24,6 +24,7 @@
 
 pub mod apply;
 pub mod brought;
+pub mod choice;
 pub mod comparison;
 pub mod credentials;
 pub mod desired;
@@ -43,6 +44,7 @@ pub mod places;
 pub mod plan;
 pub mod quota;
 pub mod reconcile;
+pub mod record;
 pub mod replacement;
 pub mod rotation;
 pub mod settings;

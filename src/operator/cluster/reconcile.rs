@@ -14,10 +14,11 @@ use super::desired::Desired;
 use super::member_pod::MemberPod;
 use super::metrics::ClusterSample;
 use super::observe::{observe, replacements};
-use super::observed::{Observed, Record};
+use super::observed::Observed;
 use super::plan::phases::without_cluster;
 use super::plan::{Plan, Told};
 use super::quota::fitting;
+use super::record::Record;
 use super::replacement::Replacement;
 use super::status;
 use super::watch::watch;
@@ -29,7 +30,7 @@ use crate::operator::context::Context;
 use crate::operator::failure::ReconcileError;
 use crate::operator::names;
 use crate::operator::reconcile::{Kind, Pass, tell_invalid, write_status};
-use crate::operator::watch::{Scope, Seen};
+use crate::operator::scope::{Scope, Seen};
 use crate::operator::write::{ApplyError, Notes, publish};
 
 /// Interval of the observations of a healthy cluster.

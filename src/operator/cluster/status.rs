@@ -9,10 +9,11 @@ use super::desired::Desired;
 use super::difference::Difference;
 use super::member_pod::MemberPod;
 use super::member_volume::Volume;
-use super::observed::{Look, Observed, Record};
+use super::observed::{Look, Observed};
 use super::places::shared;
-use super::plan::{Finding, proven, restart, restore};
+use super::plan::{Finding, proven, restart_cause, restore};
 use super::quota::{in_force, of_members};
+use super::record::Record;
 use super::settings;
 use crate::api::cluster::{
     AuthorityStatus, ClusterState, EtcdCluster, EtcdClusterStatus, MemberStatus, RepairMode, RollOutStatus,
@@ -619,7 +620,7 @@ fn roll_out(picture: &Picture) -> Option<RollOutStatus> {
     let Look { desired, observed } = picture.look;
     let waits = |name: &&String| {
         let pod = observed.pods.get(*name);
-        pod.is_some_and(|pod| restart::cause(picture.look, name, pod).is_some())
+        pod.is_some_and(|pod| restart_cause::cause(picture.look, name, pod).is_some())
     };
     let waiting: Vec<String> = observed.record.members.keys().filter(waits).cloned().collect();
     let target = settings::hash(desired);

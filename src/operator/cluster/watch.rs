@@ -8,7 +8,8 @@ use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt};
 
 use crate::api::{EtcdCluster, EtcdMemberReplacement};
-use crate::operator::watch::{Scope, Seen, children, objects};
+use crate::operator::scope::{Scope, Seen};
+use crate::operator::watch::{children, objects};
 
 /// Watches EtcdClusters, and what belongs to them.
 pub(super) fn watch(scope: &Scope, client: &Client) -> Controller<Seen<EtcdCluster>> {

@@ -19,9 +19,10 @@ use super::manifests::{
 use super::observed::{Cluster, ClusterSeen, Fields, Observed};
 use super::overlap::conflict;
 use crate::api::mirror::{
-    EtcdMirrorStatus, FenceMode, ForeignWrites, InitialSync, LeasePolicy, MirrorSite, MirrorState, SecretRef,
+    EtcdMirrorStatus, FenceMode, ForeignWrites, InitialSync, LeasePolicy, MirrorSite, MirrorState,
 };
 use crate::api::reason::Reason;
+use crate::api::reference::SecretRef;
 use crate::etcd::flags::{CLIENT_PORT, url};
 use crate::mirror::agent::config as agent_config;
 use crate::mirror::agent::config::{AgentConfig, Credentials, Fence, Limits, RunState, Site, Verify};

@@ -24,7 +24,7 @@ use crate::operator::context::Context;
 use crate::operator::failure::ReconcileError;
 use crate::operator::names;
 use crate::operator::reconcile::{Kind, Pass, tell_invalid, write_status};
-use crate::operator::watch::{Scope, Seen};
+use crate::operator::scope::{Scope, Seen};
 use crate::operator::write::{ApplyError, Notes, refusal};
 
 /// Interval at which the agent is asked while nothing happens.

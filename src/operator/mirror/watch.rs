@@ -6,7 +6,8 @@ use kube::Client;
 use kube::runtime::controller::Controller;
 
 use crate::api::EtcdMirror;
-use crate::operator::watch::{Scope, Seen, children, objects};
+use crate::operator::scope::{Scope, Seen};
+use crate::operator::watch::{children, objects};
 
 /// Watches EtcdMirrors, and what belongs to them. Agents and EtcdClusters are polled every few seconds anyway. The watches
 /// are for changes that need an answer at once: an edit, and an agent that starts or ends.

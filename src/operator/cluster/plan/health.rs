@@ -7,7 +7,7 @@ use super::super::member_volume::Volume;
 use super::super::observed::{Look, Observed};
 use super::super::quota::{largest_database, smallest_volume};
 use super::super::translation::Translated;
-use super::restart::{self, Cause};
+use super::restart_cause::{self, Cause};
 use super::restore;
 use super::roster::Roster;
 use super::trial;
@@ -386,7 +386,7 @@ fn roll_out(look: Look) -> Option<Finding> {
         matches!(Difference::of(desired, pod), Some(Difference::Edited | Difference::Requested))
     });
     let due: Vec<(&str, Cause)> =
-        pods.iter().filter_map(|(name, pod)| Some((*name, restart::cause(look, name, pod)?))).collect();
+        pods.iter().filter_map(|(name, pod)| Some((*name, restart_cause::cause(look, name, pod)?))).collect();
     let trial = names::trial(&desired.name);
     if let Some(pod) = observed.trial.as_ref().filter(|_| !due.is_empty())
         && let Some(why) = trial::failure(pod)

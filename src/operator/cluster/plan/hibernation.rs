@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::super::manifests::pod::role_labels;
 use super::super::member_pod::MemberPod;
 use super::super::observed::Look;
-use super::restart::{self, Cause};
+use super::restart_cause::{self, Cause};
 use super::roster::Roster;
 use super::{Ensure, Finding, Plan, Step, owns};
 use crate::api::cluster::ClusterState;
@@ -70,7 +70,7 @@ fn unfinished(look: Look, pods: &[(&String, &MemberPod)]) -> Option<&'static str
     let Look { desired, observed } = look;
     let record = &observed.record;
     let edited = |(name, pod): &(&String, &MemberPod)| {
-        !pod.deleting && restart::cause(look, name, pod) == Some(Cause::Edited)
+        !pod.deleting && restart_cause::cause(look, name, pod) == Some(Cause::Edited)
     };
     if pods.is_empty() {
         None

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::desired::Desired;
 use super::super::member_volume::{Volume, VolumeState};
-use super::super::observed::{INCARNATIONS, Look, Record};
+use super::super::observed::Look;
+use super::super::record::{INCARNATIONS, Record};
 use super::roster::Roster;
 use super::{Finding, Plan, growth, is_ours};
 use crate::api::cluster::BootstrapStatus;

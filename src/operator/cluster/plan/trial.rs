@@ -21,7 +21,7 @@ use super::super::manifests::{
 use super::super::member_pod::{GuardReport, MemberPod};
 use super::super::observed::Look;
 use super::super::settings;
-use super::restart::cause;
+use super::restart_cause::cause;
 use super::roster::Roster;
 use super::{Ensure, Plan};
 use crate::api::quantity::parse_billionths;

@@ -1,0 +1,111 @@
+//! The CRD of one kind: kube's derived schema, and the parts that the derive cannot express. Each kind's file
+//! has its own ones (`definition`).
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
+};
+use kube::CustomResourceExt;
+use serde_json::json;
+
+/// Maximum length of a value in a map of strings: etcd's longest flags are lists of ciphers and of origins.
+const LONGEST_VALUE: i64 = 4096;
+/// Maximum number of entries of a map that declares no limit of its own. The apiserver estimates the cost of a
+/// validation rule by it.
+pub(super) const MOST_ENTRIES: i64 = 64;
+
+/// Maximum number of resources of a container: CPU, memory, ephemeral storage, huge pages.
+const MOST_AMOUNTS: i64 = 16;
+/// Maximum length of a resource amount, which is more than users need.
+const LONGEST_AMOUNT: i64 = 32;
+
+/// The CRD of a kind. `complete` changes the derived schema.
+pub(super) fn definition<K: CustomResourceExt>(
+    complete: impl Fn(&mut JSONSchemaProps),
+) -> CustomResourceDefinition {
+    let mut definition = K::crd();
+    let versions = definition.spec.versions.iter_mut();
+    for root in versions.filter_map(|version| version.schema.as_mut()?.open_api_v3_schema.as_mut()) {
+        // Argo CD, Flux and `kubectl wait` must not take an object for ready that no operator has seen.
+        if let Some(status) = property(root, &["status"]) {
+            status.default = Some(JSON(json!({"observedGeneration": -1})));
+        }
+        complete(root);
+        unwrap_paragraphs(root);
+    }
+    definition
+}
+
+/// Changes the property with this path, if the schema has it.
+pub(super) fn change(root: &mut JSONSchemaProps, path: &[&str], change: impl FnOnce(&mut JSONSchemaProps)) {
+    if let Some(property) = property(root, path) {
+        change(property);
+    }
+}
+
+/// The schemas of properties, items and values.
+fn children(schema: &mut JSONSchemaProps) -> impl Iterator<Item = &mut JSONSchemaProps> {
+    let item = match &mut schema.items {
+        Some(JSONSchemaPropsOrArray::Schema(item)) => Some(&mut **item),
+        _ => None,
+    };
+    let value = match &mut schema.additional_properties {
+        Some(JSONSchemaPropsOrBool::Schema(value)) => Some(&mut **value),
+        _ => None,
+    };
+    schema.properties.iter_mut().flat_map(|properties| properties.values_mut()).chain(item).chain(value)
+}
+
+/// Removes the texts within a type of Kubernetes, which `kubectl explain pod` has, too: they would be a third of the CRD.
+pub(super) fn drop_descriptions(schema: &mut JSONSchemaProps) {
+    for child in children(schema) {
+        child.description = None;
+        drop_descriptions(child);
+    }
+}
+
+/// Joins the lines of each paragraph: `kubectl explain` wraps paragraphs itself, and the source's line ends would make
+/// them ragged.
+fn unwrap_paragraphs(schema: &mut JSONSchemaProps) {
+    if let Some(description) = &mut schema.description {
+        let paragraphs: Vec<String> = description.split("\n\n").map(|text| text.replace('\n', " ")).collect();
+        *description = paragraphs.join("\n\n");
+    }
+    children(schema).for_each(unwrap_paragraphs);
+}
+
+fn property<'a>(schema: &'a mut JSONSchemaProps, path: &[&str]) -> Option<&'a mut JSONSchemaProps> {
+    path.iter().try_fold(schema, |schema, name| schema.properties.as_mut()?.get_mut(*name))
+}
+
+/// Allows a number of bytes as a size, as in a Pod.
+pub(super) fn take_bytes(size: &mut JSONSchemaProps) {
+    size.type_ = None;
+    size.x_kubernetes_int_or_string = Some(true);
+}
+
+pub(super) fn bound_resources(resources: &mut JSONSchemaProps) {
+    // `claims` refers to a part of the Pod that the spec does not offer.
+    resources.properties.get_or_insert_default().remove("claims");
+    for map in ["requests", "limits"] {
+        if let Some(map) = property(resources, &[map]) {
+            bound_amounts(map);
+        }
+    }
+}
+
+/// Sets limits, because the apiserver estimates the cost of a validation rule by the largest possible value.
+fn bound_amounts(map: &mut JSONSchemaProps) {
+    map.max_properties = Some(MOST_AMOUNTS);
+    if let Some(JSONSchemaPropsOrBool::Schema(value)) = &mut map.additional_properties {
+        value.max_length = Some(LONGEST_AMOUNT);
+        value.description = Some(
+            "An amount, such as 500m, 2 or 1Gi. One with a decimal point needs quotation marks.".to_owned(),
+        );
+    }
+}
+
+pub(super) fn bound_values(map: &mut JSONSchemaProps) {
+    if let Some(JSONSchemaPropsOrBool::Schema(value)) = &mut map.additional_properties {
+        value.max_length = Some(LONGEST_VALUE);
+    }
+}

@@ -1,0 +1,38 @@
+//! What the operator sees by its watches: which namespaces, and which part of an object.
+
+use k8s_openapi::NamespaceResourceScope;
+use kube::core::PartialObjectMeta;
+use kube::{Api, Client, Resource};
+
+/// The namespaces that the operator watches.
+#[derive(Clone, Debug)]
+pub enum Scope {
+    /// All.
+    All,
+    /// This one.
+    One(String),
+}
+
+impl Scope {
+    /// The namespace; `None` for all.
+    pub fn namespace(&self) -> Option<&str> {
+        match self {
+            Self::All => None,
+            Self::One(namespace) => Some(namespace),
+        }
+    }
+
+    /// The objects of a kind in these namespaces.
+    pub fn api<K>(&self, client: &Client) -> Api<K>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
+    {
+        match self {
+            Self::All => Api::all(client.clone()),
+            Self::One(namespace) => Api::namespaced(client.clone(), namespace),
+        }
+    }
+}
+
+/// The watched part of an object.
+pub type Seen<K> = PartialObjectMeta<K>;
