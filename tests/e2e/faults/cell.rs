@@ -113,7 +113,7 @@ pub(crate) async fn happens(story: &Story, fault: Fault, turn: usize, operators_
 
 impl Scene<'_> {
     async fn play(&self) -> Duration {
-        let requests = self.requests().await;
+        let replacements = self.replacements().await;
         self.story.write(&self.prefix, 100).await;
         let struck = self.strike().await;
         let took = match self.expected {
@@ -131,9 +131,10 @@ impl Scene<'_> {
         };
         if self.expected == Expected::Replaced && self.fault != Fault::CreatedAgain {
             let over = async || {
-                let new = self.requests_beside(&requests).await;
-                let phases =
-                    new.iter().map(|request| request.status.as_ref()?.phase.filter(|phase| phase.is_over()));
+                let new = self.replacements_beside(&replacements).await;
+                let phases = new
+                    .iter()
+                    .map(|replacement| replacement.status.as_ref()?.phase.filter(|phase| phase.is_over()));
                 phases.collect::<Option<Vec<Phase>>>()
             };
             let phases = eventually("all replacements are over", over).await;
@@ -156,15 +157,15 @@ impl Scene<'_> {
     }
 
     /// UIDs of the existing replacements. Of the finished ones the operator keeps only the ten newest.
-    async fn requests(&self) -> BTreeSet<Option<String>> {
-        self.requests_beside(&BTreeSet::new()).await.iter().map(ResourceExt::uid).collect()
+    async fn replacements(&self) -> BTreeSet<Option<String>> {
+        self.replacements_beside(&BTreeSet::new()).await.iter().map(ResourceExt::uid).collect()
     }
 
     /// Replacements that were created since then.
-    async fn requests_beside(&self, before: &BTreeSet<Option<String>>) -> Vec<EtcdMemberReplacement> {
+    async fn replacements_beside(&self, before: &BTreeSet<Option<String>>) -> Vec<EtcdMemberReplacement> {
         let mut new =
             self.story.api::<EtcdMemberReplacement>().list(&ListParams::default()).await.unwrap().items;
-        new.retain(|request| !before.contains(&request.uid()));
+        new.retain(|replacement| !before.contains(&replacement.uid()));
         new
     }
 
@@ -620,7 +621,7 @@ impl Scene<'_> {
         }
         drop(spared);
         let took = struck.at.elapsed();
-        let (claims, requests) = (self.claims().await, self.requests().await);
+        let (claims, replacements) = (self.claims().await, self.replacements().await);
         let stays = |status: &EtcdClusterStatus| {
             let condition = status.conditions.iter().find(|condition| condition.type_ == type_);
             let now = condition.map(|condition| condition.reason.as_str());
@@ -628,7 +629,7 @@ impl Scene<'_> {
         };
         self.nobody_is_removed(stays).await;
         assert_eq!(self.claims().await, claims, "volumes were created or deleted");
-        let new = self.requests_beside(&requests).await;
+        let new = self.replacements_beside(&replacements).await;
         assert!(new.is_empty(), "{new:?}");
         took
     }

@@ -288,14 +288,14 @@ fn restarts(world: &mut World, request: &Request, truth: &Truth) {
     }
 }
 
-/// Whether a user or a repair has requested the replacement of this member on the same volume. If the request was taken
+/// Whether a user or a repair has requested the replacement of this member on the same volume. If the replacement was taken
 /// back while a pass was held, its mark on the volume still shows it.
 fn asked_for(world: &World, name: &str, id: MemberId) -> bool {
     let claim = world.api.get("PersistentVolumeClaim", name);
     let marked = claim.and_then(|claim| claim["metadata"]["annotations"][names::INTENT].as_str());
     (world.stale && marked.is_some_and(|intent| intent.starts_with("wipe")))
-        || world.api.all("EtcdMemberReplacement").any(|request| {
-            request["status"]["memberID"] == id.to_string() && request["status"]["volume"] == "Keep"
+        || world.api.all("EtcdMemberReplacement").any(|replacement| {
+            replacement["status"]["memberID"] == id.to_string() && replacement["status"]["volume"] == "Keep"
         })
 }
 
@@ -453,9 +453,9 @@ fn gives_up(world: &mut World, request: &Request, truth: &Truth) {
 /// Whether a member lacks only disk space or memory, and neither the spec nor a user wants it removed.
 fn lacks_only_room(world: &World, truth: &Truth, id: MemberId) -> bool {
     let wanted = world.cluster().and_then(|cluster| cluster["spec"]["replicas"].as_u64()).unwrap_or_default();
-    let asked = world.api.all("EtcdMemberReplacement").any(|request| {
-        let repair = request["metadata"]["labels"]["quorate.dev/created-by"] == "repair";
-        !repair && request["status"]["memberID"] == id.to_string()
+    let asked = world.api.all("EtcdMemberReplacement").any(|replacement| {
+        let repair = replacement["metadata"]["labels"]["quorate.dev/created-by"] == "repair";
+        !repair && replacement["status"]["memberID"] == id.to_string()
     });
     let Some(name) = truth.voters.get(&id).filter(|_| truth.voters.len() as u64 <= wanted && !asked) else {
         return false;

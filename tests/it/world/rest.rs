@@ -220,8 +220,8 @@ fn missing_pod(world: &World) -> Option<String> {
     let is_replaced = |name: &&String| {
         let claim = ("PersistentVolumeClaim", (*name).clone());
         let refused = world.refused.values().any(|(object, _)| *object == claim);
-        let runs = |request: &Value| {
-            request["status"]["phase"] == "Running" && request["status"]["member"] == **name
+        let runs = |replacement: &Value| {
+            replacement["status"]["phase"] == "Running" && replacement["status"]["member"] == **name
         };
         refused && world.api.all("EtcdMemberReplacement").any(runs)
     };

@@ -64,7 +64,7 @@ pub(crate) enum Act {
     KillOperator(usize),
     /// Requests a member's replacement: strategy and volume.
     Replace(String, &'static str, &'static str),
-    /// Deletes the latest request for a replacement.
+    /// Deletes the latest replacement.
     TakeBack,
     Wait(u64),
     Put,
@@ -789,9 +789,9 @@ fn expect(world: &mut World, what: &str, value: &str) {
             .collect::<Vec<_>>()
             .join(" "),
         "replaced" => {
-            let one = |request: &Value| {
-                let phase = text(request, "/status/phase").unwrap_or_default();
-                format!("{} {phase}", identity(request).0)
+            let one = |replacement: &Value| {
+                let phase = text(replacement, "/status/phase").unwrap_or_default();
+                format!("{} {phase}", identity(replacement).0)
             };
             world.api.all("EtcdMemberReplacement").map(one).collect::<Vec<_>>().join(" ")
         }
