@@ -27,6 +27,8 @@ pub const TARGET_REACHABLE: &str = "TargetReachable";
 pub const VERIFIED: &str = "Verified";
 /// The source may compact what a mirror still needs (present only while true).
 pub const HISTORY_RISK: &str = "HistoryRisk";
+/// A backup of a schedule was restored as a test (present only with `spec.drillEveryDays`, after the first test).
+pub const BACKUP_PROVEN: &str = "BackupProven";
 /// Work is in progress (present only while true).
 pub const RECONCILING: &str = "Reconciling";
 /// The user has to act before the work can go on (present only while true).

@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
 
 use super::problem::{Problem, Request, classify};
+use super::terminal::quoted;
 use crate::api::duration::parse_duration;
 
 /// Options for the Kubernetes cluster and the namespace.
@@ -48,6 +49,14 @@ impl Options {
         let address = config.cluster_url.to_string().trim_end_matches('/').to_owned();
         let client = kube::Client::try_from(config).context("the kubeconfig cannot be used")?;
         Ok(Host { client, namespace, address, timeout: self.timeout })
+    }
+
+    /// The flags that lead another command to the same Kubernetes cluster and namespace.
+    pub(super) fn arguments(&self, host: &Host) -> String {
+        let context = self.context.as_ref().map(|context| format!(" --context={}", quoted(context)));
+        let file =
+            self.kubeconfig.as_ref().map(|file| format!(" --kubeconfig={}", quoted(&file.to_string_lossy())));
+        format!("-n {}{}{}", host.namespace, context.unwrap_or_default(), file.unwrap_or_default())
     }
 
     async fn config(&self) -> Result<Config, Problem> {

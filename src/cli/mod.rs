@@ -19,6 +19,7 @@ mod problem;
 mod reach;
 mod replace;
 mod restart;
+mod restore;
 mod restore_keys;
 mod status;
 mod terminal;
@@ -73,6 +74,9 @@ enum Command {
         after_help = "Exit codes: 0 no key differs, 1 some differ, 2 failed, 3 wrong usage, 4 forbidden, 5 timed out."
     )]
     Diff(restore_keys::Sides),
+    /// Put a backup in the place of an EtcdCluster's data, also when its quorum is lost.
+    #[command(after_help = EXIT_CODES)]
+    Restore(restore::Arguments),
     /// Bring keys back from a snapshot, such as a prefix that was deleted.
     #[command(after_help = EXIT_CODES)]
     RestoreKeys(restore_keys::Arguments),
@@ -202,6 +206,7 @@ fn run(arguments: Arguments) -> anyhow::Result<Exit> {
             Command::Backup(arguments) => backup::execute(arguments).await,
             Command::Backups(cluster) => cluster.list().await,
             Command::Diff(sides) => diff::execute(sides).await,
+            Command::Restore(arguments) => restore::execute(arguments).await,
             Command::RestoreKeys(arguments) => restore_keys::execute(arguments).await,
             Command::Crds(arguments) => crds::execute(&arguments),
             Command::Mirror(arguments) => mirror::execute(*arguments).await,

@@ -73,7 +73,7 @@ pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 }
 
 /// UIDs of the members' Pods, by name.
-async fn pods(host: &Host, cluster: &str) -> anyhow::Result<BTreeMap<String, String>> {
+pub(super) async fn pods(host: &Host, cluster: &str) -> anyhow::Result<BTreeMap<String, String>> {
     let api: Api<Pod> = Api::namespaced(host.client.clone(), &host.namespace);
     let request = Request { verb: "list", resource: "pods", name: None, namespace: Some(&host.namespace) };
     let selected = ListParams::default().labels(&format!("{}={cluster},{}", names::CLUSTER, names::MEMBER));

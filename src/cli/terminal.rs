@@ -68,6 +68,14 @@ pub(super) fn complain(text: &str) {
     drop(written);
 }
 
+/// A word of a command that the user copies into a shell.
+pub(super) fn quoted(word: &str) -> String {
+    if word.chars().all(|one| one.is_ascii_alphanumeric() || "-_./:@".contains(one)) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
 /// Shows how far long work is, in one line of standard error, if that is a terminal.
 pub(super) struct Progress {
     what: &'static str,

@@ -319,12 +319,24 @@ async fn a_quorum_that_is_lost_for_good_is_replaced_by_the_data_of_the_last_memb
         })
         .await;
         println!("{said}");
-        story.patch(json!({"state": "Hibernated"})).await;
-        for member in &members {
-            eventually("no member runs", async || story.pod(member).await.is_none().then_some(())).await;
+        let restore = ["restore", "main", "-n", &story.namespace];
+        let generation = story.cluster_named("main").await.metadata.generation;
+        let (code, _, wrong) = quorate(&[restore.as_slice(), &["--gives-up=1"]].concat());
+        assert!(code == Some(3) && wrong.contains("1 is not the cluster ID of main"), "{wrong}");
+        let (code, plan, wrong) = quorate(&restore);
+        println!("{plan}{wrong}");
+        assert!(
+            code == Some(0) && plan.contains(&format!(".unproven.db --gives-up={first}")),
+            "{plan}{wrong}"
+        );
+        assert_eq!(story.cluster_named("main").await.metadata.generation, generation);
+        // The command that the plan ends with. The second run finds its work done.
+        let command: Vec<&str> = plan.lines().last().unwrap().split_whitespace().skip(2).collect();
+        for words in ["main serves, restored from", "was given up already"] {
+            let (code, said, wrong) = quorate(&command);
+            assert!(code == Some(0) && said.contains(words), "{said}{wrong}");
         }
-        let from = json!({"store": {"claimName": "main-backups"}, "givesUp": first});
-        story.patch(json!({"state": "Running", "replicas": 3, "startFrom": from})).await;
+        story.patch(json!({"replicas": 3})).await;
         let status = eventually("three members serve", async || {
             let status = story.status().await;
             (status.summary.as_deref() == Some("Healthy") && status.ready.as_deref() == Some("3/3"))

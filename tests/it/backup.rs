@@ -14,7 +14,7 @@ use quorate::backup::store::{Store, StoreError};
 use quorate::etcd::connect::Address;
 use quorate::etcd::survey::hashes;
 use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::{MINORS, until};
+use quorate_pair::programs::{MINORS, Running, own_addresses, program, until};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
@@ -135,6 +135,45 @@ async fn the_last_member_still_gives_its_data_and_etcds_own_program_restores_the
     assert!(said.contains("No member reads with quorum, so the last writes may be missing"), "{said}");
     etcd.restore(file.to_str().unwrap(), &[]).await;
     assert_eq!(etcd.held("").await, before);
+}
+
+#[tokio::test]
+async fn the_commands_of_the_manual_open_a_backup_without_quorate() {
+    let (_, section) = include_str!("../../docs/backup.md").split_once("\n## Without Quorate\n").unwrap();
+    let lines: Vec<&str> = section.split("```").nth(1).unwrap().lines().skip(1).collect();
+    let (server, steps) = lines.split_last().unwrap();
+    for minor in MINORS {
+        let etcd = Etcd::start(Settings::of(minor)).await;
+        etcd.client().await.put("/app/key", "saved", None).await.unwrap();
+        let folder = TempDir::new().unwrap();
+        let (code, said) = save(&etcd, &folder.path().join("main.db"));
+        assert_eq!(code, Some(0), "{minor}: {said}");
+        let command = |line: &str| {
+            let mut words = line.split_whitespace();
+            let mut command = Command::new(program(minor, words.next().unwrap()));
+            command.args(words).current_dir(folder.path());
+            command
+        };
+        for &step in steps {
+            let (code, said) = run(&mut command(step));
+            assert_eq!(code, Some(0), "{minor}: {step}: {said}");
+        }
+        // Another program may have etcd's usual ports.
+        let [clients, peers] = own_addresses().map(|address| format!("http://{address}"));
+        let _restored = Running::start(
+            command(server)
+                .env("ETCD_LISTEN_CLIENT_URLS", &clients)
+                .env("ETCD_ADVERTISE_CLIENT_URLS", &clients)
+                .env("ETCD_LISTEN_PEER_URLS", &peers)
+                .env("ETCD_LOG_LEVEL", "error"),
+        );
+        until("the restored etcd serves the key", async || {
+            let Ok(mut client) = etcd_client::Client::connect([&clients], None).await else { return false };
+            let found = client.get("/app/key", None).await;
+            found.is_ok_and(|found| found.kvs().iter().any(|one| one.value() == b"saved"))
+        })
+        .await;
+    }
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ use kube::api::{Api, DeleteParams, LogParams, PostParams};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::api::backup::BackupStore;
 use crate::cli::connect::{Host, Options};
 use crate::cli::problem::{Problem, Request, sentences};
 use crate::cli::{Exit, status, terminal};
@@ -63,6 +64,11 @@ impl Named {
 }
 
 impl Choice {
+    /// The same choice for another command.
+    pub(in crate::cli) fn argument(&self) -> Option<String> {
+        self.schedule.as_ref().map(|name| format!("--schedule={name}"))
+    }
+
     pub(in crate::cli) async fn find(&self, connection: &Options, cluster: &str) -> anyhow::Result<Schedule> {
         let host = connection.open().await?;
         let all = status::backups::schedules(&host, cluster).await?;
@@ -82,6 +88,10 @@ impl Choice {
 }
 
 impl Schedule {
+    pub(in crate::cli) fn store(&self) -> &BackupStore {
+        &self.task.store
+    }
+
     /// Runs a command that also talks to the members.
     pub(in crate::cli) async fn run_with_etcd(
         &self,
@@ -95,10 +105,20 @@ impl Schedule {
 
     /// Runs `quorate VERB STORE FLAGS`, prints its output and returns its exit code.
     async fn run(&self, verb: &[&str], flags: Vec<String>) -> anyhow::Result<Exit> {
+        Ok(self.run_on(verb, None, flags).await?.0)
+    }
+
+    /// The same for the store or one file in it. Also returns the last line of the output.
+    pub(in crate::cli) async fn run_on(
+        &self,
+        verb: &[&str],
+        file: Option<&str>,
+        flags: Vec<String>,
+    ) -> anyhow::Result<(Exit, String)> {
         let Self { host, task } = self;
         let verb = verb.iter().map(|word| (*word).to_owned());
         let arguments: Vec<String> =
-            verb.chain(access(&task.store, None, true).arguments).chain(flags).collect();
+            verb.chain(access(&task.store, file, true).arguments).chain(flags).collect();
         let jobs: Api<CronJob> = Api::namespaced(host.client.clone(), &host.namespace);
         let job = host
             .call(self.request("get", "cronjobs.batch", Some(&task.name)), jobs.get_opt(&task.name))
@@ -135,15 +155,16 @@ impl Schedule {
         exit
     }
 
-    async fn show(&self, name: &str) -> anyhow::Result<Exit> {
+    async fn show(&self, name: &str) -> anyhow::Result<(Exit, String)> {
         self.wait(name, "start", |pod| (pod.status.as_ref()?.phase.as_deref()? != "Pending").then_some(()))
             .await?;
         let (pods, all) = (self.pods(), LogParams { follow: true, ..LogParams::default() });
         let log =
             self.host.call(self.request("get", "pods/log", Some(name)), pods.log_stream(name, &all)).await?;
-        let mut lines = log.lines();
+        let (mut lines, mut last) = (log.lines(), String::new());
         while let Some(line) = lines.try_next().await.context("the output of the Pod was cut")? {
             terminal::print(&format!("{line}\n"))?;
+            last = line;
         }
         let end =
             |pod: &Pod| pod.status.as_ref()?.container_statuses.as_ref()?.first()?.state.clone()?.terminated;
@@ -151,7 +172,7 @@ impl Schedule {
         // Higher codes are signals, and the command has said nothing of them.
         let own = u8::try_from(end.exit_code).ok().filter(|code| *code < 128);
         let killed = || format!("the Pod {name} was killed ({})", end.reason.clone().unwrap_or_default());
-        Ok(Exit::Program(own.ok_or_else(|| Problem::Other(killed()))?))
+        Ok((Exit::Program(own.ok_or_else(|| Problem::Other(killed()))?), last))
     }
 
     /// Waits until the Pod shows something, and says what holds it up.

@@ -186,6 +186,21 @@ mod tests {
     }
 
     #[test]
+    fn only_a_drill_says_whether_a_backup_is_proven() {
+        let proven = |days, seconds, problem: Option<&str>| {
+            let drill = Drill { time: at(0).to_string(), seconds, problem: problem.map(str::to_owned) };
+            let before = BackupStatus { drill: Some(drill), ..BackupStatus::default() };
+            let after = super::super::status::status(&before, &task(days), &Observed::default(), None, at(1));
+            after.conditions.into_iter().find(|one| one.type_ == "BackupProven")
+        };
+        let good = proven(Some(7), Some(12), None).unwrap();
+        assert!(good.status == "True" && good.message.ends_with("in 12 s."), "{good:?}");
+        let bad = proven(Some(7), None, Some("it is damaged")).unwrap();
+        assert!(bad.status == "False" && bad.reason == "RestoreFailed", "{bad:?}");
+        assert_eq!(proven(None, Some(12), None), None);
+    }
+
+    #[test]
     fn a_backup_that_cannot_be_restored_is_told_and_tried_again_after_an_hour() {
         let ended = json!({"phase": "Failed", "initContainerStatuses": [{
             "name": "restore", "ready": false, "restartCount": 0, "image": "", "imageID": "",

@@ -6,7 +6,7 @@ use super::drill;
 use super::observed::{End, Observed};
 use super::task::Task;
 use crate::api::backup::{BackupMade, BackupStatus, BackupWindow, Drill};
-use crate::api::condition::{self, PAUSED, READY, RECONCILING, STALLED, Statement, headline};
+use crate::api::condition::{self, BACKUP_PROVEN, PAUSED, READY, RECONCILING, STALLED, Statement, headline};
 use crate::api::quantity::format_bytes;
 use crate::api::reason::Reason;
 use crate::backup::ways::Window;
@@ -81,10 +81,7 @@ fn told(status: &BackupStatus, task: &Task, observed: &Observed, now: Timestamp)
             ),
         ),
         Some(_) | None if let Some(why) = status.drill.as_ref().and_then(|drill| drill.problem.as_ref()) => {
-            let why = why.trim_end_matches('.');
-            let message =
-                format!("The newest backup could not be restored as a test: {why}. It is tried again.");
-            (Reason::RestoreFailed, message)
+            not_restored(why)
         }
         Some(_) | None if status.last.is_some() => {
             let last = status.last.clone().unwrap_or_default();
@@ -117,6 +114,24 @@ fn told(status: &BackupStatus, task: &Task, observed: &Observed, now: Timestamp)
     }
 }
 
+fn not_restored(why: &str) -> Finding {
+    let why = why.trim_end_matches('.');
+    (
+        Reason::RestoreFailed,
+        format!("The newest backup could not be restored as a test: {why}. It is tried again."),
+    )
+}
+
+/// What the last drill has shown.
+fn proven(drill: &Drill) -> Statement {
+    let restored = || {
+        let seconds = drill.seconds.unwrap_or_default();
+        (Reason::BackupDone, format!("At {} a backup was restored as a test, in {seconds} s.", drill.time))
+    };
+    let (reason, message) = drill.problem.as_deref().map_or_else(restored, not_restored);
+    Statement { type_: BACKUP_PROVEN, status: drill.problem.is_none(), reason, message }
+}
+
 fn tell(
     after: &mut BackupStatus,
     before: &BackupStatus,
@@ -125,7 +140,7 @@ fn tell(
     now: Timestamp,
 ) {
     let say = |type_, status| Statement { type_, status, reason, message: message.clone() };
-    let statements = if reason == Reason::BackupDone {
+    let mut statements = if reason == Reason::BackupDone {
         vec![say(READY, true)]
     } else {
         let is = |other| reason == other;
@@ -138,6 +153,7 @@ fn tell(
         };
         vec![say(what, true), say(READY, false)]
     };
+    statements.extend(after.drill.as_ref().map(proven));
     let worst = statements.first();
     (after.reason, after.summary) = {
         let (reason, summary) = headline(worst);

@@ -1,0 +1,438 @@
+//! `restore`: puts a backup in the place of a cluster's data, by the edits of the spec that a user could make.
+//!
+//! **Invariant:** nothing changes before the backup was checked and the user has named the ID of the present data. All progress is
+//! in the EtcdCluster, so the same command goes on after an interruption.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use kube::ResourceExt as _;
+use kube::api::{Api, ListParams, Patch, PatchParams};
+use serde_json::{Value, json};
+
+use super::backup::schedule::Choice;
+use super::backup::when::When;
+use super::connect::{Host, Options, positive};
+use super::problem::{self, Problem, Request};
+use super::terminal::quoted;
+use super::{Exit, restart, status, terminal};
+use crate::api::backup::{BackupStore, StartFrom};
+use crate::api::cluster::{ClusterState, OnDelete};
+use crate::api::condition::{READY, is_true};
+use crate::api::reason::Reason;
+use crate::api::{EtcdCluster, EtcdClusterStatus, EtcdMirror};
+
+/// Time between two looks at the cluster.
+const LOOK: Duration = Duration::from_millis(500);
+/// The members may take so long to stop.
+const STOPPING: Duration = Duration::from_mins(10);
+
+/// Arguments of `restore`.
+#[derive(clap::Args, Debug)]
+pub(super) struct Arguments {
+    /// Name of the EtcdCluster.
+    #[arg(value_name = "NAME")]
+    name: String,
+    #[command(flatten)]
+    when: When,
+    /// File name of the backup, as `backups` shows it. Default: the newest one.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["at", "revision"], value_parser = file_name)]
+    file: Option<String>,
+    /// The cluster's present ID, as your word that its data may go. Without this, the command only checks the backup and shows
+    /// the plan.
+    #[arg(long, value_name = "CLUSTER_ID")]
+    gives_up: Option<String>,
+    /// How long to wait until the restored cluster serves.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive)]
+    wait: Duration,
+    #[command(flatten)]
+    choice: Choice,
+    #[command(flatten)]
+    connection: Options,
+}
+
+/// One run of the command.
+struct Restore {
+    arguments: Arguments,
+    host: Host,
+    /// The cluster as the command has found it.
+    found: EtcdCluster,
+}
+
+/// Checks the backup and shows the plan. With `--gives-up` it returns when the restored cluster serves.
+pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+    let host = arguments.connection.open().await?;
+    let found = status::understand(&status::get(&host, &arguments.name).await?)?;
+    Restore { arguments, host, found }.run().await
+}
+
+impl Restore {
+    async fn run(&self) -> anyhow::Result<Exit> {
+        let Arguments { name, gives_up, choice, .. } = &self.arguments;
+        if self.found.spec.paused {
+            return Err(Problem::Other(format!("{name} is paused: set spec.paused to false first")).into());
+        }
+        if let Some(given) = gives_up.as_deref().filter(|given| id(&self.found) != Some(*given)) {
+            return self.go_on(given).await;
+        }
+        let present = id(&self.found).with_context(|| {
+            format!("{name} has no cluster ID yet, so it has no data to give up: see `kubectl quorate status {name}`")
+        })?;
+        let (from, contents) = self.check(present).await?;
+        terminal::print(&plan(&self.found, &from, &contents, &self.mirrors().await))?;
+        if gives_up.is_some() {
+            return self.finish(&from).await;
+        }
+        let flags =
+            [pin(&from), Some(format!("--gives-up={present}")), choice.argument(), Some(self.place())];
+        let flags = flags.into_iter().flatten().collect::<Vec<_>>().join(" ");
+        terminal::print(&format!(
+            "Nothing was changed. To go on:\n  kubectl quorate restore {name} {flags}\n"
+        ))?;
+        Ok(Exit::Done)
+    }
+
+    /// An ID that the cluster does not have is right only if an earlier run has given it up for the same backup.
+    async fn go_on(&self, given: &str) -> anyhow::Result<Exit> {
+        let Arguments { name, file, when, .. } = &self.arguments;
+        let from = requested(&self.found).filter(|from| from.gives_up.as_deref() == Some(given));
+        let from = from.ok_or_else(|| wrong_id(name, given))?;
+        let asked = when.argument()?.or_else(|| file.as_deref().map(file_flag));
+        // Only the store knows the revision of a time.
+        if asked.is_some() && asked != pin(from) && self.check(given).await?.0 != *from {
+            return Err(wrong_id(name, given).into());
+        }
+        terminal::print(&format!("{given} was given up already, for {}.\n", backup(from)))?;
+        self.finish(from).await
+    }
+
+    /// Fetches the backup as a member would. Returns the `startFrom` for exactly this backup, and what it holds.
+    async fn check(&self, gives_up: &str) -> anyhow::Result<(StartFrom, String)> {
+        let Arguments { name, file, when, choice, connection, .. } = &self.arguments;
+        let moment = when.argument()?;
+        let by_revision = moment.is_some();
+        let schedule = choice.find(connection, name).await?;
+        // During an upgrade by several minor versions, the spec is ahead of the members.
+        let version = self.found.status.as_ref().and_then(|status| status.version.as_ref());
+        let version = version.map_or(&self.found.spec.version, |version| &version.resolved);
+        let flags =
+            ["/tmp/checked.db".to_owned(), format!("--for={version}")].into_iter().chain(moment).collect();
+        terminal::print("First the backup is fetched and checked, in a Pod of its own.\n")?;
+        let (exit, line) = schedule.run_on(&["backup", "fetch"], file.as_deref(), flags).await?;
+        anyhow::ensure!(exit == Exit::Program(0), "the backup cannot be restored, and nothing was changed");
+        checked(&line, schedule.store(), by_revision, gives_up).context(
+            "the answer of the Pod cannot be read; use kubectl quorate in the version of the operator",
+        )
+    }
+
+    /// The EtcdMirrors that use the cluster, in words. A missing right to list them does not hold up a restore.
+    async fn mirrors(&self) -> String {
+        let Host { client, namespace, timeout, .. } = &self.host;
+        let everywhere = (Api::<EtcdMirror>::all(client.clone()), "");
+        let here = (Api::namespaced(client.clone(), namespace), " (other namespaces cannot be listed)");
+        for (api, limit) in [everywhere, here] {
+            let all = ListParams::default();
+            let Ok(Ok(found)) = tokio::time::timeout(*timeout, api.list(&all)).await else { continue };
+            let names = found.items.iter().filter_map(|mirror| {
+                let home = mirror.namespace()?;
+                let mut clusters = mirror.spec.sites.iter().filter_map(|site| site.cluster_ref.as_ref());
+                clusters
+                    .any(|one| {
+                        one.name == self.arguments.name
+                            && one.namespace.as_ref().unwrap_or(&home) == namespace
+                    })
+                    .then(|| format!("{home}/{}", mirror.name_any()))
+            });
+            let names = names.collect::<Vec<_>>().join(", ");
+            return if names.is_empty() {
+                format!("none{limit}")
+            } else {
+                format!("{names}{limit}: look at their status afterwards, since the cluster ID changes")
+            };
+        }
+        "not known, because EtcdMirrors cannot be listed".to_owned()
+    }
+
+    /// Restores, and after any failure says where that leaves the cluster.
+    async fn finish(&self, from: &StartFrom) -> anyhow::Result<Exit> {
+        let restored = tokio::select! {
+            restored = self.restore(from) => restored,
+            _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("the command was interrupted")),
+        };
+        match restored {
+            Ok(cluster) => {
+                let (name, new, backup) =
+                    (cluster.name_any(), id(&cluster).unwrap_or_default(), backup(from));
+                terminal::print(&format!(
+                    "{name} serves, restored from {backup}. Its cluster ID is {new}.\n"
+                ))?;
+                Ok(Exit::Done)
+            }
+            Err(error) => {
+                terminal::complain(&problem::sentences(&error));
+                let now = self.cluster().await.ok();
+                terminal::complain(&way_back(&self.arguments.name, now.as_ref(), from, &self.place()));
+                Ok(problem::exit(&error))
+            }
+        }
+    }
+
+    async fn restore(&self, from: &StartFrom) -> anyhow::Result<EtcdCluster> {
+        let Arguments { name, wait, .. } = &self.arguments;
+        // The check may have taken minutes.
+        let runs = !restart::pods(&self.host, name).await?.is_empty();
+        let cluster = self.cluster().await?;
+        let has_former_data = id(&cluster) == from.gives_up.as_deref();
+        if requested(&cluster) != Some(from) || (has_former_data && runs) {
+            anyhow::ensure!(has_former_data, "the cluster ID of {name} has changed meanwhile");
+            self.patch(&json!({"state": "Hibernated"})).await?;
+            self.follow("the members have not stopped", STOPPING.min(*wait), sleeps).await?;
+            self.patch(&waking(from)).await?;
+        }
+        self.follow("the restore has not ended", *wait, |cluster, _| serves(cluster, from)).await
+    }
+
+    /// Tells each new summary until the cluster has reached a state. `reached` is also told whether a member has a Pod.
+    async fn follow(
+        &self,
+        late: &str,
+        longest: Duration,
+        reached: impl Fn(&EtcdCluster, bool) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<EtcdCluster> {
+        let (begun, mut told) = (Instant::now(), String::new());
+        while begun.elapsed() < longest {
+            let cluster = self.cluster().await?;
+            let runs = !restart::pods(&self.host, &self.arguments.name).await?.is_empty();
+            if reached(&cluster, runs)? {
+                return Ok(cluster);
+            }
+            let summary = current(&cluster).and_then(|status| status.summary.clone());
+            if let Some(summary) = summary.filter(|summary| *summary != told) {
+                // Not on standard output: a closed pipe must not leave the cluster asleep.
+                terminal::complain(&summary);
+                told = summary;
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+        Err(Problem::Late(format!("{late} in {} s", longest.as_secs())).into())
+    }
+
+    async fn cluster(&self) -> anyhow::Result<EtcdCluster> {
+        let name = &self.arguments.name;
+        let cluster = status::understand(&status::get(&self.host, name).await?)?;
+        anyhow::ensure!(cluster.uid() == self.found.uid(), "{name} was deleted and created anew meanwhile");
+        Ok(cluster)
+    }
+
+    async fn patch(&self, spec: &Value) -> Result<(), Problem> {
+        let (host, name) = (&self.host, self.arguments.name.as_str());
+        let api: Api<EtcdCluster> = Api::namespaced(host.client.clone(), &host.namespace);
+        let patch = Patch::Merge(json!({"metadata": {"uid": self.found.uid()}, "spec": spec}));
+        let request = Request {
+            verb: "patch",
+            resource: status::RESOURCE,
+            name: Some(name),
+            namespace: Some(&host.namespace),
+        };
+        host.call(request, api.patch(name, &PatchParams::default(), &patch)).await?;
+        Ok(())
+    }
+
+    fn place(&self) -> String {
+        self.arguments.connection.arguments(&self.host)
+    }
+}
+
+fn file_name(text: &str) -> Result<String, String> {
+    if text.contains('/') || !text.ends_with(crate::backup::series::END) {
+        return Err("give a file name without a folder, as `kubectl quorate backups` shows it".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
+fn wrong_id(name: &str, given: &str) -> Problem {
+    Problem::Usage(format!(
+        "{given} is not the cluster ID of {name}, so nothing was changed: leave --gives-up out to see the plan"
+    ))
+}
+
+fn id(cluster: &EtcdCluster) -> Option<&str> {
+    cluster.status.as_ref()?.cluster_id.as_deref()
+}
+
+/// The status, unless it tells of an earlier spec.
+fn current(cluster: &EtcdCluster) -> Option<&EtcdClusterStatus> {
+    cluster.status.as_ref().filter(|status| status.observed_generation == cluster.metadata.generation)
+}
+
+/// The backup on which the operator may act.
+fn requested(cluster: &EtcdCluster) -> Option<&StartFrom> {
+    cluster.spec.start_from.as_ref().filter(|_| cluster.spec.state == ClusterState::Running)
+}
+
+/// Reads the last line of `backup fetch`. A time becomes a revision, because later changes in the store may give it another one.
+fn checked(
+    line: &str,
+    store: &BackupStore,
+    by_revision: bool,
+    gives_up: &str,
+) -> Option<(StartFrom, String)> {
+    let (what, contents) = line.rsplit_once(": whole. ")?;
+    let (file, revision) = if by_revision {
+        (None, Some(what.strip_prefix("Revision ")?.split_once(',')?.0.parse::<i64>().ok()?))
+    } else {
+        (Some(what.rsplit_once('/')?.1.to_owned()), None)
+    };
+    let gives_up = Some(gives_up.to_owned());
+    Some((StartFrom { store: store.clone(), file, revision, time: None, gives_up }, contents.to_owned()))
+}
+
+fn file_flag(file: &str) -> String {
+    format!("--file={}", quoted(file))
+}
+
+/// The flag that names this backup.
+fn pin(from: &StartFrom) -> Option<String> {
+    from.file
+        .as_deref()
+        .map(file_flag)
+        .or_else(|| from.revision.map(|revision| format!("--revision={revision}")))
+}
+
+fn backup(from: &StartFrom) -> String {
+    let revision = from.revision.map(|revision| format!("revision {revision}"));
+    from.file.clone().or(revision).unwrap_or_else(|| "the backup of spec.startFrom".to_owned())
+}
+
+fn plan(cluster: &EtcdCluster, from: &StartFrom, contents: &str, mirrors: &str) -> String {
+    let (name, present, backup) = (cluster.name_any(), id(cluster).unwrap_or_default(), backup(from));
+    let revision = cluster.status.as_ref().and_then(|status| status.revision);
+    let revision = revision.map(|revision| format!(", last seen at revision {revision}")).unwrap_or_default();
+    let unproven = if backup.contains(".unproven.") { " No other member has compared it." } else { "" };
+    let kept = if cluster.spec.storage.on_delete == OnDelete::Delete { " for seven days" } else { "" };
+    format!(
+        "\nBackup    {backup}. {contents}{unproven}\n\
+         Given up  the data of {name}: cluster ID {present}{revision}\n\
+         Volumes   those with the present data are kept{kept}\n\
+         Clients   get no answer until the backup is restored, because all members stop\n\
+         Mirrors   {mirrors}\n\
+         GitOps    suspend it for {name}: it must not revert spec.state or spec.startFrom meanwhile\n\n"
+    )
+}
+
+/// The edit that begins the restore. Its nulls remove what an earlier `startFrom` has left.
+fn waking(from: &StartFrom) -> Value {
+    let StartFrom { store: BackupStore { url, secret_ref, claim_name }, file, revision, time, gives_up } =
+        from;
+    json!({"state": "Running", "startFrom": {
+        "store": {"url": url, "secretRef": secret_ref, "claimName": claim_name},
+        "file": file, "revision": revision, "time": time, "givesUp": gives_up,
+    }})
+}
+
+fn sleeps(cluster: &EtcdCluster, runs: bool) -> anyhow::Result<bool> {
+    let is_kept = cluster.spec.state == ClusterState::Hibernated;
+    anyhow::ensure!(is_kept, "spec.state was set back meanwhile, perhaps by a GitOps tool");
+    Ok(!runs && current(cluster).is_some())
+}
+
+fn serves(cluster: &EtcdCluster, from: &StartFrom) -> anyhow::Result<bool> {
+    let is_kept = requested(cluster) == Some(from);
+    anyhow::ensure!(is_kept, "spec.state or spec.startFrom was changed meanwhile, perhaps by a GitOps tool");
+    let Some(status) = current(cluster) else { return Ok(false) };
+    let failures = [Reason::RestoreFailed, Reason::InvalidSpec].map(|reason| reason.to_string());
+    if let Some(failure) = status.conditions.iter().find(|one| failures.contains(&one.reason)) {
+        anyhow::bail!("{}: {}", failure.reason, failure.message);
+    }
+    Ok(status.cluster_id.is_some()
+        && status.cluster_id != from.gives_up
+        && is_true(&status.conditions, READY))
+}
+
+/// The state after a failure, and the command that wakes the cluster with its former data while there is one.
+fn way_back(name: &str, cluster: Option<&EtcdCluster>, from: &StartFrom, place: &str) -> String {
+    let summary = cluster.and_then(|cluster| cluster.status.as_ref()?.summary.as_deref());
+    let state = format!("State of {name}: {}\n", summary.unwrap_or("not known"));
+    let limit = match cluster.and_then(id) {
+        Some(now) if from.gives_up.as_deref() == Some(now) => "It still has its data, and this",
+        Some(now) => {
+            return format!(
+                "{state}It has the new cluster ID {now} already. See:\n  kubectl quorate status {name} {place}"
+            );
+        }
+        None => "Unless a new member has begun to restore the backup, this",
+    };
+    let patch = r#"{"spec":{"state":"Running","startFrom":null}}"#;
+    format!(
+        "{state}{limit} wakes the cluster as it was:\n  kubectl patch etcdclusters.quorate.dev {name} {place} --type=merge -p '{patch}'\n\
+         To go on with the restore instead, repeat your command."
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(what: &str, by_revision: bool) -> StartFrom {
+        let store = BackupStore { claim_name: Some("backups".to_owned()), ..BackupStore::default() };
+        checked(&format!("{what}: whole. Revision 7, 3 keys, 20Ki."), &store, by_revision, "a1").unwrap().0
+    }
+
+    fn from() -> StartFrom {
+        read("/backups/main.db", false)
+    }
+
+    fn cluster(id: Option<&str>, condition: &str, reason: &str) -> EtcdCluster {
+        serde_json::from_value(json!({
+            "apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster",
+            "metadata": {"name": "main", "generation": 3}, "spec": {"startFrom": from()},
+            "status": {"observedGeneration": 3, "clusterID": id, "revision": 9, "conditions": [{
+                "type": condition, "status": "True", "reason": reason, "message": "Why.",
+                "lastTransitionTime": "2026-12-24T03:00:00Z",
+            }]},
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn the_newest_backup_is_pinned_by_its_file_and_a_time_by_its_revision() {
+        assert_eq!(pin(&from()).unwrap(), "--file=main.db");
+        assert_eq!(pin(&read("s3://b/it's.db", false)).unwrap(), r"--file='it'\''s.db'");
+        let moment = read("Revision 7, the last one that is kept, from /backups/main.db", true);
+        assert_eq!(pin(&moment).unwrap(), "--revision=7");
+        assert_eq!(checked("other words", &BackupStore::default(), false, "a1"), None);
+    }
+
+    #[test]
+    fn no_field_of_an_earlier_start_stays() {
+        let patch = waking(&from());
+        for field in ["revision", "time", "store/url", "store/secretRef"] {
+            assert_eq!(patch.pointer(&format!("/startFrom/{field}")), Some(&Value::Null), "{field}");
+        }
+        assert_eq!(serde_json::from_value::<StartFrom>(patch["startFrom"].clone()).unwrap(), from());
+    }
+
+    #[test]
+    fn a_restore_is_done_when_another_cluster_is_ready() {
+        for (id, done) in [(Some("a1"), false), (None, false), (Some("b2"), true)] {
+            assert_eq!(serves(&cluster(id, READY, "Healthy"), &from()).unwrap(), done);
+        }
+        let mut failed = cluster(Some("a1"), "Stalled", "RestoreFailed");
+        assert_eq!(serves(&failed, &from()).unwrap_err().to_string(), "RestoreFailed: Why.");
+        failed.metadata.generation = Some(4);
+        assert!(!serves(&failed, &from()).unwrap(), "that is the failure of an earlier spec");
+        failed.spec.start_from = None;
+        assert!(
+            serves(&failed, &from()).is_err() && sleeps(&failed, false).is_err(),
+            "the spec was reverted"
+        );
+    }
+
+    #[test]
+    fn the_way_back_is_offered_until_the_cluster_has_a_new_id() {
+        for (id, offered) in [(Some("a1"), true), (None, true), (Some("b2"), false)] {
+            let said = way_back("main", Some(&cluster(id, "Stalled", "RestoreFailed")), &from(), "-n prod");
+            assert_eq!(said.contains("main -n prod --type=merge"), offered, "{said}");
+        }
+    }
+}
