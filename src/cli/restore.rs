@@ -185,9 +185,9 @@ impl Restore {
         let has_former_data = id(&cluster) == from.gives_up.as_deref();
         if requested(&cluster) != Some(from) || (has_former_data && runs) {
             anyhow::ensure!(has_former_data, "the cluster ID of {name} has changed meanwhile");
-            self.patch(&json!({"state": "Hibernated"})).await?;
+            self.patch(&edit("Hibernated", from)).await?;
             self.follow("the members have not stopped", STOPPING.min(*wait), sleeps).await?;
-            self.patch(&waking(from)).await?;
+            self.patch(&edit("Running", from)).await?;
         }
         self.follow("the restore has not ended", *wait, |cluster, _| serves(cluster, from)).await
     }
@@ -320,11 +320,11 @@ fn plan(cluster: &EtcdCluster, from: &StartFrom, contents: &str, mirrors: &str) 
     )
 }
 
-/// The edit that begins the restore. Its nulls remove what an earlier `startFrom` has left.
-fn waking(from: &StartFrom) -> Value {
+/// An edit of the spec. Its nulls remove what an earlier `startFrom` has left.
+fn edit(state: &str, from: &StartFrom) -> Value {
     let StartFrom { store: BackupStore { url, secret_ref, claim_name }, file, revision, time, gives_up } =
         from;
-    json!({"state": "Running", "startFrom": {
+    json!({"state": state, "startFrom": {
         "store": {"url": url, "secretRef": secret_ref, "claimName": claim_name},
         "file": file, "revision": revision, "time": time, "givesUp": gives_up,
     }})
@@ -405,7 +405,7 @@ mod tests {
 
     #[test]
     fn no_field_of_an_earlier_start_stays() {
-        let patch = waking(&from());
+        let patch = edit("Running", &from());
         for field in ["revision", "time", "store/url", "store/secretRef"] {
             assert_eq!(patch.pointer(&format!("/startFrom/{field}")), Some(&Value::Null), "{field}");
         }

@@ -33,6 +33,8 @@ pub(crate) enum Act {
     NoImage(bool),
     /// Stops all members, or lets them run again.
     Asleep(bool),
+    /// Stops all members for a backup in the place of their data.
+    GiveUp,
     /// Gives the data of a sleeping cluster up for a backup, and wakes it.
     BeginAgain,
     /// Makes the backup unreadable, or readable again.
@@ -175,6 +177,7 @@ impl fmt::Display for Act {
             Self::Version(version) => write!(formatter, "version {version}"),
             Self::Memory(memory) => write!(formatter, "memory {memory}"),
             Self::Asleep(on) => formatter.write_str(if *on { "asleep" } else { "awake" }),
+            Self::GiveUp => formatter.write_str("give-up"),
             Self::BeginAgain => formatter.write_str("begin-again"),
             Self::LoseBackup(on) => formatter.write_str(if *on { "lose-backup" } else { "find-backup" }),
             Self::NoBackup => formatter.write_str("no-backup"),
@@ -273,6 +276,7 @@ impl Act {
             "memory" => Self::Memory(one_of(1, &MEMORY)?),
             "asleep" => Self::Asleep(true),
             "awake" => Self::Asleep(false),
+            "give-up" => Self::GiveUp,
             "begin-again" => Self::BeginAgain,
             "lose-backup" => Self::LoseBackup(true),
             "find-backup" => Self::LoseBackup(false),
@@ -422,6 +426,13 @@ fn storage(world: &mut World, field: &str, value: &str) {
     world.api.change(&key("EtcdCluster", CLUSTER), |object| object["spec"]["storage"][field] = json!(value));
 }
 
+fn give_up(world: &mut World) {
+    let Some(id) = world.cluster().and_then(|cluster| text(cluster, "/status/clusterID")) else { return };
+    world.witness.slept = true;
+    spec(world, "state", json!("Hibernated"));
+    spec(world, "startFrom", json!({"store": {"claimName": "backups"}, "givesUp": id}));
+}
+
 fn begin_again(world: &mut World) {
     let Some(cluster) = world.cluster().cloned() else { return };
     let sleeps = cluster["spec"]["state"] == "Hibernated" && world.api.all("Pod").next().is_none();
@@ -497,6 +508,7 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
             world.witness.slept |= on;
             spec(world, "state", json!(if *on { "Hibernated" } else { "Running" }));
         }
+        Act::GiveUp => give_up(world),
         Act::BeginAgain => begin_again(world),
         Act::LoseBackup(on) => world.backup_is_lost = *on,
         Act::NoBackup => {

@@ -4,7 +4,8 @@
 //! missing Pods are recreated, all at once, on their volumes.
 //!
 //! **Invariant:** a cluster falls asleep only when no member joins, leaves, is replaced or waits for an edit. So it wakes
-//! with the members and the etcd version that it had.
+//! with the members and the etcd version that it had. Only one whose data the user gives up waits for none of this, which could
+//! never end without quorum.
 
 use serde_json::Value;
 
@@ -13,7 +14,7 @@ use super::super::member_pod::MemberPod;
 use super::super::observed::Look;
 use super::restart_cause::{self, Cause};
 use super::roster::Roster;
-use super::{Ensure, Finding, Plan, Step, owns};
+use super::{Ensure, Finding, Plan, Step, owns, restore};
 use crate::api::cluster::ClusterState;
 use crate::api::reason::Reason;
 use crate::api::replacement::Phase;
@@ -72,7 +73,7 @@ fn unfinished(look: Look, pods: &[(&String, &MemberPod)]) -> Option<&'static str
     let edited = |(name, pod): &(&String, &MemberPod)| {
         !pod.deleting && restart_cause::cause(look, name, pod) == Some(Cause::Edited)
     };
-    if pods.is_empty() {
+    if pods.is_empty() || restore::named(desired, observed).is_some() {
         None
     } else if observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running) {
         Some("the running replacement has ended")

@@ -24,10 +24,14 @@ use crate::api::cluster::ClusterState;
 use crate::api::reason::Reason;
 
 /// The backup for which the present data are given up.
-pub(in super::super) fn wanted<'a>(desired: &'a Desired, observed: &Observed) -> Option<&'a StartFrom> {
-    let from = desired.spec.start_from.as_ref()?;
+pub(super) fn named<'a>(desired: &'a Desired, observed: &Observed) -> Option<&'a StartFrom> {
     let id = observed.record.cluster_id?.to_string();
-    (from.gives_up.as_ref() == Some(&id) && desired.spec.state == ClusterState::Running).then_some(from)
+    desired.spec.start_from.as_ref().filter(|from| from.gives_up.as_ref() == Some(&id))
+}
+
+/// The same, once the cluster should run.
+pub(in super::super) fn wanted<'a>(desired: &'a Desired, observed: &Observed) -> Option<&'a StartFrom> {
+    named(desired, observed).filter(|_| desired.spec.state == ClusterState::Running)
 }
 
 /// The whole plan while no member runs.
