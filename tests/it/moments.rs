@@ -412,7 +412,7 @@ async fn kill_at_request(etcd: &Etcd, root: &Path, last: usize, takes_effect: bo
 async fn the_next_follower_goes_on_wherever_the_last_one_has_ended() {
     let etcd = Etcd::start(Settings::of("3.6")).await;
     let mut client = etcd.client().await;
-    let requests: usize = if crate::mirror_cases::full() { 8 } else { 5 };
+    let requests: usize = if crate::mirror::full() { 8 } else { 5 };
     let cases = join_all((0..2 * requests).map(async |case| {
         let root = TempDir::new().unwrap();
         let folder = root.path().join("backups");

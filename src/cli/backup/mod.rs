@@ -171,7 +171,11 @@ async fn bring(
             from.store.place(&name)
         }
     };
+    // The disk writes while the processor checks.
+    let written = part.as_file().try_clone()?;
+    let synced = tokio::task::spawn_blocking(move || written.sync_all());
     let snapshot = inspect(part.path()).with_context(|| format!("{what} cannot be used"))?;
+    synced.await?.with_context(|| format!("could not write {}", into.display()))?;
     if let (Some(wanted), Some(has)) = (version, snapshot.contents.minor) {
         // A minor version that is not known yet is newer than all known ones.
         if Minor::named(&format!("3.{has}")).is_none_or(|has| has > wanted) {
