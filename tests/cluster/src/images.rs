@@ -133,9 +133,6 @@ fn executable(messages: &str, kind: &str, name: &str) -> Result<PathBuf> {
     path.with_context(|| format!("cargo built no program {name}"))
 }
 
-/// One thread for etcd, as for the cluster's other Go programs (`THRIFTY_GO`). Its memory stays as usual, since Pods have limits.
-const ENVIRONMENT: [&str; 2] = ["PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin", "GOMAXPROCS=1"];
-
 /// Writes the image unless it exists; its file name is the hash of its contents. Clusters that start at the same time
 /// need the same images, so only one thread writes at a time.
 pub(crate) fn image(image: &Image) -> Result<PathBuf> {
@@ -144,7 +141,7 @@ pub(crate) fn image(image: &Image) -> Result<PathBuf> {
     let folder = cache()?.join("images");
     fs::create_dir_all(&folder)?;
     let mut hash = Sha256::new();
-    hash.update(format!("{} {:?} {:?} {ENVIRONMENT:?}", image.name, image.entrypoint, image.links));
+    hash.update(format!("{} {:?} {:?}", image.name, image.entrypoint, image.links));
     if let Some(base) = image.base {
         hash.update(digest(base)?);
     }
@@ -205,7 +202,7 @@ fn write(image: &Image, archive: &Path) -> Result<()> {
     let configuration = json!({
         "architecture": architecture()?,
         "os": "linux",
-        "config": {"Entrypoint": image.entrypoint, "Env": ENVIRONMENT},
+        "config": {"Entrypoint": image.entrypoint, "Env": ["PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin"]},
         "rootfs": {"type": "layers", "diff_ids": diff_ids},
     })
     .to_string();

@@ -127,9 +127,6 @@ pub(crate) fn cargo() -> Command {
     command
 }
 
-/// Dozens of Go programs share the processors. So each collects garbage less often, and wakes no second thread to look for work.
-const THRIFTY_GO: [(&str, &str); 2] = [("GOGC", "400"), ("GOMAXPROCS", "1")];
-
 /// Starts a program that outlives this one: with its own process group, a log file and the mark.
 pub(crate) fn start(cluster: &str, log: &Path, command: &mut Command) -> Result<()> {
     let file = File::options()
@@ -139,7 +136,8 @@ pub(crate) fn start(cluster: &str, log: &Path, command: &mut Command) -> Result<
         .with_context(|| format!("cannot write {}", log.display()))?;
     let child = command
         .env(MARK, cluster)
-        .envs(THRIFTY_GO)
+        // Makes Go collect garbage less often, since memory is less scarce than time.
+        .env("GOGC", "400")
         .stdin(Stdio::null())
         .stdout(file.try_clone()?)
         .stderr(file)
