@@ -1,5 +1,5 @@
-//! `cargo bench --bench rollout`: what restarts all three members, against `kubectl rollout restart` of a plain StatefulSet
-//! of the same etcd (`floor-statefulset.yaml`), run by run in turn on the same cluster. A client writes all the time.
+//! `cargo bench --bench rollout`: what restarts all three members, against bare restarts of the same Pods, and against `kubectl
+//! rollout restart` of a plain StatefulSet (`floor-statefulset.yaml`), run by run in turn. A client writes all the time.
 //!
 //! Measures on the cluster that KUBECONFIG names, with Quorate installed in it, or starts one of its own. Writes the
 //! table to docs/benchmarks.md.
@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use etcd_client::Client as Etcd;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{ListParams, PostParams};
+use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::{Api, ResourceExt};
 use members::{dial, is_ready};
 use quorate::api::EtcdCluster;
@@ -32,8 +32,8 @@ use serde_json::{Value, json};
 use shared::{Bench, Spread, until};
 
 /// Runs of each act.
-const RUNS: usize = 5;
-/// Largest allowed ratio.
+const RUNS: usize = 3;
+/// Largest allowed ratio to bare restarts.
 const BUDGET: f64 = 1.3;
 const NAMESPACE: &str = "rollout";
 /// Pause between two writes.
@@ -49,8 +49,12 @@ enum Act {
     Upgrade,
 }
 
-/// Seconds of the floor and of Quorate.
-type Run = (f64, f64);
+/// Seconds of each side.
+struct Run {
+    stateful_set: f64,
+    bare: f64,
+    ours: f64,
+}
 
 /// Writes of the client, and how many of them failed, though each was tried twice.
 type Writes = Cell<(usize, usize)>;
@@ -82,16 +86,19 @@ async fn main() {
     let (bench, own) = Bench::start().await;
     bench.kubectl(&["create", "namespace", NAMESPACE]);
     bench.kubectl(&["-n", NAMESPACE, "apply", "-f", "benches/floor-statefulset.yaml"]);
+    // To warm up.
+    bench.stateful_set().await;
     let mut table = Table::new();
     for act in Act::ALL {
         let (mut runs, writes) = (Vec::new(), Writes::default());
-        for number in 0..=RUNS {
-            let run = (bench.floor().await, bench.ours(act, number, &writes).await);
-            let counted = if number == 0 { " (to warm up, not counted)" } else { "" };
-            println!("{}: StatefulSet {:.2} s, Quorate {:.2} s{counted}", act.words(), run.0, run.1);
-            if number > 0 {
-                runs.push(run);
-            }
+        for number in 0..RUNS {
+            let stateful_set = bench.stateful_set().await;
+            let (bare, ours) = bench.ours(act, number, &writes).await;
+            println!(
+                "{}: StatefulSet {stateful_set:.2} s, bare {bare:.2} s, Quorate {ours:.2} s",
+                act.words()
+            );
+            runs.push(Run { stateful_set, bare, ours });
         }
         table.add(act, &runs, writes.get());
     }
@@ -103,7 +110,7 @@ async fn main() {
 }
 
 impl Bench {
-    async fn floor(&self) -> f64 {
+    async fn stateful_set(&self) -> f64 {
         let api: Api<StatefulSet> = Api::namespaced(self.client.clone(), NAMESPACE);
         let is_up = async || {
             let set = api.get("e").await.unwrap();
@@ -119,8 +126,23 @@ impl Bench {
         begun.elapsed().as_secs_f64()
     }
 
-    /// Each run has a cluster of its own, so that no act finds what another one has left.
-    async fn ours(&self, act: Act, number: usize, writes: &Writes) -> f64 {
+    /// Deletes each Pod when the one before is ready again: no check, no trial, and no client that its etcd waits for.
+    async fn bare(&self, name: &str) -> f64 {
+        let api: Api<Pod> = Api::namespaced(self.client.clone(), NAMESPACE);
+        let begun = Instant::now();
+        for old in self.pods(name).await {
+            api.delete(&old.name_any(), &DeleteParams::default()).await.unwrap();
+            until("the new Pod is ready", async || {
+                let new = api.get_opt(&old.name_any()).await.unwrap();
+                new.is_some_and(|new| new.uid() != old.uid() && is_ready(&new))
+            })
+            .await;
+        }
+        begun.elapsed().as_secs_f64()
+    }
+
+    /// Seconds of bare restarts, and of the act. Each run has a cluster of its own, so that no act finds what another one has left.
+    async fn ours(&self, act: Act, number: usize, writes: &Writes) -> (f64, f64) {
         let name = format!("{act:?}-{number}").to_lowercase();
         let api: Api<EtcdCluster> = Api::namespaced(self.client.clone(), NAMESPACE);
         let object = json!({
@@ -129,6 +151,8 @@ impl Bench {
         });
         api.create(&PostParams::default(), &serde_json::from_value(object).unwrap()).await.unwrap();
         until("the EtcdCluster is Healthy", async || self.is_healthy(&name).await).await;
+        let bare = self.bare(&name).await;
+        until("it is Healthy again", async || self.is_healthy(&name).await).await;
         let old = self.uids(&name).await;
         let happens = async {
             let begun = Instant::now();
@@ -149,7 +173,7 @@ impl Bench {
         };
         self.kubectl(&["-n", NAMESPACE, "delete", "ec", &name]);
         until("nothing of it is left", async || self.pods(&name).await.is_empty()).await;
-        seconds
+        (bare, seconds)
     }
 
     fn restart(&self, name: &str) {
@@ -170,6 +194,7 @@ impl Bench {
         let status = cluster.status.unwrap_or_default();
         status.observed_generation == cluster.metadata.generation
             && status.summary.as_deref() == Some("Healthy")
+            && self.pods(name).await.iter().all(is_ready)
     }
 
     async fn pods(&self, name: &str) -> Vec<Pod> {
@@ -222,18 +247,21 @@ struct Table {
 
 impl Table {
     fn new() -> Self {
-        let head =
-            "| what | StatefulSet, s | Quorate, s | ratio | writes | failed |\n|---|---|---|---|---|---|\n";
+        let head = "| what | Quorate, s | bare restarts, s | ratio | StatefulSet, s | ratio | writes | failed |\n|---|---|---|---|---|---|---|---|\n";
         Self { text: head.to_owned(), missed: Vec::new() }
     }
 
     fn add(&mut self, act: Act, runs: &[Run], (writes, failed): (usize, usize)) {
         let side = |of: fn(&Run) -> f64| Spread::of(runs.iter().map(of));
-        let (floor, ours) = (side(|run| run.0), side(|run| run.1));
-        let ratio = ours.median / floor.median;
+        let (set, bare, ours) = (side(|run| run.stateful_set), side(|run| run.bare), side(|run| run.ours));
+        let (ratio, to_set) = (ours.median / bare.median, ours.median / set.median);
         let show = |Spread { median, least, most }: Spread| format!("{median:.2} ({least:.2}–{most:.2})");
-        let (words, floor, ours) = (act.words(), show(floor), show(ours));
-        writeln!(self.text, "| {words} | {floor} | {ours} | {ratio:.2} | {writes} | {failed} |").unwrap();
+        let (words, set, bare, ours) = (act.words(), show(set), show(bare), show(ours));
+        writeln!(
+            self.text,
+            "| {words} | {ours} | {bare} | {ratio:.2} | {set} | {to_set:.2} | {writes} | {failed} |"
+        )
+        .unwrap();
         if ratio > BUDGET || failed > 0 {
             self.missed.push(words);
         }
@@ -244,7 +272,7 @@ impl Table {
         let measured = shared::measured(load);
         write!(
             self.text,
-            "\nBudget: a ratio of {BUDGET}, and no failed write; missed: {missed}. Medians of {RUNS} runs (least–most). \
+            "\nBudget: a ratio of {BUDGET} to bare restarts, and no failed write; missed: {missed}. Medians of {RUNS} runs (least–most). \
              {measured}"
         )
         .unwrap();

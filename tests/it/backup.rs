@@ -165,7 +165,7 @@ async fn the_commands_of_the_manual_open_a_backup_without_quorate() {
                 .env("ETCD_LISTEN_CLIENT_URLS", &clients)
                 .env("ETCD_ADVERTISE_CLIENT_URLS", &clients)
                 .env("ETCD_LISTEN_PEER_URLS", &peers)
-                .env("ETCD_LOG_LEVEL", "error"),
+                .stderr(std::process::Stdio::null()),
         );
         until("the restored etcd serves the key", async || {
             let Ok(mut client) = etcd_client::Client::connect([&clients], None).await else { return false };

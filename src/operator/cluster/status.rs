@@ -325,10 +325,12 @@ fn starting(before: &EtcdClusterStatus, picture: &Picture, now: Timestamp) -> Op
             ready.message == message && now.duration_since(ready.last_transition_time.0) < STARTING
         }
     };
-    let usual =
-        [Reason::Recovering, Reason::MemberDown, Reason::Deleting, Reason::NameTaken, Reason::RollingOut];
-    let all_is_usual =
-        picture.findings.iter().all(|finding| !finding.stalled && usual.contains(&finding.reason));
+    let usual = [Reason::Recovering, Reason::MemberDown, Reason::Deleting, Reason::NameTaken];
+    let is_usual = |finding: &Finding| match finding.member {
+        Some(_) => usual.contains(&finding.reason),
+        None => !matches!(finding.reason, Reason::ReconcileError | Reason::Hibernated),
+    };
+    let all_is_usual = picture.stalled().is_none() && picture.findings.iter().all(is_usual);
     let waits = observed.record.cluster_id.is_some() && picture.healthy.is_empty() && !desired.deleting;
     (starts && waits && all_is_usual).then(|| say(READY, false, Reason::Recovering, message.to_owned()))
 }
