@@ -691,10 +691,13 @@ pub(crate) fn data_are_taken_back(world: &mut World) {
         .filter_map(|disk| disk.data.data.as_deref())
         .any(|data| !is_former(data))
         || world.etcd.running().filter_map(|process| world.etcd.data(process)).any(|data| !is_former(data));
-    // No operator can keep a kubelet from starting such a Pod.
-    let restores =
-        |pod: &Value| kubelet::starts_from_backup(pod) && names::serial(CLUSTER, &identity(pod).0).is_some();
-    let begun = begun || (!world.backup_is_lost && world.api.all("Pod").any(restores));
+    // No operator can keep a kubelet from starting such a Pod, unless it has failed to fetch the backup.
+    let restores = |pod: &Value| {
+        kubelet::starts_from_backup(pod)
+            && names::serial(CLUSTER, &identity(pod).0).is_some()
+            && pod["status"]["initContainerStatuses"][0].is_null()
+    };
+    let begun = begun || world.api.all("Pod").any(restores);
     // It goes on, too, if the backup was never tried.
     let is_recorded = text(&cluster, "/status/clusterID").is_none_or(|id| former.contains(&id));
     if !begun && is_recorded {
