@@ -1,5 +1,6 @@
 //! The etcd versions that spec and status have chosen. How the members' answers change them is in [`super::version`].
 
+use super::record::INCARNATIONS;
 use crate::api::cluster::{EtcdCluster, EtcdClusterStatus, VersionStatus};
 use crate::etcd::version::{InvalidVersion, Minor, Version};
 
@@ -43,13 +44,21 @@ impl Release {
         let has_run = |status: &EtcdClusterStatus| {
             status.cluster_id.is_some() || status.members.iter().any(|member| member.version.is_some())
         };
-        let before = chosen.filter(|_| status.is_some_and(has_run) && !is_same).and_then(|chosen| {
-            let version: Version = chosen.resolved.parse().ok()?;
-            Some(Choice { requested: chosen.requested.clone(), version, digest: chosen.digest.clone() })
-        });
-        Ok(match before.filter(|before| asked.version.minor < before.version.minor) {
-            Some(before) => Self { now: before, next: Some(asked), downgrade },
-            None => Self { now: asked, next: None, downgrade },
+        // A restore in place keeps its minor version until it has ended, because the former data may still be taken back.
+        let begins =
+            status.filter(|status| status.cluster_id.is_none()).and_then(|status| status.bootstrap.as_ref());
+        let restores = begins.is_some_and(|bootstrap| bootstrap.incarnation >= INCARNATIONS);
+        let before =
+            chosen.filter(|_| (restores || status.is_some_and(has_run)) && !is_same).and_then(|chosen| {
+                let version: Version = chosen.resolved.parse().ok()?;
+                Some(Choice { requested: chosen.requested.clone(), version, digest: chosen.digest.clone() })
+            });
+        Ok(match before.filter(|before| asked.version.minor != before.version.minor) {
+            Some(before) if restores => Self { now: before, next: None, downgrade },
+            Some(before) if asked.version.minor < before.version.minor => {
+                Self { now: before, next: Some(asked), downgrade }
+            }
+            Some(_) | None => Self { now: asked, next: None, downgrade },
         })
     }
 

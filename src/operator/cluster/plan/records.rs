@@ -7,7 +7,7 @@ use super::super::member_volume::{Volume, VolumeState};
 use super::super::observed::Look;
 use super::super::record::{INCARNATIONS, Record};
 use super::roster::Roster;
-use super::{Finding, Plan, growth, is_ours};
+use super::{Finding, Plan, growth, is_ours, leftovers};
 use crate::api::cluster::BootstrapStatus;
 use crate::api::reason::Reason;
 use crate::etcd::failure::Remedy;
@@ -41,7 +41,9 @@ fn taken_back(look: Look) -> Option<Plan> {
         let message = "spec.startFrom was removed, but the volumes with the former data are gone. Nothing is started empty. Name a backup in spec.startFrom again; for an empty cluster, delete and recreate the EtcdCluster.";
         stop(Reason::RestoreFailed, message.to_owned())
     };
-    (observed.record.gives_data_up() && is_back).then(|| taken_over(look).unwrap_or_else(gone))
+    // The Pod of a failed restore keeps its volume, which would be taken for a former member's.
+    let back = || leftovers::rule(look).or_else(|| taken_over(look)).unwrap_or_else(gone);
+    (observed.record.gives_data_up() && is_back).then(back)
 }
 
 /// Plans the first start. The members' numbers are above all that were ever used, so that no volume, DNS name or
