@@ -347,7 +347,16 @@ fn labels_pod(world: &mut World, request: &Request, truth: &Truth) {
         let others = data.store.members.values().filter(|member| member.id != data.member);
         data.cluster == truth.cluster && others.into_iter().any(is_it)
     });
-    if voter && !ends && !known && !truth.voters.values().any(|member| *member == name) {
+    // A removal does not change the Pod, so no precondition stops a held pass. The removed member answers no client.
+    let removed_meanwhile = world.stale
+        && !request.body["metadata"]["resourceVersion"].is_null()
+        && !truth.names().contains(&name)
+        && world
+            .pod(&name)
+            .map(|(_, process)| process)
+            .is_some_and(|process| world.etcd.read(&process).is_err());
+    if voter && !ends && !known && !removed_meanwhile && !truth.voters.values().any(|member| *member == name)
+    {
         world.violate("I-12 truth", &format!("lets clients in to {name}, which does not vote"));
     }
 }

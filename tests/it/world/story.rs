@@ -148,8 +148,15 @@ const OPERATORS: [&str; 2] = ["A", "B"];
 pub(crate) const VERSIONS: [&str; 2] = ["3.5", "3.6"];
 pub(crate) const MEMORY: [&str; 2] = ["256Mi", "1Gi"];
 /// Moments at which a scenario can hold a pass: beginnings of requests, as they stand in the journal.
-const MOMENTS: [&str; 6] =
-    ["PATCH EtcdMemberReplacement", "POST Pod", "POST Service", "add the learner", "promote", "remove"];
+const MOMENTS: [&str; 7] = [
+    "PATCH EtcdMemberReplacement",
+    "POST Pod",
+    "POST Service",
+    "add the learner",
+    "hash",
+    "promote",
+    "remove",
+];
 pub(crate) const STRATEGIES: [&str; 3] = ["Auto", "AddFirst", "RemoveFirst"];
 pub(crate) const VOLUMES: [&str; 3] = ["Auto", "Keep", "New"];
 /// Storage classes. The last one does not exist.
