@@ -79,8 +79,8 @@ pub(crate) async fn story(name: &str, tell: impl AsyncFnOnce(&Story)) {
 
 /// This many stories run at the same time, however busy the processors are. `cargo verify` runs two such programs at once.
 const ALWAYS: usize = 1;
-/// Another one begins when so much of the processors' time is free.
-const FREE: f64 = 0.2;
+/// Another one begins when so much of the processors' time is free: a story under load takes a third of two cores.
+const FREE: f64 = 0.35;
 /// The free time is measured over this time.
 const MEASURED: Duration = Duration::from_secs(4);
 
@@ -94,7 +94,7 @@ struct Turn;
 impl Turn {
     async fn wait() -> Self {
         let _next = NEXT.lock().await;
-        while RUNNING.load(Ordering::Relaxed) >= ALWAYS && free().await < FREE {}
+        while RUNNING.load(Ordering::Relaxed) >= ALWAYS && !has_room().await {}
         RUNNING.fetch_add(1, Ordering::Relaxed);
         Self
     }
@@ -104,6 +104,13 @@ impl Drop for Turn {
     fn drop(&mut self) {
         RUNNING.fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+/// Only one of the programs measures at a time. Otherwise each would give the same free time to a story of its own.
+async fn has_room() -> bool {
+    let program = fs::File::open("/proc/self/exe").unwrap();
+    tokio::time::sleep(ASK_AGAIN).await;
+    program.try_lock().is_ok() && free().await >= FREE
 }
 
 /// The part of the processors' time that nothing used.
