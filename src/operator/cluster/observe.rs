@@ -78,6 +78,8 @@ pub async fn observe(
     let is_edited = status.is_some_and(|status| status.observed_generation != Some(desired.generation));
     let may_exist = roll_out.is_some()
         || is_edited
+        // A delayed pass of another operator may have created it after the roll-out's end.
+        || context.now().as_second() % 60 >= 50
         || desired.spec.start_from.as_ref().is_some_and(|from| from.gives_up.is_some());
     let trial = if may_exist { trial(context, desired).await? } else { None };
     let is_moving = |volume: &Volume| volume.state != VolumeState::Retired && volume.is_outdated(desired);

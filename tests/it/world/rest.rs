@@ -176,7 +176,11 @@ fn complaint(world: &World) -> Option<String> {
         // Nor does the deletion of a Pod that serves by now.
         let serves =
             what.starts_with("delete Pod") && world.api.get(kind, name).is_some_and(kubelet::is_ready);
-        !(is_taken && told.contains("NameTaken") || serves)
+        // Nor does the Pod of a member that has left.
+        let has_left = what.starts_with("create Pod")
+            && names::serial(CLUSTER, name).is_some()
+            && Truth::of(world).is_some_and(|truth| !truth.names().contains(name));
+        !(is_taken && told.contains("NameTaken") || serves || has_left)
             && (what.starts_with("create ") || world.api.get(kind, name).is_some())
     };
     let what = world.refused.keys().find(stands)?;
