@@ -559,7 +559,7 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         Act::Damage(member) => harm(world, member, |disk, _| disk.damaged = disk.data.data.is_some()),
         // When a node dies, the guard's last mark is some seconds old. If the volume is then rolled back to a later state,
         // no check can detect it, so that is not tried.
-        Act::RollBack(member) if was_cut_off(world, member) || is_deleted(world, member) => {}
+        Act::RollBack(member) if was_cut_off(world, member) => {}
         Act::RollBack(member) => harm(world, member, |disk, saved| {
             if let Some(saved) = saved {
                 let format = disk.data.data.as_ref().map(|data| data.format);
@@ -584,6 +584,7 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
             }
         }
         Act::Clock(operator, skew) => drop(world.skews.insert(OPERATORS[*operator], *skew)),
+        Act::Copy(member) if is_deleted(world, member) => {}
         Act::Copy(member) => copy(world, member),
         Act::DeleteVolume(member) => strangers::removed(world, "PersistentVolumeClaim", member),
         Act::Forge(member) => {
@@ -722,7 +723,7 @@ fn node_dies(world: &mut World, node: &str) {
     }
 }
 
-/// The guard's mark goes with such a Pod, perhaps before an operator has read it.
+/// The guard's mark goes with such a Pod. A copy from its last moments may be as new as all that an operator has seen.
 fn is_deleted(world: &World, member: &str) -> bool {
     world.pod(member).is_some_and(|(pod, _)| !pod["metadata"]["deletionTimestamp"].is_null())
 }
