@@ -79,8 +79,8 @@ pub(crate) async fn story(name: &str, tell: impl AsyncFnOnce(&Story)) {
 
 /// This many stories run at the same time, however busy the processors are. `cargo verify` runs two such programs at once.
 const ALWAYS: usize = 1;
-/// Another one begins when so much of the processors' time is free: a story under load takes a third of two cores.
-const FREE: f64 = 0.35;
+/// Another one begins when so much of the processors' time is free.
+const FREE: f64 = 0.2;
 /// The free time is measured over this time.
 const MEASURED: Duration = Duration::from_secs(4);
 
