@@ -1,6 +1,6 @@
 //! The etcd versions that spec and status have chosen. How the members' answers change them is in [`super::version`].
 
-use super::record::INCARNATIONS;
+use super::record::Record;
 use crate::api::cluster::{EtcdCluster, EtcdClusterStatus, VersionStatus};
 use crate::etcd::version::{InvalidVersion, Minor, Version};
 
@@ -45,9 +45,7 @@ impl Release {
             status.cluster_id.is_some() || status.members.iter().any(|member| member.version.is_some())
         };
         // A restore in place keeps its minor version until it has ended, because the former data may still be taken back.
-        let begins =
-            status.filter(|status| status.cluster_id.is_none()).and_then(|status| status.bootstrap.as_ref());
-        let restores = begins.is_some_and(|bootstrap| bootstrap.incarnation >= INCARNATIONS);
+        let restores = !is_same && Record::of(status).gives_data_up();
         let before =
             chosen.filter(|_| (restores || status.is_some_and(has_run)) && !is_same).and_then(|chosen| {
                 let version: Version = chosen.resolved.parse().ok()?;
