@@ -333,7 +333,7 @@ fn still_uses_its_volume(roster: &Roster, member: &Member, plan: &mut Plan) -> b
         let why = "its member is replaced on the same volume, and must be stopped before it is removed";
         plan.step.get_or_insert(Step::DeletePod(pod.premise(&member.name, why.to_owned())));
     }
-    let others_are_well = roster.healthy_beside(member) + 1 == roster.voters.len();
+    let others_are_well = safety::allows(roster, Disruption::OnlyFailure(member)).is_ok();
     !marked || member.pod.is_some_and(|pod| !(others_are_well && pod.has_ended_for_good()))
 }
 

@@ -145,7 +145,7 @@ fn obstacle(roster: &Roster, found: &Diagnosis) -> Option<Finding> {
         )));
     }
     let first = found.cause.strategy() == ReplacementStrategy::AddFirst;
-    if first && !roster.all_healthy() {
+    if first && safety::allows(roster, Disruption::Choice).is_err() {
         let message = format!(
             "{name} should be replaced ({}). The operator waits until all {voters} voters are healthy.",
             found.why
@@ -195,7 +195,7 @@ fn obstacle(roster: &Roster, found: &Diagnosis) -> Option<Finding> {
             found.why, desired.name
         )));
     }
-    if beside + 1 < voters {
+    if safety::allows(roster, Disruption::OnlyFailure(found.member)).is_err() {
         return Some(refusal(format!(
             "{name} is down ({}), and so is another of the {voters} voters. A member that is only down is replaced while all others are healthy. Bring the others back first.",
             found.why

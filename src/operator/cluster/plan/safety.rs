@@ -25,6 +25,11 @@ pub(super) enum Disruption<'a> {
     Leave { member: &'a Member<'a>, list: usize },
     /// A voter does not vote, and is still in the list.
     Absence(&'a Member<'a>),
+    /// Any one of the healthy voters is chosen to leave.
+    Choice,
+    /// A voter is removed on weaker evidence: it is only down, or its Pod has not gone yet. It must be the only one that
+    /// is not healthy.
+    OnlyFailure(&'a Member<'a>),
     /// Voters are removed from the list together.
     Removal(&'a [&'a Member<'a>]),
     /// Any one of the healthy members restarts.
@@ -76,6 +81,10 @@ pub(super) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stay
         }
         Disruption::Absence(member) => {
             others_have_quorum(roster.healthy_beside(member), voters).map_err(Stays::Needed)
+        }
+        Disruption::Choice => require(roster.all_healthy(), Stays::NotServing),
+        Disruption::OnlyFailure(member) => {
+            require(roster.healthy_beside(member) + 1 == voters, Stays::OtherSilent)
         }
         Disruption::Removal(leaving) => removal(roster, leaving),
         Disruption::Restart => restart(roster),

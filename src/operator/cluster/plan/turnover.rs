@@ -6,6 +6,7 @@ use super::is_ours;
 use super::phases::named;
 use super::replacement::{How, Running, is_asked_for, is_given_up, is_left_over, replaced_now, wanted};
 use super::roster::{Member, Roster};
+use super::safety::{self, Disruption};
 use crate::etcd::MemberId;
 use crate::etcd::version::Minor;
 use crate::operator::names;
@@ -154,7 +155,7 @@ pub(in super::super) fn leaving<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<'a
     if let Some(down) = newest_first().find(|member| member.is_down()) {
         return vec![down];
     }
-    if !roster.all_healthy() {
+    if safety::allows(roster, Disruption::Choice).is_err() {
         return Vec::new();
     }
     // A member that is replaced, or that the operator is about to replace, leaves before those that stay otherwise, and the
