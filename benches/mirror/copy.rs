@@ -175,7 +175,9 @@ impl Bench<'_> {
 
     /// Copies all keys, keeps a copy of the target, and then writes every key of the source again.
     async fn prepare_to_catch_up(&mut self) {
-        self.run(Load::Initial, Contender::Quorate, Duration::ZERO).await;
+        // An older build need not understand what this one stores.
+        let first = if self.plan.peer == Contender::Other { Contender::Other } else { Contender::Quorate };
+        self.run(Load::Initial, first, Duration::ZERO).await;
         self.pair.target.etcd.keep("before").await;
         let source = self.pair.source.client().await;
         let puts = futures::stream::iter(0..self.plan.keys).map(|number| {
