@@ -75,6 +75,10 @@ pub struct Counts {
 }
 
 impl Page {
+    /// Most keys of a page that is only compared. etcd counts the whole rest of the range for every page, so the time
+    /// for many small keys depends on the number of pages.
+    pub const MOST_KEYS: usize = 32_768;
+
     /// How many keys the next page may have, after one of `keys` at most, so that it has about `bytes`. Its keys may be
     /// larger than these, so the number does not rise by more than sixteen times.
     pub fn next_size(&self, keys: usize, bytes: usize) -> usize {

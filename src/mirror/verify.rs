@@ -21,8 +21,6 @@ use super::wire::{LATE, PAGE_BYTES, page_of, range, too_much};
 use super::write::{read_own, within};
 use crate::etcd::survey::words;
 
-/// Most keys of a page.
-const PAGE_KEYS: usize = 4096;
 /// Keys of the first page, while their size is unknown.
 const FIRST_PAGE_KEYS: usize = 256;
 /// Intended bytes of a page.
@@ -280,7 +278,7 @@ impl Both {
             let keys = self.keys.load(Ordering::Relaxed);
             match read(client, span, revision, keys).await {
                 Ok(page) => {
-                    self.keys.store(page.next_size(keys, BYTES).min(PAGE_KEYS), Ordering::Relaxed);
+                    self.keys.store(page.next_size(keys, BYTES).min(Page::MOST_KEYS), Ordering::Relaxed);
                     return Ok(page);
                 }
                 Err(VerifyError(problem)) if keys > 1 && too_much(&problem) => {

@@ -33,6 +33,8 @@ use crate::mirror::transaction::Op;
 const FIRST_PAGE_KEYS: usize = 256;
 /// Intended size of a page: it takes a few tens of milliseconds on a gigabit network.
 const PAGE_BYTES: usize = 4 << 20;
+/// Equal keys after which a scan is taken to compare rather than write, so that a page need not fit one transaction.
+const MANY_EQUAL: u64 = 16_384;
 /// Limit of changes before the cursor that are collected at a time.
 const BEHIND_CHANGES: usize = 8192;
 /// Limit of remembered target revisions of the scan's own transactions: one for each interruption.
@@ -148,7 +150,8 @@ impl Machine {
         let Some((number, place, span)) = self.scan.asked.take_if(|(asked, ..)| *asked == number) else {
             return;
         };
-        self.scan.adapt(&page, self.limits.page_keys);
+        let most = if self.counts.equal < MANY_EQUAL { self.limits.page_keys } else { Page::MOST_KEYS };
+        self.scan.adapt(&page, most);
         self.scan.seen += page.entries.len() as u64;
         let end = match page.entries.last() {
             Some(entry) if page.more => Some(next_key(&entry.key)),
