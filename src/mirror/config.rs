@@ -139,7 +139,7 @@ pub struct Policy {
     pub prune: bool,
 }
 
-/// Sizes of transactions. They shrink when the target refuses one.
+/// Sizes of transactions. They shrink when the target refuses one, or is late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The target's `--max-txn-ops`, as far as it is known: operations of one level.

@@ -143,8 +143,8 @@ async fn park(client: &Client, parking: Parking) -> Result<(), Error> {
     futures::stream::iter(missing).buffer_unordered(TOGETHER).try_collect().await
 }
 
-/// How long a request may take. That of a transaction grows with its size: a late one cannot be replaced by a smaller
-/// one, because it may still take effect (I6).
+/// How long a request may take. That of a transaction grows with its size, because a large value or revision
+/// cannot be halved.
 fn deadline(command: &Command) -> Duration {
     let Command::Commit(transaction) = command else { return DEADLINE };
     DEADLINE + Duration::from_secs(transaction.size().1 / SLOWEST)

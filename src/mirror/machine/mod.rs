@@ -14,6 +14,7 @@
 mod begin;
 mod claim;
 mod foreign;
+mod late;
 mod leases;
 mod pages;
 mod source;
@@ -302,6 +303,8 @@ struct Flight {
     /// Key and size of the largest change.
     largest: (Vec<u8>, usize),
     effect: Effect,
+    /// The checkpoint that withdraws it, and its value. Then `transaction` writes only that: see `late`.
+    withdrawal: Option<(Checkpoint, Vec<u8>)>,
 }
 
 /// What is done once the transaction has succeeded.

@@ -2,7 +2,7 @@
 //!
 //! **Invariants:** (I2) data and their checkpoint are written in one transaction, which compares the previous
 //! checkpoint. (I3) It also compares the owner. (I6) If an answer is missing, the mirror reads the checkpoint before it
-//! writes anything else; then it repeats the same transaction, or none.
+//! writes anything else; then it repeats the same transaction, withdraws it (`late`), or sends none.
 
 use super::{Asked, Command, Effect, Flight, Machine, Own, Refusal, Resynced, Stage, Stop};
 use crate::mirror::checkpoint::{Checkpoint, Owner, Position, Role};
@@ -75,8 +75,16 @@ impl Machine {
         let transaction =
             Transaction { when, then, otherwise: vec![Node::Get(owner), Node::Get(checkpoint)] };
         let largest = largest.unwrap_or_default();
-        self.flight =
-            Some(Flight { next, value, transaction: transaction.clone(), size, deletes, largest, effect });
+        self.flight = Some(Flight {
+            next,
+            value,
+            transaction: transaction.clone(),
+            size,
+            deletes,
+            largest,
+            effect,
+            withdrawal: None,
+        });
         self.ask(Asked::Data, Command::Commit(transaction));
     }
 
@@ -84,7 +92,13 @@ impl Machine {
         match self.asked.take() {
             Some(Asked::Take) => self.on_taken(answer),
             Some(Asked::Claim) => self.on_claimed(answer),
-            Some(Asked::Data) if answer.succeeded => self.landed(Some(answer), answer.revision),
+            Some(Asked::Data) if answer.succeeded && self.withdrawal().is_some() => {
+                self.withdrawn(answer.revision);
+            }
+            Some(Asked::Data) if answer.succeeded => {
+                self.grow();
+                self.landed(Some(answer), answer.revision);
+            }
             Some(Asked::Data) => {
                 let mut read = answer.read().into_iter();
                 let (owner, checkpoint) = (read.next().flatten(), read.next().flatten());
@@ -104,7 +118,11 @@ impl Machine {
         let before = self.stored.as_ref().map(|(_, value)| value);
         match checkpoint {
             None => self.stop(Stop::CheckpointLost),
-            Some(stored) if stored.value == flight.value => self.landed(None, stored.modified),
+            Some(stored) if stored.value == flight.value => {
+                self.halve();
+                self.landed(None, stored.modified);
+            }
+            Some(stored) if Some(&stored.value) == self.withdrawal() => self.withdrawn(stored.modified),
             // It is safe to repeat: whichever of the two attempts comes first takes effect, and the other one finds a
             // new checkpoint.
             Some(stored) if Some(&stored.value) == before => {
@@ -117,8 +135,12 @@ impl Machine {
                     self.flight = None;
                     return self.scan.not_vacant();
                 }
-                let again = flight.transaction.clone();
-                self.ask(Asked::Data, Command::Commit(again));
+                if self.halve() {
+                    self.withdraw(stored.modified);
+                }
+                if let Some(again) = self.flight.as_ref().map(|flight| flight.transaction.clone()) {
+                    self.ask(Asked::Data, Command::Commit(again));
+                }
             }
             Some(_) => self.stop(Stop::CheckpointChanged),
         }
@@ -241,8 +263,8 @@ impl Machine {
             let (key, bytes) = flight.largest;
             return self.stop(Stop::ValueTooLarge { key, bytes });
         }
-        self.limits.bytes = (flight.size.1 / 2).max(1).min(self.limits.bytes);
-        self.limits.hard_bytes = self.limits.bytes;
+        self.limits.hard_bytes = (flight.size.1 / 2).max(1).min(self.most_bytes());
+        self.limits.bytes = self.limits.bytes.min(self.limits.hard_bytes);
     }
 
     pub(super) fn on_target_silent(&mut self) {

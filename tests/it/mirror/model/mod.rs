@@ -8,6 +8,7 @@ mod bugs;
 mod etcd;
 mod judge;
 mod pair;
+mod slow;
 
 use std::cell::RefCell;
 use std::rc::Rc;

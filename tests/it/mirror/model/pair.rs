@@ -88,6 +88,8 @@ pub(super) struct Pair {
     pub(super) config: Config,
     pub(super) policy: Policy,
     pub(super) limits: Limits,
+    /// Transactions of more bytes are late.
+    pub(super) line: Option<u64>,
     /// Target keys that no mirror has written.
     pub(super) foreign: BTreeSet<Vec<u8>>,
     /// Whether the mirrors repair other clients' writes.
@@ -134,6 +136,7 @@ impl Pair {
             config,
             policy: Policy::default(),
             limits: Limits { page_keys: 4, ..Limits::default() },
+            line: None,
             foreign: BTreeSet::new(),
             repair: false,
             meddled: BTreeSet::new(),
@@ -401,7 +404,8 @@ impl Pair {
         let lost = faults && self.chance(often);
         self.lost += u64::from(lost);
         if self.agents[agent].requests[at].answer.is_none() {
-            if lost {
+            let late = |line| matches!(&self.agents[agent].requests[at].command, Command::Commit(sent) if sent.size().1 > line);
+            if lost || self.line.is_some_and(late) {
                 return self.lose(agent, at);
             }
             let command = self.agents[agent].requests[at].command.clone();
