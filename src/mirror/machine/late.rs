@@ -13,18 +13,19 @@ use super::Machine;
 use crate::mirror::checkpoint::{Checkpoint, Position};
 use crate::mirror::transaction::{Guard, Lease, Node};
 
-/// Transactions are not halved below this: a few seconds on the slowest line that is expected.
-const LEAST_BYTES: usize = 32 << 10;
+/// Transactions are halved five times at most: 32 KiB take a few seconds on the slowest line that is expected.
+const MOST_PARTS: usize = 32;
 
 impl Machine {
     /// The running transaction has no answer. Returns whether the next ones are smaller.
     pub(super) fn halve(&mut self) -> bool {
         let Some(flight) = &self.flight else { return false };
         let bytes = flight.size.1.min(self.limits.bytes);
-        if flight.withdrawal.is_some() || bytes <= LEAST_BYTES {
+        let least = self.settings.limits.bytes.div_ceil(MOST_PARTS);
+        if flight.withdrawal.is_some() || bytes <= least {
             return false;
         }
-        self.limits.bytes = (bytes / 2).max(LEAST_BYTES);
+        self.limits.bytes = (bytes / 2).max(least);
         true
     }
 
@@ -62,7 +63,7 @@ impl Machine {
 
     /// A transaction was answered in time.
     pub(super) fn grow(&mut self) {
-        self.limits.bytes = (self.limits.bytes + self.limits.bytes / 8).min(self.most_bytes());
+        self.limits.bytes = (self.limits.bytes + self.limits.bytes.div_ceil(8)).min(self.most_bytes());
     }
 
     /// Bytes of a transaction on a fast line.
