@@ -1,6 +1,6 @@
-//! `cargo bench --bench backup [-- small]`: backups against `etcdctl snapshot save`, what keeping every change costs the
+//! `cargo bench --bench backup [-- small snapshots]`: backups against `etcdctl snapshot save`, what keeping every change costs the
 //! writers, and how long a revision takes to come back. The results go to docs/benchmarks.md; `small` only tests the bench
-//! itself, and writes nothing.
+//! itself, and `snapshots` measures only a backup and its restore. With either, nothing is written.
 
 #![expect(
     clippy::unwrap_used,
@@ -277,7 +277,8 @@ async fn back(plan: &Plan, etcd: &Etcd, folder: &Path) -> (f64, f64) {
 
 #[tokio::main]
 async fn main() {
-    let small = std::env::args().any(|argument| argument == "small");
+    let [small, only_snapshots] =
+        ["small", "snapshots"].map(|word| std::env::args().any(|argument| argument == word));
     let seconds = Duration::from_secs;
     let plan = if small {
         Plan { mebibytes: 50, changes: 20_000, runs: 1, rates: vec![100], length: seconds(5) }
@@ -289,20 +290,22 @@ async fn main() {
     let folder = TempDir::new().unwrap();
     saves(&plan, folder.path(), &mut table).await;
     restores(&plan, folder.path(), &mut table).await;
-    let (etcd, folder) = (filled(Settings::of(MINOR), &plan).await, TempDir::new().unwrap());
-    let lived = live(&plan, &etcd, folder.path(), &mut table).await;
-    let (took, caught) = back(&plan, &etcd, folder.path()).await;
-    table.limit("most memory of `backup follow`, MiB", lived.max(caught), MEMORY);
-    table.limit(
-        &format!("{} MiB and {} changes after it, until they serve, s", plan.mebibytes, plan.changes),
-        took,
-        BACK,
-    );
+    if !only_snapshots {
+        let (etcd, folder) = (filled(Settings::of(MINOR), &plan).await, TempDir::new().unwrap());
+        let lived = live(&plan, &etcd, folder.path(), &mut table).await;
+        let (took, caught) = back(&plan, &etcd, folder.path()).await;
+        table.limit("most memory of `backup follow`, MiB", lived.max(caught), MEMORY);
+        table.limit(
+            &format!("{} MiB and {} changes after it, until they serve, s", plan.mebibytes, plan.changes),
+            took,
+            BACK,
+        );
+    }
     let Table { mut text, missed } = table;
     let missed = if missed.is_empty() { "none".to_owned() } else { missed.join("; ") };
     write!(text, "\nBudgets missed: {missed}. {} runs. {}", plan.runs, results::measured(&load)).unwrap();
     println!("{text}");
-    if !small {
+    if !small && !only_snapshots {
         results::write_section("backup", &text);
     }
 }

@@ -1,7 +1,8 @@
-//! Streams a snapshot from a member into a file.
+//! Streams a snapshot from a member into a file, and lets the disk write such a file while it grows.
 
 use std::fs::File;
 use std::io::{self, Write as _};
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 use etcd_client::Client;
@@ -12,9 +13,11 @@ use super::inspect::Sum;
 
 /// A member that sends nothing for this time has ended, or cannot be reached.
 const SILENCE: Duration = Duration::from_mins(1);
-/// The disk writes so many bytes while the next ones come. One sync of the whole file would take seconds afterwards, in which a
-/// member on the same disk cannot sync its log.
-const PORTION: u64 = 32 << 20;
+/// The disk writes so many bytes while the next ones come, and the stream waits for it. A member on the same disk syncs its log
+/// behind all that the disk was given before.
+const PORTION: u64 = 4 << 20;
+/// Time between two syncs of a file that grows.
+const PAUSE: Duration = Duration::from_millis(20);
 
 /// The snapshot could not be taken.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +49,7 @@ pub async fn save(
         sum.add(part.blob());
         written += part.blob().len() as u64;
         progress(written, part.remaining_bytes());
-        if written - synced >= PORTION && sync.as_ref().is_none_or(JoinHandle::is_finished) {
+        if written - synced >= PORTION {
             ended(sync).await?;
             let file = file.try_clone()?;
             (synced, sync) = (written, Some(spawn_blocking(move || file.sync_data())));
@@ -61,6 +64,21 @@ pub async fn save(
     ended(sync).await?;
     file.sync_all()?;
     Ok(sum)
+}
+
+/// Syncs the file again and again while `work` fills and checks it, so that little is left for the caller's last sync.
+pub async fn while_syncing<T>(file: File, work: impl Future<Output = T>) -> io::Result<T> {
+    let (working, end) = channel::<()>();
+    let syncs = spawn_blocking(move || -> io::Result<()> {
+        while end.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
+            file.sync_data()?;
+        }
+        Ok(())
+    });
+    let done = work.await;
+    drop(working);
+    syncs.await??;
+    Ok(done)
 }
 
 /// Linux reports a failed write to one sync only, so the result of each counts.

@@ -26,7 +26,7 @@ use super::{Exit, terminal};
 use crate::api::quantity::format_bytes;
 use crate::backup::inspect::{Snapshot, Sum, examine, inspect};
 use crate::backup::manifest::{Manifest, beside};
-use crate::backup::save::{SaveError, save};
+use crate::backup::save::{SaveError, save, while_syncing};
 use crate::backup::series::Series;
 use crate::backup::store::{Store, StoreError};
 use crate::etcd::ClusterId;
@@ -159,23 +159,26 @@ async fn bring(
     let file = into.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let folder = Store::folder(into.parent().unwrap_or(Path::new("")).to_owned());
     let mut part = folder.begin()?;
-    let what = if let Some(moment) = when.moment()? {
-        from.rebuild(moment, part.as_file_mut()).await?
-    } else {
-        let name = from.newest_name().await?;
-        if from_changes && let Some(what) = from.remake(&name, &mut part).await? {
-            what
-        } else {
-            let progress = Progress::new("read");
-            from.store.copy(&name, part.as_file_mut(), |done, all| progress.tell(done, all)).await?;
-            from.store.place(&name)
-        }
-    };
-    // The disk writes while the processor checks.
     let written = part.as_file().try_clone()?;
-    let synced = tokio::task::spawn_blocking(move || written.sync_all());
-    let snapshot = inspect(part.path()).with_context(|| format!("{what} cannot be used"))?;
-    synced.await?.with_context(|| format!("could not write {}", into.display()))?;
+    let work = async {
+        let what = if let Some(moment) = when.moment()? {
+            from.rebuild(moment, part.as_file_mut()).await?
+        } else {
+            let name = from.newest_name().await?;
+            if from_changes && let Some(what) = from.remake(&name, &mut part).await? {
+                what
+            } else {
+                let progress = Progress::new("read");
+                from.store.copy(&name, part.as_file_mut(), |done, all| progress.tell(done, all)).await?;
+                from.store.place(&name)
+            }
+        };
+        let snapshot = inspect(part.path()).with_context(|| format!("{what} cannot be used"))?;
+        anyhow::Ok((what, snapshot))
+    };
+    let (what, snapshot) = while_syncing(written, work)
+        .await
+        .with_context(|| format!("could not write {}", into.display()))??;
     if let (Some(wanted), Some(has)) = (version, snapshot.contents.minor) {
         // A minor version that is not known yet is newer than all known ones.
         if Minor::named(&format!("3.{has}")).is_none_or(|has| has > wanted) {
