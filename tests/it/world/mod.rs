@@ -12,6 +12,7 @@
 //! - [`rest`]: the state that the cluster must reach in the end, also while foreign objects or policies are in the way
 //! - [`story`]: what happens, as lines that a person can read and write (`tests/scenarios/*.txt`)
 //! - [`search`]: stories generated from a seed; a story that breaks an invariant is shortened and printed
+//! - [`restore`]: a backup in the place of a cluster's data, with a crash after each write
 //! - [`upgrade`]: a cluster as the first release left it
 //! - [`bugs`]: planners that break an invariant; the search must find each of them
 //!
@@ -27,6 +28,7 @@ mod invariants;
 mod kubelet;
 mod operator;
 mod rest;
+mod restore;
 mod search;
 mod story;
 mod strangers;
