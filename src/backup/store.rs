@@ -586,7 +586,12 @@ fn words(error: &Error) -> String {
         let (_, rest) = whole.split_once(begin)?;
         Some(rest.split_once(end)?.0.trim().to_owned())
     };
-    let told = [("<Message>", "</Message>"), ("\"message\": \"", "\""), ("<Code>", "</Code>")];
+    let told = [
+        ("<Message>", "</Message>"),
+        ("\"message\": \"", "\""),
+        ("\"message\":\"", "\""),
+        ("<Code>", "</Code>"),
+    ];
     let mut told = told.into_iter().filter_map(|(begin, end)| between(begin, end));
     let told = told.find(|told| !told.is_empty()).unwrap_or(all);
     told.lines().next().unwrap_or_default().to_owned()
@@ -595,6 +600,13 @@ fn words(error: &Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stores_sentence_is_found_in_json_with_and_without_spaces() {
+        for answer in [r#"400: {"error": {"message": "No."}}"#, r#"400: {"error":{"message":"No."}}"#] {
+            assert_eq!(words(&Error::Generic { store: "GCS", source: answer.into() }), "No.");
+        }
+    }
 
     #[test]
     fn a_bucket_without_credentials_is_refused_before_any_request() {

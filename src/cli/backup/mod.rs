@@ -363,7 +363,12 @@ async fn fetch(
     match save(client, part.as_file_mut(), tell).await {
         Ok(sum) => Ok((part, sum)),
         Err(error @ SaveError::Silent) => Err(Problem::Late(format!("{member}: {error}")).into()),
-        Err(error) => Err(error).with_context(|| format!("could not save a snapshot of {member}")),
+        Err(SaveError::Write(error)) => {
+            Err(error).with_context(|| format!("could not write {}", part.path().display()))
+        }
+        Err(error @ SaveError::Stream(_)) => {
+            Err(error).with_context(|| format!("could not save a snapshot of {member}"))
+        }
     }
 }
 
