@@ -11,6 +11,7 @@
 
 mod judges;
 mod operator;
+mod s3;
 mod support;
 
 mod alone;
@@ -18,6 +19,7 @@ mod alone_chart;
 mod backup;
 mod bad_input;
 mod bootstrap;
+mod buckets;
 mod certificates;
 mod faults;
 mod gitops;

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use axum::Router;
@@ -18,7 +20,8 @@ use quorate_pair::programs::{MINORS, Running, own_addresses, program, until};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
-use tower::ServiceExt as _;
+
+use crate::s3::{buckets, s3_settings, serve_at};
 
 /// A key that `age-keygen` has made for these tests.
 const PUBLIC: &str = "age12ykm8lg2cks8sem43k67aza8fpr4fjpfmgt799gt8kjt4zveruhs5ecxqd";
@@ -364,34 +367,9 @@ async fn damaged_pages_end_in_an_error() {
     assert!(refused > 20, "{refused}");
 }
 
-/// The folders in `root` as buckets of S3, for the key `me`, or for everyone.
-pub(crate) fn buckets(root: &Path, secret: Option<&str>) -> Router {
-    let mut service = s3s::service::S3ServiceBuilder::new(s3s_fs::FileSystem::new(root).unwrap());
-    if let Some(secret) = secret {
-        service.set_auth(s3s::auth::SimpleAuth::from_single("me", secret));
-    }
-    let service = service.build();
-    let is_open = secret.is_none();
-    let answer = async move |mut request: Request| {
-        // Google's library sends an empty token where it needs none.
-        if is_open {
-            request.headers_mut().remove("authorization");
-        }
-        service.clone().oneshot(request).await.unwrap()
-    };
-    Router::new().fallback(answer)
-}
-
 /// Returns the server's URL.
 pub(crate) async fn serve(buckets: Router) -> String {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async { axum::serve(listener, buckets).await });
-    url
-}
-
-pub(crate) fn s3_settings(url: &str) -> [(&str, &str); 3] {
-    [("AWS_ACCESS_KEY_ID", "me"), ("AWS_SECRET_ACCESS_KEY", "secret"), ("AWS_ENDPOINT_URL", url)]
+    serve_at(std::net::Ipv4Addr::LOCALHOST.into(), buckets).await
 }
 
 /// Runs the program with these settings of a bucket as the files of a Secret.
@@ -505,14 +483,76 @@ async fn a_bucket_that_refuses_is_quoted_and_keeps_its_backups() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_that_is_killed_after_any_request_leaves_a_whole_one_in_the_bucket() {
+    let (etcd, first) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
+    assert_eq!(save(&etcd, first.path()).0, Some(0));
+    // More than one part of an upload.
+    etcd.fill("/large/", 900, 10_000).await;
+    // Names have whole seconds.
+    tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
+    let mut left = Vec::new();
+    for last in 1..50 {
+        let root = TempDir::new().unwrap();
+        let folder = root.path().join("backups");
+        assert_eq!(run(Command::new("cp").arg("-r").arg(first.path()).arg(&folder)).0, Some(0));
+        let done = Arc::new(AtomicUsize::new(0));
+        let counter = done.clone();
+        let hold = move |request: Request, next: Next| {
+            let counter = counter.clone();
+            async move {
+                // The server may do its work only while the answer is read.
+                let (head, body) = next.run(request).await.into_parts();
+                let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
+                if counter.fetch_add(1, Ordering::Relaxed) + 1 >= last {
+                    std::future::pending::<()>().await;
+                }
+                http::Response::from_parts(head, axum::body::Body::from(body))
+            }
+        };
+        let url = serve(buckets(root.path(), Some("secret")).layer(from_fn(hold))).await;
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        command.args(["backup", "save", "s3://backups", "--keep", "1", "--endpoints", &urls(&etcd)]);
+        command.env_clear().envs(s3_settings(&url)).env("TMPDIR", root.path());
+        let mut worker = Running::start(command.stdout(Stdio::null()));
+        let is_held = || done.load(Ordering::Relaxed) >= last;
+        until("the backup is held or has ended", async || {
+            is_held() || worker.0.try_wait().unwrap().is_some()
+        })
+        .await;
+        drop(worker);
+        let (code, said) = quorate(&["backup", "check", folder.to_str().unwrap()]);
+        assert_eq!(code, Some(0), "after request {last}: {said}");
+        left.push(said.matches(".db: whole.").count());
+        if !is_held() {
+            break;
+        }
+    }
+    left.dedup();
+    assert_eq!(left, [1, 2, 1], "the old one, both, the new one");
+}
+
 #[tokio::test]
 async fn a_full_volume_is_told_and_keeps_no_half_file() {
     let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     etcd.fill("/large/", 100, 1000).await;
-    let script = r#"mount -t tmpfs -o size=64k none "$1" && "$0" backup save "$1" --endpoints "$2"
-        echo "exit $?, files [$(ls -A "$1")]""#;
-    let mut command = Command::new("unshare");
-    command.args(["--map-root-user", "--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_quorate")]);
-    let (_, said) = run(command.arg(folder.path()).arg(urls(&etcd)));
-    assert!(said.contains("exit 2, files []") && said.contains("No space left on device"), "{said}");
+    let store = TempDir::new().unwrap();
+    assert_eq!(save(&etcd, store.path()).0, Some(0));
+    // What is full: the store, the scratch space, the volume of a new member.
+    for line in [
+        r#""$0" backup save "$1" --endpoints "$2""#,
+        r#"TMPDIR="$1" AGE_RECIPIENTS="$4" "$0" backup save "$3" --keep 1 --endpoints "$2""#,
+        r#""$0" backup fetch "$3" "$1/new.db""#,
+    ] {
+        let script = format!(
+            r#"mount -t tmpfs -o size=64k none "$1" && {line}; echo "exit $?, files [$(ls -A "$1")]""#
+        );
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--mount", "sh", "-c", &script, env!("CARGO_BIN_EXE_quorate")]);
+        let (_, said) = run(command.arg(folder.path()).arg(urls(&etcd)).arg(store.path()).arg(PUBLIC));
+        assert!(
+            said.contains("exit 2, files []") && said.contains("No space left on device"),
+            "{line}: {said}"
+        );
+    }
 }

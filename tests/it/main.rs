@@ -35,6 +35,8 @@ mod plan;
 mod restores;
 mod rollout;
 mod rotation;
+#[path = "../e2e/s3.rs"]
+mod s3;
 mod seeds;
 mod tidy;
 mod world;

@@ -24,7 +24,8 @@ use rand::seq::SliceRandom as _;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
-use crate::backup::{buckets, s3_settings, serve};
+use crate::backup::serve;
+use crate::s3::{buckets, s3_settings};
 
 /// What a drill runs.
 const FROM_CHANGES: [&str; 5] = ["backup", "fetch", ".", "new", "--from-changes"];

@@ -169,6 +169,42 @@ async fn leases_users_and_an_alarm_come_back_under_the_same_minor_and_the_next()
     }
 }
 
+/// The restored member has the address at which the others still look for their former peer.
+#[tokio::test]
+async fn a_majority_that_comes_back_after_a_restore_does_not_mix_with_it() {
+    let addresses = [(); 3].map(|()| own_addresses());
+    let peers = addresses.map(|[_, peer]| peer);
+    let members =
+        [0, 1, 2].map(|number: usize| Member::start("3.6", addresses[number], &peers, number, None));
+    for member in &members {
+        member.client(None).await.put("/saved", "", None).await.unwrap();
+    }
+    let ([lone, majority @ ..], folder) = (members, TempDir::new().unwrap());
+    let backups = folder.path().to_str().unwrap();
+    let (code, said) = quorate(&["backup", "save", backups, "--endpoints", &lone.url]);
+    assert_eq!(code, Some(0), "{said}");
+    let signal = |signal: Signal| {
+        for member in &majority {
+            kill_process(Pid::from_child(&member.process.0), signal).unwrap();
+        }
+    };
+    signal(Signal::STOP);
+    drop(lone);
+    let restored = Member::start("3.6", addresses[0], &peers[..1], 0, Some(backups));
+    let mut new = restored.client(None).await;
+    signal(Signal::CONT);
+    let mut old = majority[0].client(None).await;
+    until("the majority takes a write", async || old.put("/old", "", None).await.is_ok()).await;
+    new.put("/new", "", None).await.unwrap();
+    let mut ids = BTreeSet::new();
+    for (mut client, own) in [(old, "/old"), (new, "/new")] {
+        let found = client.get("/", Some(GetOptions::new().with_prefix())).await.unwrap();
+        let keys: Vec<&str> = found.kvs().iter().map(|one| one.key_str().unwrap()).collect();
+        assert_eq!(keys, [own, "/saved"]);
+        assert!(ids.insert(found.header().unwrap().cluster_id()));
+    }
+}
+
 /// Starts a kube-apiserver on this etcd, with its files in `folder`.
 async fn apiserver(etcd: &str, folder: &Path) -> (Running, kube::Client) {
     let ([address, _], key) = (own_addresses(), rcgen::KeyPair::generate().unwrap());

@@ -22,6 +22,9 @@ use crate::programs::{cache, checkout, hex, short};
 use crate::tally::Tally;
 use crate::verify::{Options, Setting, on_a_cluster, on_clusters, short_form};
 
+/// These stories have no short form.
+pub(crate) const BUCKETS: &str = "buckets::";
+
 /// The long parts, the shortest first.
 const PARTS: &[Part] = &[
     Part {
@@ -71,6 +74,14 @@ const PARTS: &[Part] = &[
         name: "lost quorum",
         shows: "3 of 5 members are lost for good under load, and the cluster goes on from the data of the others",
         run: Run::Stories("backup::a_quorum"),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "buckets",
+        shows: "backup, drill, new cluster, in place and one prefix, with the source's HashKV: s3:// on 3.5 and gs:// on 3.7 \
+                against s3s-fs, az:// on 3.6 against Azurite",
+        run: Run::Stories(BUCKETS),
         variables: &[],
         minutes: 30,
     },

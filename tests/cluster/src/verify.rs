@@ -109,7 +109,7 @@ fn on_two_clusters(options: &Options, setting: &Setting, tally: &mut Tally) -> R
         let [strict, usual] = [up(&names[0], true, &built, tally)?, up(&names[1], false, &built, tally)?];
         let [mut some, mut others] = [&strict, &usual].map(|cluster| setting.stories(cluster, THREADS));
         some.args(STRICT);
-        others.args(STRICT.into_iter().flat_map(|name| ["--skip", name]));
+        others.args(STRICT.into_iter().chain([full::BUCKETS]).flat_map(|name| ["--skip", name]));
         let steps =
             [("stories on the strict one", &mut some), ("all other stories, beside them", &mut others)];
         tally.steps_at_once(DEADLINE, &setting.stop, steps)?;
