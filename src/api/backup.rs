@@ -346,12 +346,12 @@ pub struct BackupStore {
     pub claim_name: Option<String>,
 }
 
-fn is_one_moment() -> Rule {
+pub(super) fn is_one_moment() -> Rule {
     Rule::new("[has(self.file), has(self.revision), has(self.time)].filter(set, set).size() <= 1")
         .message("startFrom names one state. Use one of file, revision and time.")
 }
 
-fn has_day_and_zone() -> Rule {
+pub(super) fn has_day_and_zone() -> Rule {
     Rule::new("self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]+(Z|[+-][0-9:]+)$')")
         .message("time must name the day and the zone. Use one such as 2026-12-24T14:03:00Z.")
 }

@@ -22,6 +22,7 @@ use super::access::AccessSpec;
 use super::backup::StartFrom;
 use super::crd::{MOST_ENTRIES, bound_resources, bound_values, change, drop_descriptions, take_bytes};
 use super::pod::PodMetadata;
+use super::restore::RestoreRecord;
 use super::{crd, rules};
 
 /// Settings of the etcd cluster. Every field has a default: an empty spec gives three members with TLS, volumes of 8Gi
@@ -717,6 +718,9 @@ pub struct EtcdClusterStatus {
     /// Settings of the first start, written before the first Pod exists. Each new attempt changes them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapStatus>,
+    /// The EtcdRestore for which the cluster last began anew. Its status says how that has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreRecord>,
     /// Number in the name of the next new member. It only rises. Only a member that is replaced on its own volume
     /// passes on its name.
     #[serde(default, skip_serializing_if = "Option::is_none")]

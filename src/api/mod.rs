@@ -16,6 +16,7 @@ pub mod quantity;
 pub mod reason;
 pub mod reference;
 pub mod replacement;
+pub mod restore;
 mod rules;
 pub mod schema;
 
@@ -23,6 +24,7 @@ pub use backup::{EtcdBackup, EtcdBackupSchedule};
 pub use cluster::{EtcdCluster, EtcdClusterSpec, EtcdClusterStatus};
 pub use mirror::EtcdMirror;
 pub use replacement::EtcdMemberReplacement;
+pub use restore::EtcdRestore;
 
 /// The API group of every kind.
 pub const GROUP: &str = "quorate.dev";

@@ -265,6 +265,12 @@ reasons! {
     BackupFailed,
     /// A backup was made, but no other member could compare it.
     BackupUnproven,
+    /// An EtcdRestore checks its backup, or restores it.
+    RestoreRunning,
+    /// The cluster has the data of an EtcdRestore's backup.
+    RestoreDone,
+    /// An EtcdRestore is impossible, and has changed nothing.
+    RestoreRejected,
 }
 
 impl Reason {
@@ -318,6 +324,8 @@ impl Reason {
                 | R::NeverVerified
                 | R::BackupRunning
                 | R::BackupDone
+                | R::RestoreRunning
+                | R::RestoreDone
         )
     }
 }

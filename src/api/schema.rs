@@ -7,5 +7,6 @@ pub fn all_crds() -> Vec<CustomResourceDefinition> {
     [super::cluster::definition(), super::replacement::definition(), super::mirror::definition()]
         .into_iter()
         .chain(super::backup::definitions())
+        .chain([super::restore::definition()])
         .collect()
 }

@@ -88,7 +88,11 @@ pub const RESYNC: &str = "quorate.dev/resync";
 pub const BACKUP: &str = "quorate.dev/backup";
 /// Label: name of the EtcdBackupSchedule.
 pub const BACKUP_SCHEDULE: &str = "quorate.dev/backup-schedule";
-/// Label: UID of the EtcdBackup or EtcdBackupSchedule.
+/// Label: name of the EtcdRestore.
+pub const RESTORE: &str = "quorate.dev/restore";
+/// Annotation on an EtcdCluster: what an EtcdRestore asks of it, as JSON (`cluster/order.rs`).
+pub const RESTORE_ORDER: &str = "quorate.dev/restore-order";
+/// Label: UID of the EtcdBackup, EtcdBackupSchedule or EtcdRestore.
 pub const BACKUP_UID: &str = "quorate.dev/backup-uid";
 /// Field manager of the operator.
 pub const MANAGER: &str = "quorate";

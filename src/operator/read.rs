@@ -29,6 +29,11 @@ pub enum ObserveError {
 }
 
 impl ObserveError {
+    /// Whether the object does not exist, or not even its kind.
+    pub fn is_missing(&self) -> bool {
+        matches!(self, Self::Read { source: kube::Error::Api(status), .. } if status.code == 404)
+    }
+
     /// Whether the operator lacks the permission for this read.
     pub fn is_forbidden(&self) -> bool {
         matches!(self, Self::Read { source: kube::Error::Api(status), .. } if status.code == 403)

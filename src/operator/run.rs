@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{FutureExt, StreamExt};
+use kube::api::ListParams;
 use kube::client::ClientBuilder;
 use kube::runtime::controller::{Action, Error as ControllerError};
 use kube::{Client, Config as ClientConfig, Resource, ResourceExt};
@@ -19,6 +20,7 @@ use super::installation::Installation;
 use super::lead::Candidate;
 use super::listen::{ListenError, listen};
 use super::metrics::{Metrics, ReconcileLabels};
+use super::read::read;
 use super::reconcile::{Kind, gone, reconcile};
 use super::scope::{Scope, Seen};
 use super::serve::serve;
@@ -139,10 +141,25 @@ async fn controllers(config: &Config, context: &Arc<Context>) {
             control::<api::EtcdCluster>(&scope, context),
             control::<api::EtcdMirror>(&scope, context),
             control::<api::EtcdBackup>(&scope, context),
-            control::<api::EtcdBackupSchedule>(&scope, context)
+            control::<api::EtcdBackupSchedule>(&scope, context),
+            control_once_installed::<api::EtcdRestore>(&scope, context)
         );
     };
     futures::future::join_all(scopes.into_iter().map(kinds)).await;
+}
+
+/// Waits for the CRD of a kind and the right to list it, which an upgrade of the image alone does not bring. A watch would log its
+/// failure several times a second.
+async fn control_once_installed<K: Kind>(scope: &Scope, context: &Arc<Context>) {
+    let (objects, one) = (scope.api::<Seen<K>>(&context.client), ListParams::default().limit(1));
+    let plural = K::plural(&());
+    while let Err(error) = read(&plural, objects.list(&one)).await
+        && (error.is_missing() || error.is_forbidden())
+    {
+        tracing::warn!(error = %chain(&error), "apply the CRDs and roles of this release; other kinds work without");
+        tokio::time::sleep(Duration::from_secs(30)).await;
+    }
+    control::<K>(scope, context).await;
 }
 
 /// Runs the controller of one kind.

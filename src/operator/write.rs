@@ -118,7 +118,7 @@ pub(super) fn api(context: &Context, namespace: &str, kind: &str) -> Api<Dynamic
         "PodDisruptionBudget" => ("policy", "v1"),
         "Deployment" => ("apps", "v1"),
         "Job" | "CronJob" => ("batch", "v1"),
-        "EtcdMemberReplacement" => (GROUP, "v1alpha1"),
+        "EtcdCluster" | "EtcdMemberReplacement" | "EtcdRestore" => (GROUP, "v1alpha1"),
         _ => ("", "v1"),
     };
     let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));

@@ -1,8 +1,12 @@
 {{- /* What the operator may do in the namespaces that it looks after. */}}
 {{- define "quorate.rules" }}
   - apiGroups: [quorate.dev]
-    resources: [etcdclusters, etcdmirrors, etcdbackups, etcdbackupschedules]
+    resources: [etcdclusters, etcdmirrors, etcdbackups, etcdbackupschedules, etcdrestores]
     verbs: [get, list, watch]
+  # For one annotation, while an EtcdRestore runs.
+  - apiGroups: [quorate.dev]
+    resources: [etcdclusters]
+    verbs: [patch]
   # Its own repairs are objects of this kind.
   - apiGroups: [quorate.dev]
     resources: [etcdmemberreplacements]
@@ -14,6 +18,7 @@
       - etcdmirrors/status
       - etcdbackups/status
       - etcdbackupschedules/status
+      - etcdrestores/status
     verbs: [patch]
   # Where OwnerReferencesPermissionEnforcement is on (OpenShift), owner references that block deletion need this.
   - apiGroups: [quorate.dev]
@@ -22,6 +27,7 @@
       - etcdmirrors/finalizers
       - etcdbackups/finalizers
       - etcdbackupschedules/finalizers
+      - etcdrestores/finalizers
     verbs: [update]
   - apiGroups: [""]
     resources: [pods]
@@ -33,7 +39,7 @@
   - apiGroups: [""]
     resources: [pods/resize]
     verbs: [patch]
-  # Why members refuse each other: only etcd's log says that.
+  # Why members refuse each other: only etcd's log says that. And which backup an EtcdRestore has checked.
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]
@@ -177,6 +183,8 @@ rules:
       - etcdbackups/status
       - etcdbackupschedules
       - etcdbackupschedules/status
+      - etcdrestores
+      - etcdrestores/status
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -195,5 +203,6 @@ rules:
       - etcdmirrors
       - etcdbackups
       - etcdbackupschedules
+      - etcdrestores
     verbs: [get, list, watch, create, update, patch, delete]
 {{- end }}

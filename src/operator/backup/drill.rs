@@ -13,13 +13,15 @@ use serde_json::Value;
 use super::manifests::{gather, marks, metadata};
 use super::observed::{DrillPod, Observed};
 use super::task::Task;
-use crate::api::backup::{BackupStatus, Drill, StartFrom};
+use crate::api::EtcdCluster;
+use crate::api::backup::{BackupStatus, BackupStore, Drill, StartFrom};
 use crate::operator::cluster::desired::Desired;
 use crate::operator::cluster::manifests::restore;
 use crate::operator::cluster::manifests::trial::{trial, with_resources_of_member};
 use crate::operator::cluster::plan::trial::failure;
 use crate::operator::installation::Installation;
 use crate::operator::manifest::is_controlled_by;
+use crate::operator::names;
 
 /// The Pod may wait so long for a node or an image.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(10);
@@ -52,7 +54,12 @@ fn own<'a>(task: &Task, observed: &'a Observed) -> Option<&'a DrillPod> {
 
 /// What the test has shown.
 pub fn result(task: &Task, observed: &Observed, now: Timestamp) -> Option<Drill> {
-    let DrillPod { pod, serves_since, ended, .. } = own(task, observed)?;
+    shown(own(task, observed)?, now)
+}
+
+/// What the Pod of a test has shown.
+pub(super) fn shown(drill: &DrillPod, now: Timestamp) -> Option<Drill> {
+    let DrillPod { pod, serves_since, ended, .. } = drill;
     let created = pod.created?;
     if let Some(at) = serves_since {
         let seconds = Some(at.duration_since(created).as_secs());
@@ -95,19 +102,39 @@ pub fn next(
     if until.max(kept.filter(|_| rhythm.continuous)).is_some_and(|until| now < until) {
         return None;
     }
-    let cluster = observed.cluster.as_ref()?;
+    let from = backup(task.store.clone(), Some(last.file.clone()));
+    let mut pods = pods(task, &name(task), observed.cluster.as_ref()?, installation, &from)?;
+    for pod in &mut pods {
+        let containers = pod.pointer_mut("/spec/initContainers")?.as_array_mut()?;
+        let fetch = containers.iter_mut().find(|container| container["name"] == restore::CONTAINER)?;
+        fetch.get_mut("args")?.as_array_mut()?.push("--from-changes".into());
+    }
+    Some(Step::Begin(pods))
+}
+
+/// A file in a store, or the newest one.
+pub(super) fn backup(store: BackupStore, file: Option<String>) -> StartFrom {
+    StartFrom { store, file, revision: None, time: None, gives_up: None }
+}
+
+/// The Pod in which etcd serves a backup, in the sizes of [`Step::Begin`]. `None` if the cluster has no member or no valid spec.
+pub(super) fn pods(
+    task: &Task,
+    name: &str,
+    cluster: &EtcdCluster,
+    installation: &Installation,
+    from: &StartFrom,
+) -> Option<[Value; 2]> {
     let member = &cluster.status.as_ref()?.members.first()?.name;
     let desired = Desired::of(cluster, installation).ok()?;
-    let (store, file) = (task.store.clone(), Some(last.file.clone()));
-    let from = StartFrom { store, file, revision: None, time: None, gives_up: None };
-    let mut pod = trial(&desired, member, Some(&from));
-    let containers = pod.pointer_mut("/spec/initContainers")?.as_array_mut()?;
-    let fetch = containers.iter_mut().find(|container| container["name"] == restore::CONTAINER)?;
-    fetch.get_mut("args")?.as_array_mut()?.push("--from-changes".into());
-    let mut own = metadata(task, &name(task));
+    let mut pod = trial(&desired, member, Some(from));
+    let mut own = metadata(task, name);
     if let (Some(own), Value::Object(marks)) = (own.as_object_mut(), marks(task, "drill")) {
         own.extend(marks);
     }
+    own.get_mut("annotations")?
+        .as_object_mut()?
+        .insert(names::START_FROM.to_owned(), restore::mark(from).into());
     if let Some(pod) = pod.as_object_mut() {
         pod.insert("metadata".to_owned(), own);
     }
@@ -115,7 +142,7 @@ pub fn next(
         gather(spec, task);
     }
     let larger = with_resources_of_member(&desired, &pod);
-    Some(Step::Begin([pod, larger]))
+    Some([pod, larger])
 }
 
 #[cfg(test)]
@@ -123,7 +150,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::api::{EtcdBackupSchedule, EtcdCluster};
+    use crate::api::EtcdBackupSchedule;
     use crate::operator::backup::task::Asks as _;
 
     fn at(minute: i64) -> Timestamp {

@@ -20,6 +20,15 @@ pub struct ScheduleSample {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BackupSample;
 
+/// Nothing, for an EtcdRestore.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RestoreSample;
+
+impl Sample for RestoreSample {
+    const KIND: &'static str = "EtcdRestore";
+    const GAUGES: &'static [ObjectGauge<Self>] = &[];
+}
+
 impl Sample for ScheduleSample {
     const KIND: &'static str = "EtcdBackupSchedule";
     const GAUGES: &'static [ObjectGauge<Self>] = &[

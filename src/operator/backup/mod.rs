@@ -2,6 +2,7 @@
 //!
 //! `observe` reads the cluster and the Pods of the Jobs, `manifests` makes the Jobs, and `status` tells what the Pods have reported.
 //! The operator neither reads the credentials of a bucket nor talks to it.
+//! `restore` has the kind EtcdRestore, which begins with a `drill`.
 //!
 //! **Invariants:**
 //! - An EtcdBackup that has ended is not made again, also if its Job is deleted.
@@ -13,6 +14,7 @@ pub mod metrics;
 pub mod observe;
 pub mod observed;
 pub mod reconcile;
+mod restore;
 pub mod status;
 pub mod task;
 pub mod watch;

@@ -13,7 +13,7 @@ use super::drill::{self, Step};
 use super::manifests::{cron_job, deployment, first, job};
 use super::metrics::Measured;
 use super::observe::observe;
-use super::observed::Observed;
+use super::observed::{DrillPod, Observed};
 use super::status::{self, Finding};
 use super::task::{Asks, Task};
 use super::watch::watch;
@@ -125,7 +125,7 @@ where
                 done.push(apply(context, &task, kind, manifest, found).await);
             }
             if let Some(Step::Begin(pods)) = step {
-                done.push(begin_drill(context, &task, &observed, pods).await);
+                done.push(begin_drill(context, &task, observed.drill.as_ref(), pods).await);
             }
         }
     }
@@ -144,13 +144,13 @@ where
     Ok(if changed { Pass::Again } else { Pass::Done(Action::requeue(if forms { PAUSE } else { SOON })) })
 }
 
-async fn begin_drill(
+pub(super) async fn begin_drill(
     context: &Context,
     task: &Task,
-    observed: &Observed,
+    found: Option<&DrillPod>,
     [little, larger]: [Value; 2],
 ) -> Result<bool, Refused> {
-    let found = observed.drill.as_ref().map(|drill| &drill.found);
+    let found = found.map(|drill| &drill.found);
     match apply(context, task, "Pod", little, found).await {
         Err(Refused::Told((Reason::ReconcileError, _))) => apply(context, task, "Pod", larger, found).await,
         done => done,
@@ -185,7 +185,7 @@ fn wanted<'a>(
     std::iter::once(("CronJob", regular, observed.job.as_ref())).chain(begins).chain(changes).collect()
 }
 
-enum Refused {
+pub(super) enum Refused {
     /// Only a user can help.
     Told(Finding),
     /// The namespace is being deleted.
@@ -215,7 +215,7 @@ async fn apply(
     put(context, &api, &task.uid, kind, &judged(manifest.clone(), found), version).await.map_err(refused)
 }
 
-fn refused(error: ApplyError) -> Refused {
+pub(super) fn refused(error: ApplyError) -> Refused {
     if error.namespace_ends() {
         return Refused::Ends;
     }

@@ -5,7 +5,7 @@ use kube::{Resource, ResourceExt};
 use serde_json::Value;
 
 use crate::api::backup::{BackupStore, EtcdBackupSpec};
-use crate::api::{EtcdBackup, EtcdBackupSchedule};
+use crate::api::{EtcdBackup, EtcdBackupSchedule, EtcdRestore};
 use crate::operator::{manifest, names};
 
 /// The common part of both kinds.
@@ -78,6 +78,13 @@ impl Asks for EtcdBackupSchedule {
         };
         let place = (&spec.store, &spec.resources);
         task(self, names::BACKUP_SCHEDULE, &spec.cluster_ref.name, place, Some(rhythm))
+    }
+}
+
+/// Only for the Pod of its drill, which gets the store with the backup.
+impl Asks for EtcdRestore {
+    fn task(&self) -> Task {
+        task(self, names::RESTORE, &self.spec.cluster_ref.name, (&BackupStore::default(), &None), None)
     }
 }
 

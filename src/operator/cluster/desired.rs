@@ -7,9 +7,11 @@ use jiff::SignedDuration;
 use kube::ResourceExt;
 
 use super::choice::Release;
+use super::order::overlaid;
 use crate::api::cluster::{CompactionMode, EtcdCluster, EtcdClusterSpec, LogLevel, TlsMode, TlsSecrets};
 use crate::api::duration::parse_duration;
 use crate::api::quantity::{format_bytes, parse_bytes};
+use crate::api::restore::RestoreRecord;
 use crate::etcd::flags::{PEER_PORT, url};
 use crate::etcd::version::Version;
 use crate::operator::installation::Installation;
@@ -23,8 +25,10 @@ pub struct Desired {
     /// UID of the EtcdCluster, which all of its objects contain.
     pub uid: String,
     pub generation: i64,
-    /// The original spec.
+    /// The spec, with the order of an EtcdRestore laid over it.
     pub spec: EtcdClusterSpec,
+    /// That EtcdRestore.
+    pub restore: Option<RestoreRecord>,
     /// Number of voters.
     pub replicas: usize,
     /// The etcd version of new Pods.
@@ -94,7 +98,7 @@ pub fn mebibytes(bytes: u64) -> String {
 impl Desired {
     /// Parses `object`. A version that was resolved earlier is kept until `spec.version` changes.
     pub fn of(object: &EtcdCluster, installation: &Installation) -> Result<Self, InvalidSpec> {
-        let mut spec = object.spec.clone();
+        let (mut spec, restore) = overlaid(object);
         let invalid =
             |field, error: &dyn std::error::Error| InvalidSpec { field, message: error.to_string() };
         let release = Release::of(object).map_err(|error| invalid("version", &error))?;
@@ -138,6 +142,7 @@ impl Desired {
             template: OnceLock::new(),
             settings: OnceLock::new(),
             spec,
+            restore,
         })
     }
 

@@ -11,10 +11,12 @@ use serde_json::{Value, json};
 
 use super::apply::apply;
 use super::desired::Desired;
+use super::follow::{has_orphan, put_order};
 use super::member_pod::MemberPod;
 use super::metrics::ClusterSample;
 use super::observe::{observe, replacements};
 use super::observed::Observed;
+use super::order;
 use super::plan::phases::without_cluster;
 use super::plan::{Plan, Told};
 use super::quota::fitting;
@@ -31,7 +33,7 @@ use crate::operator::failure::ReconcileError;
 use crate::operator::names;
 use crate::operator::reconcile::{Kind, Pass, tell_invalid, write_status};
 use crate::operator::scope::{Scope, Seen};
-use crate::operator::write::{ApplyError, Notes, publish};
+use crate::operator::write::{ApplyError, Notes, end_trial, publish};
 
 /// Interval of the observations of a healthy cluster.
 const QUIET: Duration = Duration::from_secs(5);
@@ -99,6 +101,10 @@ impl Kind for EtcdCluster {
 }
 
 async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, ReconcileError> {
+    if has_orphan(context, object).await? {
+        put_order(context, object, None).await?;
+        return Ok(Pass::Again);
+    }
     let desired = match Desired::of(object, &context.installation) {
         Ok(desired) => desired,
         Err(error) => return tell_invalid(context, object, &error).await.map(Pass::Done),
@@ -106,6 +112,17 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     let observed = observe(context, &desired, object.status.as_ref()).await?;
     let desired = fitting(desired, &observed);
     let mut plan = (context.planner)(&desired, &observed);
+    if let Some(restore) = &desired.restore {
+        if let Some(failed) = order::failed(object, &observed, &plan) {
+            put_order(context, object, Some(&failed)).await?;
+            // The next EtcdRestore of the same backup would take this failure for its own.
+            if let Some(trial) = &observed.trial {
+                end_trial(context, &desired.namespace, &names::trial(&desired.name), &trial.uid).await?;
+            }
+            return Ok(Pass::Again);
+        }
+        order::reword(&mut plan, &restore.name);
+    }
     let Some(record) = plan.record.take() else {
         return carry_out(context, object, &desired, &observed, plan).await;
     };

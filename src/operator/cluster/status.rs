@@ -102,6 +102,7 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
     if before.cluster_id.is_some() && record.cluster_id.is_none() {
         // The cluster begins anew, with other members.
         status.members.clear();
+        status.restore.clone_from(&desired.restore);
     }
     if !record.members.is_empty() {
         status.members = record

@@ -1,0 +1,198 @@
+//! `EtcdRestore`: puts a backup in the place of a running cluster's data, once.
+//!
+//! The doc comments on fields become the descriptions that users read with `kubectl explain`.
+
+#![expect(
+    unreachable_pub,
+    reason = "kube's KubeSchema derive repeats each struct, as pub, inside a function"
+)]
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::core::Rule;
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::backup::{BackupStore, has_day_and_zone, is_one_moment};
+use super::crd;
+use super::reference::ClusterRef;
+
+/// Which backup takes the place of which data. It cannot be changed: create another EtcdRestore.
+#[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[kube(
+    group = "quorate.dev",
+    version = "v1alpha1",
+    kind = "EtcdRestore",
+    plural = "etcdrestores",
+    shortname = "er",
+    category = "etcd",
+    namespaced,
+    doc = "Puts a backup in the place of an etcd cluster's data, once. All members stop for it, after the backup was checked.",
+    status = "RestoreStatus",
+    derive = "PartialEq",
+    annotation("kustomize.toolkit.fluxcd.io/substitute", "disabled"),
+    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name", description = "The EtcdCluster"),
+    printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase", description = "Progress of the restore"),
+    printcolumn(name = "Backup", type_ = "string", json_path = ".status.backup.contents", description = "What the backup holds"),
+    printcolumn(name = "Status", type_ = "string", json_path = ".status.reason", description = "RestoreDone, or the reason why not, which kubectl quorate explain describes"),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp", description = "Time since the EtcdRestore was created"),
+    printcolumn(name = "Message", type_ = "string", json_path = ".status.summary", priority = 1, description = "What was seen, and what to do"),
+    validation = stays(),
+    validation = name_fits_a_label()
+)]
+#[serde(rename_all = "camelCase")]
+pub struct EtcdRestoreSpec {
+    /// The EtcdCluster, in this namespace.
+    pub cluster_ref: ClusterRef,
+    /// The backup.
+    pub from: RestoreFrom,
+    /// The cluster's present ID, from its status.clusterID, as your word that its data may go. Their volumes are kept. The restored
+    /// cluster has another ID, so the same EtcdRestore, created again, is rejected.
+    #[schemars(length(min = 1, max = 16))]
+    pub gives_up: String,
+}
+
+/// Where a backup is kept, and which one it is.
+#[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = is_one_source())]
+#[x_kube(validation = names_one_state())]
+pub struct RestoreFrom {
+    /// An EtcdBackup, whose store and file are taken. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_ref: Option<SourceRef>,
+    /// An EtcdBackupSchedule, whose store is taken. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule_ref: Option<SourceRef>,
+    /// A bucket or a volume with backups. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<BackupStore>,
+    /// File name of the backup, as kubectl quorate backups shows it. Default: that of backupRef, or else the newest one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = "^[^/]+$"))]
+    pub file: Option<String>,
+    /// Revision of etcd whose state is restored, where every change was kept (continuous: true). Default: that of the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub revision: Option<i64>,
+    /// The same by its time, such as 2026-12-24T14:03:00Z. Default: that of the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    #[x_kube(validation = has_day_and_zone())]
+    pub time: Option<String>,
+}
+
+/// An EtcdBackup or EtcdBackupSchedule in the same namespace.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+pub struct SourceRef {
+    /// Name of the object, in this namespace.
+    #[schemars(length(min = 1, max = 253), regex(pattern = "^[a-z0-9][-.a-z0-9]*$"))]
+    pub name: String,
+}
+
+/// State of the restore. Only the operator writes it.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Default)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreStatus {
+    /// The generation that the operator has seen; -1 before the first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// Progress of the restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub phase: Option<RestorePhase>,
+    /// The backup that has passed the check. Exactly this one is restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<CheckedBackup>,
+    /// The reason for the current state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The current state in one sentence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
+    /// Conditions: Ready (the backup is restored). Present only while true: Reconciling, and Stalled (the user has to act).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    pub conditions: Vec<Condition>,
+}
+
+/// Progress of the restore: Checking (the cluster still runs), Stopping, Restoring, and in the end Complete, Rejected (nothing was
+/// changed) or Failed.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestorePhase {
+    /// etcd tries the backup while the cluster runs.
+    Checking,
+    /// The members stop.
+    Stopping,
+    /// The cluster begins anew from the backup.
+    Restoring,
+    /// The cluster has the data of the backup.
+    Complete,
+    /// It is impossible; nothing was changed.
+    Rejected,
+    /// It was started and could not be finished.
+    Failed,
+}
+
+impl RestorePhase {
+    /// Whether the restore has ended.
+    pub fn is_over(self) -> bool {
+        matches!(self, Self::Complete | Self::Rejected | Self::Failed)
+    }
+}
+
+/// A backup that etcd has served.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct CheckedBackup {
+    /// Where it is kept.
+    pub store: BackupStore,
+    /// Its file, unless a revision or a time was asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    /// Its revision, if a revision or a time was asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<i64>,
+    /// Revision, number of keys and size.
+    pub contents: String,
+    /// When it passed the check.
+    pub checked: String,
+}
+
+/// The EtcdRestore for which a cluster has begun anew.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreRecord {
+    /// Name of the EtcdRestore.
+    pub name: String,
+    /// UID of the EtcdRestore.
+    pub uid: String,
+    /// Hash of the spec.startFrom of that time, whose backup is not taken in the place of the EtcdRestore's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overrules: Option<String>,
+}
+
+/// The CRD.
+pub(super) fn definition() -> CustomResourceDefinition {
+    crd::definition::<EtcdRestore>(|_| ())
+}
+
+fn stays() -> Rule {
+    Rule::new("!has(oldSelf.spec) || self.spec == oldSelf.spec")
+        .message("spec of an EtcdRestore cannot change, because it happens once. Create another EtcdRestore.")
+}
+
+fn name_fits_a_label() -> Rule {
+    Rule::new("self.metadata.name.size() <= 63").message(
+        "metadata.name must be at most 63 characters, because it becomes a label. Choose a shorter name.",
+    )
+}
+
+fn names_one_state() -> Rule {
+    is_one_moment().message("from names one state. Use one of file, revision and time.")
+}
+
+fn is_one_source() -> Rule {
+    Rule::new("[has(self.backupRef), has(self.scheduleRef), has(self.store)].filter(set, set).size() == 1")
+        .message("from names one source. Use exactly one of backupRef, scheduleRef and store.")
+}

@@ -1,0 +1,65 @@
+//! Reads Kubernetes for an EtcdRestore. Nothing is written, and nothing comes from a cache.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{ListParams, LogParams};
+use kube::{Api, ResourceExt};
+
+use super::super::observed::DrillPod;
+use super::super::task::Task;
+use super::plan::{Observed, pod_name};
+use crate::api::restore::RestorePhase;
+use crate::api::{EtcdCluster, EtcdRestore};
+use crate::etcd::survey::chain;
+use crate::operator::cluster::follow::has_orphan;
+use crate::operator::cluster::manifests::restore::CONTAINER;
+use crate::operator::cluster::order::Order;
+use crate::operator::context::Context;
+use crate::operator::names;
+use crate::operator::read::{ObserveError, child, read};
+use crate::operator::reconcile::Kind;
+
+/// Reads what the phase needs.
+pub(super) async fn observe(
+    context: &Context,
+    restore: &EtcdRestore,
+    task: &Task,
+) -> Result<Observed, ObserveError> {
+    let (status, pod) = (restore.status.clone().unwrap_or_default(), pod_name(task));
+    let check = child::<Pod>(context, &task.namespace, "Pod", pod.clone()).await?;
+    let check = check.and_then(|(.., found)| DrillPod::of(found, context.now()));
+    let mut observed = Observed { check, ..Observed::default() };
+    if status.phase.is_some_and(RestorePhase::is_over) {
+        return Ok(observed);
+    }
+    observed.cluster = named::<EtcdCluster>(context, task, &task.cluster).await?;
+    if let Some(cluster) = &observed.cluster
+        && !has_orphan(context, cluster).await?
+    {
+        observed.order = Order::on(cluster);
+    }
+    let pods: Api<Pod> = Api::namespaced(context.client.clone(), &task.namespace);
+    if status.backup.is_some() {
+        let selector = ListParams::default().labels(&format!("{}={}", names::CLUSTER, task.cluster));
+        let found = read("Pods", pods.list(&selector)).await?.items;
+        let found = found.iter().map(ResourceExt::name_any);
+        observed.members = found.filter(|name| names::serial(&task.cluster, name).is_some()).collect();
+        return Ok(observed);
+    }
+    if let Some(source) = &restore.spec.from.backup_ref {
+        observed.backup = named(context, task, &source.name).await?;
+    }
+    if let Some(source) = &restore.spec.from.schedule_ref {
+        observed.schedule = named(context, task, &source.name).await?;
+    }
+    if observed.check.as_ref().is_some_and(|check| check.serves_since.is_some()) {
+        let end =
+            LogParams { container: Some(CONTAINER.to_owned()), tail_lines: Some(10), ..LogParams::default() };
+        observed.log = Some(read("the log", pods.logs(&pod, &end)).await.map_err(|error| chain(&error)));
+    }
+    Ok(observed)
+}
+
+async fn named<K: Kind>(context: &Context, task: &Task, name: &str) -> Result<Option<K>, ObserveError> {
+    let api: Api<K> = Api::namespaced(context.client.clone(), &task.namespace);
+    read(&format!("{} {name}", K::kind(&())), api.get_opt(name)).await
+}

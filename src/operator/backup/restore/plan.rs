@@ -1,0 +1,284 @@
+//! What an EtcdRestore does next. Pure: the time is an argument.
+
+use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
+use serde_json::Value;
+
+use super::super::drill;
+use super::super::observed::DrillPod;
+use super::super::task::{Asks as _, Task};
+use crate::api::backup::{BackupStore, StartFrom};
+use crate::api::cluster::ClusterState;
+use crate::api::condition::{PAUSED, READY, STALLED, is_true};
+use crate::api::reason::Reason;
+use crate::api::restore::{CheckedBackup, RestoreFrom, RestorePhase as Phase};
+use crate::api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
+use crate::operator::cluster::manifests::restore::mark;
+use crate::operator::cluster::order::{Order, Stage};
+use crate::operator::cluster::plan::trial::failure;
+use crate::operator::installation::Installation;
+use crate::operator::manifest::is_controlled_by;
+
+/// The members may take so long to stop.
+const STOPPING: SignedDuration = SignedDuration::from_mins(10);
+
+/// Everything that a decision depends on.
+#[derive(Debug, Default)]
+pub(super) struct Observed {
+    pub(super) cluster: Option<EtcdCluster>,
+    /// The order on the cluster, if its EtcdRestore runs.
+    pub(super) order: Option<Order>,
+    /// The members that have a Pod.
+    pub(super) members: Vec<String>,
+    pub(super) backup: Option<EtcdBackup>,
+    pub(super) schedule: Option<EtcdBackupSchedule>,
+    /// The Pod with the name of the one that checks the backup.
+    pub(super) check: Option<DrillPod>,
+    /// Once etcd serves there: the log of the container that has fetched the backup, or why it cannot be read.
+    pub(super) log: Option<Result<String, String>>,
+}
+
+/// The one write of a pass.
+#[derive(Debug, PartialEq)]
+pub(super) enum Next {
+    /// Creates the Pod that checks the backup, in one of two sizes.
+    Check([Value; 2]),
+    /// Deletes that Pod, which has this UID.
+    EndCheck(String),
+    /// Stores which backup has passed the check.
+    Pin(CheckedBackup),
+    Order(Order),
+    Tell(Phase, String),
+    /// Tells what a user has to solve; then the restore goes on.
+    Stall(Reason, String),
+    Rest,
+}
+
+/// Name of the Pod that checks the backup.
+pub(super) fn pod_name(task: &Task) -> String {
+    format!("{}-restore", task.name)
+}
+
+pub(super) fn next(
+    restore: &EtcdRestore,
+    observed: &Observed,
+    installation: &Installation,
+    now: Timestamp,
+) -> Next {
+    let (task, status) = (restore.task(), restore.status.clone().unwrap_or_default());
+    let is_over = status.phase.is_some_and(Phase::is_over);
+    let own = observed.check.as_ref().filter(|check| is_controlled_by(&task.uid, &check.found));
+    if let Some(check) = own.filter(|check| !check.pod.deleting && (is_over || status.backup.is_some())) {
+        return Next::EndCheck(check.pod.uid.clone());
+    }
+    match &status.backup {
+        _ if is_over => Next::Rest,
+        None => check(restore, observed, own, installation, now).unwrap_or_else(|why| {
+            Next::Tell(
+                Phase::Rejected,
+                format!("{why}. Nothing was changed. To try again, create the EtcdRestore anew."),
+            )
+        }),
+        Some(backup) => carry_out(restore, observed, backup, now).unwrap_or_else(|why| {
+            Next::Tell(Phase::Failed, format!("{why}. To try again, create the EtcdRestore anew."))
+        }),
+    }
+}
+
+fn id(cluster: &EtcdCluster) -> Option<&String> {
+    cluster.status.as_ref()?.cluster_id.as_ref()
+}
+
+/// The cluster, if it has the data that are given up and no other restore.
+fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdCluster, String> {
+    let (name, given) = (&restore.spec.cluster_ref.name, &restore.spec.gives_up);
+    let cluster = observed.cluster.as_ref().filter(|cluster| cluster.metadata.deletion_timestamp.is_none());
+    let cluster = cluster.ok_or_else(|| {
+        format!("There is no EtcdCluster {name} in this namespace. Correct spec.clusterRef")
+    })?;
+    if let Some(other) =
+        observed.order.as_ref().filter(|order| Some(&order.uid) != restore.metadata.uid.as_ref())
+    {
+        return Err(format!("The EtcdRestore {} is restoring {name}. Wait for its end", other.name));
+    }
+    let present = id(cluster).ok_or_else(|| {
+        format!("{name} has no cluster ID yet, so it has no data to give up. A new cluster takes its backup from spec.startFrom")
+    })?;
+    if present != given {
+        return Err(format!(
+            "spec.givesUp is {given}, but {name} has the cluster ID {present}: it was restored since, or the EtcdRestore is meant for another cluster"
+        ));
+    }
+    if cluster.spec.start_from.as_ref().is_some_and(|from| from.gives_up.as_ref() == Some(given)) {
+        return Err(format!(
+            "spec.startFrom of {name} asks for another restore. Finish that one, or remove it"
+        ));
+    }
+    Ok(cluster)
+}
+
+fn start_from(store: BackupStore, file: Option<String>, revision: Option<i64>) -> StartFrom {
+    StartFrom { revision, ..drill::backup(store, file) }
+}
+
+/// The store that the spec leads to, and the file if one is named.
+fn source(from: &RestoreFrom, observed: &Observed) -> Result<(BackupStore, Option<String>), String> {
+    let missing =
+        |kind: &str, name: &str| format!("There is no {kind} {name} in this namespace. Correct spec.from");
+    if let Some(named) = &from.schedule_ref {
+        let schedule =
+            observed.schedule.as_ref().ok_or_else(|| missing("EtcdBackupSchedule", &named.name))?;
+        return Ok((schedule.spec.store.clone(), from.file.clone()));
+    }
+    let Some(named) = &from.backup_ref else {
+        return Ok((from.store.clone().ok_or("spec.from names no backup")?, from.file.clone()));
+    };
+    let backup = observed.backup.as_ref().ok_or_else(|| missing("EtcdBackup", &named.name))?;
+    if from.file.is_some() || is_moment(from) {
+        return Ok((backup.spec.store.clone(), from.file.clone()));
+    }
+    let made = backup.status.as_ref().and_then(|status| status.last.as_ref()).ok_or_else(|| {
+        format!(
+            "The EtcdBackup {} has no proven backup. Wait for it, or name its unproven one in spec.from.file",
+            named.name
+        )
+    })?;
+    Ok((backup.spec.store.clone(), Some(made.file.clone())))
+}
+
+fn is_moment(from: &RestoreFrom) -> bool {
+    from.revision.is_some() || from.time.is_some()
+}
+
+/// Until the backup has passed the check.
+fn check(
+    restore: &EtcdRestore,
+    observed: &Observed,
+    own: Option<&DrillPod>,
+    installation: &Installation,
+    now: Timestamp,
+) -> Result<Next, String> {
+    let (task, asked, cluster) = (restore.task(), &restore.spec.from, target(restore, observed)?);
+    let (name, pod) = (&task.cluster, pod_name(&task));
+    if cluster.spec.paused {
+        return Err(format!("{name} is paused. Set its spec.paused to false"));
+    }
+    let (store, file) = source(asked, observed)?;
+    let from = StartFrom { time: asked.time.clone(), ..start_from(store.clone(), file, asked.revision) };
+    let Some(own) = own else {
+        let pods = drill::pods(&task, &pod, cluster, installation, &from);
+        return pods
+            .map(Next::Check)
+            .ok_or_else(|| format!("The spec of {name} is invalid. Correct it as its status says"));
+    };
+    let waits =
+        failure(&own.pod).map(|why| format!(" It waits: {}.", why.trim_end_matches('.'))).unwrap_or_default();
+    let tries = Next::Tell(
+        Phase::Checking,
+        format!("etcd tries the backup in the Pod {pod}, and {name} stays as it is.{waits}"),
+    );
+    if own.pod.deleting {
+        return Ok(tries);
+    }
+    // The store of a schedule can be edited.
+    if own.pod.starts_from != Some(mark(&from)) {
+        return Ok(Next::EndCheck(own.pod.uid.clone()));
+    }
+    let Some(shown) = drill::shown(own, now) else { return Ok(tries) };
+    if let Some(why) = shown.problem {
+        return Err(unusable(&why));
+    }
+    let unknown = format!("The log of the Pod {pod} does not say which backup was checked");
+    match &observed.log {
+        None => Ok(tries),
+        Some(Err(why)) => {
+            Ok(Next::Stall(Reason::ReconcileError, format!("{unknown}: {why}. It is read again.")))
+        }
+        Some(Ok(log)) => checked(log, store, is_moment(asked), now).map(Next::Pin).ok_or(unknown),
+    }
+}
+
+fn unusable(why: &str) -> String {
+    format!("The backup cannot be restored: {}", why.trim_end_matches('.'))
+}
+
+/// Reads the last line of `backup fetch`. "The newest" and a time may mean another state a moment later; a file and a revision do not.
+fn checked(log: &str, store: BackupStore, is_moment: bool, now: Timestamp) -> Option<CheckedBackup> {
+    let (what, contents) = log.lines().rev().find_map(|line| line.rsplit_once(": whole. "))?;
+    let (file, revision) = if is_moment {
+        (None, Some(what.strip_prefix("Revision ")?.split_once(',')?.0.parse::<i64>().ok()?))
+    } else {
+        (Some(what.rsplit_once('/')?.1.to_owned()), None)
+    };
+    let contents = contents.trim_end_matches('.').to_owned();
+    Some(CheckedBackup { store, file, revision, contents, checked: now.to_string() })
+}
+
+/// After the backup has passed the check.
+fn carry_out(
+    restore: &EtcdRestore,
+    observed: &Observed,
+    backup: &CheckedBackup,
+    now: Timestamp,
+) -> Result<Next, String> {
+    let (name, given, uid) =
+        (&restore.spec.cluster_ref.name, &restore.spec.gives_up, restore.uid().unwrap_or_default());
+    let stage = observed.order.as_ref().filter(|order| order.uid == uid).map(|order| &order.stage);
+    let order = |stage| {
+        let from = start_from(backup.store.clone(), backup.file.clone(), backup.revision);
+        let from = StartFrom { gives_up: Some(given.clone()), ..from };
+        Next::Order(Order { name: restore.name_any(), uid: uid.clone(), stage, from })
+    };
+    let restoring =
+        |cluster| progress(cluster, Phase::Restoring, format!("{name} begins anew from the backup."));
+    let has_begun = |cluster: &&EtcdCluster| {
+        let record = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
+        id(cluster) != Some(given) && record.is_some_and(|record| record.uid == uid)
+    };
+    if let Some(cluster) = observed.cluster.as_ref().filter(has_begun) {
+        let serves = cluster.status.as_ref().is_some_and(|status| is_true(&status.conditions, READY));
+        return Ok(match id(cluster) {
+            Some(new) if serves || cluster.spec.state == ClusterState::Hibernated => Next::Tell(
+                Phase::Complete,
+                format!(
+                    "{name} is restored, and has the cluster ID {new}. {}. If EtcdMirrors use it, look at their status.",
+                    backup.contents
+                ),
+            ),
+            None if observed.order.is_none() => order(Stage::Start),
+            // Also if the order has failed: only the next ID shows which data the cluster has.
+            Some(_) | None => restoring(cluster),
+        });
+    }
+    let cluster = target(restore, observed)?;
+    let (runs, members) = (!observed.members.is_empty(), observed.members.join(", "));
+    let is_late = backup.checked.parse::<Timestamp>().is_ok_and(|at| now.duration_since(at) > STOPPING);
+    match (stage, runs) {
+        (Some(Stage::Failed(why)), _) => {
+            Err(format!("{}. {name} goes on with its former data", unusable(why)))
+        }
+        (_, true) if is_late => Err(format!(
+            "The Pods {members} are still there ten minutes after the check. {name} goes on with its former data. Look at these Pods and their nodes"
+        )),
+        // A delayed pass may have started a member again.
+        (None, _) | (Some(Stage::Start), true) => Ok(order(Stage::Stop)),
+        (Some(Stage::Stop), true) => {
+            Ok(progress(cluster, Phase::Stopping, format!("The members of {name} stop: {members}.")))
+        }
+        (Some(Stage::Stop), false) => Ok(order(Stage::Start)),
+        (Some(Stage::Start), false) => Ok(restoring(cluster)),
+    }
+}
+
+/// Tells the phase, and what holds the cluster up. That is not `Stalled`, since it may be the very trouble that the restore ends.
+fn progress(cluster: &EtcdCluster, phase: Phase, mut message: String) -> Next {
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    let refused = Reason::ReconcileError.to_string();
+    let obstacle = conditions.find(|one| {
+        one.type_ == STALLED || one.reason == refused || (one.type_ == PAUSED && cluster.spec.paused)
+    });
+    if let Some(obstacle) = obstacle {
+        message.push_str(&format!(" The EtcdCluster says: {}", obstacle.message));
+    }
+    Next::Tell(phase, message)
+}

@@ -1,0 +1,121 @@
+//! The reconcile of an EtcdRestore: observe, decide, and one write.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::Client;
+use kube::runtime::controller::{Action, Controller};
+use serde_json::{Value, json};
+
+use super::super::metrics::RestoreSample;
+use super::super::reconcile::{Refused, begin_drill, refused};
+use super::super::task::Asks as _;
+use super::observe::observe;
+use super::plan::{Next, next, pod_name};
+use super::status::{in_phase, told};
+use crate::api::EtcdRestore;
+use crate::api::condition::{READY, STALLED};
+use crate::api::reason::Reason;
+use crate::api::restore::{RestorePhase, RestoreStatus};
+use crate::operator::cluster::follow::put_order;
+use crate::operator::context::Context;
+use crate::operator::failure::ReconcileError;
+use crate::operator::names;
+use crate::operator::reconcile::{Kind, Pass, write_status};
+use crate::operator::scope::{Scope, Seen};
+use crate::operator::watch::{children, objects};
+use crate::operator::write::{Notes, end_trial};
+
+/// Time until the next look at the cluster, which is not watched.
+const SOON: Duration = Duration::from_secs(1);
+/// The same while only a user can help.
+const PAUSE: Duration = Duration::from_secs(10);
+
+impl Kind for EtcdRestore {
+    type Sample = RestoreSample;
+    type Status = RestoreStatus;
+
+    const LABEL: &str = names::RESTORE;
+    const PASSES: usize = 4;
+    const HAS_RECORD: bool = true;
+    const TOLD: &[&str] = &[READY, STALLED];
+
+    fn smallest_spec() -> Value {
+        json!({"clusterRef": {"name": ""}, "from": {}, "givesUp": ""})
+    }
+
+    fn status(&self) -> Option<&RestoreStatus> {
+        self.status.as_ref()
+    }
+
+    fn conditions(status: &RestoreStatus) -> &[Condition] {
+        &status.conditions
+    }
+
+    fn invalid(&self, why: &dyn Display, now: Timestamp) -> RestoreStatus {
+        told(self, STALLED, Reason::InvalidSpec, &why.to_string(), now)
+    }
+
+    fn differs(before: &RestoreStatus, after: &RestoreStatus, _: Timestamp) -> bool {
+        before != after
+    }
+
+    fn events(_: &RestoreStatus, _: &RestoreStatus) -> Notes {
+        Notes::new()
+    }
+
+    fn measure_invalid(&self, _: &Context, _: &RestoreStatus) {}
+
+    async fn pass(&self, context: &Context, _: Option<&str>) -> Result<Pass, ReconcileError> {
+        pass(context, self).await
+    }
+
+    fn watch(scope: &Scope, client: &Client) -> Controller<Seen<Self>> {
+        children::<Self, Pod>(objects(scope, client), scope, client)
+    }
+}
+
+async fn pass(context: &Context, restore: &EtcdRestore) -> Result<Pass, ReconcileError> {
+    let task = restore.task();
+    if task.deleting {
+        // Kubernetes deletes the Pod, and the pass over the cluster removes the order.
+        return Ok(Pass::Done(Action::await_change()));
+    }
+    let observed = observe(context, restore, &task).await?;
+    let now = context.now();
+    let done = match next(restore, &observed, &context.installation, now) {
+        Next::Rest => return Ok(Pass::Done(Action::await_change())),
+        Next::Tell(phase, message) => {
+            write_status(context, restore, in_phase(restore, phase, &message, now)).await?;
+            return Ok(Pass::Done(Action::requeue(SOON)));
+        }
+        Next::Pin(backup) => {
+            let after = in_phase(restore, RestorePhase::Stopping, "The backup has passed the check.", now);
+            write_status(context, restore, RestoreStatus { backup: Some(backup), ..after }).await?;
+            Ok(())
+        }
+        Next::Stall(reason, message) => Err(Refused::Told((reason, message))),
+        Next::Check(pods) => begin_drill(context, &task, observed.check.as_ref(), pods).await.map(drop),
+        Next::EndCheck(uid) => match end_trial(context, &task.namespace, &pod_name(&task), &uid).await {
+            // It is not told, since a final status must stay.
+            Err(error) if !error.is_overtaken() => Err(Refused::Other(error)),
+            Ok(()) | Err(_) => Ok(()),
+        },
+        Next::Order(order) => match &observed.cluster {
+            Some(cluster) => put_order(context, cluster, Some(&order)).await.map_err(refused),
+            None => Ok(()),
+        },
+    };
+    match done {
+        Ok(()) => Ok(Pass::Again),
+        Err(Refused::Ends) => Ok(Pass::Done(Action::await_change())),
+        Err(Refused::Other(error)) => Err(error.into()),
+        Err(Refused::Told((reason, message))) => {
+            write_status(context, restore, told(restore, STALLED, reason, &message, now)).await?;
+            Ok(Pass::Done(Action::requeue(PAUSE)))
+        }
+    }
+}

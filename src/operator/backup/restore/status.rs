@@ -1,0 +1,42 @@
+//! The status of an EtcdRestore. Pure: the time is an argument.
+
+use jiff::Timestamp;
+
+use crate::api::EtcdRestore;
+use crate::api::condition::{self, READY, RECONCILING, STALLED, Statement, headline};
+use crate::api::reason::Reason;
+use crate::api::restore::{RestorePhase as Phase, RestoreStatus};
+
+/// The status in a phase.
+pub(super) fn in_phase(restore: &EtcdRestore, phase: Phase, message: &str, now: Timestamp) -> RestoreStatus {
+    let (type_, reason) = match phase {
+        Phase::Checking | Phase::Stopping | Phase::Restoring => (RECONCILING, Reason::RestoreRunning),
+        Phase::Complete => (READY, Reason::RestoreDone),
+        Phase::Rejected => (STALLED, Reason::RestoreRejected),
+        Phase::Failed => (STALLED, Reason::RestoreFailed),
+    };
+    RestoreStatus { phase: Some(phase), ..told(restore, type_, reason, message, now) }
+}
+
+/// The status in which the condition `type_` is true. Phase and backup stay.
+pub(super) fn told(
+    restore: &EtcdRestore,
+    type_: &'static str,
+    reason: Reason,
+    message: &str,
+    now: Timestamp,
+) -> RestoreStatus {
+    let (before, generation) =
+        (restore.status.clone().unwrap_or_default(), restore.metadata.generation.unwrap_or_default());
+    let say = |type_, status| Statement { type_, status, reason, message: message.to_owned() };
+    let mut statements = vec![say(type_, true)];
+    statements.extend((type_ != READY).then(|| say(READY, false)));
+    let (reason, summary) = headline(statements.first());
+    RestoreStatus {
+        observed_generation: Some(generation),
+        reason: Some(reason),
+        summary: Some(summary),
+        conditions: condition::set(&before.conditions, &statements, generation, now),
+        ..before
+    }
+}

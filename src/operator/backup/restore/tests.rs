@@ -1,0 +1,118 @@
+//! The decisions of an EtcdRestore. Whole restores are in `tests/it/world/restores.rs`.
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::super::observed::DrillPod;
+use super::plan::{Next, Observed, next};
+use crate::api::EtcdRestore;
+use crate::api::restore::RestorePhase as Phase;
+use crate::operator::cluster::order::{Order, Stage};
+use crate::operator::installation::Installation;
+
+fn at(minute: i64) -> Timestamp {
+    Timestamp::from_second(1_790_000_000 + minute * 60).unwrap()
+}
+
+fn object<K: serde::de::DeserializeOwned>(kind: &str, spec: &Value, status: &Value) -> K {
+    let metadata = json!({"name": "main", "namespace": "default", "uid": kind});
+    let object = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec, "status": status});
+    serde_json::from_value(object).unwrap()
+}
+
+fn store() -> Value {
+    json!({"claimName": "backups"})
+}
+
+fn restore(from: &Value, status: &Value) -> EtcdRestore {
+    object("EtcdRestore", &json!({"clusterRef": {"name": "main"}, "from": from, "givesUp": "a1"}), status)
+}
+
+fn running(spec: &Value, id: Option<&str>) -> Observed {
+    let cluster = object("EtcdCluster", spec, &json!({"clusterID": id, "members": [{"name": "main-0"}]}));
+    Observed { cluster: Some(cluster), members: vec!["main-0".to_owned()], ..Observed::default() }
+}
+
+fn usual() -> Observed {
+    running(&json!({}), Some("a1"))
+}
+
+fn step(restore: &EtcdRestore, observed: &Observed, minute: i64) -> Next {
+    next(restore, observed, &Installation::of("quorate:1"), at(minute))
+}
+
+fn says(next: &Next, phase: Phase, words: &str) {
+    assert!(
+        matches!(next, Next::Tell(is, message) if *is == phase && message.contains(words)),
+        "{words}: {next:?}"
+    );
+}
+
+#[test]
+fn each_mistake_is_rejected_with_its_own_sentence() {
+    let other = json!({"name": "other", "uid": "other", "stage": "Stop", "from": {"store": store()}});
+    for (observed, words) in [
+        (Observed::default(), "no EtcdCluster main"),
+        (running(&json!({}), None), "no cluster ID yet"),
+        (running(&json!({}), Some("b2")), "has the cluster ID b2"),
+        (running(&json!({"paused": true}), Some("a1")), "is paused"),
+        (running(&json!({"replicas": 2}), Some("a1")), "is invalid"),
+        (running(&json!({"startFrom": {"store": store(), "givesUp": "a1"}}), Some("a1")), "another restore"),
+        (Observed { order: serde_json::from_value(other).unwrap(), ..usual() }, "EtcdRestore other"),
+    ] {
+        says(&step(&restore(&json!({"store": store()}), &json!({})), &observed, 0), Phase::Rejected, words);
+    }
+    for (field, words) in [("backupRef", "no EtcdBackup x"), ("scheduleRef", "no EtcdBackupSchedule x")] {
+        says(
+            &step(&restore(&json!({field: {"name": "x"}}), &json!({})), &usual(), 0),
+            Phase::Rejected,
+            words,
+        );
+    }
+    let rejected = restore(&json!({"store": store()}), &json!({"phase": "Rejected"}));
+    assert_eq!(step(&rejected, &usual(), 0), Next::Rest);
+}
+
+#[test]
+fn an_etcd_backup_means_its_own_file_and_never_the_newest() {
+    let with = |status: Value| {
+        let backup =
+            object("EtcdBackup", &json!({"clusterRef": {"name": "main"}, "store": store()}), &status);
+        let observed = Observed { backup: Some(backup), ..usual() };
+        step(&restore(&json!({"backupRef": {"name": "main"}}), &json!({})), &observed, 0)
+    };
+    says(&with(json!({})), Phase::Rejected, "no proven backup");
+    let last = json!({"file": "own.db", "time": "", "revision": 7, "keys": 3, "size": "", "proof": ""});
+    let Next::Check([pod, _]) = with(json!({"last": last})) else { panic!("no Pod") };
+    assert!(
+        pod.to_string().contains("/backups/own.db") && !pod.to_string().contains("--from-changes"),
+        "{pod}"
+    );
+}
+
+#[test]
+fn a_time_is_pinned_by_its_revision() {
+    let asked = restore(&json!({"store": store(), "time": "2026-12-24T14:03:00Z"}), &json!({}));
+    let Next::Check([mut pod, _]) = step(&asked, &usual(), 0) else { panic!("no Pod") };
+    pod["metadata"]["creationTimestamp"] = json!(at(0));
+    pod["status"] = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": at(1)}]});
+    let log = "Revision 7, the last one that is kept, from /backups/a.db: whole. Revision 7, 3 keys, 20Ki.\n";
+    let observed = Observed { check: DrillPod::of(pod, at(1)), log: Some(Ok(log.to_owned())), ..usual() };
+    let Next::Pin(backup) = step(&asked, &observed, 1) else { panic!("not pinned") };
+    assert_eq!((backup.file, backup.revision), (None, Some(7)));
+    let moved = restore(&json!({"store": {"claimName": "other"}}), &json!({}));
+    assert!(matches!(step(&moved, &observed, 1), Next::EndCheck(_)), "the Pod has tried another backup");
+}
+
+#[test]
+fn members_that_do_not_stop_and_a_restore_by_other_means_are_failures() {
+    let backup = json!({"store": store(), "file": "a.db", "contents": "", "checked": at(0)});
+    let checked = restore(&json!({"store": store()}), &json!({"phase": "Stopping", "backup": backup}));
+    let Next::Order(stop) = step(&checked, &usual(), 0) else { panic!("no order") };
+    let woken = Observed { order: Some(Order { stage: Stage::Start, ..stop.clone() }), ..usual() };
+    assert_eq!(step(&checked, &woken, 1), Next::Order(stop.clone()));
+    let stuck = Observed { order: Some(stop), ..usual() };
+    says(&step(&checked, &stuck, 10), Phase::Stopping, "main-0");
+    says(&step(&checked, &stuck, 11), Phase::Failed, "main-0");
+    says(&step(&checked, &running(&json!({}), Some("b2")), 1), Phase::Failed, "b2");
+}

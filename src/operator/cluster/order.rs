@@ -1,0 +1,116 @@
+//! The order of an EtcdRestore: one annotation on the EtcdCluster, which is laid over `spec.state` and `spec.startFrom`. So the planner
+//! sees the two edits that a user could make (`plan/restore.rs`), and Git finds no edit to revert.
+//!
+//! | stage | written by | the planner sees |
+//! |---|---|---|
+//! | `Stop` | the pass over the EtcdRestore | Hibernated, and the backup |
+//! | `Start` | the same, when no member has a Pod | Running, and the backup |
+//! | `Failed` | the pass over the cluster, which alone sees every failure | the user's spec |
+//! | no order | the same, when the EtcdRestore has ended or is gone | the user's spec |
+//!
+//! **Invariants:**
+//! - An order counts only for the data that it gives up, and for the first start that `status.restore` has on record for it.
+//! - A pass over the cluster follows an order only after it has seen that its EtcdRestore runs. So one that a delayed pass has
+//!   written, or an old copy of the EtcdCluster has brought back, does nothing.
+//! - To lose an order is to remove `spec.startFrom`: the cluster goes on with its former data, or with the backup if a member has
+//!   begun to restore it (`plan/records.rs`). A `spec.startFrom` of earlier days does not take the order's place.
+
+use kube::ResourceExt;
+use serde::{Deserialize, Serialize};
+
+use super::manifests::restore::mark;
+use super::observed::Observed;
+use super::plan::trial::failure;
+use super::plan::{Plan, Step};
+use super::record::Record;
+use crate::api::backup::StartFrom;
+use crate::api::cluster::{ClusterState, EtcdCluster, EtcdClusterSpec};
+use crate::api::reason::Reason;
+use crate::api::restore::RestoreRecord;
+use crate::operator::names;
+
+/// The value of the annotation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Order {
+    /// Name of the EtcdRestore.
+    pub name: String,
+    /// UID of the EtcdRestore.
+    pub uid: String,
+    pub stage: Stage,
+    /// The backup, and the ID of the data that are given up.
+    pub from: StartFrom,
+}
+
+/// What the cluster should do.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stage {
+    /// All members stop.
+    Stop,
+    /// It begins anew from the backup.
+    Start,
+    /// It goes on with its former data, for this reason.
+    Failed(String),
+}
+
+impl Order {
+    /// The order on a cluster. One that cannot be read is none.
+    pub fn on(cluster: &EtcdCluster) -> Option<Self> {
+        serde_json::from_str(cluster.annotations().get(names::RESTORE_ORDER)?).ok()
+    }
+}
+
+/// The spec that the planner sees, and the EtcdRestore whose order is in it.
+pub(super) fn overlaid(cluster: &EtcdCluster) -> (EtcdClusterSpec, Option<RestoreRecord>) {
+    let (mut spec, status) = (cluster.spec.clone(), cluster.status.as_ref());
+    let id = status.and_then(|status| status.cluster_id.as_ref());
+    let begun =
+        status.and_then(|status| status.restore.as_ref()).filter(|_| Record::of(status).gives_data_up());
+    let overrules = spec.start_from.as_ref().map(mark);
+    if begun.is_some_and(|begun| begun.overrules == overrules) {
+        spec.start_from = None;
+    }
+    let counts = |order: &Order| match id {
+        Some(id) => order.from.gives_up.as_ref() == Some(id),
+        None => begun.is_some_and(|begun| begun.uid == order.uid),
+    };
+    let Some(Order { name, uid, stage, from }) = Order::on(cluster).filter(counts) else {
+        return (spec, None);
+    };
+    spec.state = match stage {
+        Stage::Stop => ClusterState::Hibernated,
+        Stage::Start => ClusterState::Running,
+        Stage::Failed(_) => return (spec, None),
+    };
+    spec.start_from = Some(from);
+    (spec, Some(RestoreRecord { name, uid, overrules }))
+}
+
+/// The order as failed, if the plan has found that its backup cannot be restored. The planner would try again and again, while no
+/// member serves.
+pub(super) fn failed(cluster: &EtcdCluster, observed: &Observed, plan: &Plan) -> Option<Order> {
+    let former_members_run = observed.record.cluster_id.is_some() && !observed.pods.is_empty();
+    if former_members_run || !plan.findings.iter().any(|finding| finding.reason == Reason::RestoreFailed) {
+        return None;
+    }
+    let mut pods = observed.pods.values().chain(&observed.trial);
+    let why = pods.find_map(|pod| pod.lacks_backup.clone().or_else(|| failure(pod)))?;
+    Some(Order { stage: Stage::Failed(why), ..Order::on(cluster)? })
+}
+
+/// Names the EtcdRestore where the planner names fields that the user has not set.
+pub(super) fn reword(plan: &mut Plan, restore: &str) {
+    let restore = format!("the EtcdRestore {restore}");
+    for finding in &mut plan.findings {
+        if finding.reason == Reason::Hibernated || finding.message.starts_with("spec.startFrom.givesUp") {
+            (finding.reason, finding.stalled) = (Reason::Hibernated, false);
+            finding.message = format!(
+                "The members are stopped for {restore}. To wake the cluster as it was, delete that EtcdRestore."
+            );
+        } else {
+            finding.message = finding.message.replace("spec.startFrom", &restore);
+        }
+    }
+    if let Some(Step::Stop(premise)) = &mut plan.step {
+        premise.why = format!("the members stop for {restore}");
+    }
+}
