@@ -6,7 +6,7 @@ use etcd_client::{DeleteOptions, GetOptions, WatchOptions};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::Api;
 use kube::api::PostParams;
-use quorate::api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster};
+use quorate::api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
 use serde_json::{Value, json};
 
 use crate::faults::harm::{Damage, damage};
@@ -177,7 +177,7 @@ async fn a_revision_between_two_backups_comes_back() {
 
 /// A user gives the present data up. A backup that cannot be restored costs nothing.
 #[tokio::test]
-async fn a_sleeping_cluster_begins_anew_from_a_backup() {
+async fn an_etcd_restore_puts_a_backup_into_a_running_cluster() {
     story("begins-anew", async |story| {
         story.create(json!({"replicas": 1})).await;
         let first = story.healthy().await.cluster_id.unwrap();
@@ -186,19 +186,26 @@ async fn a_sleeping_cluster_begins_anew_from_a_backup() {
         kubectl(&["apply", "-f", concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/examples/backup.yaml")]);
         kubectl(&["wait", "--for=condition=Ready", "etcdbackupschedule/main", "--timeout=120s"]);
         story.write("late-", 20).await;
-        story.patch(json!({"state": "Hibernated"})).await;
-        let told = async |begin: &str| {
-            eventually(begin, async || story.status().await.summary.filter(|now| now.starts_with(begin)))
-                .await
+        let restores = story.api::<EtcdRestore>();
+        let restore = async |name: &str, file: Option<&str>| {
+            let from = json!({"scheduleRef": {"name": "main"}, "file": file});
+            let spec = json!({"clusterRef": {"name": "main"}, "from": from, "givesUp": first});
+            let object = EtcdRestore::new(name, serde_json::from_value(spec).unwrap());
+            restores.create(&PostParams::default(), &object).await.unwrap();
+            eventually("the EtcdRestore has ended", async || {
+                let status = restores.get(name).await.unwrap().status?;
+                status.phase?.is_over().then_some(status.summary?)
+            })
+            .await
         };
-        told("Hibernated").await;
-        eventually("no member runs", async || story.pod("main-0").await.is_none().then_some(())).await;
-        let from = json!({"store": {"claimName": "main-backups"}, "file": "none.db", "givesUp": first});
-        story.patch(json!({"state": "Running", "startFrom": from})).await;
-        println!("{}", told("RestoreFailed").await);
-        assert_eq!(story.status().await.cluster_id.as_ref(), Some(&first));
+        let generation = story.cluster_named("main").await.metadata.generation;
+        let pod = story.pod("main-0").await.unwrap().metadata.uid;
+        let said = restore("wrong", Some("none.db")).await;
+        assert!(said.starts_with("RestoreRejected") && said.contains("none.db"), "{said}");
+        assert_eq!(story.pod("main-0").await.unwrap().metadata.uid, pod);
         let begun = Instant::now();
-        story.patch(json!({"startFrom": {"file": null}})).await;
+        let said = restore("newest", None).await;
+        assert!(said.starts_with("RestoreDone"), "{said}");
         let status = eventually("the cluster serves", async || {
             let status = story.status().await;
             (status.summary.as_deref() == Some("Healthy")).then_some(status)
@@ -208,6 +215,11 @@ async fn a_sleeping_cluster_begins_anew_from_a_backup() {
             "a backup in the place of a cluster's data: {:.1} s",
             begun.elapsed().as_secs_f64()
         ));
+        let said = restore("again", None).await;
+        assert!(said.starts_with("RestoreRejected: spec.givesUp"), "{said}");
+        let table = kubectl(&["get", "er"]);
+        assert!(table.contains("Revision 301, 300 keys"), "{table}");
+        assert_eq!(story.cluster_named("main").await.metadata.generation, generation);
         assert_ne!(status.cluster_id, Some(first));
         let member = &status.members[0].name;
         assert_eq!(

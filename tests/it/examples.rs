@@ -59,6 +59,22 @@ fn the_example_of_a_replacement_has_no_misspelt_field() {
 }
 
 #[test]
+fn the_example_of_a_restore_is_accepted_but_no_edit_and_no_second_source() {
+    let object = yaml(&read("restore.yaml"));
+    assert_eq!(refusals(&object, None), Vec::<String>::new());
+    for (from, old, words) in [
+        (json!({}), None, "one source"),
+        (json!({"backupRef": {"name": "a"}, "scheduleRef": {"name": "a"}}), None, "one source"),
+        (json!({"backupRef": {"name": "a"}, "file": "a.db", "revision": 7}), None, "one state"),
+        (json!({"backupRef": {"name": "a"}}), Some(&object), "cannot change"),
+    ] {
+        let mut wrong = object.clone();
+        wrong["spec"]["from"] = from;
+        assert!(refusals(&wrong, old).concat().contains(words), "{wrong}");
+    }
+}
+
+#[test]
 fn the_mirrors_are_accepted_and_have_no_misspelt_field() {
     for file in ["mirror.yaml", "mirror-all-fields.yaml"] {
         let object = yaml(&read(file));

@@ -126,7 +126,8 @@ pub(crate) fn after_effect(world: &mut World, before: Option<&Truth>) {
 /// Whether a user has asked for all members to stop. A pass that was held may still stop one after the cluster was woken.
 fn falls_asleep(world: &World) -> bool {
     let asked = world.cluster().is_some_and(|cluster| cluster["spec"]["state"] == "Hibernated");
-    asked || world.stale && world.witness.slept
+    let ordered = super::restores::order(world).is_some_and(|order| order.contains("\"Stop\""));
+    asked || ordered || world.stale && world.witness.slept
 }
 
 /// Before a write to Kubernetes.

@@ -123,7 +123,7 @@ fn nodes(world: &mut World) {
 /// A node's status, with this value of its condition `Ready`.
 pub(crate) fn node_status(ready: &str) -> Value {
     let info = json!({"operatingSystem": "linux", "kubeletVersion": "v1.36.3", "containerRuntimeVersion": "containerd://2.2.0"});
-    json!({"conditions": [{"type": "Ready", "status": ready}], "nodeInfo": info})
+    json!({"conditions": [{"type": "Ready", "status": ready, "lastTransitionTime": world.clock()}], "nodeInfo": info})
 }
 
 fn node_of(world: &World, name: &str) -> Option<(String, bool)> {
@@ -138,7 +138,7 @@ fn pod(world: &mut World, name: &str, uid: &str) {
     if world.strangers.contains_key(&key("Pod", name)) {
         return;
     }
-    if name == names::trial(super::CLUSTER) && !deleting {
+    if (name == names::trial(super::CLUSTER) || name == super::restores::POD) && !deleting {
         return trial(world, name);
     }
     let node = node_of(world, name);

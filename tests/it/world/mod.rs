@@ -13,6 +13,7 @@
 //! - [`story`]: what happens, as lines that a person can read and write (`tests/scenarios/*.txt`)
 //! - [`search`]: stories generated from a seed; a story that breaks an invariant is shortened and printed
 //! - [`restore`]: a backup in the place of a cluster's data, with a crash after each write
+//! - [`restores`]: an EtcdRestore, with its own reconcile beside that of the cluster
 //! - [`upgrade`]: a cluster as the first release left it
 //! - [`bugs`]: planners that break an invariant; the search must find each of them
 //!
@@ -29,6 +30,7 @@ mod kubelet;
 mod operator;
 mod rest;
 mod restore;
+mod restores;
 mod search;
 mod story;
 mod strangers;

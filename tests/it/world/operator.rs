@@ -23,7 +23,7 @@ use quorate::operator::context::{Authority, Context, Planner};
 use quorate::operator::failure::ReconcileError;
 use quorate::operator::installation::Installation;
 use quorate::operator::metrics::Metrics;
-use quorate::operator::reconcile::reconcile;
+use quorate::operator::reconcile::{Kind, reconcile};
 use serde_json::Value;
 use tokio::sync::{Notify, mpsc};
 use tower::Layer;
@@ -163,21 +163,31 @@ impl Operator {
 
     /// Runs a pass until it ends, is held or crashes. If a pass is held already, that one goes on.
     pub(crate) async fn passes(&mut self, fault: Option<Fault>) {
+        self.passes_over::<EtcdCluster>(CLUSTER, fault).await;
+    }
+
+    /// The same for an object of any kind.
+    pub(crate) async fn passes_over<K: Kind>(&mut self, name: &str, fault: Option<Fault>) {
         if self.pass.is_some() {
             return self.goes_on().await;
         }
         lock(&self.world).stale = false;
         // The metadata that a watch delivers.
         let metadata = ObjectMeta {
-            name: Some(CLUSTER.to_owned()),
+            name: Some(name.to_owned()),
             namespace: Some(NAMESPACE.to_owned()),
             ..ObjectMeta::default()
         };
-        let object: PartialObjectMeta<EtcdCluster> =
+        let object: PartialObjectMeta<K> =
             PartialObjectMeta { types: None, metadata, _phantom: std::marker::PhantomData };
         *lock(&self.gate.orders) = Orders { fault, ..Orders::default() };
-        self.pass = Some(Box::pin(reconcile::<EtcdCluster>(Arc::new(object), self.context.clone(), None)));
+        self.pass = Some(Box::pin(reconcile::<K>(Arc::new(object), self.context.clone(), None)));
         self.drive().await;
+    }
+
+    /// Whether the process has sent no request yet, as after a crash.
+    pub(crate) fn is_new(&self) -> bool {
+        lock(&self.gate.orders).requests == 0
     }
 
     pub(crate) fn is_held(&self) -> bool {
@@ -290,6 +300,9 @@ async fn serve(gate: &Gate, request: HttpRequest<Body>) -> Response<Body> {
 
 /// Executes a request, and checks the invariants before and after it.
 fn act(world: &mut World, request: &Request) -> (u16, String) {
+    if request.part == "log" && request.object() == super::restores::POD {
+        return (200, super::restores::LOG.to_owned());
+    }
     if !request.is_write() {
         let (code, answer) = world.api.read(request);
         remember(world, request, code, &answer);

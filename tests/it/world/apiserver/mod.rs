@@ -61,7 +61,7 @@ pub(crate) struct Request {
 pub(crate) type Answer = (u16, Value);
 
 /// Plural, kind and version.
-const KINDS: [(&str, &str, &str); 18] = [
+const KINDS: [(&str, &str, &str); 19] = [
     ("pods", "Pod", "v1"),
     ("persistentvolumeclaims", "PersistentVolumeClaim", "v1"),
     ("services", "Service", "v1"),
@@ -76,6 +76,7 @@ const KINDS: [(&str, &str, &str); 18] = [
     ("etcdmirrors", "EtcdMirror", "quorate.dev/v1alpha1"),
     ("etcdbackups", "EtcdBackup", "quorate.dev/v1alpha1"),
     ("etcdbackupschedules", "EtcdBackupSchedule", "quorate.dev/v1alpha1"),
+    ("etcdrestores", "EtcdRestore", "quorate.dev/v1alpha1"),
     ("deployments", "Deployment", "apps/v1"),
     ("jobs", "Job", "batch/v1"),
     ("cronjobs", "CronJob", "batch/v1"),
