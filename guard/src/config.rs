@@ -46,8 +46,8 @@ pub struct Config {
     pub leader_db_bytes: Option<u64>,
     /// How long the data of a wiped member are kept; without a value, for ever.
     pub keep_old_data: Option<Duration>,
-    /// The snapshot on the volume from which the member's first start begins.
-    pub restore: Option<PathBuf>,
+    /// The data from which the member's first start begins.
+    pub restore: Option<Source>,
     /// The DNS name that peers use for the member.
     pub name: Option<OwnName>,
     /// The Pod's grace period.
@@ -58,6 +58,23 @@ pub struct Config {
     pub state: PathBuf,
     /// etcd and its arguments.
     pub command: Vec<OsString>,
+}
+
+/// Data for a first start.
+#[derive(Debug, Clone)]
+pub enum Source {
+    /// A snapshot on the member's volume.
+    Snapshot(PathBuf),
+    Survivor(Survivor),
+}
+
+/// A member of the cluster that the user has given up.
+#[derive(Debug, Clone)]
+pub struct Survivor {
+    /// The root of its volume.
+    pub volume: PathBuf,
+    /// The ID that was given up.
+    pub cluster_id: HexId,
 }
 
 /// A DNS name and the address that it must resolve to.
@@ -99,13 +116,21 @@ impl Config {
             high_water: high_water(lookup)?,
             leader_db_bytes: optional(lookup, "QUORATE_LEADER_DB_BYTES")?,
             keep_old_data: optional(lookup, "QUORATE_KEEP_OLD_DATA_SECONDS")?.map(Duration::from_secs),
-            restore: optional(lookup, "QUORATE_RESTORE")?,
+            restore: source(lookup)?,
             name: own_name(lookup)?,
             grace: optional(lookup, "QUORATE_GRACE_SECONDS")?.map_or(DEFAULT_GRACE, Duration::from_secs),
             state: path(lookup, "QUORATE_STATE", "/quorate"),
             volume,
             command: command.to_vec(),
         })
+    }
+
+    /// Those of etcd's arguments that set one of these flags.
+    pub fn flags(&self, names: &[&str]) -> Vec<&str> {
+        let is_named = |argument: &&str| {
+            argument.trim_start_matches('-').split_once('=').is_some_and(|(flag, _)| names.contains(&flag))
+        };
+        self.command.iter().filter_map(|argument| argument.to_str()).filter(is_named).collect()
     }
 
     /// etcd's data directory.
@@ -146,6 +171,13 @@ fn check_command(lookup: Lookup<'_>, command: &[OsString], data: &Path) -> Resul
     } else {
         Err(bad("--data-dir", &format!("must be {}", data.display())))
     }
+}
+
+fn source(lookup: Lookup<'_>) -> Result<Option<Source>, BadConfiguration> {
+    let Some(volume) = optional(lookup, "QUORATE_SURVIVOR")? else {
+        return Ok(optional(lookup, "QUORATE_RESTORE")?.map(Source::Snapshot));
+    };
+    Ok(Some(Source::Survivor(Survivor { volume, cluster_id: required(lookup, "QUORATE_GIVES_UP")? })))
 }
 
 fn own_name(lookup: Lookup<'_>) -> Result<Option<OwnName>, BadConfiguration> {

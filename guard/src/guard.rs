@@ -91,7 +91,7 @@ fn look(config: &Config) -> Result<(Volume, Tail), Refusal> {
         || volume::inspect(config).map_err(|error| Refusal::new(Cause::VolumeUnwritable, log::chain(&error)));
     let (volume, tail) = inspect()?;
     match &config.restore {
-        Some(snapshot) if restore(config, &volume, snapshot)? => inspect(),
+        Some(source) if restore(config, &volume, source)? => inspect(),
         Some(_) | None => Ok((volume, tail)),
     }
 }

@@ -63,9 +63,10 @@
 //! | … draft, publish, sync | `fresh` at the new incarnation | a first boot; it cannot wipe again, the incarnation is equal |
 //! | old data that have expired: `bak-<n>` → `discarded`, sync, delete | a part of `discarded` | deletes it |
 //!
+//! | copying a survivor ([`salvage`]) | no log, a part of `salvaging/` | deletes it, copies again |
 //! | restoring a backup ([`restore`]): `restoring/` is being made | no log, a part of `restoring/` | deletes it, restores again |
 //! | … `starting` | no log, a whole `restoring/` | the same |
-//! | … `restoring` → `data`, sync | `starting`, a log | takes the log for its own, deletes the snapshot |
+//! | … `restoring` → `data`, sync | `starting`, a log | takes the log for its own, deletes the snapshot or `salvaging/` |
 //!
 //! Not detectable from inside a node: a rollback of the whole node, including its emptyDirs.
 
@@ -74,6 +75,7 @@ pub mod decide;
 pub mod durable;
 pub mod guard;
 pub mod identity;
+pub mod inspect;
 pub mod install;
 pub mod lines;
 pub mod lock;
@@ -83,6 +85,7 @@ pub mod refusal;
 pub mod report;
 pub mod resolve;
 pub mod restore;
+pub mod salvage;
 pub mod stamp;
 pub mod steps;
 pub mod supervise;

@@ -1,11 +1,12 @@
 //! Entry point: passes environment and arguments on, and sets the exit code.
 
 use std::env;
+use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
 use quorate_guard::guard::{self, Ending};
-use quorate_guard::{install, log};
+use quorate_guard::{inspect, install, log};
 
 /// `EX_USAGE` of sysexits: the arguments are invalid.
 const USAGE: u8 = 64;
@@ -20,12 +21,26 @@ fn main() -> ExitCode {
                 ExitCode::FAILURE
             }
         },
+        [verb, volume] if verb == "inspect" => match print_evidence(Path::new(volume)) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => {
+                log::error(&format!("could not read {}: {error}", volume.display()));
+                ExitCode::FAILURE
+            }
+        },
         [dashes, command @ ..] if dashes == "--" => end(guard::run(&|name| env::var_os(name), command)),
         _ => {
-            log::error("usage: quorate-guard -- etcd ARGUMENT…, or: quorate-guard install DIRECTORY");
+            log::error(
+                "usage: quorate-guard -- etcd ARGUMENT…, or: quorate-guard install DIRECTORY, or: quorate-guard inspect VOLUME",
+            );
             ExitCode::from(USAGE)
         }
     }
+}
+
+fn print_evidence(volume: &Path) -> io::Result<()> {
+    let (evidence, _) = inspect::inspect(volume)?;
+    writeln!(io::stdout(), "{}", serde_json::to_string(&evidence)?)
 }
 
 /// Ends like etcd. The guard raises the same signal on itself, so that its parent process sees the same status. Process

@@ -1,6 +1,7 @@
 //! Follows a log through its segments: reads it once from the beginning, and then only the new records.
 //!
-//! **Invariant:** everything it has read is on disk: each segment with records was synced after the read.
+//! **Invariant:** everything it has read is on disk: each segment with records was synced after the read, unless
+//! the tail was made by [`Tail::without_syncs`].
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Seek, SeekFrom};
@@ -57,12 +58,23 @@ pub struct Tail {
     at: Option<(Segment, u64)>,
     log: Log,
     buffer: Vec<u8>,
+    syncs: bool,
 }
 
 impl Tail {
     /// Starts at the beginning of the log. The directory need not exist yet.
     pub fn new(directory: PathBuf) -> Self {
-        Self { directory, at: None, log: Log::default(), buffer: Vec::new() }
+        Self { directory, at: None, log: Log::default(), buffer: Vec::new(), syncs: true }
+    }
+
+    /// The same for a volume that is only read, where a sync may fail.
+    pub fn without_syncs(directory: PathBuf) -> Self {
+        Self { syncs: false, ..Self::new(directory) }
+    }
+
+    /// File name of the last segment that was read, and the offset behind its last good record.
+    pub fn end(&self) -> Option<(String, u64)> {
+        self.at.map(|(segment, offset)| (segment.to_string(), offset))
     }
 
     /// The log as far as it was read.
@@ -109,7 +121,7 @@ impl Tail {
         let extent = Extent { offset, size, last };
         let (reached, end) = read_records(&mut source, extent, &mut self.log, &mut self.buffer);
         self.at = Some((segment, reached));
-        if reached > offset {
+        if reached > offset && self.syncs {
             self.sync(&file, offset == 0)
                 .map_err(Problem::Io)
                 .map_err(|problem| segment.damaged(reached, problem))?;

@@ -186,6 +186,21 @@ impl Log {
         Ok(())
     }
 
+    /// The frame that, as the next one of this log, commits all its entries.
+    pub fn commit_of_all(&self) -> Vec<u8> {
+        let last = self.entry.unwrap_or_default().max(self.snapshot);
+        // etcd writes entries before the hard state that has their term.
+        let state = varints(&[0x08, self.hard.term.max(last.term), 0x10, self.hard.vote, 0x18, last.index]);
+        let checksum = crc32c::crc32c_append(self.checksum, &state);
+        let mut record = varints(&[0x08, STATE, 0x10, checksum.into(), 0x1a, state.len() as u64]);
+        record.extend(state);
+        let size = record.len() as u64;
+        record.resize(record.len().next_multiple_of(8), 0);
+        let padding = record.len() as u64 - size;
+        let length = if padding == 0 { size } else { size | ((0x80 | padding) << 56) };
+        length.to_le_bytes().into_iter().chain(record).collect()
+    }
+
     /// Adds one record. After an error the state is unchanged.
     fn fold(&mut self, record: &[u8]) -> Result<(), Problem> {
         let record = Record::decode(record)?;
@@ -469,6 +484,19 @@ fn take_field<'a>(rest: &mut &'a [u8]) -> Option<(u64, Value<'a>)> {
         _ => return None,
     };
     Some((tag >> 3, value))
+}
+
+/// Writes tags and numbers of a message.
+fn varints(values: &[u64]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for mut value in values.iter().copied() {
+        while value > 0x7f {
+            bytes.push(value.to_le_bytes()[0] | 0x80);
+            value >>= 7;
+        }
+        bytes.push(value.to_le_bytes()[0]);
+    }
+    bytes
 }
 
 /// Reads a varint: seven bits per byte, lowest first, at most ten bytes.

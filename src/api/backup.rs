@@ -295,12 +295,20 @@ fn name_leaves_room_for_jobs() -> Rule {
 }
 
 /// The backup from which a new cluster starts.
-#[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Eq)]
+#[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Eq, Default)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = is_one_moment())]
+#[x_kube(validation = is_one_source())]
+#[x_kube(validation = a_survivor_has_only_consent())]
 pub struct StartFrom {
-    /// Where the backup is kept.
-    pub store: BackupStore,
+    /// Where the backup is kept. Default: none, which needs survivor.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<BackupStore>,
+    /// Name of a member whose volume is copied in place of a backup, when the quorum is lost for good. It needs givesUp. kubectl
+    /// quorate recover finds the best member and sets both. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9][-a-z0-9]*-[0-9]+$"))]
+    pub survivor: Option<String>,
     /// File name of the backup, as quorate backup list shows it. Default: the newest one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = "^[^/]+$"))]
@@ -349,6 +357,16 @@ pub struct BackupStore {
 pub(super) fn is_one_moment() -> Rule {
     Rule::new("[has(self.file), has(self.revision), has(self.time)].filter(set, set).size() <= 1")
         .message("startFrom names one state. Use one of file, revision and time.")
+}
+
+fn is_one_source() -> Rule {
+    Rule::new("has(self.store) != has(self.survivor)")
+        .message("startFrom names a backup or a member's volume. Set either store or survivor.")
+}
+
+fn a_survivor_has_only_consent() -> Rule {
+    Rule::new("!has(self.survivor) || (has(self.givesUp) && !has(self.file) && !has(self.revision) && !has(self.time))")
+        .message("survivor needs givesUp, and takes no file, revision or time. Use kubectl quorate recover.")
 }
 
 pub(super) fn has_day_and_zone() -> Rule {

@@ -4,6 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use kube::api::{Api, PostParams};
 use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
 
 use super::problem::{Problem, Request, classify};
@@ -116,6 +119,22 @@ impl Host {
         match tokio::time::timeout(self.timeout, sent).await {
             Ok(answer) => answer.map_err(|error| classify(error, &request, &self.address)),
             Err(_) => Err(self.late()),
+        }
+    }
+
+    /// Creates a Pod and returns its name.
+    pub(super) async fn create_pod(&self, pod: &Pod) -> Result<String, Problem> {
+        let pods: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
+        let created = tokio::time::timeout(self.timeout, pods.create(&PostParams::default(), pod)).await;
+        let request =
+            Request { verb: "create", resource: "pods", name: None, namespace: Some(&self.namespace) };
+        match created.map_err(|_| self.late())? {
+            Ok(pod) => Ok(pod.name_any()),
+            // Quotas and policies answer with the same code as a missing right, so their words are needed.
+            Err(kube::Error::Api(refusal)) if refusal.is_forbidden() => {
+                Err(Problem::Forbidden(refusal.message))
+            }
+            Err(error) => Err(classify(error, &request, &self.address)),
         }
     }
 

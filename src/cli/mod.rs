@@ -17,6 +17,7 @@ mod mirror;
 mod operator;
 mod problem;
 mod reach;
+mod recover;
 mod replace;
 mod restart;
 mod restore;
@@ -77,6 +78,9 @@ enum Command {
     /// Put a backup in the place of an EtcdCluster's data, also when its quorum is lost.
     #[command(after_help = EXIT_CODES)]
     Restore(restore::Arguments),
+    /// Go on from the data of one member, when an EtcdCluster's quorum is lost for good.
+    #[command(after_help = EXIT_CODES)]
+    Recover(recover::Arguments),
     /// Bring keys back from a snapshot, such as a prefix that was deleted.
     #[command(after_help = EXIT_CODES)]
     RestoreKeys(restore_keys::Arguments),
@@ -207,6 +211,7 @@ fn run(arguments: Arguments) -> anyhow::Result<Exit> {
             Command::Backups(cluster) => cluster.list().await,
             Command::Diff(sides) => diff::execute(sides).await,
             Command::Restore(arguments) => restore::execute(arguments).await,
+            Command::Recover(arguments) => recover::execute(arguments).await,
             Command::RestoreKeys(arguments) => restore_keys::execute(arguments).await,
             Command::Crds(arguments) => crds::execute(&arguments),
             Command::Mirror(arguments) => mirror::execute(*arguments).await,

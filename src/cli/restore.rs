@@ -54,37 +54,44 @@ pub(super) struct Arguments {
 /// One run of the command.
 struct Restore {
     arguments: Arguments,
-    host: Host,
+    target: InPlace,
+}
+
+/// A cluster whose data are replaced, by this command or by `recover`.
+pub(super) struct InPlace {
+    name: String,
+    wait: Duration,
+    /// The flags that lead another command to the same namespace.
+    pub(super) place: String,
+    pub(super) host: Host,
     /// The cluster as the command has found it.
-    found: EtcdCluster,
+    pub(super) found: EtcdCluster,
 }
 
 /// Checks the backup and shows the plan. With `--gives-up` it returns when the restored cluster serves.
 pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
-    let host = arguments.connection.open().await?;
-    let found = status::understand(&status::get(&host, &arguments.name).await?)?;
-    Restore { arguments, host, found }.run().await
+    let target = InPlace::open(&arguments.name, arguments.wait, &arguments.connection).await?;
+    Restore { arguments, target }.run().await
 }
 
 impl Restore {
     async fn run(&self) -> anyhow::Result<Exit> {
         let Arguments { name, gives_up, choice, .. } = &self.arguments;
-        if self.found.spec.paused {
-            return Err(Problem::Other(format!("{name} is paused: set spec.paused to false first")).into());
-        }
-        if let Some(given) = gives_up.as_deref().filter(|given| id(&self.found) != Some(*given)) {
+        if let Some(given) = gives_up.as_deref().filter(|given| id(&self.target.found) != Some(*given)) {
             return self.go_on(given).await;
         }
-        let present = id(&self.found).with_context(|| {
-            format!("{name} has no cluster ID yet, so it has no data to give up: see `kubectl quorate status {name}`")
-        })?;
+        let present = self.target.present()?;
         let (from, contents) = self.check(present).await?;
-        terminal::print(&plan(&self.found, &from, &contents, &self.mirrors().await))?;
+        terminal::print(&plan(&self.target.found, &from, &contents, &self.target.mirrors().await))?;
         if gives_up.is_some() {
-            return self.finish(&from).await;
+            return self.target.finish(&from).await;
         }
-        let flags =
-            [pin(&from), Some(format!("--gives-up={present}")), choice.argument(), Some(self.place())];
+        let flags = [
+            pin(&from),
+            Some(format!("--gives-up={present}")),
+            choice.argument(),
+            Some(self.target.place.clone()),
+        ];
         let flags = flags.into_iter().flatten().collect::<Vec<_>>().join(" ");
         terminal::print(&format!(
             "Nothing was changed. To go on:\n  kubectl quorate restore {name} {flags}\n"
@@ -95,15 +102,14 @@ impl Restore {
     /// An ID that the cluster does not have is right only if an earlier run has given it up for the same backup.
     async fn go_on(&self, given: &str) -> anyhow::Result<Exit> {
         let Arguments { name, file, when, .. } = &self.arguments;
-        let from = requested(&self.found).filter(|from| from.gives_up.as_deref() == Some(given));
+        let from = requested(&self.target.found).filter(|from| from.gives_up.as_deref() == Some(given));
         let from = from.ok_or_else(|| wrong_id(name, given))?;
         let asked = when.argument()?.or_else(|| file.as_deref().map(file_flag));
         // Only the store knows the revision of a time.
         if asked.is_some() && asked != pin(from) && self.check(given).await?.0 != *from {
             return Err(wrong_id(name, given).into());
         }
-        terminal::print(&format!("{given} was given up already, for {}.\n", backup(from)))?;
-        self.finish(from).await
+        self.target.go_on(given, from).await
     }
 
     /// Fetches the backup as a member would. Returns the `startFrom` for exactly this backup, and what it holds.
@@ -113,8 +119,8 @@ impl Restore {
         let by_revision = moment.is_some();
         let schedule = choice.find(connection, name).await?;
         // During an upgrade by several minor versions, the spec is ahead of the members.
-        let version = self.found.status.as_ref().and_then(|status| status.version.as_ref());
-        let version = version.map_or(&self.found.spec.version, |version| &version.resolved);
+        let version = self.target.found.status.as_ref().and_then(|status| status.version.as_ref());
+        let version = version.map_or(&self.target.found.spec.version, |version| &version.resolved);
         let flags =
             ["/tmp/checked.db".to_owned(), format!("--for={version}")].into_iter().chain(moment).collect();
         terminal::print("First the backup is fetched and checked, in a Pod of its own.\n")?;
@@ -124,9 +130,34 @@ impl Restore {
             "the answer of the Pod cannot be read; use kubectl quorate in the version of the operator",
         )
     }
+}
+
+impl InPlace {
+    pub(super) async fn open(name: &str, wait: Duration, connection: &Options) -> anyhow::Result<Self> {
+        let host = connection.open().await?;
+        let found = status::understand(&status::get(&host, name).await?)?;
+        if found.spec.paused {
+            return Err(Problem::Other(format!("{name} is paused: set spec.paused to false first")).into());
+        }
+        Ok(Self { name: name.to_owned(), wait, place: connection.arguments(&host), host, found })
+    }
+
+    /// The ID of the present data.
+    pub(super) fn present(&self) -> anyhow::Result<&str> {
+        let name = &self.name;
+        id(&self.found).with_context(|| {
+            format!("{name} has no cluster ID yet, so it has no data to give up: see `kubectl quorate status {name}`")
+        })
+    }
+
+    /// Finishes what an earlier run has begun.
+    pub(super) async fn go_on(&self, given: &str, from: &StartFrom) -> anyhow::Result<Exit> {
+        terminal::print(&format!("{given} was given up already, for {}.\n", backup(from)))?;
+        self.finish(from).await
+    }
 
     /// The EtcdMirrors that use the cluster, in words. A missing right to list them does not hold up a restore.
-    async fn mirrors(&self) -> String {
+    pub(super) async fn mirrors(&self) -> String {
         let Host { client, namespace, timeout, .. } = &self.host;
         let everywhere = (Api::<EtcdMirror>::all(client.clone()), "");
         let here = (Api::namespaced(client.clone(), namespace), " (other namespaces cannot be listed)");
@@ -137,10 +168,7 @@ impl Restore {
                 let home = mirror.namespace()?;
                 let mut clusters = mirror.spec.sites.iter().filter_map(|site| site.cluster_ref.as_ref());
                 clusters
-                    .any(|one| {
-                        one.name == self.arguments.name
-                            && one.namespace.as_ref().unwrap_or(&home) == namespace
-                    })
+                    .any(|one| one.name == self.name && one.namespace.as_ref().unwrap_or(&home) == namespace)
                     .then(|| format!("{home}/{}", mirror.name_any()))
             });
             let names = names.collect::<Vec<_>>().join(", ");
@@ -154,7 +182,7 @@ impl Restore {
     }
 
     /// Restores, and after any failure says where that leaves the cluster.
-    async fn finish(&self, from: &StartFrom) -> anyhow::Result<Exit> {
+    pub(super) async fn finish(&self, from: &StartFrom) -> anyhow::Result<Exit> {
         let restored = tokio::select! {
             restored = self.restore(from) => restored,
             _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("the command was interrupted")),
@@ -171,14 +199,14 @@ impl Restore {
             Err(error) => {
                 terminal::complain(&problem::sentences(&error));
                 let now = self.cluster().await.ok();
-                terminal::complain(&way_back(&self.arguments.name, now.as_ref(), from, &self.place()));
+                terminal::complain(&way_back(&self.name, now.as_ref(), from, &self.place));
                 Ok(problem::exit(&error))
             }
         }
     }
 
     async fn restore(&self, from: &StartFrom) -> anyhow::Result<EtcdCluster> {
-        let Arguments { name, wait, .. } = &self.arguments;
+        let Self { name, wait, .. } = self;
         // The check may have taken minutes.
         let runs = !restart::pods(&self.host, name).await?.is_empty();
         let cluster = self.cluster().await?;
@@ -202,7 +230,7 @@ impl Restore {
         let (begun, mut told) = (Instant::now(), String::new());
         while begun.elapsed() < longest {
             let cluster = self.cluster().await?;
-            let runs = !restart::pods(&self.host, &self.arguments.name).await?.is_empty();
+            let runs = !restart::pods(&self.host, &self.name).await?.is_empty();
             if reached(&cluster, runs)? {
                 return Ok(cluster);
             }
@@ -217,15 +245,15 @@ impl Restore {
         Err(Problem::Late(format!("{late} in {} s", longest.as_secs())).into())
     }
 
-    async fn cluster(&self) -> anyhow::Result<EtcdCluster> {
-        let name = &self.arguments.name;
+    pub(super) async fn cluster(&self) -> anyhow::Result<EtcdCluster> {
+        let name = &self.name;
         let cluster = status::understand(&status::get(&self.host, name).await?)?;
         anyhow::ensure!(cluster.uid() == self.found.uid(), "{name} was deleted and created anew meanwhile");
         Ok(cluster)
     }
 
     async fn patch(&self, spec: &Value) -> Result<(), Problem> {
-        let (host, name) = (&self.host, self.arguments.name.as_str());
+        let (host, name) = (&self.host, self.name.as_str());
         let api: Api<EtcdCluster> = Api::namespaced(host.client.clone(), &host.namespace);
         let patch = Patch::Merge(json!({"metadata": {"uid": self.found.uid()}, "spec": spec}));
         let request = Request {
@@ -237,10 +265,6 @@ impl Restore {
         host.call(request, api.patch(name, &PatchParams::default(), &patch)).await?;
         Ok(())
     }
-
-    fn place(&self) -> String {
-        self.arguments.connection.arguments(&self.host)
-    }
 }
 
 fn file_name(text: &str) -> Result<String, String> {
@@ -250,13 +274,13 @@ fn file_name(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-fn wrong_id(name: &str, given: &str) -> Problem {
+pub(super) fn wrong_id(name: &str, given: &str) -> Problem {
     Problem::Usage(format!(
         "{given} is not the cluster ID of {name}, so nothing was changed: leave --gives-up out to see the plan"
     ))
 }
 
-fn id(cluster: &EtcdCluster) -> Option<&str> {
+pub(super) fn id(cluster: &EtcdCluster) -> Option<&str> {
     cluster.status.as_ref()?.cluster_id.as_deref()
 }
 
@@ -284,7 +308,10 @@ fn checked(
         (Some(what.rsplit_once('/')?.1.to_owned()), None)
     };
     let gives_up = Some(gives_up.to_owned());
-    Some((StartFrom { store: store.clone(), file, revision, time: None, gives_up }, contents.to_owned()))
+    Some((
+        StartFrom { store: Some(store.clone()), file, revision, gives_up, ..StartFrom::default() },
+        contents.to_owned(),
+    ))
 }
 
 fn file_flag(file: &str) -> String {
@@ -301,20 +328,26 @@ fn pin(from: &StartFrom) -> Option<String> {
 
 fn backup(from: &StartFrom) -> String {
     let revision = from.revision.map(|revision| format!("revision {revision}"));
-    from.file.clone().or(revision).unwrap_or_else(|| "the backup of spec.startFrom".to_owned())
+    let survivor = from.survivor.as_ref().map(|member| format!("the volume {member}"));
+    from.file.clone().or(revision).or(survivor).unwrap_or_else(|| "the backup of spec.startFrom".to_owned())
 }
 
 fn plan(cluster: &EtcdCluster, from: &StartFrom, contents: &str, mirrors: &str) -> String {
-    let (name, present, backup) = (cluster.name_any(), id(cluster).unwrap_or_default(), backup(from));
+    let backup = backup(from);
+    let unproven = if backup.contains(".unproven.") { " No other member has compared it." } else { "" };
+    format!("\nBackup    {backup}. {contents}{unproven}\n{}", consequences(cluster, mirrors))
+}
+
+/// The lines of a plan that are the same for every source.
+pub(super) fn consequences(cluster: &EtcdCluster, mirrors: &str) -> String {
+    let (name, present) = (cluster.name_any(), id(cluster).unwrap_or_default());
     let revision = cluster.status.as_ref().and_then(|status| status.revision);
     let revision = revision.map(|revision| format!(", last seen at revision {revision}")).unwrap_or_default();
-    let unproven = if backup.contains(".unproven.") { " No other member has compared it." } else { "" };
     let kept = if cluster.spec.storage.on_delete == OnDelete::Delete { " for seven days" } else { "" };
     format!(
-        "\nBackup    {backup}. {contents}{unproven}\n\
-         Given up  the data of {name}: cluster ID {present}{revision}\n\
+        "Given up  the data of {name}: cluster ID {present}{revision}\n\
          Volumes   those with the present data are kept{kept}\n\
-         Clients   get no answer until the backup is restored, because all members stop\n\
+         Clients   get no answer until the data are restored, because all members stop\n\
          Mirrors   {mirrors}\n\
          GitOps    suspend it for {name}: it must not revert spec.state or spec.startFrom meanwhile\n\n"
     )
@@ -322,10 +355,12 @@ fn plan(cluster: &EtcdCluster, from: &StartFrom, contents: &str, mirrors: &str) 
 
 /// An edit of the spec. Its nulls remove what an earlier `startFrom` has left.
 fn edit(state: &str, from: &StartFrom) -> Value {
-    let StartFrom { store: BackupStore { url, secret_ref, claim_name }, file, revision, time, gives_up } =
-        from;
+    let StartFrom { store, survivor, file, revision, time, gives_up } = from;
+    let store = store.as_ref().map(|BackupStore { url, secret_ref, claim_name }| {
+        json!({"url": url, "secretRef": secret_ref, "claimName": claim_name})
+    });
     json!({"state": state, "startFrom": {
-        "store": {"url": url, "secretRef": secret_ref, "claimName": claim_name},
+        "store": store, "survivor": survivor,
         "file": file, "revision": revision, "time": time, "givesUp": gives_up,
     }})
 }
@@ -406,7 +441,7 @@ mod tests {
     #[test]
     fn no_field_of_an_earlier_start_stays() {
         let patch = edit("Running", &from());
-        for field in ["revision", "time", "store/url", "store/secretRef"] {
+        for field in ["revision", "time", "survivor", "store/url", "store/secretRef"] {
             assert_eq!(patch.pointer(&format!("/startFrom/{field}")), Some(&Value::Null), "{field}");
         }
         assert_eq!(serde_json::from_value::<StartFrom>(patch["startFrom"].clone()).unwrap(), from());

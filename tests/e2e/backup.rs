@@ -9,8 +9,7 @@ use kube::api::PostParams;
 use quorate::api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
 use serde_json::{Value, json};
 
-use crate::faults::harm::{Damage, damage};
-use crate::support::{Story, dial, eventually, full, kubectl, measured, quorate, story};
+use crate::support::{dial, eventually, kubectl, measured, quorate, story};
 
 #[tokio::test]
 async fn a_lost_cluster_is_made_anew_from_a_file() {
@@ -286,88 +285,6 @@ async fn a_backup_is_made_once_and_says_what_it_lacks() {
         let said = told("two", "BackupFailed").await;
         println!("{said}");
         assert!(said.contains("s3://backups/etcd"), "{said}");
-    })
-    .await;
-}
-
-/// Writes one key after the other until etcd takes none any more. Returns when each was acknowledged.
-async fn write_until_the_end(story: &Story) -> Vec<Instant> {
-    let (mut etcd, mut acknowledged) = (story.etcd("main-0").await, Vec::new());
-    loop {
-        let put = etcd.put(format!("live-{:05}", acknowledged.len()), "", None);
-        match tokio::time::timeout(Duration::from_secs(2), put).await {
-            Ok(Ok(_)) => acknowledged.push(Instant::now()),
-            Ok(Err(_)) | Err(_) => return acknowledged,
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-/// Two of three volumes are wiped under load, in the long form three of five, so no majority can come back. The last members
-/// still give their data.
-#[tokio::test]
-async fn a_quorum_that_is_lost_for_good_is_replaced_by_the_data_of_the_last_member() {
-    story("last-member", async |story| {
-        let size = if full() { 5 } else { 3 };
-        let members: Vec<String> = (0..size).map(|number| format!("main-{number}")).collect();
-        story.create(json!({"replicas": size})).await;
-        let first = story.healthy().await.cluster_id.unwrap();
-        story.write("key-", 300).await;
-        let harm = async {
-            tokio::time::sleep(Duration::from_secs(2)).await;
-            for member in &members[size / 2..] {
-                damage(story, member, &Damage::Wiped, false).await;
-            }
-        };
-        let (acknowledged, ()) = tokio::join!(write_until_the_end(story), harm);
-        println!("{}", story.condition("Ready", "QuorumLost").await);
-        let begun = Instant::now();
-        let kubectl = |arguments: &[&str]| kubectl(&[&["-n", &story.namespace], arguments].concat());
-        kubectl(&["apply", "-f", concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/examples/backup.yaml")]);
-        let schedules = story.api::<EtcdBackupSchedule>();
-        let said = eventually("the last member's data are saved", async || {
-            let status = schedules.get("main").await.unwrap().status?;
-            status.summary.filter(|_| status.reason.as_deref() == Some("BackupUnproven"))
-        })
-        .await;
-        println!("{said}");
-        let restore = ["restore", "main", "-n", &story.namespace];
-        let generation = story.cluster_named("main").await.metadata.generation;
-        let (code, _, wrong) = quorate(&[restore.as_slice(), &["--gives-up=1"]].concat());
-        assert!(code == Some(3) && wrong.contains("1 is not the cluster ID of main"), "{wrong}");
-        let (code, plan, wrong) = quorate(&restore);
-        println!("{plan}{wrong}");
-        assert!(
-            code == Some(0) && plan.contains(&format!(".unproven.db --gives-up={first}")),
-            "{plan}{wrong}"
-        );
-        assert_eq!(story.cluster_named("main").await.metadata.generation, generation);
-        // The command that the plan ends with. The second run finds its work done.
-        let command: Vec<&str> = plan.lines().last().unwrap().split_whitespace().skip(2).collect();
-        for words in ["main serves, restored from", "was given up already"] {
-            let (code, said, wrong) = quorate(&command);
-            assert!(code == Some(0) && said.contains(words), "{said}{wrong}");
-        }
-        story.patch(json!({"replicas": 3})).await;
-        let status = eventually("three members serve", async || {
-            let status = story.status().await;
-            (status.summary.as_deref() == Some("Healthy") && status.ready.as_deref() == Some("3/3"))
-                .then_some(status)
-        })
-        .await;
-        measured(&format!(
-            "from a lost quorum to a cluster with the last member's data: {:.1} s",
-            begun.elapsed().as_secs_f64()
-        ));
-        assert_ne!(status.cluster_id, Some(first));
-        let member = &status.members[0].name;
-        assert_eq!(story.count(member, "key-").await, 300);
-        // Only the last moments may be missing, which the others have acknowledged without this member.
-        let found = usize::try_from(story.count(member, "live-").await).unwrap();
-        measured(&format!("{found} of {} acknowledged writes are there", acknowledged.len()));
-        let last = acknowledged.last().unwrap();
-        let settled = acknowledged.iter().filter(|at| last.duration_since(**at) > Duration::from_secs(2));
-        assert!(found >= settled.count(), "{found}");
     })
     .await;
 }

@@ -27,6 +27,7 @@ mod guard;
 mod heal;
 mod install;
 mod limits;
+mod lost_quorum;
 mod many;
 mod mirror;
 mod nodes;

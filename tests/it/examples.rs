@@ -139,6 +139,8 @@ fn the_example_with_all_fields_has_them_all_and_they_are_accepted() {
     // A bucket and a volume exclude each other, too.
     assert!(read("cluster-from-backup.yaml").contains("      claimName:"));
     missing.retain(|path| path != "spec.startFrom.store.claimName");
+    // `kubectl quorate recover` sets this in place of a store.
+    missing.retain(|path| path != "spec.startFrom.survivor");
     // So do a file and a moment.
     for (field, shown) in [("revision", "    # revision: "), ("time", "    # time: ")] {
         assert!(read("cluster-from-backup.yaml").contains(shown));

@@ -23,5 +23,6 @@ mod programs;
 mod refusals;
 mod restores;
 mod rollback;
+mod survivors;
 mod wipes;
 mod writer;

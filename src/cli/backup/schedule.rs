@@ -7,8 +7,7 @@ use anyhow::Context as _;
 use futures::{AsyncBufReadExt as _, TryStreamExt as _};
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt as _;
-use kube::api::{Api, DeleteParams, LogParams, PostParams};
+use kube::api::{Api, DeleteParams, LogParams};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -130,16 +129,7 @@ impl Schedule {
             ))
         })?;
         let pod: Pod = serde_json::from_value(pod).context("the CronJob has no valid Pod")?;
-        let (pods, parameters) = (self.pods(), PostParams::default());
-        let created = timeout(host.timeout, pods.create(&parameters, &pod)).await.map_err(|_| host.late())?;
-        let name = match created {
-            // Quotas and policies answer with the same code as a missing right, so their words are needed.
-            Err(kube::Error::Api(refusal)) if refusal.is_forbidden() => {
-                Err(Problem::Forbidden(refusal.message))
-            }
-            created => host.call(self.request("create", "pods", None), async { created }).await,
-        }?
-        .name_any();
+        let (pods, name) = (self.pods(), host.create_pod(&pod).await?);
         let exit = tokio::select! {
             exit = timeout(Duration::from_secs(LONGEST_SECONDS.into()), self.show(&name)) => {
                 exit.unwrap_or_else(|_| Err(Problem::Late(format!("the Pod {name} does not end")).into()))

@@ -114,7 +114,7 @@ pub fn next(
 
 /// A file in a store, or the newest one.
 pub(super) fn backup(store: BackupStore, file: Option<String>) -> StartFrom {
-    StartFrom { store, file, revision: None, time: None, gives_up: None }
+    StartFrom { store: Some(store), file, ..StartFrom::default() }
 }
 
 /// The Pod in which etcd serves a backup, in the sizes of [`Step::Begin`]. `None` if the cluster has no member or no valid spec.

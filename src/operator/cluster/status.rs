@@ -439,7 +439,7 @@ fn lost_quorum(picture: &Picture) -> String {
     let backup = if starved || picture.refused().is_some() {
         ""
     } else {
-        " If too few members can come back, go on from the data of one that still runs, or from a backup: `kubectl quorate restore`, docs/backup.md."
+        " If too few members can come back, go on from the data that are left: `kubectl quorate recover` shows the plan and changes nothing."
     };
     format!(
         "{count}{cause}. Missing Pods are recreated on their volumes; no member is added, removed or started empty. {}{backup}",

@@ -73,7 +73,7 @@ const PARTS: &[Part] = &[
     Part {
         name: "lost quorum",
         shows: "3 of 5 members are lost for good under load, and the cluster goes on from the data of the others",
-        run: Run::Stories("backup::a_quorum"),
+        run: Run::Stories("lost_quorum::"),
         variables: &[],
         minutes: 30,
     },

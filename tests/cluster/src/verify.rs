@@ -41,13 +41,14 @@ const THREADS: u8 = 6;
 /// Stories for a cluster that requires more rights, as OpenShift does: those that disturb the whole Kubernetes cluster,
 /// and those about how Quorate is installed, starts and heals. That cluster has the older Kubernetes and only IPv6,
 /// too. Many of them run alone and wait most of the time.
-const STRICT: [&str; 10] = [
+const STRICT: [&str; 11] = [
     "alone::",
     "alone_chart::",
     "backup::",
     "bootstrap::",
     "heal::",
     "install::",
+    "lost_quorum::",
     "many::",
     "nodes::",
     "quiet::",

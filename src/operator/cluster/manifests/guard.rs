@@ -15,7 +15,7 @@ const FOLDER: &str = "/quorate";
 /// Folder of the mounted image in the etcd container.
 const IMAGE_FOLDER: &str = "/guard";
 /// Path of the guard in Quorate's image.
-const PROGRAM: &str = "/usr/local/bin/quorate-guard";
+pub const PROGRAM: &str = "/usr/local/bin/quorate-guard";
 
 /// Path of the copied guard, which is the etcd container's program.
 pub(super) const COPY: &str = "/quorate/quorate-guard";

@@ -1,0 +1,155 @@
+//! Makes a database from the volume of a member whose cluster has lost its quorum for good.
+//!
+//! A member's database lacks the end of its log, and `--force-new-cluster` drops the entries that the member did not know to be
+//! committed. The leader may have acknowledged them. So a copy of the log gets a record that commits all, and etcd applies it.
+//!
+//! | the survivor's log | the database that is made |
+//! |---|---|
+//! | whole, or torn at its end | has every entry, as etcd confirms at another start; else there is none |
+//! | damaged | is the survivor's, with the entries before the damage if etcd can apply them |
+//! | missing | is the survivor's |
+//!
+//! **Invariants:**
+//! - The survivor's volume is only read, under its lock, and only if it has the data that the user has given up.
+//! - The etcd on the copy has the old IDs, so it talks to no peer and no client.
+//! - All is written below one scratch folder, which [`crate::restore`] deletes after a crash.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::config::{Config, Survivor};
+use crate::inspect::{DATABASE, LOG, inspect};
+use crate::lines::Lines;
+use crate::tail::Tail;
+use crate::{lock, log};
+
+/// Folder with the database, the snapshots that the log refers to, and a database that the leader has sent.
+const SNAPSHOTS: &str = "data/member/snap";
+/// etcd listens on files in the scratch folder. Without a quota it raises no alarm of its own. [`APPLIED`] needs the log level.
+const ALONE: [&str; 8] = [
+    "--data-dir=data",
+    "--force-new-cluster",
+    "--listen-client-urls=unix://client:0",
+    "--advertise-client-urls=unix://client:0",
+    "--listen-peer-urls=unix://peer:0",
+    "--initial-advertise-peer-urls=unix://peer:0",
+    "--quota-backend-bytes=-1",
+    "--log-level=debug",
+];
+/// Flags of the member that decide how entries are applied: the number of learners, and the shortest life of a lease.
+const KEPT: [&str; 3] = ["max-learners", "election-timeout", "heartbeat-interval"];
+/// etcd dials its former peers until it has applied their removal. It does so through this proxy, and nothing can listen on port 0.
+const NO_WAY_OUT: [(&str, &str); 2] =
+    [("HTTP_PROXY", "http://127.0.0.1:0"), ("HTTPS_PROXY", "http://127.0.0.1:0")];
+/// In etcd's log before the last index that its database has.
+const APPLIED: &str = r#""msg":"restore consistentIndex","index":"#;
+/// In etcd's log when it has applied all entries, and stops cleanly on a signal.
+const SERVES: &str = "notifying init daemon";
+/// One run of etcd may take so long.
+const LONGEST: Duration = Duration::from_mins(30);
+
+/// Makes the database below `scratch`, which does not exist yet. Returns its path, or why there is none.
+pub fn salvage(config: &Config, survivor: &Survivor, scratch: &Path) -> Result<PathBuf, String> {
+    let Survivor { volume, cluster_id } = survivor;
+    let held = lock::take(volume).map_err(|refusal| refusal.sentence)?;
+    let (found, tail) =
+        inspect(volume).map_err(|error| format!("the survivor's volume cannot be read: {error}"))?;
+    let is_ours = |uid: &String| *uid == config.cluster_uid || Some(uid) == config.adopt_uid.as_ref();
+    if found.cluster_id != Some(*cluster_id) || !found.cluster_uid.as_ref().is_some_and(is_ours) {
+        return Err(format!(
+            "the survivor's volume has no data of this EtcdCluster with the cluster ID {cluster_id}"
+        ));
+    }
+    if !found.database {
+        return Err("the survivor's volume has no database".to_owned());
+    }
+    copy(volume, &tail, scratch)
+        .map_err(|error| format!("the survivor's data cannot be copied to {}: {error}", scratch.display()))?;
+    drop(held);
+    let run = || run_etcd(config, scratch, found.index);
+    // The first run applies the entries, and the second one confirms it. How the first has ended proves nothing: etcd panics
+    // after the last entry if one of them removes the survivor itself.
+    let applied = if found.index == 0 { Ok(()) } else { run().or_else(|_| run()) };
+    match (applied, found.damage) {
+        (_, Some(damage)) => log::warn(&format!("the survivor's last writes may be missing: {damage}")),
+        (Ok(()), None) => log::info(&format!("the survivor's log is applied up to entry {}", found.index)),
+        (Err(why), None) => return Err(format!("the survivor's log could not be applied: {why}")),
+    }
+    // That makes room for the second copy of the database.
+    fs::remove_dir_all(scratch.join(LOG))
+        .map_err(|error| format!("the copy of the survivor's log cannot be deleted: {error}"))?;
+    Ok(scratch.join(DATABASE))
+}
+
+/// Copies the data. The log ends with its last good record, and then one that commits all entries.
+fn copy(volume: &Path, tail: &Tail, scratch: &Path) -> io::Result<()> {
+    let files = |folder: &str, wanted: &dyn Fn(&str) -> bool| -> io::Result<()> {
+        for entry in fs::read_dir(volume.join(folder))? {
+            let entry = entry?;
+            if entry.file_name().to_str().is_some_and(wanted) {
+                fs::copy(entry.path(), scratch.join(folder).join(entry.file_name()))?;
+            }
+        }
+        Ok(())
+    };
+    fs::create_dir_all(scratch.join(SNAPSHOTS))?;
+    fs::create_dir_all(scratch.join(LOG))?;
+    files(SNAPSHOTS, &|name| name == "db" || name.ends_with(".snap") || name.ends_with(".snap.db"))?;
+    let Some((last, bytes)) = tail.end() else { return Ok(()) };
+    files(LOG, &|name| name.ends_with(".wal") && name < last.as_str())?;
+    let mut end = File::create(scratch.join(LOG).join(&last))?;
+    io::copy(&mut File::open(volume.join(LOG).join(&last))?.take(bytes), &mut end)?;
+    end.write_all(&tail.log().commit_of_all())
+}
+
+/// Runs etcd on the copy. Succeeds if the database had the entry `last` already when etcd started.
+fn run_etcd(config: &Config, scratch: &Path, last: u64) -> io::Result<()> {
+    let mut etcd = Command::new(config.command.first().map(OsString::as_os_str).unwrap_or_default())
+        .args(ALONE)
+        .args(config.flags(&KEPT))
+        .current_dir(scratch)
+        .env_clear()
+        .envs(NO_WAY_OUT)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    let result = follow(&mut etcd, last);
+    etcd.kill()?;
+    let status = etcd.wait()?;
+    result.map_err(|error| io::Error::other(format!("{error} ({status})")))
+}
+
+/// Reads etcd's log, and stops etcd as soon as it serves, before leases expire.
+fn follow(etcd: &mut Child, last: u64) -> io::Result<()> {
+    let output = etcd.stderr.take().ok_or_else(|| io::Error::other("etcd's output cannot be read"))?;
+    let (sender, output_lines) = mpsc::sync_channel(64);
+    thread::spawn(move || {
+        BufReader::new(output).split(b'\n').map_while(Result::ok).try_for_each(|line| sender.send(line))
+    });
+    let (end, mut lines) = (Instant::now() + LONGEST, Lines::default());
+    while let Some(left) = end.checked_duration_since(Instant::now())
+        && let Ok(line) = output_lines.recv_timeout(left)
+    {
+        lines.note(&line);
+        let text = String::from_utf8_lossy(&line);
+        let applied = text.split_once(APPLIED).and_then(|(_, rest)| rest.split(['}', ',']).next());
+        // On a log that ends before its database, etcd may never come to serve.
+        if applied.is_some_and(|index| index.parse::<u64>().is_ok_and(|index| index >= last)) {
+            return Ok(());
+        }
+        if text.contains(SERVES) {
+            kill_process(Pid::from_child(etcd), Signal::TERM)?;
+        }
+    }
+    let words = lines.kept().pop();
+    Err(io::Error::other(words.unwrap_or_else(|| format!("etcd has not confirmed entry {last}"))))
+}

@@ -1,0 +1,186 @@
+//! Gathers the evidence: the guard reads each voter's volume in a Pod of its own (`guard/src/inspect.rs`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use futures::future::join_all;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::api::{Api, DeleteParams, ListParams, LogParams};
+use kube::{Resource as _, ResourceExt as _};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::plan::{Data, Member, Volume};
+use crate::api::EtcdCluster;
+use crate::cli::connect::Host;
+use crate::cli::problem::{Problem, Request, sentences};
+use crate::cli::restore::id;
+use crate::cli::terminal;
+use crate::operator::backup::observed::stuck;
+use crate::operator::cluster::manifests::guard::PROGRAM;
+use crate::operator::cluster::manifests::restore::{SURVIVOR, read_only};
+use crate::operator::cluster::member_pod::MemberPod;
+use crate::operator::manifest::{NO_LINKERD, NO_MESH};
+use crate::operator::names;
+
+const PAUSE: Duration = Duration::from_millis(250);
+/// Exit code of a guard that does not know `inspect`.
+const USAGE: i32 = 64;
+
+/// What the Pods of one run share.
+struct Inspection<'a> {
+    host: &'a Host,
+    cluster: &'a EtcdCluster,
+    /// A member's Pod. With its user, limits and tolerations, a Pod may run wherever members do.
+    model: Value,
+    image: String,
+    patience: Duration,
+}
+
+/// The voters, with their Pods as they are after the volumes were read.
+pub(super) async fn members(
+    host: &Host,
+    cluster: &EtcdCluster,
+    image: Option<&str>,
+    patience: Duration,
+) -> anyhow::Result<Vec<Member>> {
+    let name = cluster.name_any();
+    let pod_of = |pods: &[Pod], member: &str| {
+        let pod = pods.iter().find(|pod| pod.name_any() == member);
+        pod.map(|pod| MemberPod::of(pod, Timestamp::now())).unwrap_or_default()
+    };
+    let before = member_pods(host, cluster).await?;
+    let newest = before.iter().max_by_key(|pod| pod.creation_timestamp().map(|at| at.0)).with_context(|| {
+        format!("no member of {name} has a Pod: set spec.state to Running, remove spec.startFrom, and see `kubectl quorate status {name}`")
+    })?;
+    let image = image.map(str::to_owned).or_else(|| MemberPod::of(newest, Timestamp::now()).guard_image);
+    let image = image.context("the members' Pods do not show Quorate's image: name it with --image")?;
+    let inspection = Inspection { host, cluster, model: json!(newest), image, patience };
+    let all = cluster.status.iter().flat_map(|status| &status.members);
+    let voters: Vec<_> = all.filter(|member| !member.joining).collect();
+    let read = voters.iter().map(|voter| inspection.volume(&voter.name, pod_of(&before, &voter.name).node));
+    let volumes = join_all(read).await;
+    let after = member_pods(host, cluster).await?;
+    let mut members = Vec::new();
+    for (voter, volume) in voters.into_iter().zip(volumes) {
+        members.push(Member { status: voter.clone(), pod: pod_of(&after, &voter.name), volume: volume? });
+    }
+    Ok(members)
+}
+
+async fn member_pods(host: &Host, cluster: &EtcdCluster) -> Result<Vec<Pod>, Problem> {
+    let labels = format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
+    let selected = ListParams::default().labels(&labels);
+    Ok(host.call(request(host, "list", "pods"), pods(host).list(&selected)).await?.items)
+}
+
+impl Inspection<'_> {
+    /// A failed request is an error, never a lost volume.
+    async fn volume(&self, member: &str, node: Option<String>) -> anyhow::Result<Volume> {
+        let host = self.host;
+        let claims: Api<PersistentVolumeClaim> = Api::namespaced(host.client.clone(), &host.namespace);
+        let claim = host.call(request(host, "get", "persistentvolumeclaims"), claims.get_opt(member)).await?;
+        let Some(claim) = claim else { return Ok(Volume::Useless("its volume is gone")) };
+        if claim.labels().get(names::CLUSTER_UID) != self.cluster.metadata.uid.as_ref() {
+            return Ok(Volume::Useless("its volume belongs to another EtcdCluster"));
+        }
+        anyhow::ensure!(
+            claim.metadata.deletion_timestamp.is_none(),
+            "the volume {member} is being deleted, and would go when the members stop. If you need its data, save them first with `kubectl quorate backup save`. Then delete the Pod {member}"
+        );
+        let pod: Pod = serde_json::from_value(self.manifest(member, node.as_deref()))?;
+        let name = host.create_pod(&pod).await?;
+        let volume = tokio::select! {
+            volume = self.answer(&name) => volume,
+            _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("the command was interrupted")),
+        };
+        // A dead node confirms no deletion.
+        let at_once = DeleteParams::default().grace_period(0);
+        let deleted = host.call(request(host, "delete", "pods"), pods(host).delete(&name, &at_once)).await;
+        if let Err(problem) = deleted {
+            terminal::complain(&sentences(&problem.into()));
+        }
+        volume
+    }
+
+    async fn answer(&self, name: &str) -> anyhow::Result<Volume> {
+        let (host, pods) = (self.host, pods(self.host));
+        let (begun, mut why) = (Instant::now(), None);
+        while begun.elapsed() < self.patience {
+            let pod = host.call(request(host, "get", "pods"), pods.get(name)).await?;
+            why = stuck(&pod);
+            let status = pod.status.unwrap_or_default();
+            let end = status.container_statuses.into_iter().flatten().find_map(|one| one.state?.terminated);
+            match end.map(|end| (end.exit_code, end.message.or(end.reason))) {
+                Some((0, _)) => {
+                    let all = LogParams::default();
+                    let said = host.call(request(host, "get", "pods/log"), pods.logs(name, &all)).await?;
+                    let data: Data = serde_json::from_str(&said)
+                        .with_context(|| format!("the answer of the Pod {name} cannot be read"))?;
+                    return Ok(Volume::of(data, id(self.cluster)));
+                }
+                Some((USAGE, _)) => anyhow::bail!(
+                    "{} is too old to read a volume: name the operator's image with --image",
+                    self.image
+                ),
+                Some((_, words)) => return Ok(Volume::Unread(words.unwrap_or_default())),
+                None if status.phase.as_deref() == Some("Failed") => {
+                    return Ok(Volume::Unread(status.message.unwrap_or_default()));
+                }
+                None => sleep(PAUSE).await,
+            }
+        }
+        let late = || format!("it was not mounted in {} s (--patience)", self.patience.as_secs());
+        Ok(Volume::Unread(why.unwrap_or_else(late)))
+    }
+
+    /// The Pod runs on the node of the member's own, since most volumes are attached to one node at a time.
+    fn manifest(&self, member: &str, node: Option<&str>) -> Value {
+        let same = |path: &str| self.model.pointer(path);
+        let (volume, mount) = read_only(member);
+        let cluster = self.cluster;
+        json!({
+            "metadata": {
+                "generateName": format!("{member}-inspect-"),
+                "labels": BTreeMap::from(NO_MESH),
+                "annotations": BTreeMap::from(NO_LINKERD),
+                "ownerReferences": [cluster.owner_ref(&())],
+            },
+            "spec": {
+                "nodeName": node,
+                "restartPolicy": "Never",
+                "activeDeadlineSeconds": self.patience.as_secs().saturating_add(60),
+                "automountServiceAccountToken": false,
+                "enableServiceLinks": false,
+                "securityContext": same("/spec/securityContext"),
+                "tolerations": same("/spec/tolerations"),
+                "nodeSelector": {"kubernetes.io/os": "linux"},
+                "imagePullSecrets": same("/spec/imagePullSecrets"),
+                "volumes": [volume],
+                "containers": [{
+                    "name": "inspect",
+                    "image": self.image,
+                    "imagePullPolicy": "IfNotPresent",
+                    "command": [PROGRAM, "inspect", SURVIVOR],
+                    "securityContext": same("/spec/containers/0/securityContext"),
+                    "resources": {
+                        "requests": {"cpu": "10m", "memory": "64Mi"},
+                        "limits": same("/spec/containers/0/resources/limits"),
+                    },
+                    "terminationMessagePolicy": "FallbackToLogsOnError",
+                    "volumeMounts": [mount],
+                }],
+            },
+        })
+    }
+}
+
+fn pods(host: &Host) -> Api<Pod> {
+    Api::namespaced(host.client.clone(), &host.namespace)
+}
+
+fn request<'a>(host: &'a Host, verb: &'a str, resource: &'a str) -> Request<'a> {
+    Request { verb, resource, name: None, namespace: Some(&host.namespace) }
+}

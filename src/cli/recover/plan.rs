@@ -1,0 +1,307 @@
+//! From the evidence to a plan or a refusal. Pure.
+//!
+//! | a voter | counts as |
+//! |---|---|
+//! | its Pod is ready | alive |
+//! | the guard or etcd has refused its data | lost |
+//! | Kubernetes last saw it run, also on a node that is silent now | alive |
+//! | its volume is sound | alive |
+//! | any other | lost, if the user says so |
+//!
+//! **Invariant:** there is no plan while those that are alive make a majority. It may acknowledge writes behind a cut.
+
+use jiff::Timestamp;
+use serde::Deserialize;
+
+use crate::api::backup::BackupMade;
+use crate::api::cluster::MemberStatus;
+use crate::cli::look::{Ink, Look, harmless, table};
+use crate::etcd::failure::{Failure, Remedy};
+use crate::etcd::quorum::quorum;
+use crate::operator::cluster::member_pod::MemberPod;
+
+/// A Pod on a dead node looks like one behind a cut, and Kubernetes never ends it.
+const DEAD_NODES: &str = "If a node is dead, make sure that it is switched off, and let Kubernetes end its Pods: \
+    `kubectl taint node NODE node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`. Then run this command again.";
+
+/// The guard's answer.
+#[derive(Deserialize, Debug)]
+pub(super) struct Data {
+    #[serde(rename = "clusterID")]
+    cluster_id: Option<String>,
+    term: i64,
+    index: i64,
+    commit: i64,
+    database: bool,
+    damage: Option<String>,
+}
+
+#[derive(Debug)]
+pub(super) enum Volume {
+    /// It has a database of this cluster.
+    Read(Data),
+    /// Why nothing can come from it.
+    Useless(&'static str),
+    /// Why nothing is known of it.
+    Unread(String),
+}
+
+/// What is known of a voter.
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) status: MemberStatus,
+    /// The default if it has none.
+    pub(super) pod: MemberPod,
+    pub(super) volume: Volume,
+}
+
+#[derive(Debug)]
+pub(super) struct Plan<'a> {
+    pub(super) source: &'a Member,
+    /// Those that cannot vote again. A source with a damaged log is among them.
+    pub(super) lost: Vec<&'a str>,
+    all: &'a [Member],
+}
+
+impl Volume {
+    pub(super) fn of(data: Data, cluster_id: Option<&str>) -> Self {
+        if !data.database {
+            Self::Useless("its volume has no database")
+        } else if data.cluster_id.as_deref() == cluster_id {
+            Self::Read(data)
+        } else {
+            Self::Useless("its volume does not show this cluster's ID")
+        }
+    }
+}
+
+impl Member {
+    fn data(&self) -> Option<&Data> {
+        match &self.volume {
+            Volume::Read(data) => Some(data),
+            Volume::Useless(_) | Volume::Unread(_) => None,
+        }
+    }
+
+    fn is_whole(&self) -> bool {
+        self.data().is_some_and(|data| data.damage.is_none())
+    }
+
+    /// Why the guard or etcd does not start on its data.
+    fn refusal(&self) -> Option<Failure> {
+        self.pod.failure().filter(|failure| matches!(failure.remedy(), Remedy::Wipe | Remedy::Replace))
+    }
+
+    fn is_alive(&self) -> bool {
+        self.pod.ready || (self.refusal().is_none() && (self.pod.running || self.is_whole()))
+    }
+
+    /// A volume that only one Pod may mount cannot be read while its member has a Pod, but it can be afterwards.
+    fn can_be_source(&self) -> bool {
+        let is_broken =
+            matches!(self.refusal(), Some(Failure::DatabaseDamaged | Failure::DatabaseUnreadable));
+        match self.volume {
+            Volume::Read(_) => !is_broken,
+            Volume::Unread(_) => self.is_alive() && !self.pod.has_fallen_silent(),
+            Volume::Useless(_) => false,
+        }
+    }
+
+    /// The term comes first: a former leader may have many entries that the majority has replaced. Without a whole log, the
+    /// database has about what the operator last saw applied.
+    fn position(&self) -> (i64, i64) {
+        let read = self.data().map(|data| (data.term, data.index)).unwrap_or_default();
+        let seen = self.status.raft_term.zip(self.status.raft_index).unwrap_or_default();
+        if self.is_whole() { read } else { read.max(seen) }
+    }
+
+    fn state(&self) -> String {
+        let volume = match (&self.volume, self.refusal()) {
+            (Volume::Read(Data { damage: Some(damage), .. }), _) => damage.clone(),
+            (Volume::Read(_), Some(failure)) => format!("etcd cannot start on its data ({failure:?})"),
+            (Volume::Read(_), None) => "its volume is sound".to_owned(),
+            (Volume::Useless(why), _) => (*why).to_owned(),
+            (Volume::Unread(why), _) => format!("its volume was not read: {why}"),
+        };
+        let life = match (self.is_alive(), self.pod.running) {
+            (true, true) => "last seen running",
+            (true, false) => "can start again",
+            (false, _) => "lost",
+        };
+        format!("{life}; {volume}")
+    }
+}
+
+/// The table of what was found.
+pub(super) fn evidence(members: &[Member]) -> String {
+    let heading = ["MEMBER", "NODE", "TERM", "LAST INDEX", "ABOVE COMMIT", "STATE"].map(str::to_owned);
+    let row = |member: &Member| {
+        let numbers =
+            member.data().map(|data| [data.term, data.index, data.index.saturating_sub(data.commit).max(0)]);
+        let [term, index, above] =
+            numbers.map_or_else(|| ["-"; 3].map(str::to_owned), |numbers| numbers.map(|one| one.to_string()));
+        let node = member.pod.node.as_deref().or(member.status.node.as_deref()).unwrap_or("-");
+        [member.status.name.clone(), node.to_owned(), term, index, above, member.state()]
+    };
+    let rows = std::iter::once(heading).chain(members.iter().map(row));
+    let rows: Vec<_> = rows.map(|row| row.map(|text| (harmless(&text), Ink::Plain)).to_vec()).collect();
+    table(&rows, &Look { color: false, ascii: true, width: None, now: Timestamp::UNIX_EPOCH })
+}
+
+/// The plan for the cluster `name`, or why there is none. `chosen` is the user's own choice of the source.
+pub(super) fn plan<'a>(name: &str, all: &'a [Member], chosen: Option<&str>) -> Result<Plan<'a>, String> {
+    let alive = names(all, Member::is_alive);
+    if alive.len() >= quorum(all.len()) {
+        return Err(format!(
+            "a majority of {name} could still live ({}), so nothing was changed. Bring it back, and no write is lost: `kubectl quorate status {name}` says what it lacks. {DEAD_NODES}",
+            alive.join(", ")
+        ));
+    }
+    let fits = |member: &&Member| match chosen {
+        Some(chosen) => member.status.name == chosen && !matches!(member.volume, Volume::Useless(_)),
+        None => member.can_be_source(),
+    };
+    let source = all.iter().filter(fits).max_by_key(|member| (member.position(), member.is_whole()));
+    let source = source.ok_or_else(|| match chosen {
+        Some(chosen) => format!("{chosen} is no voter of {name} with data: leave --survivor out"),
+        None => format!(
+            "no usable data of {name} were found. Go on from a backup with `kubectl quorate restore {name}`, or try a volume that was not read with --survivor"
+        ),
+    })?;
+    Ok(Plan { source, lost: names(all, |member| !member.is_alive()), all })
+}
+
+fn names(all: &[Member], wanted: impl Fn(&Member) -> bool) -> Vec<&str> {
+    all.iter().filter(|member| wanted(member)).map(|member| member.status.name.as_str()).collect()
+}
+
+impl Plan<'_> {
+    /// The plan for the user. `backup` is the last proven one.
+    pub(super) fn words(&self, name: &str, backup: Option<&BackupMade>) -> String {
+        let MemberStatus { name: source, unhealthy_since, .. } = &self.source.status;
+        let taken = match self.source.data() {
+            Some(Data { damage: None, index, .. }) => format!(
+                "its database and its log up to entry {index}. Writes above the commit take effect, also those that got no answer"
+            ),
+            Some(_) => "its database, and what can be read of its log".to_owned(),
+            None => "what its volume holds, which was not read".to_owned(),
+        };
+        let mut words = format!("Source    {source}: {taken}\nLost      {}\n", self.lost.join(", "));
+        if self.all.len() > 1 {
+            let since = unhealthy_since.as_ref().map(|time| format!(", which is unhealthy since {time}"));
+            words += &format!(
+                "Missing   any write that the others have acknowledged without {source}{}\n",
+                since.unwrap_or_default()
+            );
+        }
+        if !self.source.is_whole() || self.source.refusal().is_some() {
+            words += &format!(
+                "Missing   any write that {source} has lost from its log and lacks in its database\n"
+            );
+        }
+        let newer = names(self.all, |member| member.position() > self.source.position());
+        if !newer.is_empty() {
+            words += &format!("Newer     {} had come further than {source}\n", newer.join(", "));
+        }
+        if let Some(BackupMade { file, time, .. }) = backup {
+            let moment = |text: &str| text.parse::<Timestamp>().ok();
+            let failed = unhealthy_since.as_deref().and_then(moment);
+            let is_newer = failed.is_some() && moment(time) > failed;
+            let age =
+                if is_newer { "is NEWER than the source's last healthy moment" } else { "is the last one" };
+            words += &format!("Backup    {file} of {time} {age}: see `kubectl quorate restore {name}`\n");
+        }
+        let unsure = names(self.all, |one| matches!(one.volume, Volume::Unread(_)) && one.pod.node.is_some());
+        if !unsure.is_empty() {
+            words +=
+                &format!("Nodes     all Pods must end first, also {}. {DEAD_NODES}\n", unsure.join(", "));
+        }
+        words
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::operator::cluster::member_pod::GuardReport;
+
+    fn data(term: i64, index: i64) -> Data {
+        Data {
+            cluster_id: Some("a1".to_owned()),
+            term,
+            index,
+            commit: index - 3,
+            database: true,
+            damage: None,
+        }
+    }
+
+    fn sound(term: i64, index: i64) -> Volume {
+        Volume::of(data(term, index), Some("a1"))
+    }
+
+    fn wiped() -> Volume {
+        Volume::of(Data { database: false, ..data(0, 0) }, Some("a1"))
+    }
+
+    fn members(volumes: Vec<Volume>) -> Vec<Member> {
+        let member = |(number, volume): (usize, Volume)| Member {
+            status: MemberStatus { name: format!("main-{number}"), ..MemberStatus::default() },
+            pod: MemberPod::default(),
+            volume,
+        };
+        volumes.into_iter().enumerate().map(member).collect()
+    }
+
+    #[test]
+    fn the_highest_term_is_the_source_and_not_the_longest_log_or_another_clusters() {
+        let foreign = Volume::of(data(9, 900), Some("b2"));
+        let all = members(vec![sound(3, 50), sound(2, 90), foreign, wiped(), wiped()]);
+        let best = plan("main", &all, None).unwrap();
+        assert_eq!(best.source.status.name, "main-0");
+        assert_eq!(best.lost, ["main-2", "main-3", "main-4"]);
+        let table = evidence(&all);
+        assert!(table.lines().nth(1).unwrap().split_whitespace().take(5).eq(["main-0", "-", "3", "50", "3"]));
+        let own = plan("main", &all, Some("main-1")).unwrap().words("main", None);
+        assert!(own.contains("main-0 had come further than main-1"), "{own}");
+        assert!(plan("main", &all, Some("main-2")).is_err());
+    }
+
+    #[test]
+    fn a_member_on_a_silent_node_is_alive_until_its_pod_is_gone() {
+        let mut all = members(vec![sound(2, 9), Volume::Unread("late".to_owned()), wiped()]);
+        all[1].pod.running = true;
+        let refusal = plan("main", &all, Some("main-0")).unwrap_err();
+        assert!(refusal.contains("could still live (main-0, main-1)"), "{refusal}");
+        all[1].pod = MemberPod::default();
+        assert_eq!(plan("main", &all, None).unwrap().lost, ["main-1", "main-2"]);
+    }
+
+    #[test]
+    fn a_whole_log_is_alive_unless_the_guard_refuses_it() {
+        let mut all = members(vec![sound(2, 9), sound(2, 5), wiped()]);
+        assert!(plan("main", &all, None).is_err());
+        let cause = Some("RolledBack".to_owned());
+        all[1].pod.last_exit = Some(GuardReport { exit: Some(78), cause, ..GuardReport::default() });
+        assert_eq!(plan("main", &all, None).unwrap().lost, ["main-1", "main-2"]);
+    }
+
+    #[test]
+    fn a_single_member_with_a_damaged_log_is_lost_and_the_source() {
+        let all = members(vec![Volume::Read(Data { damage: Some("damaged".to_owned()), ..data(2, 9) })]);
+        let words = plan("main", &all, None).unwrap().words("main", None);
+        assert!(words.contains("Lost      main-0") && words.contains("has lost from its log"), "{words}");
+        assert!(plan("main", &members(vec![wiped()]), None).unwrap_err().contains("quorate restore main"));
+    }
+
+    #[test]
+    fn a_backup_from_after_the_source_has_failed_is_called_newer() {
+        let mut all = members(vec![sound(2, 9), wiped(), wiped()]);
+        all[0].status.unhealthy_since = Some("2026-12-24T03:00:00Z".to_owned());
+        for (time, newer) in [("2026-12-24T02:00:00Z", false), ("2026-12-24T04:00:00Z", true)] {
+            let made = serde_json::json!({"file": "a.db", "time": time, "revision": 7, "keys": 3, "size": "", "proof": ""});
+            let made: BackupMade = serde_json::from_value(made).unwrap();
+            assert_eq!(plan("main", &all, None).unwrap().words("main", Some(&made)).contains("NEWER"), newer);
+        }
+    }
+}
