@@ -106,6 +106,10 @@ fn history(seed: u64, bug: Bug) -> Report {
     if pair.chance(0.1) {
         pair.target.max_operations = 8;
     }
+    if seed.is_multiple_of(3) {
+        // Then a transaction of a few keys is large enough to be withdrawn when it is late.
+        pair.limits.bytes = 128;
+    }
     pair.repair = pair.chance(0.15);
     pair.source.forgets_deletes = seed.is_multiple_of(2);
     furnish(&mut pair);
