@@ -1015,7 +1015,8 @@ spec:
                     nullable: true
                     type: integer
                   store:
-                    description: Where the backup is kept.
+                    description: "Where the backup is kept. Default: none, which needs survivor."
+                    nullable: true
                     properties:
                       claimName:
                         description: "Name of a PersistentVolumeClaim in this namespace, in place of a bucket. Default: none."
@@ -1051,6 +1052,13 @@ spec:
                       rule: has(self.url) != has(self.claimName)
                     - message: a bucket needs credentials. Set secretRef together with url.
                       rule: "!has(self.url) || has(self.secretRef)"
+                  survivor:
+                    description: "Name of a member whose volume is copied in place of a backup, when the quorum is lost for good. It needs givesUp. kubectl quorate recover finds the best member and sets both. Default: none."
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9][-a-z0-9]*-[0-9]+$
+                    type: string
                   time:
                     description: "The same by its time, such as 2026-12-24T14:03:00Z. Default: that of the backup."
                     maxLength: 64
@@ -1060,12 +1068,16 @@ spec:
                     x-kubernetes-validations:
                     - message: time must name the day and the zone. Use one such as 2026-12-24T14:03:00Z.
                       rule: self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]+(Z|[+-][0-9:]+)$')
-                required:
-                - store
                 type: object
                 x-kubernetes-validations:
                 - message: startFrom names one state. Use one of file, revision and time.
                   rule: "[has(self.file), has(self.revision), has(self.time)].filter(set, set).size() <= 1"
+                - message: startFrom names a backup or a member's volume. Set either store or survivor.
+                  rule: has(self.store) != has(self.survivor)
+                - message: >-
+                    survivor needs givesUp, and takes no file, revision or time. Use kubectl
+                    quorate recover.
+                  rule: "!has(self.survivor) || (has(self.givesUp) && !has(self.file) && !has(self.revision) && !has(self.time))"
               state:
                 default: Running
                 description: "Whether the members run: Running, or Hibernated (all of them stop, the leader last; volumes, certificates and Services are kept). Default: Running. An edit takes effect at once; a cluster first finishes what its members are doing."
@@ -1506,6 +1518,28 @@ spec:
                 description: Number of members that exist.
                 format: int32
                 type: integer
+              restore:
+                description: >-
+                  The EtcdRestore for which the cluster last began anew. Its status says how that
+                  has ended.
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the EtcdRestore.
+                    type: string
+                  overrules:
+                    description: >-
+                      Hash of the spec.startFrom of that time, whose backup is not taken in the place
+                      of the EtcdRestore's.
+                    nullable: true
+                    type: string
+                  uid:
+                    description: UID of the EtcdRestore.
+                    type: string
+                required:
+                - name
+                - uid
+                type: object
               revision:
                 description: >-
                   Revision of the database. It is written only together with another change, or

@@ -3,6 +3,7 @@
 
 pub mod bolt;
 pub mod contents;
+pub mod fetched;
 pub mod follow;
 pub mod inspect;
 pub mod log;

@@ -21,6 +21,7 @@ use crate::api::cluster::{ClusterState, OnDelete};
 use crate::api::condition::{READY, is_true};
 use crate::api::reason::Reason;
 use crate::api::{EtcdCluster, EtcdClusterStatus, EtcdMirror};
+use crate::backup::fetched::Fetched;
 
 /// Time between two looks at the cluster.
 const LOOK: Duration = Duration::from_millis(500);
@@ -294,19 +295,13 @@ fn requested(cluster: &EtcdCluster) -> Option<&StartFrom> {
     cluster.spec.start_from.as_ref().filter(|_| cluster.spec.state == ClusterState::Running)
 }
 
-/// Reads the last line of `backup fetch`. A time becomes a revision, because later changes in the store may give it another one.
 fn checked(
     line: &str,
     store: &BackupStore,
     by_revision: bool,
     gives_up: &str,
 ) -> Option<(StartFrom, String)> {
-    let (what, contents) = line.rsplit_once(": whole. ")?;
-    let (file, revision) = if by_revision {
-        (None, Some(what.strip_prefix("Revision ")?.split_once(',')?.0.parse::<i64>().ok()?))
-    } else {
-        (Some(what.rsplit_once('/')?.1.to_owned()), None)
-    };
+    let Fetched { file, revision, contents } = Fetched::read(line, by_revision)?;
     let gives_up = Some(gives_up.to_owned());
     Some((
         StartFrom { store: Some(store.clone()), file, revision, gives_up, ..StartFrom::default() },

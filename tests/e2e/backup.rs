@@ -170,6 +170,9 @@ async fn a_revision_between_two_backups_comes_back() {
             windows.iter().any(|one| one.first_revision == 1 && one.last_revision >= revision).then_some(())
         })
         .await;
+        let consent = format!("--gives-up={}", story.status().await.cluster_id.unwrap());
+        says(&["restore", "--revision=51", &consent], 0, "main serves");
+        assert_eq!(story.count("main-1", "key-").await, 50);
     })
     .await;
 }

@@ -153,7 +153,7 @@ async fn judge(story: &Story, member: &str, mut history: History, left: &[String
         match call {
             Call::Put { key, value, .. } => late.push((key, Some(value))),
             Call::Swap { key, witness, value, .. } => {
-                late.extend([(key, Some(value)), (witness, Some(value))])
+                late.extend([(key, Some(value)), (witness, Some(value))]);
             }
             Call::Delete { key, .. } => late.push((key, None)),
             Call::Read { .. } => (),

@@ -533,6 +533,19 @@ async fn a_backup_that_is_killed_after_any_request_leaves_a_whole_one_in_the_buc
 }
 
 #[tokio::test]
+async fn a_backup_that_a_wrong_clock_has_named_is_not_taken_for_the_newest() {
+    let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
+    assert_eq!(save(&etcd, folder.path()).0, Some(0));
+    let mut names = std::fs::read_dir(&folder).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
+    let name = names.find(|name| name.ends_with(".db")).unwrap();
+    let (series, time) = name.rsplit_once("-20").unwrap();
+    std::fs::copy(folder.path().join(&name), folder.path().join(format!("{series}-24{time}"))).unwrap();
+    let place = folder.path().to_str().unwrap();
+    let (code, said) = quorate(&["backup", "fetch", place, &format!("{place}/fetched")]);
+    assert!(code != Some(0) && said.contains("dated in the future"), "{said}");
+}
+
+#[tokio::test]
 async fn a_full_volume_is_told_and_keeps_no_half_file() {
     let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     etcd.fill("/large/", 100, 1000).await;

@@ -98,7 +98,8 @@ fn restore(backups: &str, minor: &str, volume: &Path, command: &[OsString]) {
     };
     let config = Config::read(&environment, command).unwrap();
     let (found, _) = quorate_guard::volume::inspect(&config).unwrap();
-    assert_eq!(quorate_guard::restore::restore(&config, &found, &file), Ok(true));
+    let source = quorate_guard::config::Source::Snapshot(file);
+    assert_eq!(quorate_guard::restore::restore(&config, &found, &source), Ok(true));
 }
 
 async fn no_space(client: &mut Client, action: AlarmAction, member: u64) {

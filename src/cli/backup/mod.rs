@@ -188,7 +188,7 @@ async fn bring(
     }
     folder.keep(part, file, true, |_, _| ()).await?;
     // `restore` reads this line from the log of a Pod.
-    terminal::print(&format!("{what}: whole. {}\n", describe(&snapshot)))?;
+    terminal::print(&crate::backup::fetched::line(&what, &describe(&snapshot)))?;
     Ok(Exit::Done)
 }
 

@@ -20,6 +20,8 @@ use crate::cli::{Exit, terminal};
 const KNOWN: [&str; 4] = ["AWS_", "AZURE_", "GOOGLE_", "AGE_"];
 /// Small files that are read at the same time.
 pub(super) const AT_ONCE: usize = 16;
+/// The clock that named a backup may be so far ahead of this one.
+const AHEAD: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
 /// Longer credentials are a mistake.
 const LONGEST: u64 = 1 << 20;
 
@@ -129,7 +131,15 @@ impl Place {
             let what = format!("{} has snapshots of several clusters: name one file", self.here());
             return Err(Problem::Usage(what).into());
         }
-        let newest = snapshots.into_iter().next().map(|file| file.name).unwrap_or_default();
+        let newest = snapshots.first().map(|file| file.name.clone()).unwrap_or_default();
+        let soon = (jiff::Timestamp::now() + AHEAD).as_millisecond();
+        if snapshots.len() > 1 && series::parse(&newest).and_then(|name| name.made()) > Some(soon) {
+            let what = format!(
+                "{} is dated in the future, so the newest backup is not known: check the clocks, and name one file",
+                self.store.place(&newest)
+            );
+            return Err(Problem::Usage(what).into());
+        }
         terminal::print(&format!("{} is the newest.\n", self.store.place(&newest)))?;
         Ok(newest)
     }
@@ -141,8 +151,11 @@ impl Place {
         let mut later = i64::MAX;
         for cluster in clusters.iter().filter(|_| clusters.len() > 1) {
             let of = |file: &&Kept| series::parse(&file.name).is_some_and(|name| name.cluster == *cluster);
-            let newest = files.iter().filter(of).max_by_key(|file| series::parse(&file.name)?.made())?;
-            let revision = self.about(&newest.name).await?.revision;
+            let mut own: Vec<&Kept> = files.iter().filter(of).collect();
+            own.sort_by_key(|file| std::cmp::Reverse(series::parse(&file.name).and_then(|name| name.made())));
+            // A backup that was killed at its end has no manifest.
+            let known = stream::iter(own).filter_map(|file| self.about(&file.name));
+            let revision = std::pin::pin!(known).next().await?.revision;
             if revision >= later {
                 return None;
             }

@@ -123,7 +123,7 @@ fn nodes(world: &mut World) {
 /// A node's status, with this value of its condition `Ready`.
 pub(crate) fn node_status(ready: &str) -> Value {
     let info = json!({"operatingSystem": "linux", "kubeletVersion": "v1.36.3", "containerRuntimeVersion": "containerd://2.2.0"});
-    json!({"conditions": [{"type": "Ready", "status": ready, "lastTransitionTime": world.clock()}], "nodeInfo": info})
+    json!({"conditions": [{"type": "Ready", "status": ready}], "nodeInfo": info})
 }
 
 fn node_of(world: &World, name: &str) -> Option<(String, bool)> {
@@ -196,7 +196,7 @@ fn trial(world: &mut World, name: &str) {
     if pod["status"]["phase"] != phase {
         let ready = if phase == "Running" { "True" } else { "False" };
         let containers = json!([{"name": "etcd", "ready": ready == "True", "restartCount": 0, "image": "", "imageID": "", "state": state}]);
-        let conditions = json!([{"type": "Ready", "status": ready}]);
+        let conditions = json!([{"type": "Ready", "status": ready, "lastTransitionTime": world.clock()}]);
         world.api.tell(
             &key("Pod", name),
             json!({"phase": phase, "conditions": conditions, "containerStatuses": containers}),

@@ -145,7 +145,7 @@ fn a_lost_order_is_written_again() {
         tell(async |story| {
             story.until(true, moment).await;
             lock(&story.world).api.change(&key("EtcdCluster", CLUSTER), |cluster| {
-                cluster["metadata"]["annotations"] = json!({})
+                cluster["metadata"]["annotations"] = json!({});
             });
             story.operators[0].passes(None).await;
             story.ends(false, "Complete", true).await;

@@ -13,6 +13,7 @@ use crate::api::condition::{PAUSED, READY, STALLED, is_true};
 use crate::api::reason::Reason;
 use crate::api::restore::{CheckedBackup, RestoreFrom, RestorePhase as Phase};
 use crate::api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
+use crate::backup::fetched::Fetched;
 use crate::operator::cluster::manifests::restore::mark;
 use crate::operator::cluster::order::{Order, Stage};
 use crate::operator::cluster::plan::trial::failure;
@@ -202,14 +203,8 @@ fn unusable(why: &str) -> String {
     format!("The backup cannot be restored: {}", why.trim_end_matches('.'))
 }
 
-/// Reads the last line of `backup fetch`. "The newest" and a time may mean another state a moment later; a file and a revision do not.
 fn checked(log: &str, store: BackupStore, is_moment: bool, now: Timestamp) -> Option<CheckedBackup> {
-    let (what, contents) = log.lines().rev().find_map(|line| line.rsplit_once(": whole. "))?;
-    let (file, revision) = if is_moment {
-        (None, Some(what.strip_prefix("Revision ")?.split_once(',')?.0.parse::<i64>().ok()?))
-    } else {
-        (Some(what.rsplit_once('/')?.1.to_owned()), None)
-    };
+    let Fetched { file, revision, contents } = Fetched::read(log, is_moment)?;
     let contents = contents.trim_end_matches('.').to_owned();
     Some(CheckedBackup { store, file, revision, contents, checked: now.to_string() })
 }

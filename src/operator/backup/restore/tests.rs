@@ -51,17 +51,19 @@ fn says(next: &Next, phase: Phase, words: &str) {
 #[test]
 fn each_mistake_is_rejected_with_its_own_sentence() {
     let other = json!({"name": "other", "uid": "other", "stage": "Stop", "from": {"store": store()}});
-    for (observed, words) in [
-        (Observed::default(), "no EtcdCluster main"),
-        (running(&json!({}), None), "no cluster ID yet"),
-        (running(&json!({}), Some("b2")), "has the cluster ID b2"),
-        (running(&json!({"paused": true}), Some("a1")), "is paused"),
-        (running(&json!({"replicas": 2}), Some("a1")), "is invalid"),
-        (running(&json!({"startFrom": {"store": store(), "givesUp": "a1"}}), Some("a1")), "another restore"),
-        (Observed { order: serde_json::from_value(other).unwrap(), ..usual() }, "EtcdRestore other"),
-    ] {
+    let rejects = |observed: Observed, words| {
         says(&step(&restore(&json!({"store": store()}), &json!({})), &observed, 0), Phase::Rejected, words);
-    }
+    };
+    rejects(Observed::default(), "no EtcdCluster main");
+    rejects(running(&json!({}), None), "no cluster ID yet");
+    rejects(running(&json!({}), Some("b2")), "has the cluster ID b2");
+    rejects(running(&json!({"paused": true}), Some("a1")), "is paused");
+    rejects(running(&json!({"replicas": 2}), Some("a1")), "is invalid");
+    rejects(
+        running(&json!({"startFrom": {"store": store(), "givesUp": "a1"}}), Some("a1")),
+        "another restore",
+    );
+    rejects(Observed { order: serde_json::from_value(other).unwrap(), ..usual() }, "EtcdRestore other");
     for (field, words) in [("backupRef", "no EtcdBackup x"), ("scheduleRef", "no EtcdBackupSchedule x")] {
         says(
             &step(&restore(&json!({field: {"name": "x"}}), &json!({})), &usual(), 0),
