@@ -501,13 +501,15 @@ async fn a_backup_that_is_killed_after_any_request_leaves_a_whole_one_in_the_buc
         let hold = move |request: Request, next: Next| {
             let counter = counter.clone();
             async move {
-                // The server may do its work only while the answer is read.
-                let (head, body) = next.run(request).await.into_parts();
-                let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
-                if counter.fetch_add(1, Ordering::Relaxed) + 1 >= last {
-                    std::future::pending::<()>().await;
+                let answer = next.run(request).await;
+                if counter.load(Ordering::Relaxed) + 1 < last {
+                    counter.fetch_add(1, Ordering::Relaxed);
+                    return answer;
                 }
-                http::Response::from_parts(head, axum::body::Body::from(body))
+                // The server may do its work only while the answer is read.
+                axum::body::to_bytes(answer.into_body(), usize::MAX).await.unwrap();
+                counter.fetch_add(1, Ordering::Relaxed);
+                std::future::pending().await
             }
         };
         let url = serve(buckets(root.path(), Some("secret")).layer(from_fn(hold))).await;
@@ -536,7 +538,8 @@ async fn a_backup_that_is_killed_after_any_request_leaves_a_whole_one_in_the_buc
 async fn a_backup_that_a_wrong_clock_has_named_is_not_taken_for_the_newest() {
     let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     assert_eq!(save(&etcd, folder.path()).0, Some(0));
-    let mut names = std::fs::read_dir(&folder).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
+    let mut names =
+        std::fs::read_dir(&folder).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
     let name = names.find(|name| name.ends_with(".db")).unwrap();
     let (series, time) = name.rsplit_once("-20").unwrap();
     std::fs::copy(folder.path().join(&name), folder.path().join(format!("{series}-24{time}"))).unwrap();
