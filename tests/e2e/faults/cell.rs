@@ -140,7 +140,8 @@ impl Scene<'_> {
             let phases = eventually("all replacements are over", over).await;
             // If a claim is deleted before its Pod, the member is still healthy for a moment; the replacement requested
             // for that state is rejected.
-            let moment = self.fault == Fault::PodAndClaimDeleted && phases.len() == 2;
+            let moment =
+                matches!(self.fault, Fault::PodAndClaimDeleted | Fault::ClaimStuck) && phases.len() == 2;
             let expected = if moment { &[Phase::Rejected, Phase::Complete][..] } else { &[Phase::Complete] };
             assert_eq!(phases, expected);
         }

@@ -349,7 +349,9 @@ impl FullDisk {
 impl Drop for FullDisk {
     /// Unmounts the file system in any case, so that the folder can be deleted.
     fn drop(&mut self) {
-        let is_mounted = self.inside(&["cat", "/proc/mounts"]).contains(&format!(" {} ", self.volume));
+        // The volume below is a mount, too.
+        let is_mounted =
+            self.inside(&["cat", "/proc/mounts"]).contains(&format!("quorate-disk {} ", self.volume));
         if is_mounted {
             self.inside(&["umount", "-l", &self.volume]);
         }
