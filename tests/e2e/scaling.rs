@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::operator::kill_operators;
 use crate::support::{Story, eventually, full, measured, story, story_alone};
+use futures::stream::{FuturesUnordered, StreamExt};
 use quorate::etcd::connect::connect;
 
 /// How long an operator lives.
@@ -18,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The pause between two keys of the writer.
 const PAUSE: Duration = Duration::from_millis(20);
-/// The pause between two observations of the member list. Each costs a handshake with every member.
+/// The pause between two observations of the member list.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// At least this many keys are needed to say anything about the gaps between them.
@@ -75,17 +76,37 @@ async fn write(story: &Story, stop: &AtomicBool) -> Written {
     written
 }
 
+/// The member list after a linearizable read, and the client to ask again: a handshake costs more than both.
+async fn list_of(mut etcd: Etcd) -> Option<(Etcd, etcd_client::MemberListResponse)> {
+    let read = async {
+        etcd.get("none", None).await.ok()?;
+        etcd.member_list().await.ok()
+    };
+    let list = tokio::time::timeout(PATIENCE, read).await.ok()??;
+    Some((etcd, list))
+}
+
 /// Observes the member list all the time. Returns the most learners at once, and the longest time with an even number
 /// of voters.
 pub(crate) async fn watch(story: &Story, stop: &AtomicBool) -> (usize, Duration) {
     let identity = story.identity().await;
     let (mut learners, mut longest, mut even) = (0, Duration::ZERO, None::<Instant>);
+    let mut voter: Option<Etcd> = None;
     while !stop.load(Ordering::Relaxed) {
         tokio::time::sleep(LOOK).await;
-        let survey = quorate::etcd::survey::survey(story.addresses().await, Some(&identity)).await;
-        let Some(quorum) = survey.into_values().flatten().find_map(|answer| answer.quorum) else { continue };
-        let voters = quorum.members.iter().filter(|member| !member.learner).count();
-        learners = learners.max(quorum.members.len() - voters);
+        let mut list = match voter.take() {
+            Some(etcd) => list_of(etcd).await,
+            None => None,
+        };
+        if list.is_none() {
+            let ask = async |address| list_of(connect(&address, Some(&identity)).await.ok()?).await;
+            let answers: FuturesUnordered<_> = story.addresses().await.into_values().map(&ask).collect();
+            list = answers.filter_map(std::future::ready).next().await;
+        }
+        let Some((etcd, list)) = list else { continue };
+        voter = Some(etcd);
+        let voters = list.members().iter().filter(|member| !member.is_learner()).count();
+        learners = learners.max(list.members().len() - voters);
         if voters % 2 == 0 {
             longest = longest.max(even.get_or_insert_with(Instant::now).elapsed());
         } else {

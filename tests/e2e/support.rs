@@ -18,6 +18,7 @@ use k8s_openapi::api::core::v1::{
     LimitRange, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod, ResourceQuota, Secret,
 };
 use kube::api::{DeleteParams, ListParams, LogParams, Patch, PatchParams, PostParams};
+use kube::runtime::{WatchStreamExt, reflector, watcher};
 use kube::{Api, Client, ResourceExt};
 use quorate::api::EtcdCluster;
 use quorate::api::cluster::EtcdClusterStatus;
@@ -232,7 +233,7 @@ pub(crate) async fn eventually<T>(what: &str, mut ask: impl AsyncFnMut() -> Opti
             return answer;
         }
         // Also after a slow answer: many stories that ask without a pause keep a busy machine busy.
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep((begun.elapsed() / 10).clamp(ASK_AGAIN, ASK_AGAIN * 3)).await;
         assert!(begun.elapsed() < deadline(), "waited {}s in vain until {what}", deadline().as_secs());
     }
 }
@@ -373,11 +374,12 @@ impl Story {
     pub(crate) async fn addresses_of(&self, cluster: &str) -> BTreeMap<String, Address> {
         let selector = ListParams::default().labels(&format!("quorate.dev/cluster={cluster}"));
         let pods: Vec<Pod> = self.api::<Pod>().list(&selector).await.unwrap().items;
-        let address = |pod: &Pod| {
-            let name = format!("{}.{cluster}-peers.{}.svc", pod.name_any(), self.namespace);
-            Some((pod.name_any(), Address { dial: client_port(pod)?, name }))
-        };
-        pods.iter().filter_map(address).collect()
+        pods.iter().filter_map(|pod| self.address(cluster, pod)).collect()
+    }
+
+    fn address(&self, cluster: &str, pod: &Pod) -> Option<(String, Address)> {
+        let name = format!("{}.{cluster}-peers.{}.svc", pod.name_any(), self.namespace);
+        Some((pod.name_any(), Address { dial: client_port(pod)?, name }))
     }
 
     /// The certificate that applications get.
@@ -406,7 +408,20 @@ impl Story {
         let identity = Some(self.identity().await);
         let stop = AtomicBool::new(false);
         let addresses = async || self.addresses().await;
-        let load = record::run(addresses, identity.clone(), settings, &stop);
+        // The load asks for the addresses four times a second, so they come from a watch.
+        let (pods, writer) = reflector::store();
+        let members = watcher::Config::default().labels("quorate.dev/cluster=main");
+        let watch = watcher(self.api::<Pod>(), members).default_backoff().reflect(writer).count();
+        let watched = async || {
+            pods.wait_until_ready().await.unwrap();
+            pods.state().iter().filter_map(|pod| self.address("main", pod)).collect()
+        };
+        let load = async {
+            tokio::select! {
+                history = record::run(watched, identity.clone(), settings, &stop) => history,
+                _ = watch => unreachable!("a watcher goes on for ever"),
+            }
+        };
         let happens = async {
             let afterwards = async {
                 let outcome = happens.await;

@@ -111,7 +111,7 @@ async fn no_space(client: &mut Client, action: AlarmAction, member: u64) {
 #[tokio::test]
 async fn leases_users_and_an_alarm_come_back_under_the_same_minor_and_the_next() {
     for (at, minor) in MINORS.into_iter().enumerate() {
-        let mut etcd = Etcd::start(Settings::of(minor).tls().flag("bcrypt-cost", 4)).await;
+        let mut etcd = Etcd::start(Settings::of(minor).tls()).await;
         fill(&etcd).await;
         etcd.user("reader", "reader", vec![Permission::read("/other")]).await;
         // The common name of the certificate.

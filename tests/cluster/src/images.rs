@@ -22,6 +22,8 @@ const QUORATE: &str = "ghcr.io/quorate/quorate:v0.1.0";
 pub(crate) struct Image<'a> {
     pub(crate) name: &'a str,
     pub(crate) entrypoint: &'a [&'a str],
+    /// Variables besides PATH.
+    pub(crate) environment: &'a [&'a str],
     /// The layer below the files: a tar archive of a whole file system.
     pub(crate) base: Option<&'a Path>,
     /// Each file's source, and its path in the image.
@@ -59,6 +61,8 @@ pub(crate) fn etcds(programs: &Path) -> Result<Vec<PathBuf>> {
         images.push(image(&Image {
             name: &format!("gcr.io/etcd-development/etcd:{release}"),
             entrypoint: &["/usr/local/bin/etcd"],
+            // Members with a small heap spend much of their time on its garbage.
+            environment: &["GOGC=300"],
             files: files.into_iter().map(|(program, path)| (folder.join(program), path)).collect(),
             ..Image::default()
         })?);
@@ -141,7 +145,7 @@ pub(crate) fn image(image: &Image) -> Result<PathBuf> {
     let folder = cache()?.join("images");
     fs::create_dir_all(&folder)?;
     let mut hash = Sha256::new();
-    hash.update(format!("{} {:?} {:?}", image.name, image.entrypoint, image.links));
+    hash.update(format!("{} {:?} {:?} {:?}", image.name, image.entrypoint, image.links, image.environment));
     if let Some(base) = image.base {
         hash.update(digest(base)?);
     }
@@ -199,10 +203,11 @@ fn write(image: &Image, archive: &Path) -> Result<()> {
     let layers: Vec<&Path> = image.base.into_iter().chain([layer.as_path()]).collect();
     let digests = layers.iter().map(|layer| digest(layer)).collect::<Result<Vec<_>>>()?;
     let diff_ids: Vec<_> = digests.iter().map(|digest| format!("sha256:{digest}")).collect();
+    let environment = [&["PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin"], image.environment].concat();
     let configuration = json!({
         "architecture": architecture()?,
         "os": "linux",
-        "config": {"Entrypoint": image.entrypoint, "Env": ["PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin"]},
+        "config": {"Entrypoint": image.entrypoint, "Env": environment},
         "rootfs": {"type": "layers", "diff_ids": diff_ids},
     })
     .to_string();

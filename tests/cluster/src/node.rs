@@ -231,6 +231,8 @@ fn kubelet(cluster: &Cluster, node: u8) -> Value {
         "evictionHard": {"memory.available": "100Mi", "nodefs.available": "1%", "imagefs.available": "1%"},
         "imageGCHighThresholdPercent": 100,
         "nodeStatusUpdateFrequency": "4s",
+        // Kubernetes' default, which the line above would replace.
+        "nodeStatusReportFrequency": "5m",
         "syncFrequency": "10s",
     });
     if let (false, Some(fields)) = (cluster.kind.default_back_off, configuration.as_object_mut()) {

@@ -72,7 +72,7 @@ async fn tokens_end_and_passwords_change_without_an_end_of_the_mirror() {
 /// the mirror samples the source, opens its watch, reads and writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn signed_tokens_that_end_at_any_point_are_asked_for_anew() {
-    let settings = || Settings::of("3.6").signed_tokens(2).flag("bcrypt-cost", 4);
+    let settings = || Settings::of("3.6").signed_tokens(2);
     let mut pair = Pair::start(settings(), settings()).await;
     let recorded = [pair.source.etcd.record().await, pair.target.etcd.record().await];
     pair.source.etcd.fill("/a/k", 100, 10).await;

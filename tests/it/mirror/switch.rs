@@ -46,8 +46,7 @@ async fn guard(side: &mut Side) {
 
 /// Both sides with auth, and an agent's file with a fence of roles.
 async fn guarded() -> (Pair, File) {
-    // A low cost, because each connection logs in again, and hashing passwords is not what is tested.
-    let settings = || Settings::of("3.6").flag("bcrypt-cost", 4);
+    let settings = || Settings::of("3.6");
     let mut pair = Pair::start(settings(), settings()).await;
     pair.source.etcd.fill("/k/", 200, 10).await;
     guard(&mut pair.source).await;

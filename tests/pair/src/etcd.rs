@@ -388,6 +388,8 @@ impl Etcd {
         let client = self.url(member.client);
         let mut flags = vec![
             ("advertise-client-urls", client.clone()),
+            // The least that etcd takes; its default makes a login cost 60 ms of a processor.
+            ("bcrypt-cost", "4".to_owned()),
             ("data-dir", self.data(number).display().to_string()),
             ("initial-advertise-peer-urls", member.peer_url()),
             ("initial-cluster", self.initial_cluster()),
