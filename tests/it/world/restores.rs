@@ -184,3 +184,14 @@ fn the_delayed_order_of_a_deleted_restore_stops_no_member() {
         assert!(!story.has_told("DELETE Pod main-"));
     });
 }
+
+#[test]
+fn the_volume_of_a_former_learner_is_kept() {
+    tell(async |story| {
+        story.until(true, MOMENTS[2]).await;
+        lock(&story.world).api.change(&key("PersistentVolumeClaim", "main-0"), |claim| {
+            claim["metadata"]["annotations"][names::STATE] = "joining".into();
+        });
+        story.ends(false, "Complete", true).await;
+    });
+}

@@ -2,7 +2,7 @@
 //!
 //! **Invariant (I-3):** a volume is deleted only while a linearizable member list has no member with its name or its
 //! ID; the list is read again directly before the deletion. In addition one of these must be true:
-//! - its member never voted, and the volume contains no other data;
+//! - its member never voted, and the volume contains no other data, such as those from before a restore;
 //! - the spec has `onDelete: Delete`, and all members are healthy;
 //! - its member was replaced, the time of `spec.repair.keepOldData` is over, and all members are healthy.
 
@@ -55,8 +55,10 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
 fn retire(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) {
     let Look { desired, observed } = roster.look;
     // A wiped volume still contains the old data of its former member, and one that existed before its claim may
-    // contain any data.
-    let voted = volume.state != VolumeState::Joining || volume.incarnation > 0;
+    // contain any data. A learner from before a restore may have the only copy of the last writes.
+    let voted = volume.state != VolumeState::Joining
+        || volume.incarnation > 0
+        || (volume.started && is_of_former_cluster(roster.look, volume));
     let kept = voted || !volume.is_known_to_be_ours();
     let owned = volumes::is_owned(desired, volume);
     let due = volume.delete_after.is_some_and(|at| at <= observed.now);
@@ -114,6 +116,10 @@ pub(super) fn left_alone(name: &str) -> String {
     )
 }
 
+fn is_of_former_cluster(look: Look, volume: &Volume) -> bool {
+    volume.identity.is_some_and(|(cluster, _)| Some(cluster) != look.observed.record.cluster_id)
+}
+
 /// When the volume of a member that has left is deleted; `None` if only a user may delete it.
 fn delete_after(look: Look, volume: &Volume, owned: bool) -> Option<Timestamp> {
     let Look { desired, observed } = look;
@@ -121,8 +127,7 @@ fn delete_after(look: Look, volume: &Volume, owned: bool) -> Option<Timestamp> {
         observed.volumes.values().any(|other| other.replaces == Some(id))
             || Running::of(observed).is_some_and(|replacement| replacement.id == id)
     });
-    let given_up = volume.identity.is_some_and(|(cluster, _)| Some(cluster) != observed.record.cluster_id);
-    if given_up {
+    if is_of_former_cluster(look, volume) {
         return observed.now.checked_add(WAY_BACK).ok().filter(|_| owned);
     }
     if !replaced {
