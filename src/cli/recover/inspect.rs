@@ -90,8 +90,13 @@ impl Inspection<'_> {
             claim.metadata.deletion_timestamp.is_none(),
             "the volume {member} is being deleted, and would go when the members stop. If you need its data, save them first with `kubectl quorate backup save`. Then delete the Pod {member}"
         );
-        let pod: Pod = serde_json::from_value(self.manifest(member, node.as_deref()))?;
-        let name = host.create_pod(&pod).await?;
+        let [little, larger] = sizes(&self.model).map(|resources| {
+            serde_json::from_value::<Pod>(self.manifest(member, node.as_deref(), &resources))
+        });
+        let name = match host.create_pod(&little?).await {
+            Err(Problem::Forbidden(_)) => host.create_pod(&larger?).await?,
+            created => created?,
+        };
         let volume = tokio::select! {
             volume = self.answer(&name) => volume,
             _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("the command was interrupted")),
@@ -137,7 +142,7 @@ impl Inspection<'_> {
     }
 
     /// The Pod runs on the node of the member's own, since most volumes are attached to one node at a time.
-    fn manifest(&self, member: &str, node: Option<&str>) -> Value {
+    fn manifest(&self, member: &str, node: Option<&str>, resources: &Value) -> Value {
         let same = |path: &str| self.model.pointer(path);
         let (volume, mount) = read_only(member);
         let cluster = self.cluster;
@@ -165,10 +170,7 @@ impl Inspection<'_> {
                     "imagePullPolicy": "IfNotPresent",
                     "command": [PROGRAM, "inspect", SURVIVOR],
                     "securityContext": same("/spec/containers/0/securityContext"),
-                    "resources": {
-                        "requests": {"cpu": "10m", "memory": "64Mi"},
-                        "limits": same("/spec/containers/0/resources/limits"),
-                    },
+                    "resources": resources,
                     "terminationMessagePolicy": "FallbackToLogsOnError",
                     "volumeMounts": [mount],
                 }],
@@ -177,10 +179,29 @@ impl Inspection<'_> {
     }
 }
 
+/// Few requests fit on a full node. Where a LimitRange refuses them, it permits those of the member `model`.
+fn sizes(model: &Value) -> [Value; 2] {
+    let own = model.pointer("/spec/containers/0/resources").cloned().unwrap_or_default();
+    [json!({"requests": {"cpu": "10m", "memory": "64Mi"}, "limits": own.get("limits")}), own]
+}
+
 fn pods(host: &Host) -> Api<Pod> {
     Api::namespaced(host.client.clone(), &host.namespace)
 }
 
 fn request<'a>(host: &'a Host, verb: &'a str, resource: &'a str) -> Request<'a> {
     Request { verb, resource, name: None, namespace: Some(&host.namespace) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pod_asks_for_little_and_then_for_what_a_member_has() {
+        let own = json!({"requests": {"memory": "1Gi"}, "limits": {"memory": "2Gi"}});
+        let [little, larger] = sizes(&json!({"spec": {"containers": [{"resources": own}]}}));
+        assert_eq!(little["requests"]["memory"], "64Mi");
+        assert_eq!((&little["limits"], &larger), (&own["limits"], &own));
+    }
 }

@@ -43,12 +43,13 @@ pub(super) fn copied(desired: &Desired) -> Value {
     })
 }
 
-/// Gives the init container the resources of the etcd container. Then every quota or LimitRange that allows the etcd
-/// container allows both. The Pod needs no more for it, because the two never run at the same time.
+/// Gives the init containers the resources of the etcd container. Then every quota or LimitRange that allows the etcd
+/// container allows all. The Pod needs no more for it, because they never run at the same time.
 pub(super) fn with_resources_of_etcd(mut spec: Value) -> Value {
     let etcd = spec.pointer("/containers/0/resources").cloned().unwrap_or_default();
-    if let Some(copy) = spec.pointer_mut("/initContainers/0/resources").filter(|_| etcd != json!({})) {
-        *copy = etcd;
+    let before = spec.get_mut("initContainers").and_then(Value::as_array_mut).filter(|_| etcd != json!({}));
+    for resources in before.into_iter().flatten().filter_map(|container| container.get_mut("resources")) {
+        resources.clone_from(&etcd);
     }
     spec
 }

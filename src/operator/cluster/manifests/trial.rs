@@ -138,7 +138,10 @@ mod tests {
     fn nor_does_the_one_that_brings_a_backup() {
         let desired = desired(&json!({"resources": {"requests": {"memory": "8Gi"}}}), "quorate:v0.1.0");
         let from = serde_json::from_value(json!({"store": {"claimName": "backups"}, "file": "main.db"}));
-        let spec = trial(&desired, "main-0", Some(&from.unwrap()))["spec"].to_string();
+        let little = trial(&desired, "main-0", Some(&from.unwrap()));
+        let larger = with_resources_of_member(&desired, &little);
+        assert_eq!(larger["spec"]["initContainers"][1]["resources"]["requests"], json!({"memory": "8Gi"}));
+        let spec = little["spec"].to_string();
         assert!(spec.contains("/backups/main.db") && !spec.contains("8Gi"), "{spec}");
     }
 
