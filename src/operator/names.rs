@@ -88,6 +88,8 @@ pub const RESYNC: &str = "quorate.dev/resync";
 pub const BACKUP: &str = "quorate.dev/backup";
 /// Label: name of the EtcdBackupSchedule.
 pub const BACKUP_SCHEDULE: &str = "quorate.dev/backup-schedule";
+/// Label on a Pod: hash of the name of the volume with backups that it mounts.
+pub const STORE: &str = "quorate.dev/store";
 /// Label: name of the EtcdRestore.
 pub const RESTORE: &str = "quorate.dev/restore";
 /// Annotation on an EtcdCluster: what an EtcdRestore asks of it, as JSON (`cluster/order.rs`).

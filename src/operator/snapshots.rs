@@ -2,6 +2,8 @@
 
 use serde_json::{Value, json};
 
+use super::manifest::digest;
+use super::names;
 use crate::api::backup::BackupStore;
 
 /// Folders in the container.
@@ -43,6 +45,27 @@ pub fn access(store: &BackupStore, file: Option<&str>, writes: bool) -> Access {
         access.mounts.push(mount("backups", VOLUME, !writes));
     }
     access
+}
+
+/// Many volumes can be used on one node only, and the scheduler does not know that. The Pod that keeps changes holds the store's
+/// volume as long as it runs, and so does a member that has started from it. So all Pods with that volume prefer the same node.
+pub fn gather(pod: &mut Value, store: &BackupStore) {
+    let Some(claim) = store.claim_name.as_deref().map(digest) else { return };
+    let rule = json!({"weight": 100, "podAffinityTerm": {
+        "labelSelector": {"matchLabels": {names::STORE: claim}},
+        "topologyKey": "kubernetes.io/hostname",
+    }});
+    if let Some(labels) = pod.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
+        labels.insert(names::STORE.to_owned(), claim.into());
+    }
+    let path = ["spec", "affinity", "podAffinity", "preferredDuringSchedulingIgnoredDuringExecution"];
+    let rules = path
+        .into_iter()
+        .try_fold(pod, |value, field| Some(value.as_object_mut()?.entry(field).or_insert_with(|| json!({}))));
+    if let Some(rules) = rules {
+        let others = rules.as_array().into_iter().flatten().filter(|other| **other != rule);
+        *rules = others.chain([&rule]).cloned().collect();
+    }
 }
 
 /// The message of a container that has run `quorate backup`, in one line.

@@ -10,7 +10,7 @@
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-use super::manifests::{gather, marks, metadata};
+use super::manifests::{marks, metadata};
 use super::observed::{DrillPod, Observed};
 use super::task::Task;
 use crate::api::EtcdCluster;
@@ -22,6 +22,7 @@ use crate::operator::cluster::plan::trial::failure;
 use crate::operator::installation::Installation;
 use crate::operator::manifest::is_controlled_by;
 use crate::operator::names;
+use crate::operator::snapshots::gather;
 
 /// The Pod may wait so long for a node or an image.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(10);
@@ -138,9 +139,7 @@ pub(super) fn pods(
     if let Some(pod) = pod.as_object_mut() {
         pod.insert("metadata".to_owned(), own);
     }
-    if let Some(spec) = pod.get_mut("spec") {
-        gather(spec, task);
-    }
+    gather(&mut pod, from.store.as_ref()?);
     let larger = with_resources_of_member(&desired, &pod);
     Some([pod, larger])
 }
@@ -152,6 +151,7 @@ mod tests {
     use super::*;
     use crate::api::EtcdBackupSchedule;
     use crate::operator::backup::task::Asks as _;
+    use crate::operator::cluster::manifests::pod as member;
 
     fn at(minute: i64) -> Timestamp {
         Timestamp::from_second(1_790_000_000 + minute * 60).unwrap()
@@ -210,6 +210,30 @@ mod tests {
         assert_eq!(step(Some(7), &seen, &after, 2), Some(Step::End { uid: "p".to_owned() }));
         assert_eq!(step(Some(7), &nothing, &after, 7 * 24 * 60), None);
         assert!(step(Some(7), &nothing, &after, 7 * 24 * 60 + 1).is_some());
+    }
+
+    #[test]
+    fn all_pods_with_the_volume_of_a_store_prefer_each_others_node() {
+        let (task, installation) = (task(None), Installation::of("quorate:1"));
+        let cluster = drilled(&Value::Null, 0).cluster.unwrap();
+        let (desired, from) =
+            (Desired::of(&cluster, &installation).unwrap(), backup(task.store.clone(), None));
+        let job = super::super::manifests::job(&task, &cluster, &installation, "first");
+        let saves = job["spec"]["template"].clone();
+        let label = saves["metadata"]["labels"][names::STORE].as_str().unwrap().to_owned();
+        let [check, _] = pods(&task, "check", &cluster, &installation, &from).unwrap();
+        let first = member::pod(
+            &desired,
+            &member::Member { starts_from: Some(&from), ..member::Member::any("main-3") },
+        );
+        for pod in [saves, check, trial(&desired, "main-0", Some(&from)), first] {
+            assert_eq!(pod["metadata"]["labels"][names::STORE], label, "{pod}");
+            assert_eq!(
+                pod["spec"]["affinity"]["podAffinity"].to_string().matches(&label).count(),
+                1,
+                "{pod}"
+            );
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::etcd::flags::CLIENT_PORT;
 use crate::operator::installation::Installation;
 use crate::operator::manifest::{NO_LINKERD, NO_MESH, is_controlled_by, labels, run_as, sealed, secrets};
 use crate::operator::names;
-use crate::operator::snapshots::{Access, access};
+use crate::operator::snapshots::{Access, access, gather};
 
 /// Name of the container.
 pub const CONTAINER: &str = "backup";
@@ -221,8 +221,9 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
     if let (false, Some(pod)) = (installation.pull_secrets.is_empty(), pod.as_object_mut()) {
         pod.insert("imagePullSecrets".to_owned(), secrets(&installation.pull_secrets));
     }
-    gather(&mut pod, task);
-    json!({"metadata": marks(task, work.component()), "spec": installation.fit(pod)})
+    let mut pod = json!({"metadata": marks(task, work.component()), "spec": installation.fit(pod)});
+    gather(&mut pod, &task.store);
+    pod
 }
 
 fn usual_resources() -> Value {
@@ -238,21 +239,4 @@ pub(super) fn marks(task: &Task, component: &str) -> Value {
     }
     let annotations: Value = NO_LINKERD.into_iter().collect();
     json!({"labels": labels, "annotations": annotations})
-}
-
-/// Where changes are kept, one Pod always uses the volume, and many volumes can be used on one node only. So all these Pods
-/// prefer the same node.
-pub(super) fn gather(pod: &mut Value, task: &Task) {
-    let continuous = task.rhythm.as_ref().is_some_and(|rhythm| rhythm.continuous);
-    if let (true, Some(_), Some(pod)) = (continuous, &task.store.claim_name, pod.as_object_mut()) {
-        let beside = json!({
-            "labelSelector": {"matchLabels": {names::BACKUP_UID: task.uid}},
-            "topologyKey": "kubernetes.io/hostname",
-        });
-        let preferred = json!([{"weight": 100, "podAffinityTerm": beside}]);
-        if let Value::Object(affinity) = pod.entry("affinity").or_insert_with(|| json!({})) {
-            let rule = json!({"preferredDuringSchedulingIgnoredDuringExecution": preferred});
-            affinity.insert("podAffinity".to_owned(), rule);
-        }
-    }
 }

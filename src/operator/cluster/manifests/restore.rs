@@ -9,7 +9,7 @@ use super::locked_down;
 use crate::api::backup::{BackupStore, StartFrom};
 use crate::operator::manifest::digest;
 use crate::operator::names;
-use crate::operator::snapshots::{Access, access};
+use crate::operator::snapshots::{Access, access, gather};
 
 /// Name of the init container.
 pub const CONTAINER: &str = "restore";
@@ -35,6 +35,7 @@ pub fn read_only(member: &str) -> (Value, Value) {
 pub(super) fn add(pod: &mut Value, desired: &Desired, from: &StartFrom) {
     if let Some(store) = &from.store {
         fetch(pod, desired, from, store);
+        gather(pod, store);
     } else {
         // Without any source Kubernetes refuses the Pod, so no member starts empty.
         let (volume, mount) = read_only(from.survivor.as_deref().unwrap_or_default());

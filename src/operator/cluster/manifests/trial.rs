@@ -9,6 +9,7 @@ use super::pod::{Member, pod};
 use crate::api::backup::StartFrom;
 use crate::etcd::flags::alone;
 use crate::operator::names;
+use crate::operator::snapshots::gather;
 
 /// What a container needs that starts etcd without data. So full nodes have room for it.
 const REQUESTS: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "64Mi")];
@@ -50,6 +51,9 @@ pub fn trial(desired: &Desired, member: &str, from: Option<&StartFrom>) -> Value
     }
     if let Some(spec) = trial.get_mut("spec") {
         *spec = desired.installation.fit(spec.take());
+    }
+    if let Some(store) = from.and_then(|from| from.store.as_ref()) {
+        gather(&mut trial, store);
     }
     let volumes = trial.pointer_mut("/spec/volumes").and_then(Value::as_array_mut);
     if let Some(data) = volumes.into_iter().flatten().find(|volume| is_named(volume, "data")) {
