@@ -22,7 +22,7 @@ use super::member_pod::MemberPod;
 use super::observe::pods;
 use super::observed::{Look, Observed};
 use super::plan::safety::{self, Stays};
-use super::plan::{Change, Ensure, Finding, Plan, Premise, Step, Unlisted};
+use super::plan::{Change, Ensure, Finding, Plan, Premise, Step, Unlisted, restore};
 use super::write::{
     Done, create, create_authority, create_pod, delete, fields_patch, merge, put, put_leaf, stored_authority,
     tell,
@@ -181,7 +181,9 @@ async fn ensure(
             let work = resize(context, desired, pod, resources, annotations);
             attempt(context, desired, &mut applied, subject, work).await?;
         }
-        Ensure::Try { .. } | Ensure::Move { .. } if !context.takes_turn(&desired.uid) => {}
+        // No member serves while a backup is tried, so that does not wait for the roll-outs of other clusters.
+        Ensure::Try { .. } | Ensure::Move { .. }
+            if restore::wanted(desired, observed).is_none() && !context.takes_turn(&desired.uid) => {}
         Ensure::Try { manifest } => {
             let subject = Subject::of("Pod", name_of(manifest));
             let work = async {

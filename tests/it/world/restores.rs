@@ -195,3 +195,13 @@ fn the_volume_of_a_former_learner_is_kept() {
         story.ends(false, "Complete", true).await;
     });
 }
+
+#[test]
+fn a_stopped_cluster_does_not_wait_for_the_roll_outs_of_others() {
+    tell(async |story| {
+        story.until(true, MOMENTS[1]).await;
+        story.operators[0].is_busy_elsewhere();
+        story.operators[0].passes(None).await;
+        assert!(lock(&story.world).pod("main-trial").is_some());
+    });
+}
