@@ -13,12 +13,12 @@ use crate::operator::names;
 use crate::operator::read::{ObserveError, read};
 use crate::operator::write::{ApplyError, api, write};
 
-/// Whether the cluster has an order whose EtcdRestore has ended or is gone, also together with its CRD.
+/// Whether the cluster has an order whose EtcdRestore has ended or is gone, also together with its CRD or the right to read it.
 pub async fn has_orphan(context: &Context, cluster: &EtcdCluster) -> Result<bool, ObserveError> {
     let Some(Order { name, uid, .. }) = Order::on(cluster) else { return Ok(false) };
     let restores = api(context, &cluster.namespace().unwrap_or_default(), "EtcdRestore");
     let found = match read(&format!("EtcdRestore {name}"), restores.get(&name)).await {
-        Err(error) if error.is_missing() => return Ok(true),
+        Err(error) if error.is_missing() || error.is_forbidden() => return Ok(true),
         // A name that no object can have must not stop the work on the cluster.
         Err(ObserveError::Read { source: kube::Error::BuildRequest(_), .. }) => return Ok(true),
         found => found?,

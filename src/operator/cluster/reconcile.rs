@@ -101,10 +101,20 @@ impl Kind for EtcdCluster {
 }
 
 async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, ReconcileError> {
+    let mut without_order = None;
     if has_orphan(context, object).await? {
-        put_order(context, object, None).await?;
-        return Ok(Pass::Again);
+        match put_order(context, object, None).await {
+            Ok(()) => return Ok(Pass::Again),
+            // A missing right or a policy must not keep the members stopped.
+            Err(error) if error.is_refusal() && !error.is_overtaken() => {
+                tracing::warn!(%error, annotation = names::RESTORE_ORDER, "remove the annotation; it is ignored");
+                let copy: &mut EtcdCluster = without_order.insert(object.clone());
+                copy.metadata.annotations.get_or_insert_default().remove(names::RESTORE_ORDER);
+            }
+            Err(error) => return Err(error.into()),
+        }
     }
+    let object = without_order.as_ref().unwrap_or(object);
     let desired = match Desired::of(object, &context.installation) {
         Ok(desired) => desired,
         Err(error) => return tell_invalid(context, object, &error).await.map(Pass::Done),

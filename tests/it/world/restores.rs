@@ -7,6 +7,7 @@ use quorate::operator::cluster::judge::judged;
 use quorate::operator::names;
 use serde_json::{Value, json};
 
+use super::apiserver::policy::Policy;
 use super::apiserver::{name_of, text};
 use super::operator::{Fault, Operator, Shared, lock};
 use super::story::{formed, key, spec};
@@ -203,5 +204,17 @@ fn a_stopped_cluster_does_not_wait_for_the_roll_outs_of_others() {
         story.operators[0].is_busy_elsewhere();
         story.operators[0].passes(None).await;
         assert!(lock(&story.world).pod("main-trial").is_some());
+    });
+}
+
+#[test]
+fn an_operator_that_loses_the_rights_for_restores_wakes_the_cluster() {
+    tell(async |story| {
+        story.until(true, MOMENTS[1]).await;
+        lock(&story.world).api.policies =
+            vec![Policy::Revoke("get", "EtcdRestore"), Policy::Revoke("patch", "EtcdCluster")];
+        story.operators[0].passes(None).await;
+        let world = lock(&story.world);
+        assert!(order(&world).is_some() && world.pod("main-0").is_some(), "{}", world.journal.join("\n"));
     });
 }
