@@ -22,6 +22,7 @@ use crate::api::condition::{READY, is_true};
 use crate::api::reason::Reason;
 use crate::api::{EtcdCluster, EtcdClusterStatus, EtcdMirror};
 use crate::backup::fetched::Fetched;
+use crate::operator::mirror::observed::using;
 
 /// Time between two looks at the cluster.
 const LOOK: Duration = Duration::from_millis(500);
@@ -165,14 +166,7 @@ impl InPlace {
         for (api, limit) in [everywhere, here] {
             let all = ListParams::default();
             let Ok(Ok(found)) = tokio::time::timeout(*timeout, api.list(&all)).await else { continue };
-            let names = found.items.iter().filter_map(|mirror| {
-                let home = mirror.namespace()?;
-                let mut clusters = mirror.spec.sites.iter().filter_map(|site| site.cluster_ref.as_ref());
-                clusters
-                    .any(|one| one.name == self.name && one.namespace.as_ref().unwrap_or(&home) == namespace)
-                    .then(|| format!("{home}/{}", mirror.name_any()))
-            });
-            let names = names.collect::<Vec<_>>().join(", ");
+            let names = using(&found.items, namespace, &self.name);
             return if names.is_empty() {
                 format!("none{limit}")
             } else {

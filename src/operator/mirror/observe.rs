@@ -145,6 +145,14 @@ async fn others(
     desired: &Desired,
     scope: Option<&str>,
 ) -> Result<Vec<Pair>, ObserveError> {
+    let all = mirrors(context, scope).await?;
+    let others =
+        all.iter().filter(|other| other.uid().as_deref() != Some(&desired.uid) && Pair::counts(other));
+    Ok(others.map(Pair::of).collect())
+}
+
+/// Reads the EtcdMirrors of the namespace `scope`, or of all.
+pub async fn mirrors(context: &Context, scope: Option<&str>) -> Result<Vec<EtcdMirror>, ObserveError> {
     let resource = ApiResource::erase::<EtcdMirror>(&());
     let api: Api<DynamicObject> = match scope {
         None => Api::all_with(context.client.clone(), &resource),
@@ -152,7 +160,5 @@ async fn others(
     };
     let list = read("EtcdMirrors", api.list(&ListParams::default())).await?;
     // An object that was stored under another version of the CRD is skipped, and does not hide the others.
-    let typed = list.items.into_iter().filter_map(|object| object.try_parse::<EtcdMirror>().ok());
-    let others = typed.filter(|other| other.uid().as_deref() != Some(&desired.uid) && Pair::counts(other));
-    Ok(others.map(|other| Pair::of(&other)).collect())
+    Ok(list.items.into_iter().filter_map(|object| object.try_parse::<EtcdMirror>().ok()).collect())
 }

@@ -14,6 +14,18 @@ use crate::api::mirror::{EtcdMirror, MirrorSite, MirrorState};
 use crate::mirror::agent::status::AgentStatus;
 use crate::operator::names;
 
+/// The mirrors that have this EtcdCluster as a site, as a list for users.
+pub fn using(mirrors: &[EtcdMirror], namespace: &str, cluster: &str) -> String {
+    let found = mirrors.iter().filter_map(|mirror| {
+        let home = mirror.namespace()?;
+        let mut clusters = mirror.spec.sites.iter().filter_map(|site| site.cluster_ref.as_ref());
+        clusters
+            .any(|one| one.name == cluster && one.namespace.as_ref().unwrap_or(&home) == namespace)
+            .then(|| format!("{home}/{}", mirror.name_any()))
+    });
+    found.collect::<Vec<_>>().join(", ")
+}
+
 /// Everything that the planner needs to know.
 #[derive(Clone, Debug)]
 pub struct Observed {

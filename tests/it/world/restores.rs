@@ -218,3 +218,18 @@ fn an_operator_that_loses_the_rights_for_restores_wakes_the_cluster() {
         assert!(order(&world).is_some() && world.pod("main-0").is_some(), "{}", world.journal.join("\n"));
     });
 }
+
+#[test]
+fn a_complete_restore_names_the_mirrors_of_its_cluster() {
+    tell(async |story| {
+        for (name, cluster) in [("ours", CLUSTER), ("theirs", "other")] {
+            let asked = json!({"active": "a", "sites": [{"name": "a", "clusterRef": {"name": cluster}}]});
+            let world = &mut *lock(&story.world);
+            let now = world.clock();
+            world.api.create(&key("EtcdMirror", name), json!({"metadata": {}, "spec": asked}), &now);
+        }
+        story.until(false, |world| phase(world) == "Complete").await;
+        let status = lock(&story.world).api.get("EtcdRestore", NAME).unwrap()["status"].to_string();
+        assert!(status.contains("/ours.") && !status.contains("theirs"), "{status}");
+    });
+}

@@ -6,7 +6,7 @@ use kube::{Api, ResourceExt};
 
 use super::super::observed::DrillPod;
 use super::super::task::Task;
-use super::plan::{Observed, pod_name};
+use super::plan::{Observed, id, pod_name};
 use crate::api::restore::RestorePhase;
 use crate::api::{EtcdCluster, EtcdRestore};
 use crate::etcd::survey::chain;
@@ -14,6 +14,8 @@ use crate::operator::cluster::follow::has_orphan;
 use crate::operator::cluster::manifests::restore::CONTAINER;
 use crate::operator::cluster::order::Order;
 use crate::operator::context::Context;
+use crate::operator::mirror::observe::mirrors;
+use crate::operator::mirror::observed::using;
 use crate::operator::names;
 use crate::operator::read::{ObserveError, child, read};
 use crate::operator::reconcile::Kind;
@@ -23,6 +25,7 @@ pub(super) async fn observe(
     context: &Context,
     restore: &EtcdRestore,
     task: &Task,
+    scope: Option<&str>,
 ) -> Result<Observed, ObserveError> {
     let (status, pod) = (restore.status.clone().unwrap_or_default(), pod_name(task));
     let check = child::<Pod>(context, &task.namespace, "Pod", pod.clone()).await?;
@@ -43,6 +46,11 @@ pub(super) async fn observe(
         let found = read("Pods", pods.list(&selector)).await?.items;
         let found = found.iter().map(ResourceExt::name_any);
         observed.members = found.filter(|name| names::serial(&task.cluster, name).is_some()).collect();
+        if observed.cluster.as_ref().and_then(id).is_some_and(|id| *id != restore.spec.gives_up) {
+            // They are only told, so a failed list does not hold up the end.
+            let all = mirrors(context, scope).await.unwrap_or_default();
+            observed.mirrors = using(&all, &task.namespace, &task.cluster);
+        }
         return Ok(observed);
     }
     if let Some(source) = &restore.spec.from.backup_ref {

@@ -31,6 +31,8 @@ pub(super) struct Observed {
     pub(super) order: Option<Order>,
     /// The members that have a Pod.
     pub(super) members: Vec<String>,
+    /// Once the cluster has a new ID: the EtcdMirrors that are known to use it.
+    pub(super) mirrors: String,
     pub(super) backup: Option<EtcdBackup>,
     pub(super) schedule: Option<EtcdBackupSchedule>,
     /// The Pod with the name of the one that checks the backup.
@@ -86,7 +88,7 @@ pub(super) fn next(
     }
 }
 
-fn id(cluster: &EtcdCluster) -> Option<&String> {
+pub(super) fn id(cluster: &EtcdCluster) -> Option<&String> {
     cluster.status.as_ref()?.cluster_id.as_ref()
 }
 
@@ -232,13 +234,14 @@ fn carry_out(
     };
     if let Some(cluster) = observed.cluster.as_ref().filter(has_begun) {
         let serves = cluster.status.as_ref().is_some_and(|status| is_true(&status.conditions, READY));
+        let mirrors = match observed.mirrors.as_str() {
+            "" => "If mirrors use it, look at their status.".to_owned(),
+            known => format!("Look at the status of the EtcdMirrors that use it: {known}."),
+        };
         return Ok(match id(cluster) {
             Some(new) if serves || cluster.spec.state == ClusterState::Hibernated => Next::Tell(
                 Phase::Complete,
-                format!(
-                    "{name} is restored, and has the cluster ID {new}. {}. If EtcdMirrors use it, look at their status.",
-                    backup.contents
-                ),
+                format!("{name} is restored, and has the cluster ID {new}. {}. {mirrors}", backup.contents),
             ),
             None if observed.order.is_none() => order(Stage::Start),
             // Also if the order has failed: only the next ID shows which data the cluster has.

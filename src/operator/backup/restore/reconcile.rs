@@ -69,8 +69,8 @@ impl Kind for EtcdRestore {
 
     fn measure_invalid(&self, _: &Context, _: &RestoreStatus) {}
 
-    async fn pass(&self, context: &Context, _: Option<&str>) -> Result<Pass, ReconcileError> {
-        pass(context, self).await
+    async fn pass(&self, context: &Context, scope: Option<&str>) -> Result<Pass, ReconcileError> {
+        pass(context, self, scope).await
     }
 
     fn watch(scope: &Scope, client: &Client) -> Controller<Seen<Self>> {
@@ -78,13 +78,13 @@ impl Kind for EtcdRestore {
     }
 }
 
-async fn pass(context: &Context, restore: &EtcdRestore) -> Result<Pass, ReconcileError> {
+async fn pass(context: &Context, restore: &EtcdRestore, scope: Option<&str>) -> Result<Pass, ReconcileError> {
     let task = restore.task();
     if task.deleting {
         // Kubernetes deletes the Pod, and the pass over the cluster removes the order.
         return Ok(Pass::Done(Action::await_change()));
     }
-    let observed = observe(context, restore, &task).await?;
+    let observed = observe(context, restore, &task, scope).await?;
     let now = context.now();
     let done = match next(restore, &observed, &context.installation, now) {
         Next::Rest => return Ok(Pass::Done(Action::await_change())),
