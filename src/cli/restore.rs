@@ -384,7 +384,9 @@ fn way_back(name: &str, cluster: Option<&EtcdCluster>, from: &StartFrom, place: 
                 "{state}It has the new cluster ID {now} already. See:\n  kubectl quorate status {name} {place}"
             );
         }
-        None => "Unless a new member has begun to restore the backup, this",
+        None => {
+            "Unless a new member has begun to restore the backup (if its Pod cannot start, delete that afterwards), this"
+        }
     };
     let patch = r#"{"spec":{"state":"Running","startFrom":null}}"#;
     format!(

@@ -33,6 +33,7 @@ async fn consent(story: &Story, lost: &[String]) -> String {
     .await;
     assert_eq!(story.cluster().await.metadata.generation, generation);
     let command: Vec<&str> = plan.lines().last().unwrap().split_whitespace().skip(2).collect();
+    assert!(command.contains(&"--patience=60s"), "{plan}");
     // The second run finds its work done.
     for words in ["main serves, restored from the volume main-", "was given up already"] {
         let (code, said, wrong) = quorate(&command);

@@ -92,7 +92,8 @@ pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         let image = image.as_ref().map(|image| format!(" --image={}", quoted(image))).unwrap_or_default();
         terminal::print(&format!(
             "Nothing was changed. If the lost members never come back, go on:\n  \
-             kubectl quorate recover {name} --survivor={source} --lost={names} --gives-up={present}{image} {place}\n"
+             kubectl quorate recover {name} --survivor={source} --lost={names} --gives-up={present}{image} --patience={}s {place}\n",
+            patience.as_secs().max(1)
         ))?;
         return Ok(Exit::Done);
     }

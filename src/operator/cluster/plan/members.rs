@@ -34,7 +34,7 @@ pub(super) fn rule(look: Look, roster: Option<&Roster>, plan: &mut Plan) {
         plan.findings.push(Finding::stalled(
             Reason::AllMembersLost,
             None,
-            format!("All {missing} volumes of the cluster are gone, and its data with them. Nothing is started empty. Delete this EtcdCluster, and make it anew with a backup in spec.startFrom: docs/backup.md."),
+            format!("All {missing} volumes of the cluster are gone, and its data with them. Nothing is started empty. Delete this EtcdCluster, and make it anew with a backup in spec.startFrom. `kubectl quorate backups {}` lists them.", desired.name),
         ));
         return;
     }
