@@ -96,6 +96,29 @@ fn an_empty_spec_is_accepted() {
 }
 
 #[test]
+fn a_survivor_needs_consent_and_excludes_a_backup() {
+    let said = |from: &Value| refusals(&cluster(&json!({"startFrom": from})), None);
+    let good = json!({"survivor": "main-0", "givesUp": "a1"});
+    assert_eq!(said(&good), Vec::<String>::new());
+    let with = |field: &str, value: Value| {
+        let mut from = good.clone();
+        from[field] = value;
+        from
+    };
+    for (from, words) in [
+        (json!({"givesUp": "a1"}), "either store or survivor"),
+        (with("store", json!({"claimName": "backups"})), "either store or survivor"),
+        (json!({"survivor": "main-0"}), "needs givesUp"),
+        (with("file", json!("a.db")), "takes no file"),
+        (with("revision", json!(7)), "takes no file"),
+        (with("time", json!("2026-12-24T14:03:00Z")), "takes no file"),
+    ] {
+        let found = said(&from);
+        assert!(found.len() == 1 && found[0].contains(words), "{from}: {found:?}");
+    }
+}
+
+#[test]
 fn mutable_fields_can_change() {
     let before = cluster(&json!({}));
     let changes = [

@@ -66,11 +66,21 @@ fn the_example_of_a_restore_is_accepted_but_no_edit_and_no_second_source() {
         (json!({}), None, "one source"),
         (json!({"backupRef": {"name": "a"}, "scheduleRef": {"name": "a"}}), None, "one source"),
         (json!({"backupRef": {"name": "a"}, "file": "a.db", "revision": 7}), None, "one state"),
+        (json!({"backupRef": {"name": "a"}, "store": {"claimName": "a"}}), None, "one source"),
+        (json!({"scheduleRef": {"name": "a"}, "time": "14:03"}), None, "the day and the zone"),
         (json!({"backupRef": {"name": "a"}}), Some(&object), "cannot change"),
     ] {
         let mut wrong = object.clone();
         wrong["spec"]["from"] = from;
         assert!(refusals(&wrong, old).concat().contains(words), "{wrong}");
+    }
+    assert_eq!(refusals(&object, Some(&object)), Vec::<String>::new());
+    let mut wrong = object.clone();
+    wrong["spec"]["givesUp"] = "b2".into();
+    assert!(refusals(&wrong, Some(&object)).concat().contains("cannot change"));
+    for (length, refused) in [(63, false), (64, true)] {
+        wrong["metadata"]["name"] = "a".repeat(length).into();
+        assert_eq!(refusals(&wrong, None).concat().contains("at most 63"), refused);
     }
 }
 
@@ -141,7 +151,7 @@ fn the_example_with_all_fields_has_them_all_and_they_are_accepted() {
     missing.retain(|path| path != "spec.startFrom.store.claimName");
     // `kubectl quorate recover` sets this in place of a store.
     missing.retain(|path| path != "spec.startFrom.survivor");
-    // So do a file and a moment.
+    // A file and a moment exclude each other.
     for (field, shown) in [("revision", "    # revision: "), ("time", "    # time: ")] {
         assert!(read("cluster-from-backup.yaml").contains(shown));
         missing.retain(|path| *path != format!("spec.startFrom.{field}"));
