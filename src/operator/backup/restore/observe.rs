@@ -1,6 +1,6 @@
 //! Reads Kubernetes for an EtcdRestore. Nothing is written, and nothing comes from a cache.
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{ListParams, LogParams};
 use kube::{Api, ResourceExt};
 
@@ -41,8 +41,8 @@ pub(super) async fn observe(
         observed.order = Order::on(cluster);
     }
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &task.namespace);
+    let selector = ListParams::default().labels(&format!("{}={}", names::CLUSTER, task.cluster));
     if status.backup.is_some() {
-        let selector = ListParams::default().labels(&format!("{}={}", names::CLUSTER, task.cluster));
         let found = read("Pods", pods.list(&selector)).await?.items;
         let found = found.iter().map(ResourceExt::name_any);
         observed.members = found.filter(|name| names::serial(&task.cluster, name).is_some()).collect();
@@ -53,6 +53,10 @@ pub(super) async fn observe(
         }
         return Ok(observed);
     }
+    let claims: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &task.namespace);
+    let claims = read("volumes", claims.list(&selector)).await?.into_iter();
+    let deleted = claims.filter(|claim| claim.metadata.deletion_timestamp.is_some());
+    observed.deleted_volumes = deleted.map(|claim| claim.name_any()).collect();
     if let Some(source) = &restore.spec.from.backup_ref {
         observed.backup = named(context, task, &source.name).await?;
     }

@@ -31,6 +31,8 @@ pub(super) struct Observed {
     pub(super) order: Option<Order>,
     /// The members that have a Pod.
     pub(super) members: Vec<String>,
+    /// During the check: the volumes that go as soon as no Pod uses them.
+    pub(super) deleted_volumes: Vec<String>,
     /// Once the cluster has a new ID: the EtcdMirrors that are known to use it.
     pub(super) mirrors: String,
     pub(super) backup: Option<EtcdBackup>,
@@ -165,6 +167,12 @@ fn check(
     let (name, pod) = (&task.cluster, pod_name(&task));
     if cluster.spec.paused {
         return Err(format!("{name} is paused. Set its spec.paused to false"));
+    }
+    let mut members = cluster.status.iter().flat_map(|status| &status.members).map(|member| &member.name);
+    if let Some(member) = members.find(|member| observed.deleted_volumes.contains(member)) {
+        return Err(format!(
+            "The volume {member} is being deleted and would go when the members stop, so {name} could not wake as it was. Wait until that member is replaced, or delete its Pod"
+        ));
     }
     let (store, file) = source(asked, observed)?;
     let from = StartFrom { time: asked.time.clone(), ..start_from(store.clone(), file, asked.revision) };

@@ -54,6 +54,7 @@ fn each_mistake_is_rejected_with_its_own_sentence() {
     let rejects = |observed: Observed, words| {
         says(&step(&restore(&json!({"store": store()}), &json!({})), &observed, 0), Phase::Rejected, words);
     };
+    rejects(Observed { deleted_volumes: vec!["main-0".to_owned()], ..usual() }, "is being deleted");
     rejects(Observed::default(), "no EtcdCluster main");
     rejects(running(&json!({}), None), "no cluster ID yet");
     rejects(running(&json!({}), Some("b2")), "has the cluster ID b2");
