@@ -531,11 +531,17 @@ fn quorum_safe(picture: &Picture) -> Statement {
         Some(margin) if margin > 0 => {
             say(QUORUM_SAFE, true, Reason::Healthy, format!("{margin} more of {voters} members may fail."))
         }
+        Some(_) if voters == 1 && picture.look.desired.spec.disruption.surge => say(
+            QUORUM_SAFE,
+            false,
+            Reason::OneFailureFromOutage,
+            "The only member is a single point of failure. A drain waits until a member on another node has replaced it. Use three members to survive a failure.".to_owned(),
+        ),
         Some(_) if voters == 1 => say(
             QUORUM_SAFE,
             false,
             Reason::OneFailureFromOutage,
-            "The only member is a single point of failure, also while its node is drained. Use three members, or set spec.disruption.surge, so that the member is replaced before a drain.".to_owned(),
+            "The only member is a single point of failure. A drain evicts it, and the cluster does not serve until its Pod runs again. Use three members, or set spec.disruption.surge, so that the member is replaced before a drain.".to_owned(),
         ),
         Some(_) => say(
             QUORUM_SAFE,
