@@ -77,6 +77,7 @@ spec:
       tolerations:
         - key: dedicated
           operator: Exists
-      priorityClassName: system-cluster-critical
+      # A class of your own: GKE refuses system-cluster-critical outside of kube-system.
+      # priorityClassName: databases
       imagePullSecrets:
         - name: registry-credentials
