@@ -545,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_nobody_has_seen_says_so() {
+    fn a_mirror_that_the_operator_has_not_seen_says_so() {
         let object = mirror(&json!({}), json!({"observedGeneration": -1}));
         expect![[r#"
             dc (prod)  ? -> ?  ?

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_nobody_gets_no_all_clear() {
+    fn silent_members_give_no_all_clear() {
         let silent = Survey::from([("http://a:1".to_owned(), Err("connection refused".to_owned()))]);
         let (words, exit) = judge(&silent, &Hashes::new());
         assert_eq!(

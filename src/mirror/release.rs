@@ -35,8 +35,8 @@ pub async fn release(target: &Access, id: &MirrorId) -> Result<Option<Claim>, Re
         let when = [unchanged(claims_key(), &own.claims), unchanged(id.key("owner"), &own.owner)];
         let mut then = vec![TxnOp::put(claims_key(), claims_text(&claims), None)];
         if own.owner.as_ref().is_some_and(writes) {
-            let nobody = Owner { epoch: format!("{:032x}", rand::random::<u128>()), role: Role::Agent };
-            then.push(TxnOp::put(id.key("owner"), nobody.text(), None));
+            let no_agent = Owner { epoch: format!("{:032x}", rand::random::<u128>()), role: Role::Agent };
+            then.push(TxnOp::put(id.key("owner"), no_agent.text(), None));
         }
         let transaction = Txn::new().when(when).and_then(then);
         let answer = within(client.kv_client().txn(transaction)).await.map_err(failed)?;

@@ -225,7 +225,7 @@ async fn a_replacement_that_cannot_finish_is_undone() {
     story("back", async |story| {
         story.create(json!({})).await;
         let before = story.healthy().await;
-        let place = node_that_takes_nobody(story).await;
+        let place = node_that_takes_no_pod(story).await;
         ask(story, "late", json!({"member": "main-0", "placement": place, "timeLimit": "40s"}))
             .await
             .unwrap();
@@ -272,7 +272,7 @@ async fn a_replacement_that_cannot_finish_is_undone() {
 }
 
 /// The placement for a node without a kubelet.
-async fn node_that_takes_nobody(story: &Story) -> Value {
+async fn node_that_takes_no_pod(story: &Story) -> Value {
     let labels = json!({"quorate.dev/place": story.namespace});
     let node =
         json!({"metadata": {"name": story.namespace, "labels": labels}, "spec": {"unschedulable": true}});

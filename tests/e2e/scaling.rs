@@ -199,7 +199,7 @@ async fn from_1_to_3_to_1_members_with_one_learner_at_a_time() {
 /// A member that gets its data as a snapshot of more than 5,000 entries serves only after one more entry: etcd waits
 /// for it.
 #[tokio::test]
-async fn members_join_where_nobody_writes() {
+async fn members_join_where_no_client_writes() {
     story("idle", async |story| {
         story.create(json!({"replicas": 1, "extraArgs": {"snapshot-count": "100"}})).await;
         story.healthy().await;

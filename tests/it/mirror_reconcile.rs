@@ -284,7 +284,7 @@ async fn an_agent_that_answers_is_told_of_and_gets_an_edit_without_a_restart() {
     let host = host();
     let context = context(&host);
     look(&context, &host).await;
-    // No other program listens there: a loopback address that is nobody's.
+    // No other program listens there: an unused loopback address.
     let listener = tokio::net::TcpListener::bind("127.66.7.1:8080").await.unwrap();
     start(&host, listener.local_addr().unwrap());
     let file = lock(&host).get("ConfigMap", "dc-agent")["data"]["config.yaml"].as_str().unwrap().to_owned();

@@ -628,7 +628,7 @@ impl Scene<'_> {
             let now = condition.map(|condition| condition.reason.as_str());
             assert_eq!(now, Some(reason), "it is no longer refused: {status:?}");
         };
-        self.nobody_is_removed(stays).await;
+        self.no_member_is_removed(stays).await;
         assert_eq!(self.claims().await, claims, "volumes were created or deleted");
         let new = self.replacements_beside(&replacements).await;
         assert!(new.is_empty(), "{new:?}");
@@ -642,12 +642,12 @@ impl Scene<'_> {
         if !self.operators_die {
             return None;
         }
-        self.nobody_is_removed(|_| {}).await;
+        self.no_member_is_removed(|_| {}).await;
         Some(Spared::from_now_on())
     }
 
     /// While a refusal must hold, no member is removed, and `and` checks every status.
-    async fn nobody_is_removed(&self, and: impl Fn(&EtcdClusterStatus)) {
+    async fn no_member_is_removed(&self, and: impl Fn(&EtcdClusterStatus)) {
         let begun = Instant::now();
         let mut tick = tokio::time::interval(Duration::from_millis(500));
         while begun.elapsed() < REFUSAL_HOLDS {

@@ -162,7 +162,10 @@ async fn foreign_writes_are_reported_and_reverted_on_request() {
             agent.metadata.uid,
             "the agent must be the same"
         );
-        measured(&format!("what somebody else wrote was told, and undone when asked for: {}", resync.reason));
+        measured(&format!(
+            "what another client wrote was told, and undone when asked for: {}",
+            resync.reason
+        ));
     })
     .await;
 }

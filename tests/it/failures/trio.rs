@@ -37,8 +37,8 @@ fn fail_to_join(reports: &Reports, cluster: &Cluster) {
     let joiner = cluster.spare(3).flag("initial-cluster-state", "existing");
     let all: Vec<_> = cluster.members.iter().chain([&joiner]).map(Member::initial).collect();
     reports.take("JoinStale", &run_first_boot(&joiner.clone().flag("initial-cluster", all.join(","))));
-    let nobody = format!("{},{}", cluster.spare(4).initial(), joiner.initial());
-    reports.take("PeersUnreachable", &run_first_boot(&joiner.flag("initial-cluster", nobody)));
+    let absent = format!("{},{}", cluster.spare(4).initial(), joiner.initial());
+    reports.take("PeersUnreachable", &run_first_boot(&joiner.flag("initial-cluster", absent)));
 }
 
 /// Rolls the last member's data back. Its guard has no mark, as after the loss of the whole node.

@@ -23,7 +23,7 @@ use tempfile::TempDir;
 use super::{Mirror, alike, held, level};
 
 /// An endpoint that is down: it must not block the others.
-const NOBODY: &str = "http://127.0.0.1:1";
+const CLOSED: &str = "http://127.0.0.1:1";
 
 /// How often the agent is asked whether its report stays the same.
 const LOOKS: usize = 40;
@@ -260,7 +260,7 @@ async fn after_a_promotion_by_hand_nothing_is_copied_either_way() {
     let agent = Mirror::by_file(&file.path());
     level(&pair.source, &pair.target).await;
     let mut promote = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    promote.args(["mirror", "promote", "--target", &format!("{NOBODY},{}", pair.target.endpoints())]);
+    promote.args(["mirror", "promote", "--target", &format!("{CLOSED},{}", pair.target.endpoints())]);
     assert!(promote.output().unwrap().status.success());
     pair.source.etcd.put("/k/of the lost side", "1").await;
     let mismatch = |status: &AgentStatus| problem(status) == Some(ProblemReason::ActiveMismatch);
@@ -289,7 +289,7 @@ async fn the_sites_are_switched_and_switched_back() {
         config.fence = Some(Fence::Manual);
         config.active = "b".to_owned();
         for site in &mut config.sites {
-            site.endpoints.insert(0, NOBODY.to_owned());
+            site.endpoints.insert(0, CLOSED.to_owned());
         }
     });
     let follows = |active: &'static str| {

@@ -141,7 +141,7 @@ async fn a_lease_that_a_client_revokes_in_the_target_returns_with_its_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_that_ended_while_nobody_mirrored_come_back() {
+async fn keys_that_ended_while_no_mirror_ran_come_back() {
     let pair = Pair::of("3.6").await;
     let owner = Owner::of(&pair.source, SHORT).await;
     put(&pair.source, "/lock", owner.lease).await;

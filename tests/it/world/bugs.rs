@@ -118,7 +118,7 @@ fn deletes_a_members_volume(desired: &Desired, observed: &Observed) -> Plan {
 
 /// Takes every etcd that ends for a member that has lost its data (an operator that replaces every crash-looping
 /// member).
-fn gives_up_whoever_ends(desired: &Desired, observed: &Observed) -> Plan {
+fn gives_up_every_member_that_ends(desired: &Desired, observed: &Observed) -> Plan {
     let mut seen = observed.clone();
     for report in seen.pods.values_mut().filter_map(|pod| pod.last_exit.as_mut()) {
         if report.cause.is_none() && report.exit == Some(1) {
@@ -757,7 +757,7 @@ const BUGS: [Bug; 40] = [
         what: "treats every member that ends as one that has lost its data",
         seed: 422,
         theme: Some(Theme::Harm),
-        planner: gives_up_whoever_ends,
+        planner: gives_up_every_member_that_ends,
     },
     Bug {
         rule: "I-2 patience",

@@ -191,8 +191,8 @@ fn foreign(world: &mut World, request: &Request) {
     let marks = &claim["metadata"]["annotations"];
     let is_empty = marks["quorate.dev/state"] == "joining" && marks["quorate.dev/incarnation"] == "0";
     let own = claim["metadata"]["labels"]["quorate.dev/cluster-uid"].as_str() == uid.as_deref();
-    let nobodys = uid.is_none() && is_empty;
-    if !own && !nobodys {
+    let unowned = uid.is_none() && is_empty;
+    if !own && !unowned {
         world.violate("I-3 volumes", "deletes a volume of another EtcdCluster");
     }
 }

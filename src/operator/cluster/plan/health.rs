@@ -22,7 +22,7 @@ use crate::etcd::survey::Alarm;
 use crate::operator::names;
 
 /// The member ID in an alarm that etcd raises for no particular member.
-const NOBODY: &str = "0";
+const NO_MEMBER: &str = "0";
 
 /// Time within which the members of a first start find each other.
 const FORMING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
@@ -344,7 +344,7 @@ fn alarms(look: Look) -> Vec<Finding> {
             ),
             // etcd raises the alarm for no particular member if its own comparison finds no majority
             // (etcdserver/corrupt.go).
-            Alarm::Corrupt if member == NOBODY => Finding::stalled(
+            Alarm::Corrupt if member == NO_MEMBER => Finding::stalled(
                 Reason::CorruptAlarm,
                 None,
                 format!("etcd has raised the alarm CORRUPT without naming a member, and refuses writes. The operator changes nothing. Hashes of the members' data (HashKV at one revision): {}. Find out which data are right, replace the other members (kubectl quorate replace), and disarm the alarm: kubectl quorate ctl {} --root -- alarm disarm.", observed.holdings(), desired.name),

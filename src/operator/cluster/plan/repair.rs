@@ -333,8 +333,8 @@ fn patience_ended(look: Look, name: &str, pod: Option<&MemberPod>) -> Option<Tim
 fn differs(observed: &Observed, member: &Member) -> Option<String> {
     let hashes = observed.hashes.as_ref()?;
     let Comparison::Differ(minority) = compare(hashes) else { return None };
-    let nobodys = |alarms: &QuorumAnswer| alarms.alarms.contains(&(MemberId(0), Alarm::Corrupt));
-    let unclear = observed.known_answers().any(|(_, answer)| answer.quorum.as_ref().is_some_and(nobodys));
+    let unnamed = |alarms: &QuorumAnswer| alarms.alarms.contains(&(MemberId(0), Alarm::Corrupt));
+    let unclear = observed.known_answers().any(|(_, answer)| answer.quorum.as_ref().is_some_and(unnamed));
     (minority.contains(&member.id) && !unclear).then(|| {
         let (all, others) = (hashes.len(), hashes.len() - minority.len());
         format!("its data differ from those of {others} of {all} members, which are equal (HashKV)")
