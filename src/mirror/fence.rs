@@ -58,7 +58,6 @@ pub struct Grant {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Taken {
-    /// The role.
     pub role: String,
     /// What it allowed: to write, or to read and write.
     pub kind: Kind,

@@ -90,7 +90,6 @@ pub enum InvalidKeyspace {
     /// Not a regular expression.
     #[error("the ignore pattern {pattern:?} is no regular expression: {problem}")]
     Pattern {
-        /// The pattern.
         pattern: String,
         /// The parser's message.
         problem: String,

@@ -18,7 +18,6 @@ use super::transaction::Op;
 pub struct Entry {
     /// Name on its own side.
     pub key: Vec<u8>,
-    /// Its value.
     pub value: Vec<u8>,
     /// Its lease; 0: none.
     pub lease: i64,

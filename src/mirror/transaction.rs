@@ -35,9 +35,7 @@ pub enum Node {
     Put {
         /// Its name.
         key: Vec<u8>,
-        /// Its value.
         value: Vec<u8>,
-        /// Its lease.
         lease: Lease,
     },
     /// Deletes a key if it exists.
@@ -99,7 +97,6 @@ pub enum Outcome {
 /// One of the mirror's own keys as stored in etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
-    /// Its value.
     pub value: Vec<u8>,
     /// Revision of its last change.
     pub modified: i64,
@@ -112,18 +109,14 @@ pub enum Op {
     Put {
         /// Name in the target.
         key: Vec<u8>,
-        /// Its value.
         value: Vec<u8>,
-        /// Its lease.
         lease: Lease,
     },
     /// Puts the key only if it does not exist.
     Add {
         /// Name in the target.
         key: Vec<u8>,
-        /// Its value.
         value: Vec<u8>,
-        /// Its lease.
         lease: Lease,
     },
     /// Deletes the key if it exists.

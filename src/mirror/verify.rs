@@ -52,9 +52,7 @@ pub struct VerifyError(pub(super) String);
 
 /// Access to both sides, each at one revision.
 pub(super) struct Both {
-    /// The source.
     pub(super) source: Client,
-    /// The target.
     pub(super) target: Client,
     /// Revision of the source.
     pub(super) revision: i64,

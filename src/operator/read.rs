@@ -17,7 +17,6 @@ pub enum ObserveError {
     Read {
         /// The objects that were to be read.
         what: String,
-        /// The cause.
         source: kube::Error,
     },
     /// A request took too long.

@@ -46,7 +46,6 @@ pub trait Kind:
 {
     /// Its metrics.
     type Sample: Sample;
-    /// Its status.
     type Status: Clone + Default + DeserializeOwned + Serialize + Send + Sync;
 
     /// The label of its objects in Kubernetes, with the name of the custom resource.

@@ -30,7 +30,6 @@ pub enum ApplyError {
         verb: &'static str,
         /// The object.
         what: String,
-        /// The cause.
         source: kube::Error,
     },
     /// The apiserver did not answer, so it is unknown whether the write took effect.

@@ -55,7 +55,6 @@ pub enum Heeded {
         old: Box<AgentConfig>,
         /// The active site.
         to: String,
-        /// Its term.
         term: u64,
     },
     /// Handle a site that returned after a user promoted the other one: list the changes that only it has, and let it
@@ -65,7 +64,6 @@ pub enum Heeded {
         old: Box<AgentConfig>,
         /// The active site.
         to: String,
-        /// Its term.
         term: u64,
     },
 }

@@ -123,7 +123,6 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The result.
     pub fn end(self) -> (Lost, Counts) {
         let hash = self.hash.finalize();
         let hash = hash.iter().take(HASH_BYTES).fold(String::new(), |text, byte| format!("{text}{byte:02x}"));

@@ -231,7 +231,6 @@ pub enum SeenSite {
     Absent,
     /// The user's role may not read it.
     Unreadable,
-    /// Its value.
     Value(Vec<u8>),
 }
 
@@ -324,7 +323,6 @@ enum Effect {
     Moved,
 }
 
-/// The machine.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a thing of its own to remember")]
 pub struct Machine {

@@ -143,9 +143,7 @@ pub struct Signer {
 /// A certificate and its key as PEM. There is no `Debug`, so that the key is never logged.
 #[derive(Clone, PartialEq, Eq)]
 pub struct KeyPairPem {
-    /// The certificate.
     pub certificate: String,
-    /// The key.
     pub key: String,
 }
 

@@ -51,7 +51,6 @@ pub enum Ensure {
     Apply {
         /// Kind of the object.
         kind: &'static str,
-        /// The manifest.
         manifest: Value,
     },
     /// Changes an annotation of a Pod, so that its kubelet updates the configuration file at once.
