@@ -78,6 +78,6 @@ spec:
         - key: dedicated
           operator: Exists
       # A class of your own: GKE refuses system-cluster-critical outside of kube-system.
-      # priorityClassName: databases
+      priorityClassName: databases
       imagePullSecrets:
         - name: registry-credentials
