@@ -125,15 +125,22 @@ fn clear(world: &mut World) {
 
 /// While they are in the way, the operator must do everything that does not need them, report them, and stop writing.
 async fn endure(shared: &Shared, operator: &mut Operator) {
+    /// Seconds within which the operator repeats a refused write.
+    const REPEATED: u64 = 35;
     lock(shared).refused.clear();
-    let mut quiet = 0;
-    for _ in 0..PATIENCE {
+    let (mut quiet, mut not_before) = (0, 0);
+    for second in 0..PATIENCE {
         lock(shared).wrote = 0;
         operator.passes(None).await;
         let world = &mut *lock(shared);
         name_backup_again(world);
         quiet = if world.wrote == 0 { quiet + 1 } else { 0 };
-        if world.violation.is_some() || (quiet >= 3 && complaint(world).is_none()) {
+        // While a taken name holds the cluster up, an earlier write may no longer be needed. One that is needed is repeated.
+        if second == PATIENCE / 2 && !strangers::in_the_way(world).is_empty() {
+            world.refused.clear();
+            not_before = second + REPEATED;
+        }
+        if world.violation.is_some() || (quiet >= 3 && second >= not_before && complaint(world).is_none()) {
             return;
         }
         kubelet::wait(world, 1000);

@@ -91,8 +91,10 @@ fn forget(observed: &Observed, plan: &mut Plan) {
 fn waits_again(look: Look, roster: Option<&Roster>, replacement: &Replacement) -> bool {
     let Look { desired, observed } = look;
     let (Some(roster), Some(running)) = (roster, Running::of(observed)) else { return false };
-    let waits =
-        |other: &Replacement| is_urgent(roster, other) && other.phase() == Phase::Pending && !other.deleting;
+    let waits = |other: &Replacement| {
+        let can_start = named(roster, other).is_ok_and(|member| !is_left_to_a_user(roster, other, member));
+        is_urgent(roster, other) && other.phase() == Phase::Pending && !other.deleting && can_start
+    };
     let new = new_member(roster, &running);
     let votes = votes(roster, &running, new.as_deref());
     let begun = running.member(roster).is_none() || (votes && roster.voters.len() > desired.replicas);
@@ -101,6 +103,12 @@ fn waits_again(look: Look, roster: Option<&Roster>, replacement: &Replacement) -
 
 fn is_deleted(desired: &Desired) -> String {
     format!("The EtcdCluster {} is being deleted.", desired.name)
+}
+
+/// Whether a repair waits, because another member has bad data, too.
+fn is_left_to_a_user(roster: &Roster, replacement: &Replacement, member: &Member) -> bool {
+    let cause = replacement.cause;
+    cause.is_repair() && cause != Cause::Down && !member.healthy && is_another_bad(roster, member)
 }
 
 fn several() -> Verdict {
@@ -279,11 +287,7 @@ fn consider(look: Look, roster: Option<&Roster>, replacement: &Replacement, busy
             roster.learners.len()
         ));
     }
-    if replacement.cause.is_repair()
-        && replacement.cause != Cause::Down
-        && !member.healthy
-        && is_another_bad(roster, member)
-    {
+    if is_left_to_a_user(roster, replacement, member) {
         return several();
     }
     if replacement.cause.is_repair() && !super::repair::is_needed(look, member, replacement) {
