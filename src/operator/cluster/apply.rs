@@ -23,10 +23,12 @@ use super::observe::pods;
 use super::observed::{Look, Observed};
 use super::plan::safety::{self, Stays};
 use super::plan::{Change, Ensure, Finding, Plan, Premise, Step, Unlisted, restore};
+use super::record::Record;
 use super::write::{
     Done, create, create_authority, create_pod, delete, fields_patch, merge, put, put_leaf, stored_authority,
     tell,
 };
+use crate::api::EtcdCluster;
 use crate::api::reason::Reason;
 use crate::etcd::MemberId;
 use crate::etcd::authorize;
@@ -337,6 +339,11 @@ async fn take(
     applied: &mut Applied,
 ) -> Result<(), ApplyError> {
     let Look { desired, observed } = look;
+    let rests_on_record = observed.record.cluster_id.is_none() || matches!(step, Step::Stop(_));
+    if rests_on_record && !is_same_start(context, look).await {
+        applied.refused = Some(called_off(Stays::RecordChanged));
+        return Ok(());
+    }
     match step {
         Step::DeletePod(premise) => {
             if let Err(why) = still_expendable(context, look, &premise.name).await {
@@ -524,6 +531,17 @@ async fn once_more(context: &Context, look: Look<'_>, premise: &Premise) -> Opti
         Some(Step::DeletePod(again)) if again.uid == premise.uid => Some(again),
         Some(_) | None => None,
     }
+}
+
+/// Reads the EtcdCluster again, for steps that no member list confirms. It was read before its Pods and volumes, so in a
+/// delayed pass these may belong to a later start.
+async fn is_same_start(context: &Context, look: Look<'_>) -> bool {
+    let Look { desired, observed } = look;
+    let clusters = Api::<EtcdCluster>::namespaced(context.client.clone(), &desired.namespace);
+    read("the EtcdCluster", clusters.get(&desired.name)).await.is_ok_and(|now| {
+        let Record { bootstrap, cluster_id, .. } = Record::of(now.status.as_ref());
+        bootstrap == observed.record.bootstrap && cluster_id == observed.record.cluster_id
+    })
 }
 
 /// Reads the member list again, to check that it still does not contain the volume's member.

@@ -50,6 +50,7 @@ pub(in super::super) enum Stays {
     PodDeleted,
     AnswerChanged,
     ServesAgain,
+    RecordChanged,
 }
 
 impl fmt::Display for Stays {
@@ -65,6 +66,7 @@ impl fmt::Display for Stays {
             Self::PodsUnknown => "the members' Pods could not be read again",
             Self::PodDeleted => "a member's Pod was deleted meanwhile",
             Self::AnswerChanged => "the members' answers have changed meanwhile",
+            Self::RecordChanged => "the EtcdCluster has changed meanwhile, or could not be read again",
             Self::ServesAgain => "the member that was down serves again",
         };
         formatter.write_str(words)
