@@ -148,7 +148,8 @@ const OPERATORS: [&str; 2] = ["A", "B"];
 pub(crate) const VERSIONS: [&str; 2] = ["3.5", "3.6"];
 pub(crate) const MEMORY: [&str; 2] = ["256Mi", "1Gi"];
 /// Moments at which a scenario can hold a pass: beginnings of requests, as they stand in the journal.
-const MOMENTS: [&str; 7] = [
+const MOMENTS: [&str; 8] = [
+    "GET Pod",
     "PATCH EtcdMemberReplacement",
     "POST Pod",
     "POST Service",
