@@ -28,8 +28,8 @@ use std::collections::VecDeque;
 
 use super::assembler::Response;
 
-/// Revisions that a watcher gets in one round; a window is never shorter.
-const ROUND: i64 = 1000;
+/// Revisions that a watcher gets in one round, without the last one of the window before; a window is never shorter.
+const ROUND: i64 = 999;
 /// Several windows are used if at least this many lie ahead.
 const AHEAD: i64 = 4;
 /// How many times longer a window can be if few of its revisions change mirrored keys.
@@ -216,7 +216,8 @@ impl Windows {
             return;
         }
         if let Some((revisions, bytes)) = window.trim(&mut response) {
-            self.length = revisions.clamp(self.sizes.shortest, LONGEST * self.sizes.shortest);
+            // With one revision more, each window would take a second round.
+            self.length = (revisions - 1).clamp(self.sizes.shortest, LONGEST * self.sizes.shortest);
             self.most = (self.sizes.bytes / bytes.max(1)).clamp(1, self.sizes.most);
         }
         if window.is_whole() {
@@ -549,6 +550,28 @@ mod tests {
             whole += usize::from(world.assembler.known() == world.head());
         }
         assert!(gone > 100 && whole > 100, "{gone} were told that history is gone, {whole} have all of it");
+    }
+
+    #[test]
+    fn one_round_of_etcd_completes_a_window() {
+        let (mut windows, head) = (Windows::new(1, Sizes::default()), 100_000);
+        let created = windows.take(0, Response { created: true, head, ..Response::default() });
+        let mut open: VecDeque<_> = [(0, 1)].into_iter().chain(created.open).collect();
+        let mut last = 0;
+        while let Some((number, from)) = open.pop_front() {
+            let events =
+                (from..from + 1000).map(|revision| Event { revision, change: change(revision, 0, 1) });
+            let taken =
+                windows.take(number, Response { events: events.collect(), head, ..Response::default() });
+            last = taken
+                .ready
+                .iter()
+                .flat_map(|one| &one.events)
+                .map(|event| event.revision)
+                .fold(last, i64::max);
+            open.extend(taken.open);
+        }
+        assert!(last > head - 5000, "{last}");
     }
 
     #[test]
