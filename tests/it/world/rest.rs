@@ -136,7 +136,7 @@ async fn endure(shared: &Shared, operator: &mut Operator) {
         name_backup_again(world);
         quiet = if world.wrote == 0 { quiet + 1 } else { 0 };
         // While a taken name holds the cluster up, an earlier write may no longer be needed. One that is needed is repeated.
-        if second == PATIENCE / 2 && !strangers::in_the_way(world).is_empty() {
+        if second == PATIENCE / 2 && !world.strangers.is_empty() {
             world.refused.clear();
             not_before = second + REPEATED;
         }
