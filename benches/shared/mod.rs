@@ -36,7 +36,7 @@ impl Bench {
     /// Uses the cluster that KUBECONFIG names, or starts its own.
     pub(crate) async fn start() -> (Self, Option<Own>) {
         let named = std::env::var_os("KUBECONFIG");
-        let own = named.is_none().then_some(Own);
+        let own = if named.is_none() { Some(Own) } else { None };
         let kubeconfig = named.map_or_else(up, PathBuf::from);
         let options = kube::config::KubeConfigOptions::default();
         let file = kube::config::Kubeconfig::read_from(&kubeconfig).unwrap();
