@@ -107,7 +107,7 @@ const MODULES: &[Module] = &[
         c: false,
         extent: Extent::Demo,
     },
-    // After Kubernetes: it uses many of the same libraries, which Go has compiled by then.
+    // After Kubernetes, and its go.mod names the same versions of their libraries: Go has compiled them by then.
     Module { name: "coredns", apart: false, packages: &["."], flags: SMALL, c: false, extent: Extent::Demo },
     Module {
         name: "helm",
