@@ -20,7 +20,7 @@ use crate::kind;
 use crate::process::{command, finish};
 use crate::programs::{cache, checkout, hex, short};
 use crate::tally::Tally;
-use crate::verify::{Options, Setting, on_a_cluster, on_clusters, short_form};
+use crate::verify::{Options, Setting, on_a_cluster, on_clusters, short_form, with_programs};
 
 /// These stories have no short form.
 pub(crate) const BUCKETS: &str = "buckets::";
@@ -236,7 +236,7 @@ impl Outcome {
 impl Part {
     fn run(&self, cluster: &str, options: &Options, setting: &Setting, tally: &mut Tally) -> Result<()> {
         match self.run {
-            Run::Cargo(words) => self.step(setting, tally, &mut setting.cargo(words)),
+            Run::Cargo(words) => self.step(setting, tally, &mut with_programs(words)?),
             Run::Kind => on_clusters(&[kind::NAME], options, tally, |tally| {
                 self.step(setting, tally, setting.tool()?.arg("kind-image"))?;
                 self.step(setting, tally, setting.tool()?.arg("kind-stories"))

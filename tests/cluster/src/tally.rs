@@ -175,27 +175,29 @@ impl Tally {
         &mut self,
         deadline: Duration,
         stop: &AtomicBool,
-        steps: [(&str, &mut Command); 2],
+        [(name, command), (other_name, other)]: [(&str, &mut Command); 2],
     ) -> Result<()> {
-        let begun = self.begun;
-        let told = std::thread::scope(|scope| {
-            let run = |(name, command): (&str, &mut Command)| {
-                let mut tally = Self { begun, ..Self::new() };
-                let outcome = tally.step(name, deadline, stop, command);
-                (tally, outcome)
-            };
-            let [first, second] = steps.map(|step| scope.spawn(move || run(step)));
-            [first.join(), second.join()]
+        self.at_once(
+            |tally| tally.step(name, deadline, stop, command),
+            |tally| tally.step(other_name, deadline, stop, other),
+        )
+    }
+
+    /// Does two pieces of work at the same time, each with steps of its own.
+    pub(crate) fn at_once(
+        &mut self,
+        first: impl FnOnce(&mut Self) -> Result<()>,
+        second: impl FnOnce(&mut Self) -> Result<()> + Send,
+    ) -> Result<()> {
+        let mut other = Self { begun: self.begun, ..Self::new() };
+        let (first, second) = std::thread::scope(|scope| {
+            let second = scope.spawn(|| second(&mut other));
+            (first(self), second.join())
         });
-        let mut outcomes = Vec::new();
-        for told in told {
-            let (tally, outcome) = told.map_err(|_| anyhow::anyhow!("a step panicked"))?;
-            self.steps.extend(tally.steps);
-            self.measured.extend(tally.measured);
-            self.failures.extend(tally.failures);
-            outcomes.push(outcome);
-        }
-        outcomes.into_iter().collect()
+        self.steps.extend(other.steps);
+        self.measured.extend(other.measured);
+        self.failures.extend(other.failures);
+        first.and(second.map_err(|_| anyhow::anyhow!("a step panicked"))?)
     }
 
     /// Prints all steps. Returns an error if a check has failed.

@@ -63,8 +63,6 @@ pub(crate) struct Setting {
     pub(crate) stop: Arc<AtomicBool>,
     /// The path of this program.
     tool: PathBuf,
-    /// The folder with Kubernetes and the other programs.
-    programs: PathBuf,
 }
 
 /// Runs everything. After a failed step the later ones still run, unless they need it.
@@ -81,29 +79,49 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 /// All checks except for the long ones.
 pub(crate) fn short_form(options: &Options, setting: &Setting, tally: &mut Tally) -> Result<()> {
     let stop = &setting.stop;
-    let mut cargo = |name: &str, words: &[&str]| tally.step(name, DEADLINE, stop, &mut setting.cargo(words));
-    cargo("format", &["fmt", "--all", "--check"])?;
-    cargo("lints", &["clippy", "--locked", "--workspace", "--all-targets", "--", "-D", "warnings"])?;
-    // `--all-targets` does not include the stories, because otherwise `cargo test` would run them without a cluster.
-    let stories = ["clippy", "--locked", "--workspace", "--test", "e2e", "--", "-D", "warnings"];
-    cargo("lints of the stories", &stories)?;
-    cargo("tests, compiled", &["test", "--locked", "--workspace", "--no-run"])?;
+    // With empty caches both wait for downloads, and at times use one processor only.
+    tally.at_once(|tally| compile(stop, tally), build_programs)?;
     // The output includes what the tests have measured. Most tests wait for real processes, so there can be more of
     // them than processors.
     let tests =
         ["test", "--locked", "--workspace", "--", "--show-output", "--test-threads", "8", "--skip", SEARCH];
     let mut search = Command::new("nice");
     search.args(["-n", "19"]).arg(images::tests()?).args(["--show-output", SEARCH]);
-    let steps = [("tests", &mut setting.cargo(&tests)), ("search, beside them", &mut search)];
+    let steps = [("tests", &mut with_programs(&tests)?), ("search, beside them", &mut search)];
     tally.steps_at_once(DEADLINE, stop, steps)?;
     if tally.sums().1 > 0 { Ok(()) } else { on_two_clusters(options, setting, tally) }
 }
 
+fn compile(stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
+    let mut cargo =
+        |name: &str, words: &[&str]| tally.step(name, DEADLINE, stop, process::cargo().args(words));
+    cargo("format", &["fmt", "--all", "--check"])?;
+    cargo("lints", &["clippy", "--locked", "--workspace", "--all-targets", "--", "-D", "warnings"])?;
+    // `--all-targets` does not include the stories, because otherwise `cargo test` would run them without a cluster.
+    let stories = ["clippy", "--locked", "--workspace", "--test", "e2e", "--", "-D", "warnings"];
+    cargo("lints of the stories", &stories)?;
+    let tests = ["test", "--locked", "--workspace", "--no-run", "--lib", "--bins", "--test", "*"];
+    cargo("tests and stories, compiled", &tests)
+}
+
+fn build_programs(tally: &mut Tally) -> Result<()> {
+    let begun = Beginning::now();
+    programs::ensure(Extent::Tests)?;
+    programs::sooner()?;
+    tally.done("programs of the test clusters, beside them", &begun, (1, 0));
+    Ok(())
+}
+
+/// A cargo command with the programs' folder in its environment.
+pub(crate) fn with_programs(words: &[&str]) -> Result<Command> {
+    let mut command = process::cargo();
+    command.args(words).env("QUORATE_BIN", programs::ensure(Extent::Tests)?);
+    Ok(command)
+}
+
 /// The stories, on two clusters at the same time: where one waits for something, the other uses the processors.
 fn on_two_clusters(options: &Options, setting: &Setting, tally: &mut Tally) -> Result<()> {
-    let begun = Beginning::now();
     let built = images::build(Beside::Stories)?;
-    tally.done("stories and image, compiled", &begun, (1, 0));
     let name = |kind: &str| format!("verify-{kind}{}", std::process::id());
     let names = [name("strict-"), name("")];
     on_clusters(&names.each_ref().map(String::as_str), options, tally, |tally| {
@@ -147,17 +165,7 @@ impl Setting {
         let begun = Beginning::now();
         setup::ensure()?;
         tally.done("set-up", &begun, (1, 0));
-        let begun = Beginning::now();
-        let programs = programs::ensure(Extent::Tests)?;
-        tally.done("programs of the test cluster", &begun, (1, 0));
-        Ok(Self { stop, tool, programs })
-    }
-
-    /// A cargo command with the programs' folder in its environment.
-    pub(crate) fn cargo(&self, words: &[&str]) -> Command {
-        let mut command = process::cargo();
-        command.args(words).env("QUORATE_BIN", &self.programs);
-        command
+        Ok(Self { stop, tool })
     }
 
     /// A command with this program, in an environment in which it finds kind.
@@ -169,12 +177,13 @@ impl Setting {
 
     /// The command that runs the stories on this cluster.
     pub(crate) fn stories(&self, cluster: &Cluster, threads: u8) -> Command {
-        let mut command =
-            self.cargo(&["test", "--locked", "--workspace", "--test", "e2e", "--", "--show-output"]);
+        let mut command = process::cargo();
         let path = std::env::var("PATH").unwrap_or_default();
         let (programs, etcd) = (cluster.programs.display(), cluster.program("etcd-3.6"));
         command
+            .args(["test", "--locked", "--workspace", "--test", "e2e", "--", "--show-output"])
             .args(["--test-threads", &threads.to_string()])
+            .env("QUORATE_BIN", &cluster.programs)
             .env("KUBECONFIG", cluster.kubeconfig())
             .env("QUORATE_CLUSTER", &cluster.name)
             .env("QUORATE_CLUSTER_TOOL", &self.tool)
