@@ -194,10 +194,10 @@ pub(in super::super) fn is_given_up(roster: &Roster, volume: &Volume) -> bool {
 }
 
 /// Whether a volume has settings of a replacement that is over, and etcd has never run on it. Then it is no longer
-/// needed.
+/// needed. One that was wiped has had a member, and the next one keeps its settings.
 pub(in super::super) fn is_left_over(observed: &Observed, volume: &Volume) -> bool {
     let special = volume.own_size || !volume.node_selector.is_empty() || volume.replaces.is_some();
-    special && !volume.started && !is_asked_for(observed, volume)
+    special && !volume.started && volume.incarnation == 0 && !is_asked_for(observed, volume)
 }
 
 /// Whether a volume was created for the running replacement.
