@@ -925,6 +925,13 @@ fn default_resources() -> ResourceRequirements {
     ResourceRequirements { requests: Some(requests), ..ResourceRequirements::default() }
 }
 
+impl EtcdCluster {
+    /// etcd's ID of the cluster, once it is on record.
+    pub fn cluster_id(&self) -> Option<&str> {
+        self.status.as_ref()?.cluster_id.as_deref()
+    }
+}
+
 impl Default for StorageSpec {
     fn default() -> Self {
         Self {

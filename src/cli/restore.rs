@@ -79,7 +79,9 @@ pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 impl Restore {
     async fn run(&self) -> anyhow::Result<Exit> {
         let Arguments { name, gives_up, choice, .. } = &self.arguments;
-        if let Some(given) = gives_up.as_deref().filter(|given| id(&self.target.found) != Some(*given)) {
+        if let Some(given) =
+            gives_up.as_deref().filter(|given| self.target.found.cluster_id() != Some(*given))
+        {
             return self.go_on(given).await;
         }
         let present = self.target.present()?;
@@ -147,7 +149,7 @@ impl InPlace {
     /// The ID of the present data.
     pub(super) fn present(&self) -> anyhow::Result<&str> {
         let name = &self.name;
-        id(&self.found).with_context(|| {
+        self.found.cluster_id().with_context(|| {
             format!("{name} has no cluster ID yet, so it has no data to give up: see `kubectl quorate status {name}`")
         })
     }
@@ -185,7 +187,7 @@ impl InPlace {
         match restored {
             Ok(cluster) => {
                 let (name, new, backup) =
-                    (cluster.name_any(), id(&cluster).unwrap_or_default(), backup(from));
+                    (cluster.name_any(), cluster.cluster_id().unwrap_or_default(), backup(from));
                 terminal::print(&format!(
                     "{name} serves, restored from {backup}. Its cluster ID is {new}.\n"
                 ))?;
@@ -205,7 +207,7 @@ impl InPlace {
         // The check may have taken minutes.
         let runs = !restart::pods(&self.host, name).await?.is_empty();
         let cluster = self.cluster().await?;
-        let has_former_data = id(&cluster) == from.gives_up.as_deref();
+        let has_former_data = cluster.cluster_id() == from.gives_up.as_deref();
         if requested(&cluster) != Some(from) || (has_former_data && runs) {
             anyhow::ensure!(has_former_data, "the cluster ID of {name} has changed meanwhile");
             self.patch(&edit("Hibernated", from)).await?;
@@ -275,10 +277,6 @@ pub(super) fn wrong_id(name: &str, given: &str) -> Problem {
     ))
 }
 
-pub(super) fn id(cluster: &EtcdCluster) -> Option<&str> {
-    cluster.status.as_ref()?.cluster_id.as_deref()
-}
-
 /// The status, unless it tells of an earlier spec.
 fn current(cluster: &EtcdCluster) -> Option<&EtcdClusterStatus> {
     cluster.status.as_ref().filter(|status| status.observed_generation == cluster.metadata.generation)
@@ -329,7 +327,7 @@ fn plan(cluster: &EtcdCluster, from: &StartFrom, contents: &str, mirrors: &str) 
 
 /// The lines of a plan that are the same for every source.
 pub(super) fn consequences(cluster: &EtcdCluster, mirrors: &str) -> String {
-    let (name, present) = (cluster.name_any(), id(cluster).unwrap_or_default());
+    let (name, present) = (cluster.name_any(), cluster.cluster_id().unwrap_or_default());
     let revision = cluster.status.as_ref().and_then(|status| status.revision);
     let revision = revision.map(|revision| format!(", last seen at revision {revision}")).unwrap_or_default();
     let kept = if cluster.spec.storage.on_delete == OnDelete::Delete { " for seven days" } else { "" };
@@ -377,7 +375,7 @@ fn serves(cluster: &EtcdCluster, from: &StartFrom) -> anyhow::Result<bool> {
 fn way_back(name: &str, cluster: Option<&EtcdCluster>, from: &StartFrom, place: &str) -> String {
     let summary = cluster.and_then(|cluster| cluster.status.as_ref()?.summary.as_deref());
     let state = format!("State of {name}: {}\n", summary.unwrap_or("not known"));
-    let limit = match cluster.and_then(id) {
+    let limit = match cluster.and_then(EtcdCluster::cluster_id) {
         Some(now) if from.gives_up.as_deref() == Some(now) => "It still has its data, and this",
         Some(now) => {
             return format!(

@@ -16,7 +16,6 @@ use super::plan::{Data, Member, Volume};
 use crate::api::EtcdCluster;
 use crate::cli::connect::Host;
 use crate::cli::problem::{Problem, Request, sentences};
-use crate::cli::restore::id;
 use crate::cli::terminal;
 use crate::operator::backup::observed::stuck;
 use crate::operator::cluster::manifests::guard::PROGRAM;
@@ -124,7 +123,7 @@ impl Inspection<'_> {
                     let said = host.call(request(host, "get", "pods/log"), pods.logs(name, &all)).await?;
                     let data: Data = serde_json::from_str(&said)
                         .with_context(|| format!("the answer of the Pod {name} cannot be read"))?;
-                    return Ok(Volume::of(data, id(self.cluster)));
+                    return Ok(Volume::of(data, self.cluster.cluster_id()));
                 }
                 Some((USAGE, _)) => anyhow::bail!(
                     "{} is too old to read a volume: name the operator's image with --image",

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::connect::{Options, positive};
 use super::problem::Problem;
-use super::restore::{InPlace, consequences, id, wrong_id};
+use super::restore::{InPlace, consequences, wrong_id};
 use super::terminal::quoted;
 use super::{Exit, restart, status, terminal};
 use crate::api::EtcdCluster;
@@ -54,7 +54,7 @@ pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let target = InPlace::open(name, *wait, connection).await?;
     let InPlace { host, found, place, .. } = &target;
     if let Some(given) = gives_up.as_deref() {
-        let is_present = id(found) == Some(given);
+        let is_present = found.cluster_id() == Some(given);
         // A cluster that was woken meanwhile may have its quorum again.
         let is_under_way = !is_present
             || found.spec.state == ClusterState::Hibernated

@@ -16,7 +16,7 @@ use serde::Deserialize;
 use crate::api::backup::BackupMade;
 use crate::api::cluster::MemberStatus;
 use crate::cli::look::{Ink, Look, harmless, table};
-use crate::etcd::failure::{Failure, Remedy};
+use crate::etcd::failure::Failure;
 use crate::etcd::quorum::quorum;
 use crate::operator::cluster::member_pod::MemberPod;
 
@@ -87,19 +87,14 @@ impl Member {
         self.data().is_some_and(|data| data.damage.is_none())
     }
 
-    /// Why the guard or etcd does not start on its data.
-    fn refusal(&self) -> Option<Failure> {
-        self.pod.failure().filter(|failure| matches!(failure.remedy(), Remedy::Wipe | Remedy::Replace))
-    }
-
     fn is_alive(&self) -> bool {
-        self.pod.ready || (self.refusal().is_none() && (self.pod.running || self.is_whole()))
+        self.pod.ready || (self.pod.fatal_failure().is_none() && (self.pod.running || self.is_whole()))
     }
 
     /// A volume that only one Pod may mount cannot be read while its member has a Pod, but it can be afterwards.
     fn can_be_source(&self) -> bool {
         let is_broken =
-            matches!(self.refusal(), Some(Failure::DatabaseDamaged | Failure::DatabaseUnreadable));
+            matches!(self.pod.fatal_failure(), Some(Failure::DatabaseDamaged | Failure::DatabaseUnreadable));
         match self.volume {
             Volume::Read(_) => !is_broken,
             Volume::Unread(_) => self.is_alive() && !self.pod.has_fallen_silent(),
@@ -116,7 +111,7 @@ impl Member {
     }
 
     fn state(&self) -> String {
-        let volume = match (&self.volume, self.refusal()) {
+        let volume = match (&self.volume, self.pod.fatal_failure()) {
             (Volume::Read(Data { damage: Some(damage), .. }), _) => damage.clone(),
             (Volume::Read(_), Some(failure)) => format!("etcd cannot start on its data ({failure:?})"),
             (Volume::Read(_), None) => "its volume is sound".to_owned(),
@@ -194,7 +189,7 @@ impl Plan<'_> {
                 since.unwrap_or_default()
             );
         }
-        if !self.source.is_whole() || self.source.refusal().is_some() {
+        if !self.source.is_whole() || self.source.pod.fatal_failure().is_some() {
             words += &format!(
                 "Missing   any write that {source} has lost from its log and lacks in its database\n"
             );

@@ -66,7 +66,7 @@ pub(super) fn shown(drill: &DrillPod, now: Timestamp) -> Option<Drill> {
         let seconds = Some(at.duration_since(created).as_secs());
         return Some(Drill { time: at.to_string(), seconds, problem: None });
     }
-    let why = pod.lacks_backup.clone().or_else(|| failure(pod));
+    let why = failure(pod);
     let unclear = || "its Pod has ended, and does not say why".to_owned();
     let why = if pod.ended() { Some(why.unwrap_or_else(unclear)) } else { why };
     let is_over = pod.ended() || created + PATIENCE < now;

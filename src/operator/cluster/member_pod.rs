@@ -10,7 +10,7 @@ use kube::ResourceExt;
 use serde::Deserialize;
 
 use super::manifests::restore::CONTAINER;
-use crate::etcd::failure::{Exit, Failure, telling};
+use crate::etcd::failure::{Exit, Failure, Remedy, telling};
 use crate::etcd::flags::{is_checked, is_defragmented, quota};
 use crate::operator::names;
 use crate::operator::snapshots::words;
@@ -253,6 +253,11 @@ impl MemberPod {
             lines: &report.lines,
             out_of_memory: self.out_of_memory,
         })
+    }
+
+    /// The same, if it proves that the member can never start on its data again.
+    pub fn fatal_failure(&self) -> Option<Failure> {
+        self.failure().filter(|failure| matches!(failure.remedy(), Remedy::Wipe | Remedy::Replace))
     }
 
     /// Whether etcd has opened the member's data and then ended by itself. Before it opens them, it checks its flags,

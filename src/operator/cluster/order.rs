@@ -93,7 +93,7 @@ pub(super) fn failed(cluster: &EtcdCluster, observed: &Observed, plan: &Plan) ->
         return None;
     }
     let mut pods = observed.pods.values().chain(&observed.trial);
-    let why = pods.find_map(|pod| pod.lacks_backup.clone().or_else(|| failure(pod)))?;
+    let why = pods.find_map(failure)?;
     Some(Order { stage: Stage::Failed(why), ..Order::on(cluster)? })
 }
 

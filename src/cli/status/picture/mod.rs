@@ -118,7 +118,7 @@ fn age(cluster: &EtcdCluster, look: &Look) -> Option<String> {
 fn header(cluster: &EtcdCluster, verdict: &Verdict, look: &Look) -> String {
     let name = look.paint(&cluster.name_any(), Ink::Heading);
     let mut parts = vec![format!("{name} ({})", cluster.namespace().unwrap_or_default()), version(cluster)];
-    if let Some(id) = cluster.status.as_ref().and_then(|status| status.cluster_id.as_ref()) {
+    if let Some(id) = cluster.cluster_id() {
         parts.push(format!("cluster {id}"));
     }
     parts.extend(age(cluster, look));

@@ -6,7 +6,7 @@ use kube::{Api, ResourceExt};
 
 use super::super::observed::DrillPod;
 use super::super::task::Task;
-use super::plan::{Observed, id, pod_name};
+use super::plan::{Observed, pod_name};
 use crate::api::restore::RestorePhase;
 use crate::api::{EtcdCluster, EtcdRestore};
 use crate::etcd::survey::chain;
@@ -46,7 +46,12 @@ pub(super) async fn observe(
         let found = read("Pods", pods.list(&selector)).await?.items;
         let found = found.iter().map(ResourceExt::name_any);
         observed.members = found.filter(|name| names::serial(&task.cluster, name).is_some()).collect();
-        if observed.cluster.as_ref().and_then(id).is_some_and(|id| *id != restore.spec.gives_up) {
+        if observed
+            .cluster
+            .as_ref()
+            .and_then(EtcdCluster::cluster_id)
+            .is_some_and(|id| id != restore.spec.gives_up)
+        {
             // They are only told, so a failed list does not hold up the end.
             let all = mirrors(context, scope).await.unwrap_or_default();
             observed.mirrors = using(&all, &task.namespace, &task.cluster);

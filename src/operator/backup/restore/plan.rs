@@ -90,10 +90,6 @@ pub(super) fn next(
     }
 }
 
-pub(super) fn id(cluster: &EtcdCluster) -> Option<&String> {
-    cluster.status.as_ref()?.cluster_id.as_ref()
-}
-
 /// The cluster, if it has the data that are given up and no other restore.
 fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdCluster, String> {
     let (name, given) = (&restore.spec.cluster_ref.name, &restore.spec.gives_up);
@@ -106,7 +102,7 @@ fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdC
     {
         return Err(format!("The EtcdRestore {} is restoring {name}. Wait for its end", other.name));
     }
-    let present = id(cluster).ok_or_else(|| {
+    let present = cluster.cluster_id().ok_or_else(|| {
         format!("{name} has no cluster ID yet, so it has no data to give up. A new cluster takes its backup from spec.startFrom")
     })?;
     if present != given {
@@ -238,7 +234,7 @@ fn carry_out(
         |cluster| progress(cluster, Phase::Restoring, format!("{name} begins anew from the backup."));
     let has_begun = |cluster: &&EtcdCluster| {
         let record = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
-        id(cluster) != Some(given) && record.is_some_and(|record| record.uid == uid)
+        cluster.cluster_id() != Some(given.as_str()) && record.is_some_and(|record| record.uid == uid)
     };
     if let Some(cluster) = observed.cluster.as_ref().filter(has_begun) {
         let serves = cluster.status.as_ref().is_some_and(|status| is_true(&status.conditions, READY));
@@ -246,7 +242,7 @@ fn carry_out(
             "" => "If mirrors use it, look at their status.".to_owned(),
             known => format!("Look at the status of the EtcdMirrors that use it: {known}."),
         };
-        return Ok(match id(cluster) {
+        return Ok(match cluster.cluster_id() {
             Some(new) if serves || cluster.spec.state == ClusterState::Hibernated => Next::Tell(
                 Phase::Complete,
                 format!("{name} is restored, and has the cluster ID {new}. {}. {mirrors}", backup.contents),

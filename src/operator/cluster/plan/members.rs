@@ -17,7 +17,7 @@ use super::{Ensure, Finding, Plan, Step, apart, budget, growth, is_ours, owns, p
 use crate::api::backup::StartFrom;
 use crate::api::quantity::parse_bytes;
 use crate::api::reason::Reason;
-use crate::etcd::failure::{Failure, Remedy};
+use crate::etcd::failure::Failure;
 use crate::etcd::flags::InitialState;
 use crate::etcd::identity::bootstrap_member_id;
 use crate::etcd::{ClusterId, MemberId};
@@ -510,8 +510,7 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
     let lacks_room = pod.failure() == Some(Failure::DiskFull);
     // Nor would it find lost data. The report of the old one is the proof for the member's replacement, and the guard's
     // mark, by which it knows that data are missing, goes with the Pod.
-    let has_bad_data =
-        pod.failure().is_some_and(|failure| matches!(failure.remedy(), Remedy::Wipe | Remedy::Replace));
+    let has_bad_data = pod.fatal_failure().is_some();
     (outdated && cannot_start && !lacks_room && !has_bad_data).then(|| {
         let why = "it cannot start, and the spec has changed since it was created".to_owned();
         Step::DeletePod(pod.premise(name, why))

@@ -10,7 +10,6 @@ use super::roster::Roster;
 use super::{Finding, Plan, growth, is_ours, leftovers};
 use crate::api::cluster::BootstrapStatus;
 use crate::api::reason::Reason;
-use crate::etcd::failure::Remedy;
 use crate::etcd::{ClusterId, MemberId};
 use crate::operator::names;
 
@@ -166,8 +165,7 @@ fn begun_anew(look: Look, bootstrap: &BootstrapStatus) -> Option<Plan> {
     let names = observed.record.member_names(&desired.name);
     let refusal = names.iter().find_map(|name| {
         let pod = observed.pods.get(name)?;
-        let hopeless = matches!(pod.failure()?.remedy(), Remedy::Wipe | Remedy::Replace);
-        let report = pod.last_exit.as_ref().filter(|_| hopeless)?;
+        let report = pod.fatal_failure().and(pod.last_exit.as_ref())?;
         Some(format!("{name}: {}", report.sentence()))
     });
     let clusters: BTreeSet<ClusterId> = names

@@ -52,7 +52,7 @@ pub(super) fn rule(look: Look) -> Option<Plan> {
             plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
         }
         Some(pod) if pod.ready => return Some(begin_again(look)),
-        Some(pod) => match pod.lacks_backup.clone().or_else(|| failure(pod)) {
+        Some(pod) => match failure(pod) {
             None => tell(&mut plan, "First etcd tries it."),
             Some(why) => {
                 tell(&mut plan, "It cannot be restored, so the present data are kept.");

@@ -215,8 +215,7 @@ impl<'a> Member<'a> {
         }
         // A Pod that is being deleted may still be that of the previous member on the same volume.
         let pod = self.pod.filter(|pod| !pod.deleting)?;
-        let hopeless = matches!(pod.failure()?.remedy(), Remedy::Wipe | Remedy::Replace);
-        hopeless.then(|| pod.last_exit.as_ref().map(GuardReport::sentence)).flatten()
+        pod.fatal_failure().and(pod.last_exit.as_ref()).map(GuardReport::sentence)
     }
 }
 

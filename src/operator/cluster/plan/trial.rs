@@ -108,8 +108,11 @@ pub(super) fn tries_spec(desired: &Desired, pod: &MemberPod) -> bool {
     pod.settings == current && is_current && !pod.lacks_guard
 }
 
-/// Why the members would not start with the current spec, if the trial has shown it.
+/// Why members would not start with the spec or the backup that a Pod tries, if it has shown that.
 pub(in crate::operator) fn failure(pod: &MemberPod) -> Option<String> {
+    if let Some(why) = &pod.lacks_backup {
+        return Some(why.clone());
+    }
     if pod.lacks_guard {
         return None;
     }
