@@ -19,6 +19,9 @@ use crate::operator::snapshots::words;
 /// after this time.
 const SCHEDULING: jiff::SignedDuration = jiff::SignedDuration::from_secs(4);
 
+/// Time in which a kubelet mounts a Pod's volumes and starts its first container. A volume that comes from a dead node takes 6 min.
+const MOUNTING: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
+
 /// A container that has ended within this time may be in a restart loop: the kubelet waits at most 5 min between
 /// restarts.
 const RECENTLY: jiff::SignedDuration = jiff::SignedDuration::from_mins(6);
@@ -95,6 +98,8 @@ pub struct MemberPod {
     pub unschedulable: Option<String>,
     /// Why a container is waiting (`ImagePullBackOff: …`).
     pub waiting: Option<String>,
+    /// A message if its node has started none of its containers in time. Only the Pod's events tell why.
+    pub stuck: Option<String>,
     /// Whether the etcd container cannot start because its node cannot mount the guard's image.
     pub lacks_guard: bool,
     /// Whether the etcd container has ended within [`RECENTLY`].
@@ -143,6 +148,11 @@ impl MemberPod {
                 condition.last_transition_time.as_ref().is_some_and(|since| since.0 + SCHEDULING < now)
             })
             .map(|condition| condition.message.unwrap_or_default());
+        let scheduled = condition("PodScheduled").and_then(|condition| condition.last_transition_time);
+        let mut all = status.init_container_statuses.iter().flatten().chain(&containers);
+        let is_stuck = etcd.is_some()
+            && scheduled.is_some_and(|since| now.duration_since(since.0) > MOUNTING)
+            && all.all(|container| !is_running(container) && last_end(container).is_none());
         Self {
             uid: pod.uid().unwrap_or_default(),
             resource_version: pod.resource_version().unwrap_or_default(),
@@ -196,6 +206,13 @@ impl MemberPod {
             unschedulable,
             waiting: waiting(&status.init_container_statuses.clone().unwrap_or_default())
                 .or_else(|| waiting(&containers)),
+            stuck: is_stuck.then(|| {
+                format!(
+                    "no container of the Pod {name} has started in {} minutes, so it probably cannot mount a volume or a Secret (kubectl describe pod {name})",
+                    MOUNTING.as_mins(),
+                    name = pod.name_any()
+                )
+            }),
             lacks_guard: etcd.is_some_and(|etcd| lacks_guard(pod, etcd)),
             ended_recently: etcd
                 .and_then(last_end)

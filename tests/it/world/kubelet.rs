@@ -138,6 +138,15 @@ fn pod(world: &mut World, name: &str, uid: &str) {
     if world.strangers.contains_key(&key("Pod", name)) {
         return;
     }
+    let is_new = matches!(object["status"]["phase"].as_str(), None | Some("Pending"));
+    if world.store_is_held
+        && starts_from_backup(object)
+        && is_new
+        && !deleting
+        && node_of(world, name).is_some()
+    {
+        return waits_to_mount(world, name);
+    }
     if (name == names::trial(super::CLUSTER) || name == super::restores::POD) && !deleting {
         return trial(world, name);
     }
@@ -154,6 +163,17 @@ fn pod(world: &mut World, name: &str, uid: &str) {
         Some(_) => {}
     }
     tell(world, name, uid);
+}
+
+/// The kubelet says why only in events.
+fn waits_to_mount(world: &mut World, name: &str) {
+    if world.pod(name).is_some_and(|(pod, _)| pod["status"]["containerStatuses"].is_null()) {
+        let waits = |name| json!([{"name": name, "ready": false, "restartCount": 0, "image": "", "imageID": "", "state": {"waiting": {"reason": "PodInitializing"}}}]);
+        let conditions =
+            json!([{"type": "PodScheduled", "status": "True", "lastTransitionTime": world.clock()}]);
+        let status = json!({"phase": "Pending", "conditions": conditions, "initContainerStatuses": waits("restore"), "containerStatuses": waits("etcd")});
+        world.api.tell(&key("Pod", name), status);
+    }
 }
 
 /// The Pod that tries an edited spec needs no volume, and its etcd is alone.

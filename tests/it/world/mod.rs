@@ -84,6 +84,8 @@ pub(crate) struct World {
     pub(crate) mounts_images: bool,
     /// Whether the backup cannot be read.
     pub(crate) backup_is_lost: bool,
+    /// Whether another node holds the volume with the backups, so that Pods wait to mount it.
+    pub(crate) store_is_held: bool,
     /// Members that compute their hash forever once they are asked for it.
     pub(crate) endless: BTreeSet<String>,
     /// The processes that are computing such a hash.
@@ -131,6 +133,7 @@ impl World {
             starving: BTreeSet::new(),
             mounts_images: true,
             backup_is_lost: false,
+            store_is_held: false,
             endless: BTreeSet::new(),
             computing: BTreeSet::new(),
             hashes: 0,

@@ -105,6 +105,15 @@ impl Story {
         lock(&self.world).journal.iter().any(|line| line.contains(words))
     }
 
+    /// From now on no Pod can mount the store. Lets twenty minutes pass once this one waits for it.
+    async fn store_is_held_from(&mut self, pod: &str) {
+        lock(&self.world).store_is_held = true;
+        self.until(false, |world| world.pod(pod).is_some_and(|(pod, _)| pod["status"]["phase"] == "Pending"))
+            .await;
+        self.operators[0].passes(None).await;
+        kubelet::wait(&mut lock(&self.world), 20 * 60_000);
+    }
+
     fn delete(&self) {
         lock(&self.world).api.remove(&key("EtcdRestore", NAME));
     }
@@ -168,6 +177,36 @@ fn a_backup_that_cannot_be_read_leaves_the_cluster_its_data() {
             story.ends(false, "Failed", false).await;
         });
     }
+}
+
+#[test]
+fn a_store_that_cannot_be_mounted_leaves_the_cluster_its_data() {
+    tell(async |story| {
+        story.store_is_held_from(POD).await;
+        story.ends(false, "Rejected", false).await;
+        assert!(story.has_told("kubectl describe pod undo-restore") && !story.has_told("DELETE Pod main-"));
+    });
+    tell(async |story| {
+        story.until(false, MOMENTS[0]).await;
+        story.store_is_held_from("main-trial").await;
+        story.ends(false, "Failed", false).await;
+        assert!(story.has_told("kubectl describe pod main-trial"));
+    });
+}
+
+#[test]
+fn a_restore_whose_member_does_not_start_is_stalled_until_it_does() {
+    tell(async |story| {
+        story.until(true, MOMENTS[2]).await;
+        story.store_is_held_from("main-3").await;
+        let is_stalled = |world: &World| {
+            let conditions = world.api.get("EtcdRestore", NAME).unwrap()["status"]["conditions"].to_string();
+            conditions.contains("\"Stalled\"") && conditions.contains("kubectl describe pod main-3")
+        };
+        story.until(false, is_stalled).await;
+        lock(&story.world).store_is_held = false;
+        story.ends(false, "Complete", true).await;
+    });
 }
 
 #[test]

@@ -249,7 +249,7 @@ fn carry_out(
             ),
             None if observed.order.is_none() => order(Stage::Start),
             // Also if the order has failed: only the next ID shows which data the cluster has.
-            Some(_) | None => restoring(cluster),
+            Some(_) | None => stall(cluster).unwrap_or_else(|| restoring(cluster)),
         });
     }
     let cluster = target(restore, observed)?;
@@ -270,6 +270,13 @@ fn carry_out(
         (Some(Stage::Stop), false) => Ok(order(Stage::Start)),
         (Some(Stage::Start), false) => Ok(restoring(cluster)),
     }
+}
+
+/// What a user has to solve in a cluster that has begun anew.
+fn stall(cluster: &EtcdCluster) -> Option<Next> {
+    let stalled = cluster.status.as_ref()?.conditions.iter().find(|one| one.type_ == STALLED)?;
+    let message = format!("{} does not start from the backup. {}", cluster.name_any(), stalled.message);
+    Some(Next::Stall(Reason::parse(&stalled.reason)?, message))
 }
 
 /// Tells the phase, and what holds the cluster up. That is not `Stalled`, since it may be the very trouble that the restore ends.

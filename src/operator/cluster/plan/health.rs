@@ -88,6 +88,13 @@ fn pod_finding(observed: &Observed, name: &str, pod: &MemberPod) -> Option<Findi
             ),
         ));
     }
+    if let Some(why) = &pod.stuck {
+        return Some(Finding::waiting(
+            Reason::MemberDown,
+            Some(name),
+            format!("{name} does not start: {why}."),
+        ));
+    }
     let first_start = observed.record.cluster_id.is_none() || observed.record.joining.contains(name);
     // A member that joins or restores a backup needs as long as its data take.
     let is_late = observed.record.cluster_id.is_none()
@@ -216,6 +223,7 @@ fn cure_of_trial(pod: &MemberPod) -> String {
     let field = match pod.waiting.as_deref() {
         Some(waiting) if is_image_trouble(waiting) => image_field(pod, waiting),
         _ if pod.unschedulable.is_some() => "spec.placement",
+        _ if pod.stuck.is_some() => "what its events name",
         _ if pod.out_of_memory => "the memory in spec.resources",
         _ if pod.failure() == Some(Failure::BadFlags) => "spec.extraArgs",
         _ => "spec.image, spec.extraArgs or spec.podTemplate",

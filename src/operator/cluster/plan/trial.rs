@@ -123,5 +123,8 @@ pub(in crate::operator) fn failure(pod: &MemberPod) -> Option<String> {
         return Some(format!("its Pod finds no node: {why}"));
     }
     let waiting = pod.waiting.as_deref().filter(|waiting| !waiting.starts_with("ContainerCreating"));
-    waiting.filter(|waiting| !waiting.starts_with("PodInitializing")).map(str::to_owned)
+    waiting
+        .filter(|waiting| !waiting.starts_with("PodInitializing"))
+        .or(pod.stuck.as_deref())
+        .map(str::to_owned)
 }
