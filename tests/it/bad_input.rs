@@ -197,7 +197,9 @@ fn a_missing_storage_class_is_reported_and_not_a_missing_node() {
     assert_eq!(refusals(&cluster(&empty), None), Vec::<String>::new());
     expect!["The volume main-0 waits for a PersistentVolume without a storage class, because spec.storage.storageClassName is empty. Create one, or remove storageClassName for the default class."]
         .assert_eq(&found(Some(""), &empty));
-    assert!(found(Some("standard"), &json!({})).starts_with("main-0 finds no node"));
+    // Also without the right to read storage classes.
+    expect!["The volume main-0 is not bound: its storage class standard is missing or has made no volume yet. `kubectl describe pvc main-0` says which. Correct the class, or spec.storage.storageClassName."]
+        .assert_eq(&found(Some("standard"), &json!({})));
 }
 
 #[test]

@@ -67,8 +67,8 @@ fn pod_finding(observed: &Observed, name: &str, pod: &MemberPod) -> Option<Findi
         ));
     }
     if let Some(why) = &pod.unschedulable {
-        if let Some(unbound) = without_class(observed, name) {
-            return Some(unbound);
+        if let Some(finding) = unbound(observed, name, why) {
+            return Some(finding);
         }
         return Some(Finding::stalled(
             Reason::Unschedulable,
@@ -160,9 +160,9 @@ fn refused_peer(translated: &Translated) -> Finding {
     )
 }
 
-/// Reports a volume that is not bound because it has no storage class. If there were a default class, Kubernetes would
-/// have set it on the claim.
-fn without_class(observed: &Observed, name: &str) -> Option<Finding> {
+/// Reports a volume for which a Pod finds no node, with the scheduler's words in `why`. If there were a default class, Kubernetes
+/// would have set it on the claim. The scheduler does not tell a missing class from a slow one, and the operator may lack the right to.
+fn unbound(observed: &Observed, name: &str, why: &str) -> Option<Finding> {
     let volume = observed.volumes.get(name).filter(|volume| !volume.bound)?;
     let (reason, message) = match volume.storage_class.as_deref() {
         None => (
@@ -175,6 +175,12 @@ fn without_class(observed: &Observed, name: &str) -> Option<Finding> {
             Reason::VolumeUnbound,
             format!(
                 "The volume {name} waits for a PersistentVolume without a storage class, because spec.storage.storageClassName is empty. Create one, or remove storageClassName for the default class."
+            ),
+        ),
+        Some(class) if why.contains("unbound immediate PersistentVolumeClaims") => (
+            Reason::VolumeUnbound,
+            format!(
+                "The volume {name} is not bound: its storage class {class} is missing or has made no volume yet. `kubectl describe pvc {name}` says which. Correct the class, or spec.storage.storageClassName."
             ),
         ),
         Some(_) => return None,
