@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::manifest::digest;
 use super::names;
-use crate::api::backup::BackupStore;
+use crate::api::backup::{BackupStore, StartFrom};
 
 /// Folders in the container.
 const CREDENTIALS: &str = "/credentials";
@@ -45,6 +45,11 @@ pub fn access(store: &BackupStore, file: Option<&str>, writes: bool) -> Access {
         access.mounts.push(mount("backups", VOLUME, !writes));
     }
     access
+}
+
+/// Shows from which backup a Pod starts.
+pub fn mark(from: &StartFrom) -> String {
+    digest(&json!(from).to_string())
 }
 
 /// Many volumes can be used on one node only, and the scheduler does not know that. The Pod that keeps changes holds the store's

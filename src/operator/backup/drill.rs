@@ -22,7 +22,7 @@ use crate::operator::cluster::plan::trial::failure;
 use crate::operator::installation::Installation;
 use crate::operator::manifest::is_controlled_by;
 use crate::operator::names;
-use crate::operator::snapshots::gather;
+use crate::operator::snapshots::{gather, mark};
 
 /// The Pod may wait so long for a node or an image.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(10);
@@ -133,9 +133,7 @@ pub(super) fn pods(
     if let (Some(own), Value::Object(marks)) = (own.as_object_mut(), marks(task, "drill")) {
         own.extend(marks);
     }
-    own.get_mut("annotations")?
-        .as_object_mut()?
-        .insert(names::START_FROM.to_owned(), restore::mark(from).into());
+    own.get_mut("annotations")?.as_object_mut()?.insert(names::START_FROM.to_owned(), mark(from).into());
     if let Some(pod) = pod.as_object_mut() {
         pod.insert("metadata".to_owned(), own);
     }

@@ -9,7 +9,6 @@ use serde_json::Value;
 
 use super::credentials::{SecretState, Stage};
 use super::desired::Desired;
-use super::manifests::restore::mark;
 use super::member_volume::VolumeState;
 use super::observed::Observed;
 use super::plan::{Change, Ensure, Finding, Plan, Premise, Step, Unlisted, is_ours, plan};
@@ -24,6 +23,7 @@ use crate::etcd::survey::{Alarm, Answer, ListedMember};
 use crate::etcd::version::Minor;
 use crate::operator::manifest::name_of;
 use crate::operator::names;
+use crate::operator::snapshots::mark;
 
 /// Returns the invariant that a plan breaks, if any.
 type Rule = fn(&Desired, &Observed, &Plan) -> Option<&'static str>;

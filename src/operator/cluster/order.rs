@@ -18,16 +18,12 @@
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
-use super::manifests::restore::mark;
-use super::observed::Observed;
-use super::plan::trial::failure;
-use super::plan::{Plan, Step};
 use super::record::Record;
 use crate::api::backup::StartFrom;
 use crate::api::cluster::{ClusterState, EtcdCluster, EtcdClusterSpec};
-use crate::api::reason::Reason;
 use crate::api::restore::RestoreRecord;
 use crate::operator::names;
+use crate::operator::snapshots::mark;
 
 /// The value of the annotation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,34 +79,4 @@ pub(super) fn overlaid(cluster: &EtcdCluster) -> (EtcdClusterSpec, Option<Restor
     };
     spec.start_from = Some(from);
     (spec, Some(RestoreRecord { name, uid, overrules }))
-}
-
-/// The order as failed, if the plan has found that its backup cannot be restored. The planner would try again and again, while no
-/// member serves.
-pub(super) fn failed(cluster: &EtcdCluster, observed: &Observed, plan: &Plan) -> Option<Order> {
-    let former_members_run = observed.record.cluster_id.is_some() && !observed.pods.is_empty();
-    if former_members_run || !plan.findings.iter().any(|finding| finding.reason == Reason::RestoreFailed) {
-        return None;
-    }
-    let mut pods = observed.pods.values().chain(&observed.trial);
-    let why = pods.find_map(failure)?;
-    Some(Order { stage: Stage::Failed(why), ..Order::on(cluster)? })
-}
-
-/// Names the EtcdRestore where the planner names fields that the user has not set.
-pub(super) fn reword(plan: &mut Plan, restore: &str) {
-    let restore = format!("the EtcdRestore {restore}");
-    for finding in &mut plan.findings {
-        if finding.reason == Reason::Hibernated || finding.message.starts_with("spec.startFrom.givesUp") {
-            (finding.reason, finding.stalled) = (Reason::Hibernated, false);
-            finding.message = format!(
-                "The members are stopped for {restore}. To wake the cluster as it was, delete that EtcdRestore."
-            );
-        } else {
-            finding.message = finding.message.replace("spec.startFrom", &restore);
-        }
-    }
-    if let Some(Step::Stop(premise)) = &mut plan.step {
-        premise.why = format!("the members stop for {restore}");
-    }
 }

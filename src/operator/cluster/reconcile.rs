@@ -16,9 +16,9 @@ use super::member_pod::MemberPod;
 use super::metrics::ClusterSample;
 use super::observe::{observe, replacements};
 use super::observed::Observed;
-use super::order;
+use super::order::{Order, Stage};
 use super::plan::phases::without_cluster;
-use super::plan::{Plan, Told};
+use super::plan::{Plan, Told, restore};
 use super::quota::fitting;
 use super::record::Record;
 use super::replacement::Replacement;
@@ -122,16 +122,15 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     let observed = observe(context, &desired, object.status.as_ref()).await?;
     let desired = fitting(desired, &observed);
     let mut plan = (context.planner)(&desired, &observed);
-    if let Some(restore) = &desired.restore {
-        if let Some(failed) = order::failed(object, &observed, &plan) {
-            put_order(context, object, Some(&failed)).await?;
-            // The next EtcdRestore of the same backup would take this failure for its own.
-            if let Some(trial) = &observed.trial {
-                end_trial(context, &desired.namespace, &names::trial(&desired.name), &trial.uid).await?;
-            }
-            return Ok(Pass::Again);
+    if desired.restore.is_some()
+        && let Some((order, why)) = Order::on(object).zip(restore::failed(&observed, &plan))
+    {
+        put_order(context, object, Some(&Order { stage: Stage::Failed(why), ..order })).await?;
+        // The next EtcdRestore of the same backup would take this failure for its own.
+        if let Some(trial) = &observed.trial {
+            end_trial(context, &desired.namespace, &names::trial(&desired.name), &trial.uid).await?;
         }
-        order::reword(&mut plan, &restore.name);
+        return Ok(Pass::Again);
     }
     let Some(record) = plan.record.take() else {
         return carry_out(context, object, &desired, &observed, plan).await;

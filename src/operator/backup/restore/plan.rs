@@ -14,11 +14,11 @@ use crate::api::reason::Reason;
 use crate::api::restore::{CheckedBackup, RestoreFrom, RestorePhase as Phase};
 use crate::api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
 use crate::backup::fetched::Fetched;
-use crate::operator::cluster::manifests::restore::mark;
 use crate::operator::cluster::order::{Order, Stage};
 use crate::operator::cluster::plan::trial::failure;
 use crate::operator::installation::Installation;
 use crate::operator::manifest::is_controlled_by;
+use crate::operator::snapshots::mark;
 
 /// The members may take so long to stop.
 const STOPPING: SignedDuration = SignedDuration::from_mins(10);

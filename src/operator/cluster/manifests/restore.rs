@@ -7,9 +7,8 @@ use serde_json::{Value, json};
 use super::super::desired::Desired;
 use super::locked_down;
 use crate::api::backup::{BackupStore, StartFrom};
-use crate::operator::manifest::digest;
 use crate::operator::names;
-use crate::operator::snapshots::{Access, access, gather};
+use crate::operator::snapshots::{Access, access, gather, mark};
 
 /// Name of the init container.
 pub const CONTAINER: &str = "restore";
@@ -17,11 +16,6 @@ pub const CONTAINER: &str = "restore";
 const FILE: &str = "/var/lib/etcd/restore.db";
 /// Where the volume of a survivor is mounted.
 pub const SURVIVOR: &str = "/survivor";
-
-/// Shows from which backup a Pod starts.
-pub fn mark(from: &StartFrom) -> String {
-    digest(&json!(from).to_string())
-}
 
 /// A member's volume for a Pod that only reads it, and its mount.
 pub fn read_only(member: &str) -> (Value, Value) {

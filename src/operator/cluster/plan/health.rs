@@ -113,6 +113,11 @@ fn pod_finding(observed: &Observed, name: &str, pod: &MemberPod) -> Option<Findi
             ),
         ));
     }
+    silent(observed, name, pod)
+}
+
+/// Reports a member that does not answer.
+fn silent(observed: &Observed, name: &str, pod: &MemberPod) -> Option<Finding> {
     // A member whose container does not run is not asked. How it ended is known all the same.
     let silence = match observed.survey.get(name) {
         Some(Err(silence)) => silence.as_str(),

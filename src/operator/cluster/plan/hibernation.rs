@@ -9,6 +9,7 @@
 
 use serde_json::Value;
 
+use super::super::desired::Desired;
 use super::super::manifests::pod::role_labels;
 use super::super::member_pod::MemberPod;
 use super::super::observed::Look;
@@ -33,7 +34,7 @@ pub(super) fn rule(look: Look, roster: Option<&Roster>, plan: &mut Plan) -> bool
         plan.findings.push(Finding::waiting(Reason::Hibernating, None, message));
         return false;
     }
-    plan.findings.push(hibernated());
+    plan.findings.push(hibernated(desired));
     let served = pods.iter().filter(|(_, pod)| pod.voter_label && !pod.deleting);
     let shut = |(name, pod): &(&String, &MemberPod)| -> Value {
         role_labels(desired, name, pod, false, pod.in_budget)
@@ -49,7 +50,11 @@ pub(super) fn rule(look: Look, roster: Option<&Roster>, plan: &mut Plan) -> bool
     let next = running.clone().find(|(name, _)| !leads(name)).or_else(|| running.next());
     // The leader stops when the others are gone.
     if let Some((name, pod)) = next.filter(|(name, _)| !leads(name) || pods.len() == 1) {
-        plan.step = Some(Step::Stop(pod.premise(name, "spec.state is Hibernated".to_owned())));
+        let why = restore::ordered_by(desired).map_or_else(
+            || "spec.state is Hibernated".to_owned(),
+            |restore| format!("the members stop for {restore}"),
+        );
+        plan.step = Some(Step::Stop(pod.premise(name, why)));
     }
     true
 }
@@ -58,12 +63,13 @@ pub(super) fn rule(look: Look, roster: Option<&Roster>, plan: &mut Plan) -> bool
 pub(super) fn asleep(look: Look) -> Option<Finding> {
     let Look { desired, observed } = look;
     let sleeps = desired.spec.state == ClusterState::Hibernated && !desired.deleting;
-    (sleeps && observed.record.cluster_id.is_some() && observed.pods.is_empty()).then(hibernated)
+    (sleeps && observed.record.cluster_id.is_some() && observed.pods.is_empty()).then(|| hibernated(desired))
 }
 
-fn hibernated() -> Finding {
+fn hibernated(desired: &Desired) -> Finding {
     let message = "spec.state is Hibernated: no member runs, and the volumes are kept. To wake the cluster, set spec.state to Running.";
-    Finding::waiting(Reason::Hibernated, None, message.to_owned())
+    restore::stopped(desired)
+        .unwrap_or_else(|| Finding::waiting(Reason::Hibernated, None, message.to_owned()))
 }
 
 /// What a running cluster finishes first. A cluster without Pods sleeps, whatever is edited.

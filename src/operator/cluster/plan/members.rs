@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::super::credentials::LeafState;
 use super::super::desired::{Desired, mebibytes};
 use super::super::difference::mark;
-use super::super::manifests::restore::mark as mark_of_backup;
 use super::super::manifests::{pod as pods, volume as volumes};
 use super::super::member_pod::MemberPod;
 use super::super::member_volume::{Intent, Volume, VolumeState};
@@ -22,6 +21,7 @@ use crate::etcd::flags::InitialState;
 use crate::etcd::identity::bootstrap_member_id;
 use crate::etcd::{ClusterId, MemberId};
 use crate::operator::names;
+use crate::operator::snapshots::mark as mark_of_backup;
 
 /// Time within which a running etcd answers, if it has a majority of its peers. Without them it answers nothing.
 const COMING_UP: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);

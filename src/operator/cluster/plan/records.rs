@@ -55,7 +55,7 @@ fn first_start(look: Look) -> Plan {
 }
 
 /// Plans a first start from a backup in the place of the present data. Those stay on their volumes.
-pub(super) fn begin_again(look: Look) -> Plan {
+pub(super) fn begin_again(look: Look, source: &str) -> Plan {
     let record = &look.observed.record;
     let starts = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation) / INCARNATIONS;
     let bootstrap = start(look, (starts + 1) * INCARNATIONS, 1);
@@ -66,7 +66,7 @@ pub(super) fn begin_again(look: Look) -> Plan {
     plan.findings.push(Finding::waiting(
         Reason::VolumeRetired,
         None,
-        format!("The cluster begins anew from the backup of spec.startFrom. Its former data are kept on the volumes {}.", volumes.join(", ")),
+        format!("The cluster begins anew from the backup of {source}. Its former data are kept on the volumes {}.", volumes.join(", ")),
     ));
     plan
 }

@@ -13,7 +13,6 @@
 //! - It happens once: the new cluster has another ID.
 
 use super::super::desired::Desired;
-use super::super::manifests::restore::mark;
 use super::super::manifests::trial::trial;
 use super::super::observed::{Look, Observed};
 use super::records::begin_again;
@@ -22,6 +21,7 @@ use super::{Ensure, Finding, Plan, owns};
 use crate::api::backup::StartFrom;
 use crate::api::cluster::ClusterState;
 use crate::api::reason::Reason;
+use crate::operator::snapshots::mark;
 
 /// The backup for which the present data are given up.
 pub(super) fn named<'a>(desired: &'a Desired, observed: &Observed) -> Option<&'a StartFrom> {
@@ -44,14 +44,17 @@ pub(super) fn rule(look: Look) -> Option<Plan> {
     let mut plan = Plan::default();
     let tell = |plan: &mut Plan, words: &str| {
         let message = format!("No member runs, because the cluster begins anew from a backup. {words}");
-        plan.findings.push(Finding::waiting(Reason::Hibernated, None, message));
+        plan.findings
+            .push(stopped(desired).unwrap_or_else(|| Finding::waiting(Reason::Hibernated, None, message)));
     };
     match observed.trial.as_ref().filter(|pod| !pod.deleting) {
         Some(pod) if pod.starts_from != Some(mark(from)) || !tries_spec(desired, pod) => {
             tell(&mut plan, "First etcd tries it.");
             plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
         }
-        Some(pod) if pod.ready => return Some(begin_again(look)),
+        Some(pod) if pod.ready => {
+            return Some(begin_again(look, ordered_by(desired).as_deref().unwrap_or("spec.startFrom")));
+        }
         Some(pod) => match failure(pod) {
             None => tell(&mut plan, "First etcd tries it."),
             Some(why) => {
@@ -83,6 +86,28 @@ pub(super) fn must_sleep_first(look: Look) -> Option<Finding> {
     let runs = observed.pods.values().any(|pod| owns(desired, pod));
     wanted(desired, observed).filter(|_| runs).map(|_| {
         let message = "spec.startFrom.givesUp names the data of this running cluster, which keeps them. For a backup in their place, set spec.state to Hibernated, wait until no member runs, and set it to Running again.";
-        Finding::stalled(Reason::RestoreFailed, None, message.to_owned())
+        stopped(desired).unwrap_or_else(|| Finding::stalled(Reason::RestoreFailed, None, message.to_owned()))
     })
+}
+
+/// The message while an EtcdRestore stops the members. Its user has set no field of the spec.
+pub(super) fn stopped(desired: &Desired) -> Option<Finding> {
+    let message = format!(
+        "The members are stopped for {}. To wake the cluster as it was, delete that EtcdRestore.",
+        ordered_by(desired)?
+    );
+    Some(Finding::waiting(Reason::Hibernated, None, message))
+}
+
+pub(super) fn ordered_by(desired: &Desired) -> Option<String> {
+    desired.restore.as_ref().map(|restore| format!("the EtcdRestore {}", restore.name))
+}
+
+/// Why the backup cannot be restored, if the plan has found that. The rules would try again and again, while no member serves.
+pub(in super::super) fn failed(observed: &Observed, plan: &Plan) -> Option<String> {
+    let former_members_run = observed.record.cluster_id.is_some() && !observed.pods.is_empty();
+    if former_members_run || !plan.findings.iter().any(|finding| finding.reason == Reason::RestoreFailed) {
+        return None;
+    }
+    observed.pods.values().chain(&observed.trial).find_map(failure)
 }
