@@ -138,6 +138,8 @@ async fn saves(plan: &Plan, folder: &Path, table: &mut Table) {
 
     let length = Duration::from_secs_f64(Spread::of(runs.iter().map(|run| run.1)).median.ceil());
     let during = async |command: Command| {
+        // What the run before has written would otherwise reach the disk during this one.
+        run(Command::new("sync"));
         let saved = tokio::task::spawn_blocking(|| run(command));
         let late = puts(&etcd, 100, length).await.1;
         saved.await.unwrap();
@@ -145,7 +147,7 @@ async fn saves(plan: &Plan, folder: &Path, table: &mut Table) {
     };
     let (mut against_none, mut against_theirs) = (Vec::new(), Vec::new());
     for _ in 0..plan.runs {
-        let (none, theirs) = (puts(&etcd, 100, length).await.1, during(theirs()).await);
+        let (none, theirs) = (during(Command::new("true")).await, during(theirs()).await);
         let ours = during(ours()).await;
         against_none.push((none, ours));
         against_theirs.push((theirs, ours));
