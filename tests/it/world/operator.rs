@@ -33,19 +33,32 @@ use super::apiserver::{Request, failure, name_of, text, uid_of};
 use super::etcd::{self, Error, Millis};
 use super::{CLUSTER, NAMESPACE, World, disruption, invariants, kubelet};
 
-/// What goes wrong in a pass. Requests and writes are counted from 1.
+/// What goes wrong in a pass. The search counts requests and writes, from 1. Scenarios name a moment: the beginning of a request as
+/// it stands in the journal, or of several with ", then " between them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// The n-th request is held until the story lets it go on: what the pass has read before is outdated by then.
     Hold(usize),
-    /// The same for the first request that begins with this text.
     HoldBefore(&'static str),
     /// The operator crashes right after the n-th write was done.
     Crash(usize),
+    CrashAfter(&'static str),
     /// The n-th write is done, but its answer is lost.
     Lose(usize),
+    LoseReplyTo(&'static str),
     /// The n-th request is answered with this HTTP status and changes nothing.
     Fail(usize, u16),
+}
+
+impl Fault {
+    fn moment(self) -> Option<std::str::Split<'static, &'static str>> {
+        match self {
+            Self::HoldBefore(moment) | Self::CrashAfter(moment) | Self::LoseReplyTo(moment) => {
+                Some(moment.split(", then "))
+            }
+            Self::Hold(_) | Self::Crash(_) | Self::Lose(_) | Self::Fail(..) => None,
+        }
+    }
 }
 
 /// What the gate tells the code that drives the operator.
@@ -59,8 +72,14 @@ struct Orders {
     fault: Option<Fault>,
     requests: usize,
     writes: usize,
-    /// Whether a request was held.
-    held: bool,
+    /// How many requests of the fault's moment have come.
+    met: usize,
+}
+
+impl Orders {
+    fn awaited(&self) -> Option<&'static str> {
+        self.fault?.moment()?.nth(self.met)
+    }
 }
 
 struct Gate {
@@ -92,20 +111,18 @@ struct Ruling {
 
 impl Gate {
     async fn enter(&self, is_write: bool, what: impl Fn() -> String) -> Ruling {
-        let (fault, requests, writes) = {
+        let (fault, requests, writes, is_moment) = {
             let mut orders = lock(&self.orders);
             orders.requests += 1;
             orders.writes += usize::from(is_write);
-            (orders.fault, orders.requests, orders.writes)
+            let is_awaited = orders.awaited().is_some_and(|begins| what().starts_with(begins));
+            orders.met += usize::from(is_awaited);
+            (orders.fault, orders.requests, orders.writes, is_awaited && orders.awaited().is_none())
         };
         let sent = lock(&self.world).now;
-        let held = match fault {
-            Some(Fault::Hold(at)) => at == requests,
-            Some(Fault::HoldBefore(begins)) => !lock(&self.orders).held && what().starts_with(begins),
-            _ => false,
-        };
+        let held = fault == Some(Fault::Hold(requests))
+            || (is_moment && matches!(fault, Some(Fault::HoldBefore(_))));
         if held {
-            lock(&self.orders).held = true;
             lock(&self.world).note(&format!("held before: {}", what()));
             self.signals.send(Signal::Held).unwrap();
             self.released.notified().await;
@@ -119,8 +136,10 @@ impl Gate {
             held: lock(&self.world).now - sent,
             late: held,
             code,
-            crash: is_write && fault == Some(Fault::Crash(writes)),
-            lose: is_write && fault == Some(Fault::Lose(writes)),
+            crash: (is_write && fault == Some(Fault::Crash(writes)))
+                || (is_moment && matches!(fault, Some(Fault::CrashAfter(_)))),
+            lose: (is_write && fault == Some(Fault::Lose(writes)))
+                || (is_moment && matches!(fault, Some(Fault::LoseReplyTo(_)))),
         }
     }
 
@@ -188,6 +207,11 @@ impl Operator {
     /// Whether the process has sent no request yet, as after a crash.
     pub(crate) fn is_new(&self) -> bool {
         lock(&self.gate.orders).requests == 0
+    }
+
+    /// The request of a named moment that the last pass has not sent.
+    pub(crate) fn missed(&self) -> Option<&'static str> {
+        lock(&self.gate.orders).awaited()
     }
 
     pub(crate) fn is_held(&self) -> bool {

@@ -147,17 +147,6 @@ pub(crate) enum Act {
 const OPERATORS: [&str; 2] = ["A", "B"];
 pub(crate) const VERSIONS: [&str; 2] = ["3.5", "3.6"];
 pub(crate) const MEMORY: [&str; 2] = ["256Mi", "1Gi"];
-/// Moments at which a scenario can hold a pass: beginnings of requests, as they stand in the journal.
-const MOMENTS: [&str; 8] = [
-    "GET Pod",
-    "PATCH EtcdMemberReplacement",
-    "POST Pod",
-    "POST Service",
-    "add the learner",
-    "hash",
-    "promote",
-    "remove",
-];
 pub(crate) const STRATEGIES: [&str; 3] = ["Auto", "AddFirst", "RemoveFirst"];
 pub(crate) const VOLUMES: [&str; 3] = ["Auto", "Keep", "New"];
 /// Storage classes. The last one does not exist.
@@ -200,6 +189,8 @@ impl fmt::Display for Act {
                     Some(Fault::Hold(at)) => write!(formatter, " held before request {at}"),
                     Some(Fault::HoldBefore(moment)) => write!(formatter, " held before {moment}"),
                     Some(Fault::Crash(at)) => write!(formatter, " crashes after write {at}"),
+                    Some(Fault::CrashAfter(moment)) => write!(formatter, " crashes after {moment}"),
+                    Some(Fault::LoseReplyTo(moment)) => write!(formatter, " loses reply to {moment}"),
                     Some(Fault::Lose(at)) => write!(formatter, " loses reply {at}"),
                     Some(Fault::Fail(at, code)) => write!(formatter, " fails at request {at} with {code}"),
                 }
@@ -269,6 +260,7 @@ impl Act {
         let number = |at: usize| words.get(at)?.trim_end_matches("ms").parse::<usize>().ok();
         let operator = |at: usize| OPERATORS.iter().position(|name| words.get(at) == Some(name));
         let own = |at: usize| words.get(at).map(|word| (*word).to_owned());
+        let moment = |at: usize| Some(&*words.get(at..)?.join(" ").leak());
         let one_of =
             |at: usize, all: &[&'static str]| all.iter().find(|known| words.get(at) == Some(known)).copied();
         Some(match *words.first()? {
@@ -300,11 +292,10 @@ impl Act {
                 match words.get(2).copied() {
                     None => None,
                     Some("held") if words.get(4) == Some(&"request") => Some(Fault::Hold(number(5)?)),
-                    Some("held") => {
-                        let moment = words.get(4..)?.join(" ");
-                        Some(Fault::HoldBefore(MOMENTS.into_iter().find(|known| *known == moment)?))
-                    }
-                    Some("crashes") => Some(Fault::Crash(number(5)?)),
+                    Some("held") => Some(Fault::HoldBefore(moment(4)?)),
+                    Some("crashes") if words.get(4) == Some(&"write") => Some(Fault::Crash(number(5)?)),
+                    Some("crashes") => Some(Fault::CrashAfter(moment(4)?)),
+                    Some("loses") if words.get(4) == Some(&"to") => Some(Fault::LoseReplyTo(moment(5)?)),
                     Some("loses") => Some(Fault::Lose(number(4)?)),
                     Some("fails") => Some(Fault::Fail(number(5)?, u16::try_from(number(7)?).ok()?)),
                     Some(_) => return None,
@@ -458,8 +449,9 @@ fn process(world: &World, member: &str) -> Option<String> {
 async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
     if let Act::Pass(operator, fault) = act {
         operators[*operator].passes(*fault).await;
-        let missed = matches!(fault, Some(Fault::HoldBefore(_))) && !operators[*operator].is_held();
-        assert!(!missed, "{act}: the pass ended without this request");
+        if let Some(missed) = operators[*operator].missed() {
+            lock(world).violate("story", &format!("the pass has ended without {missed}"));
+        }
         return;
     }
     if let Act::GoOn(operator) = act {
