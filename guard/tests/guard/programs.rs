@@ -29,10 +29,14 @@ pub(crate) fn program(minor: &str, name: &str) -> PathBuf {
     path
 }
 
-/// The guard's program. cargo provides its path only to tests of its own package; other tests build it.
+/// The guard's program. cargo provides its path only to tests of its own package. Other tests get it from `cargo verify`, or build
+/// it, which compiles its libraries once more.
 pub(crate) fn guard() -> &'static Path {
     static GUARD: OnceLock<PathBuf> = OnceLock::new();
-    GUARD.get_or_init(|| option_env!("CARGO_BIN_EXE_quorate-guard").map_or_else(build_guard, PathBuf::from))
+    let named = || option_env!("CARGO_BIN_EXE_quorate-guard").map(PathBuf::from);
+    GUARD.get_or_init(|| {
+        named().or_else(|| env::var_os("QUORATE_GUARD").map(PathBuf::from)).unwrap_or_else(build_guard)
+    })
 }
 
 fn build_guard() -> PathBuf {

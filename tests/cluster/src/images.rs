@@ -96,7 +96,7 @@ pub(crate) enum Beside {
 /// The programs of this checkout.
 pub(crate) struct Built {
     pub(crate) quorate: PathBuf,
-    guard: PathBuf,
+    pub(crate) guard: PathBuf,
 }
 
 /// Builds the programs. cargo prints its own progress.

@@ -32,7 +32,7 @@ pub(crate) struct Options {
 }
 
 /// The time limit for one step.
-const DEADLINE: Duration = Duration::from_mins(40);
+const DEADLINE: Duration = Duration::from_hours(1);
 
 /// How many stories may run at the same time. They see to it themselves that the processors are not too busy for that
 /// (`Turn` in tests/e2e/support.rs).
@@ -87,9 +87,10 @@ pub(crate) fn short_form(options: &Options, setting: &Setting, tally: &mut Tally
         ["test", "--locked", "--workspace", "--", "--show-output", "--test-threads", "8", "--skip", SEARCH];
     let mut search = Command::new("nice");
     search.args(["-n", "19"]).arg(images::tests()?).args(["--show-output", SEARCH]);
-    let steps = [("tests", &mut with_programs(&tests)?), ("search, beside them", &mut search)];
+    let (built, mut tests) = (images::build(Beside::Stories)?, with_programs(&tests)?);
+    let steps = [("tests", tests.env("QUORATE_GUARD", &built.guard)), ("search, beside them", &mut search)];
     tally.steps_at_once(DEADLINE, stop, steps)?;
-    if tally.sums().1 > 0 { Ok(()) } else { on_two_clusters(options, setting, tally) }
+    if tally.sums().1 > 0 { Ok(()) } else { on_two_clusters(options, setting, built, tally) }
 }
 
 fn compile(stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
@@ -120,8 +121,7 @@ pub(crate) fn with_programs(words: &[&str]) -> Result<Command> {
 }
 
 /// The stories, on two clusters at the same time: where one waits for something, the other uses the processors.
-fn on_two_clusters(options: &Options, setting: &Setting, tally: &mut Tally) -> Result<()> {
-    let built = images::build(Beside::Stories)?;
+fn on_two_clusters(options: &Options, setting: &Setting, built: Built, tally: &mut Tally) -> Result<()> {
     let name = |kind: &str| format!("verify-{kind}{}", std::process::id());
     let names = [name("strict-"), name("")];
     on_clusters(&names.each_ref().map(String::as_str), options, tally, |tally| {

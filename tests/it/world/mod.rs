@@ -51,6 +51,7 @@ pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The world begins soon after 1970, since no date matters in it.
 const BEGINNING: Millis = 100_000;
 
+#[expect(clippy::struct_excessive_bools, reason = "faults that do not depend on each other")]
 #[derive(Clone)]
 pub(crate) struct World {
     pub(crate) now: Millis,
