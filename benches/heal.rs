@@ -151,7 +151,7 @@ impl<'a> Patient<'a> {
         let namespaces: Api<Namespace> = Api::all(bench.client.clone());
         let object = json!({"metadata": {"name": patient.namespace}});
         namespaces.create(&PostParams::default(), &serde_json::from_value(object).unwrap()).await.unwrap();
-        // On three nodes a member that joins first shares one, and would be replaced again in the middle of another act.
+        // On three nodes a member that joins first shares one. No replacement that parts them may come into another act.
         patient.ask("EtcdCluster", "main", json!({"placement": {"spread": "None"}})).await;
         patient.well().await;
         patient.write("fill", size * 1024 / VALUES).await;

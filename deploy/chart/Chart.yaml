@@ -4,7 +4,7 @@ description: Runs etcd clusters on Kubernetes, without ever costing a quorum or 
 type: application
 version: 0.1.0
 appVersion: v0.1.0
-kubeVersion: ">=1.33.0-0"
+kubeVersion: ">=1.34.0-0"
 home: https://github.com/quorate/quorate
 sources:
   - https://github.com/quorate/quorate
