@@ -142,7 +142,7 @@ async fn controllers(config: &Config, context: &Arc<Context>) {
             control::<api::EtcdMirror>(&scope, context),
             control::<api::EtcdBackup>(&scope, context),
             control::<api::EtcdBackupSchedule>(&scope, context),
-            control_once_installed::<api::EtcdRestore>(&scope, context)
+            control::<api::EtcdRestore>(&scope, context)
         );
     };
     futures::future::join_all(scopes.into_iter().map(kinds)).await;
@@ -150,21 +150,21 @@ async fn controllers(config: &Config, context: &Arc<Context>) {
 
 /// Waits for the CRD of a kind and the right to list it, which an upgrade of the image alone does not bring. A watch would log its
 /// failure several times a second.
-async fn control_once_installed<K: Kind>(scope: &Scope, context: &Arc<Context>) {
+async fn installed<K: Kind>(scope: &Scope, context: &Arc<Context>) {
     let (objects, one) = (scope.api::<Seen<K>>(&context.client), ListParams::default().limit(1));
     let plural = K::plural(&());
     while let Err(error) = read(&plural, objects.list(&one)).await
         && (error.is_missing() || error.is_forbidden())
     {
-        tracing::warn!(error = %chain(&error), "apply the CRDs and roles of this release; other kinds work without");
-        tokio::time::sleep(Duration::from_secs(30)).await;
+        tracing::warn!(error = %chain(&error), "apply the CRDs and roles of this release, on Kubernetes 1.34 or newer; other kinds work without");
+        tokio::time::sleep(Duration::from_secs(10)).await;
     }
-    control::<K>(scope, context).await;
 }
 
 /// Runs the controller of one kind.
 async fn control<K: Kind>(scope: &Scope, context: &Arc<Context>) {
     context.metrics.introduce::<K::Sample>();
+    installed::<K>(scope, context).await;
     let namespace = scope.namespace().map(str::to_owned);
     K::watch(scope, &context.client)
         .run(
