@@ -18,14 +18,13 @@ use crate::api::backup::{BackupStatus, BackupStore, Drill, StartFrom};
 use crate::operator::cluster::desired::Desired;
 use crate::operator::cluster::manifests::restore;
 use crate::operator::cluster::manifests::trial::{trial, with_resources_of_member};
+use crate::operator::cluster::member_pod::STARTING;
 use crate::operator::cluster::plan::trial::failure;
 use crate::operator::installation::Installation;
 use crate::operator::manifest::is_controlled_by;
 use crate::operator::names;
 use crate::operator::snapshots::{gather, mark};
 
-/// The Pod may wait so long for a node or an image.
-const PATIENCE: SignedDuration = SignedDuration::from_mins(10);
 /// A test that has failed is repeated after this time, since there may be a newer backup.
 const AGAIN: SignedDuration = SignedDuration::from_hours(1);
 /// After this time a change is in the store.
@@ -69,8 +68,8 @@ pub(super) fn shown(drill: &DrillPod, now: Timestamp) -> Option<Drill> {
     let why = failure(pod);
     let unclear = || "its Pod has ended, and does not say why".to_owned();
     let why = if pod.ended() { Some(why.unwrap_or_else(unclear)) } else { why };
-    let is_over = pod.ended() || created + PATIENCE < now;
-    let time = ended.unwrap_or(created + PATIENCE).to_string();
+    let is_over = pod.ended() || created + STARTING < now;
+    let time = ended.unwrap_or(created + STARTING).to_string();
     why.filter(|_| is_over).map(|why| Drill { time, seconds: None, problem: Some(why) })
 }
 

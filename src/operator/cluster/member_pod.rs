@@ -19,8 +19,8 @@ use crate::operator::snapshots::words;
 /// after this time.
 const SCHEDULING: jiff::SignedDuration = jiff::SignedDuration::from_secs(4);
 
-/// Time in which a kubelet mounts a Pod's volumes and starts its first container. A volume that comes from a dead node takes 6 min.
-const MOUNTING: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
+/// Time in which a Pod gets its volumes and images, and its first container starts. A volume that comes from a dead node takes 6 min.
+pub(in crate::operator) const STARTING: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
 
 /// A container that has ended within this time may be in a restart loop: the kubelet waits at most 5 min between
 /// restarts.
@@ -151,7 +151,7 @@ impl MemberPod {
         let scheduled = condition("PodScheduled").and_then(|condition| condition.last_transition_time);
         let mut all = status.init_container_statuses.iter().flatten().chain(&containers);
         let is_stuck = etcd.is_some()
-            && scheduled.is_some_and(|since| now.duration_since(since.0) > MOUNTING)
+            && scheduled.is_some_and(|since| now.duration_since(since.0) > STARTING)
             && all.all(|container| !is_running(container) && last_end(container).is_none());
         Self {
             uid: pod.uid().unwrap_or_default(),
@@ -208,8 +208,8 @@ impl MemberPod {
                 .or_else(|| waiting(&containers)),
             stuck: is_stuck.then(|| {
                 format!(
-                    "no container of the Pod {name} has started in {} minutes, so it probably cannot mount a volume or a Secret (kubectl describe pod {name})",
-                    MOUNTING.as_mins(),
+                    "no container of the Pod {name} has started in {} minutes: it waits for a volume, a Secret or an image (kubectl describe pod {name})",
+                    STARTING.as_mins(),
                     name = pod.name_any()
                 )
             }),
