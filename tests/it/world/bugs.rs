@@ -18,7 +18,7 @@ use quorate::operator::manifest::name_of;
 use quorate::operator::names;
 use serde_json::{Value, json};
 
-use super::operator::Fault;
+use super::operator::{Fault, Moment};
 use super::search::{self, Theme};
 use super::story::{Act, tell};
 
@@ -804,7 +804,7 @@ fn restarts_after_a_write(_: &Desired, observed: &Observed) -> Plan {
 #[test]
 fn a_restart_is_called_off_if_another_member_fails_after_the_look() {
     for (meanwhile, restarts) in [(Act::Put, true), (Act::Stop("main-2".to_owned()), false)] {
-        let held = Act::Pass(0, Some(Fault::HoldBefore("PATCH Pod")));
+        let held = Act::Pass(0, Some(Fault::Hold(Moment::Named("PATCH Pod"))));
         let acts = [Act::Create(3, "3.6", false), Act::Settle, held, meanwhile, Act::GoOn(0)];
         let report = tell(&acts, restarts_after_a_write);
         let journal = report.journal.join("\n");

@@ -284,9 +284,14 @@ fn restarts(world: &mut World, request: &Request, truth: &Truth) {
         world.violate("I-2 restraint", &format!("restarts {name}, whose spec has not changed"));
     } else if truth.alive.len() < truth.voters.len() && !recently_silent(world, truth) {
         world.violate("I-1 quorum", &format!("restarts {name} while another member is down"));
-    } else if truth.leader == Some(status.member) && truth.voters.len() > 1 && !world.stale {
+    } else if is_known_leader(world, truth, status.member) && truth.voters.len() > 1 {
         world.violate("I-8 leader", &format!("restarts the leader {name}"));
     }
+}
+
+/// Whether this member leads, and the operator can know it: a delayed pass has only the members' last answers.
+fn is_known_leader(world: &World, truth: &Truth, id: MemberId) -> bool {
+    truth.leader == Some(id) && (!world.stale || world.named_leaders.contains(&id))
 }
 
 /// Whether a user or a repair has requested the replacement of this member on the same volume. If the replacement was taken
@@ -389,7 +394,7 @@ pub(crate) fn before_call(world: &mut World, truth: Option<&Truth>, call: &Call)
     let Some(truth) = truth else { return };
     match call {
         Call::Remove(id) if truth.voters.contains_key(id) => {
-            if truth.leader == Some(*id) {
+            if is_known_leader(world, truth, *id) {
                 world.violate("I-8 leader", "removes the leader");
             }
             if lacks_only_room(world, truth, *id) {

@@ -42,6 +42,7 @@ use apiserver::{Apiserver, Key, uid_of};
 use etcd::{Etcd, Millis};
 use invariants::Witness;
 use kubelet::{Container, Disk};
+use quorate::etcd::MemberId;
 use serde_json::{Value, json};
 
 pub(crate) const NAMESPACE: &str = "test";
@@ -65,6 +66,8 @@ pub(crate) struct World {
     pub(crate) containers: BTreeMap<String, Container>,
     /// Whether time has passed during the current pass, so that it acts on outdated observations.
     pub(crate) stale: bool,
+    /// The leaders that members with quorum named when the current pass asked them last.
+    pub(crate) named_leaders: BTreeSet<MemberId>,
     /// The disruption controller's last count.
     pub(crate) counted: disruption::Counted,
     /// Nodes that are being drained.
@@ -124,6 +127,7 @@ impl World {
             disks: BTreeMap::new(),
             containers: BTreeMap::new(),
             stale: false,
+            named_leaders: BTreeSet::new(),
             counted: disruption::Counted::default(),
             drained: BTreeSet::new(),
             evicted: BTreeMap::new(),

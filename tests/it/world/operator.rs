@@ -33,30 +33,33 @@ use super::apiserver::{Request, failure, name_of, text, uid_of};
 use super::etcd::{self, Error, Millis};
 use super::{CLUSTER, NAMESPACE, World, disruption, invariants, kubelet};
 
-/// What goes wrong in a pass. The search counts requests and writes, from 1. Scenarios name a moment: the beginning of a request as
-/// it stands in the journal, or of several with ", then " between them.
+/// What goes wrong in a pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// The n-th request is held until the story lets it go on: what the pass has read before is outdated by then.
-    Hold(usize),
-    HoldBefore(&'static str),
-    /// The operator crashes right after the n-th write was done.
-    Crash(usize),
-    CrashAfter(&'static str),
-    /// The n-th write is done, but its answer is lost.
-    Lose(usize),
-    LoseReplyTo(&'static str),
+    /// A request is held until the story lets it go on: what the pass has read before is outdated by then.
+    Hold(Moment),
+    /// The operator crashes right after a write was done.
+    Crash(Moment),
+    /// A write is done, but its answer is lost.
+    Lose(Moment),
     /// The n-th request is answered with this HTTP status and changes nothing.
     Fail(usize, u16),
 }
 
+/// Where a pass meets its fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Moment {
+    /// For the search: the n-th request that can meet the fault, from 1.
+    Counted(usize),
+    /// For scenarios: the beginning of a request as it stands in the journal, or of several with ", then " between them.
+    Named(&'static str),
+}
+
 impl Fault {
-    fn moment(self) -> Option<std::str::Split<'static, &'static str>> {
+    fn moment(self) -> Moment {
         match self {
-            Self::HoldBefore(moment) | Self::CrashAfter(moment) | Self::LoseReplyTo(moment) => {
-                Some(moment.split(", then "))
-            }
-            Self::Hold(_) | Self::Crash(_) | Self::Lose(_) | Self::Fail(..) => None,
+            Self::Hold(moment) | Self::Crash(moment) | Self::Lose(moment) => moment,
+            Self::Fail(at, _) => Moment::Counted(at),
         }
     }
 }
@@ -78,7 +81,21 @@ struct Orders {
 
 impl Orders {
     fn awaited(&self) -> Option<&'static str> {
-        self.fault?.moment()?.nth(self.met)
+        let Moment::Named(requests) = self.fault?.moment() else { return None };
+        requests.split(", then ").nth(self.met)
+    }
+
+    /// Counts a request, and returns the fault if this is its moment.
+    fn count(&mut self, is_write: bool, what: impl Fn() -> String) -> Option<Fault> {
+        self.requests += 1;
+        self.writes += usize::from(is_write);
+        let is_awaited = self.awaited().is_some_and(|begins| what().starts_with(begins));
+        self.met += usize::from(is_awaited);
+        self.fault.filter(|fault| match (fault, fault.moment()) {
+            (_, Moment::Named(_)) => is_awaited && self.awaited().is_none(),
+            (Fault::Crash(_) | Fault::Lose(_), Moment::Counted(at)) => is_write && at == self.writes,
+            (Fault::Hold(_) | Fault::Fail(..), Moment::Counted(at)) => at == self.requests,
+        })
     }
 }
 
@@ -111,35 +128,24 @@ struct Ruling {
 
 impl Gate {
     async fn enter(&self, is_write: bool, what: impl Fn() -> String) -> Ruling {
-        let (fault, requests, writes, is_moment) = {
-            let mut orders = lock(&self.orders);
-            orders.requests += 1;
-            orders.writes += usize::from(is_write);
-            let is_awaited = orders.awaited().is_some_and(|begins| what().starts_with(begins));
-            orders.met += usize::from(is_awaited);
-            (orders.fault, orders.requests, orders.writes, is_awaited && orders.awaited().is_none())
-        };
+        let fault = lock(&self.orders).count(is_write, &what);
         let sent = lock(&self.world).now;
-        let held = fault == Some(Fault::Hold(requests))
-            || (is_moment && matches!(fault, Some(Fault::HoldBefore(_))));
+        let held = matches!(fault, Some(Fault::Hold(_)));
         if held {
             lock(&self.world).note(&format!("held before: {}", what()));
+            // The other operator may ask the members meanwhile.
+            let leaders = lock(&self.world).named_leaders.clone();
             self.signals.send(Signal::Held).unwrap();
             self.released.notified().await;
+            lock(&self.world).named_leaders = leaders;
         }
         disruption::drain(&mut lock(&self.world));
-        let code = match fault {
-            Some(Fault::Fail(at, code)) if at == requests => Some(code),
-            _ => None,
-        };
         Ruling {
             held: lock(&self.world).now - sent,
             late: held,
-            code,
-            crash: (is_write && fault == Some(Fault::Crash(writes)))
-                || (is_moment && matches!(fault, Some(Fault::CrashAfter(_)))),
-            lose: (is_write && fault == Some(Fault::Lose(writes)))
-                || (is_moment && matches!(fault, Some(Fault::LoseReplyTo(_)))),
+            code: if let Some(Fault::Fail(_, code)) = fault { Some(code) } else { None },
+            crash: matches!(fault, Some(Fault::Crash(_))),
+            lose: matches!(fault, Some(Fault::Lose(_))),
         }
     }
 
@@ -454,7 +460,9 @@ impl Members for Way {
                 waits |= !reads && process(&world, &address).is_ok();
                 (name, answer)
             };
-            let answers = members.into_iter().map(answer).collect();
+            let answers: Survey = members.into_iter().map(answer).collect();
+            let serving = answers.values().flatten().filter(|answer| answer.quorum.is_some());
+            world.named_leaders = serving.filter_map(|answer| answer.leader).collect();
             if waits && world.unanswered > 0 {
                 world.stale = true;
                 let millis = world.unanswered;

@@ -7,7 +7,7 @@ use quorate::operator::cluster::judge::judged;
 use serde_json::json;
 
 use super::apiserver::{text, uid_of};
-use super::operator::{Fault, Operator, lock};
+use super::operator::{Fault, Moment, Operator, lock};
 use super::story::{Act, formed, spec, tell_from};
 use super::{World, kubelet};
 
@@ -52,7 +52,8 @@ fn a_restore_ends_wherever_the_operator_crashes() {
         let all = writes(begin, passes);
         assert!(all.len() > 3, "{all:?}");
         for (pass, write) in all {
-            let crash = [Act::Work(pass), Act::Pass(0, Some(Fault::Crash(write))), Act::Wait(1000)];
+            let crash =
+                [Act::Work(pass), Act::Pass(0, Some(Fault::Crash(Moment::Counted(write)))), Act::Wait(1000)];
             let (mut end, journal) = after(begin, &[&crash[..], rest, &[Act::Settle]].concat());
             assert!(journal.lines().any(|line| line.ends_with("A crashes")), "no crash:\n{journal}");
             assert_ne!(cluster_id(&end), cluster_id(&stopping), "{journal}");

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::apiserver::policy::Policy;
 use super::apiserver::{name_of, text};
-use super::operator::{Fault, Operator, Shared, lock};
+use super::operator::{Fault, Moment, Operator, Shared, lock};
 use super::story::{formed, key, spec};
 use super::{CLUSTER, World, invariants, kubelet, rest};
 
@@ -66,7 +66,7 @@ impl Story {
             let (operator, before) = (&mut self.operators[0], lock(&self.world).api.version());
             // Events come before the status, so an operator that always died at its first write would never get further.
             for write in 1..20 {
-                let fault = crashes.then_some(Fault::Crash(write));
+                let fault = crashes.then_some(Fault::Crash(Moment::Counted(write)));
                 if round % 2 == 0 {
                     operator.passes_over::<EtcdRestore>(NAME, fault).await;
                 } else {
@@ -214,7 +214,7 @@ fn the_delayed_order_of_a_deleted_restore_stops_no_member() {
     tell(async |story| {
         story.until(true, |world| phase(world) == "Stopping").await;
         story.operators[1]
-            .passes_over::<EtcdRestore>(NAME, Some(Fault::HoldBefore("PATCH EtcdCluster")))
+            .passes_over::<EtcdRestore>(NAME, Some(Fault::Hold(Moment::Named("PATCH EtcdCluster"))))
             .await;
         assert!(story.operators[1].is_held());
         story.delete();

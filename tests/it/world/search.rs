@@ -11,7 +11,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::apiserver::policy::Policy;
-use super::operator::{Fault, lock};
+use super::operator::{Fault, Moment, lock};
 use super::story::{Act, LEVELS, MEMORY, OWNERS, Report, STRATEGIES, VERSIONS, VOLUMES, tell};
 use crate::seeds;
 
@@ -201,9 +201,9 @@ fn any_stranger(random: &mut StdRng) -> Act {
 fn any_pass(random: &mut StdRng) -> Act {
     let at = random.random_range(1..14);
     let fault = match random.random_range(0..10) {
-        0 | 1 => Some(Fault::Hold(random.random_range(1..40))),
-        2 | 3 => Some(Fault::Crash(at)),
-        4 => Some(Fault::Lose(at)),
+        0 | 1 => Some(Fault::Hold(Moment::Counted(random.random_range(1..40)))),
+        2 | 3 => Some(Fault::Crash(Moment::Counted(at))),
+        4 => Some(Fault::Lose(Moment::Counted(at))),
         5 => Some(Fault::Fail(random.random_range(1..30), *[404, 409, 429, 500].choose(random).unwrap())),
         _ => None,
     };

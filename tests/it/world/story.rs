@@ -13,6 +13,7 @@ use super::apiserver::policy::Policy;
 use super::apiserver::{Key, identity, text};
 use super::invariants::{self, Truth};
 use super::kubelet::Disk;
+use super::operator::Moment::{Counted, Named};
 use super::operator::{Fault, Operator, Shared, lock};
 use super::rest::settle;
 use super::{CLUSTER, HOSTNAME, NAMESPACE, World, disruption, etcd, kubelet, strangers};
@@ -186,12 +187,12 @@ impl fmt::Display for Act {
                 write!(formatter, "pass {}", OPERATORS[*operator])?;
                 match fault {
                     None => Ok(()),
-                    Some(Fault::Hold(at)) => write!(formatter, " held before request {at}"),
-                    Some(Fault::HoldBefore(moment)) => write!(formatter, " held before {moment}"),
-                    Some(Fault::Crash(at)) => write!(formatter, " crashes after write {at}"),
-                    Some(Fault::CrashAfter(moment)) => write!(formatter, " crashes after {moment}"),
-                    Some(Fault::LoseReplyTo(moment)) => write!(formatter, " loses reply to {moment}"),
-                    Some(Fault::Lose(at)) => write!(formatter, " loses reply {at}"),
+                    Some(Fault::Hold(Counted(at))) => write!(formatter, " held before request {at}"),
+                    Some(Fault::Hold(Named(moment))) => write!(formatter, " held before {moment}"),
+                    Some(Fault::Crash(Counted(at))) => write!(formatter, " crashes after write {at}"),
+                    Some(Fault::Crash(Named(moment))) => write!(formatter, " crashes after {moment}"),
+                    Some(Fault::Lose(Counted(at))) => write!(formatter, " loses reply to write {at}"),
+                    Some(Fault::Lose(Named(moment))) => write!(formatter, " loses reply to {moment}"),
                     Some(Fault::Fail(at, code)) => write!(formatter, " fails at request {at} with {code}"),
                 }
             }
@@ -260,7 +261,10 @@ impl Act {
         let number = |at: usize| words.get(at)?.trim_end_matches("ms").parse::<usize>().ok();
         let operator = |at: usize| OPERATORS.iter().position(|name| words.get(at) == Some(name));
         let own = |at: usize| words.get(at).map(|word| (*word).to_owned());
-        let moment = |at: usize| Some(&*words.get(at..)?.join(" ").leak());
+        let moment = |at: usize| match *words.get(at)? {
+            "request" | "write" => number(at + 1).map(Counted),
+            _ => Some(Named(words[at..].join(" ").leak())),
+        };
         let one_of =
             |at: usize, all: &[&'static str]| all.iter().find(|known| words.get(at) == Some(known)).copied();
         Some(match *words.first()? {
@@ -291,12 +295,9 @@ impl Act {
                 operator(1)?,
                 match words.get(2).copied() {
                     None => None,
-                    Some("held") if words.get(4) == Some(&"request") => Some(Fault::Hold(number(5)?)),
-                    Some("held") => Some(Fault::HoldBefore(moment(4)?)),
-                    Some("crashes") if words.get(4) == Some(&"write") => Some(Fault::Crash(number(5)?)),
-                    Some("crashes") => Some(Fault::CrashAfter(moment(4)?)),
-                    Some("loses") if words.get(4) == Some(&"to") => Some(Fault::LoseReplyTo(moment(5)?)),
-                    Some("loses") => Some(Fault::Lose(number(4)?)),
+                    Some("held") => Some(Fault::Hold(moment(4)?)),
+                    Some("crashes") => Some(Fault::Crash(moment(4)?)),
+                    Some("loses") => Some(Fault::Lose(moment(5)?)),
                     Some("fails") => Some(Fault::Fail(number(5)?, u16::try_from(number(7)?).ok()?)),
                     Some(_) => return None,
                 },

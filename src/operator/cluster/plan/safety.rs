@@ -135,9 +135,10 @@ pub(in super::super) fn same_pods(
     require(observed.pods.iter().filter(|(_, pod)| !pod.deleting).all(stays), Stays::PodDeleted)
 }
 
-/// Checks that members answer as in the observation, learners included: a change of the member list depends on each.
+/// Checks that members answer as in the observation, learners included: a change of the member list depends on each. Those
+/// with quorum must name the same leader, or else the step may hit the new one (I-8).
 pub(in super::super) fn same_answers(observed: &Observed, now: &Survey) -> Result<(), Stays> {
-    let what = |answer: &Answer| (answer.member_id, answer.quorum.is_some());
+    let what = |answer: &Answer| (answer.member_id, answer.quorum.is_some().then_some(answer.leader));
     let same = now.iter().all(|(name, answer)| {
         let before = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
         before.map(what) == answer.as_ref().ok().map(what)
