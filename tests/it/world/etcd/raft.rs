@@ -103,6 +103,8 @@ impl Etcd {
     /// not depose the leader. In a leadership transfer there is no pre-vote, and voters grant their vote even while
     /// they hear from a leader.
     pub(super) fn campaign(&mut self, index: usize, transfer: bool) {
+        // As `becomePreCandidate`. A member that kept its leader would refuse the votes of others after each of its own tries.
+        self.processes[index].lead = None;
         if !transfer && !self.asks_for_votes(index, true, false) {
             return;
         }
@@ -110,7 +112,7 @@ impl Etcd {
         let data = &mut self.processes[index].data;
         let member = data.member;
         (data.term, data.vote) = (data.term + 1, Some(member));
-        (self.processes[index].lead, self.processes[index].leads) = (None, None);
+        self.processes[index].leads = None;
         if self.asks_for_votes(index, false, transfer) {
             self.lead(index);
         }
