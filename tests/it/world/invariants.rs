@@ -692,6 +692,15 @@ pub(crate) fn data_are_given_up(world: &mut World) {
     world.witness.given_up = Some((std::mem::take(&mut world.acknowledged), served));
 }
 
+/// A Pod that the operator may not delete goes on trying to fetch its backup, also one that a user has taken back.
+pub(crate) fn deletion_is_refused(world: &mut World, name: &str) {
+    let restores = world.api.get("Pod", name).is_some_and(kubelet::starts_from_backup);
+    let is_recorded = world.cluster().is_some_and(|cluster| !cluster["status"]["clusterID"].is_null());
+    if restores && !is_recorded && world.witness.given_up.is_none() {
+        data_are_given_up(world);
+    }
+}
+
 /// A user has taken the backup back. Unless a member has started from it, nothing of the former data may be lost.
 pub(crate) fn data_are_taken_back(world: &mut World) {
     let Some((cluster, uid)) = world.cluster().map(|cluster| (cluster.clone(), identity(cluster).1)) else {

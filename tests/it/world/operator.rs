@@ -375,6 +375,9 @@ fn remember(world: &mut World, request: &Request, code: u16, answer: &str) {
     if code == 403 || code == 422 {
         let (answer, what): (Value, String) = (serde_json::from_str(answer).unwrap(), what());
         world.note(&format!("{what}: refused"));
+        if (request.verb(), request.kind) == ("delete", "Pod") {
+            invariants::deletion_is_refused(world, &request.object());
+        }
         let object = (request.kind, request.object());
         world.refused.insert(what, (object, text(&answer, "/message").unwrap_or_default()));
     }
