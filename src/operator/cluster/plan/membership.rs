@@ -135,39 +135,35 @@ fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
     }
     new_volumes(roster.look, joiners, plan);
     let limit = learners_at_once(roster);
-    let new: Vec<String> = joiners
+    let new: Vec<&str> = joiners
         .names
         .iter()
         .filter(|name| roster.member(name).is_none())
         .filter(|name| observed.volumes.get(*name).is_some_and(|volume| volume.identity.is_none()))
-        .map(|name| desired.peer_url(name))
+        .map(String::as_str)
         .take(limit.saturating_sub(roster.learners.len()))
         .collect();
     // Two members are added together, so that the Pod of the first one knows the second one.
     let pair_is_known = joiners.lacking == 0 || limit == 1;
     if !new.is_empty() && pair_is_known {
-        let calls = new.into_iter().map(Call::AddLearner).collect();
-        change(
-            roster,
-            plan,
-            calls,
-            format!(
-                "{voters} of {} voters: {} join as learners",
-                desired.replicas,
-                joiners.names.join(" and ")
-            ),
-        );
+        let calls = new.iter().map(|name| Call::AddLearner(desired.peer_url(name))).collect();
+        let join = if new.len() == 1 { "joins as a learner" } else { "join as learners" };
+        let why = format!("{voters} of {} voters: {} {join}", desired.replicas, new.join(" and "));
+        change(roster, plan, calls, why);
         return;
     }
     let ready = ready_to_vote(roster, joiners);
     if !ready.is_empty() && is_marked(roster) && is_counted(roster, &ready) && budget::is_in_force(roster) {
-        let calls = ready.into_iter().map(Call::Promote).collect();
-        change(
-            roster,
-            plan,
-            calls,
-            format!("{} have the data and become voters", joiners.names.join(" and ")),
-        );
+        let promoted = roster.learners.iter().filter(|learner| ready.contains(&learner.id));
+        let mut names: Vec<&str> = promoted.map(|learner| learner.name.as_str()).collect();
+        names.sort_unstable();
+        let vote = if names.len() == 1 {
+            "has the data and becomes a voter"
+        } else {
+            "have the data and become voters"
+        };
+        let why = format!("{} {vote}", names.join(" and "));
+        change(roster, plan, ready.into_iter().map(Call::Promote).collect(), why);
         return;
     }
     if let Some(silent) = roster.learners.iter().find(|member| is_silent(observed, member)) {
