@@ -16,7 +16,7 @@ use quorate_guard::wal::{HardState, Position, Summary};
 use serde_json::{Value, json};
 
 use super::apiserver::policy::mounts_an_image;
-use super::apiserver::{Key, identity, text};
+use super::apiserver::{Key, identity, text, uid_of};
 use super::etcd::{self, Millis, Start};
 use super::{NAMESPACE, World, disruption, invariants};
 
@@ -64,9 +64,9 @@ pub(crate) struct Container {
     wiped: Option<u32>,
     address: String,
     claim: String,
-    /// The last report: whether the node is up, whether the Pod is ready, whether etcd runs, and the number of
-    /// restarts.
-    told: Option<(bool, bool, bool, u32)>,
+    /// The last report: whether the node is up, whether the Pod is ready, whether etcd runs, the number of
+    /// restarts, and whether images can be mounted.
+    told: Option<(bool, bool, bool, u32, bool)>,
 }
 
 /// Lets this much time pass, in ticks.
@@ -228,6 +228,14 @@ pub(super) fn starts_from_backup(pod: &Value) -> bool {
     pod["metadata"]["annotations"][names::START_FROM].is_string()
 }
 
+/// Whether a member's Pod cannot fetch its backup. An init container that has succeeded does not run again.
+fn lacks_backup(world: &World, pod: &Value) -> bool {
+    let has_begun = |container: &Container| container.started || container.restarts > 0;
+    world.backup_is_lost
+        && starts_from_backup(pod)
+        && !world.containers.get(uid_of(pod)).is_some_and(has_begun)
+}
+
 /// The container that brings the backup, after it has failed.
 fn lost_backup(at: &str) -> Value {
     json!({
@@ -346,7 +354,7 @@ fn run(world: &mut World, name: &str, uid: &str) {
     } else if now >= container.not_before
         && let Some(pod) = world.api.get("Pod", name).cloned()
         && (world.mounts_images || !mounts_an_image(&pod))
-        && !(world.backup_is_lost && starts_from_backup(&pod))
+        && !lacks_backup(world, &pod)
         && text(&pod, "/spec/containers/0/image").is_none_or(|image| !image.contains("nowhere"))
     {
         start(world, uid, &pod);
@@ -499,7 +507,7 @@ fn tell(world: &mut World, name: &str, uid: &str) {
     let Some((_, up)) = node_of(world, name) else { return unscheduled(world, name) };
     let Some(container) = world.containers.get_mut(uid) else { return };
     let ready = up && container.runs && world.etcd.status(uid).is_ok_and(|status| status.leader.is_some());
-    let told = Some((up, ready, container.runs, container.restarts));
+    let told = Some((up, ready, container.runs, container.restarts, world.mounts_images || !up));
     if container.told == told {
         return;
     }
@@ -524,7 +532,7 @@ fn tell(world: &mut World, name: &str, uid: &str) {
     });
     let word = |yes: bool| if yes { "True" } else { "False" };
     let now = world.clock();
-    let lacks = world.backup_is_lost && world.api.get("Pod", name).is_some_and(starts_from_backup);
+    let lacks = world.api.get("Pod", name).is_some_and(|pod| lacks_backup(world, pod));
     let before_etcd = if lacks { json!([lost_backup(&now)]) } else { json!([]) };
     // What a node reported of its containers before it died stays in the status.
     let before = world.api.get("Pod", name).map(|pod| pod["status"]["containerStatuses"][0]["ready"] == true);
