@@ -58,6 +58,9 @@ pub const SETTINGS: &str = "quorate.dev/settings";
 /// Annotation on a member's Pod: the `spec.resources` that it has, as JSON. Without it a member restarts for an edit of
 /// them.
 pub const RESOURCES: &str = "quorate.dev/resources";
+/// Annotation on a member's Pod while its resources are changed: its `metadata.generation` before that. One request cannot change
+/// both the resources and [`RESOURCES`], so after a crash between the two only a higher generation shows that they differ.
+pub const RESIZE_AFTER: &str = "quorate.dev/resize-after";
 /// Annotation on the Pod of a new cluster's first member: hash of `spec.startFrom`.
 pub const START_FROM: &str = "quorate.dev/start-from";
 /// Annotation on a member's Pod: a user requests a restart of the member. The value does not matter.

@@ -178,9 +178,9 @@ async fn ensure(
             let work = merge(context, desired, "Pod", pod, &patch);
             attempt(context, desired, &mut applied, subject, work).await?;
         }
-        Ensure::Resize { pod, resources, annotations } => {
+        Ensure::Resize { pod, after, resources, annotations } => {
             let subject = Subject { part: "/resize", ..Subject::of("Pod", &pod.name) };
-            let work = resize(context, desired, pod, resources, annotations);
+            let work = resize(context, desired, pod, *after, resources, annotations);
             attempt(context, desired, &mut applied, subject, work).await?;
         }
         // No member serves while a backup is tried, so that does not wait for the roll-outs of other clusters.
@@ -485,29 +485,41 @@ async fn restart(context: &Context, desired: &Desired, premise: &Premise) -> Res
     }
 }
 
-/// Changes the resources of a running member. Where Kubernetes cannot do that (before 1.33, or if the Pod's QoS class would
-/// change), the Pod loses the annotation for it, and so the member restarts. A node or quota without room is no reason for a
-/// restart, because the new Pod might not run either.
+/// Changes the resources of a running member. Where Kubernetes cannot do that, such as for another QoS class, the Pod loses the
+/// annotation for it, and so the member restarts. A node or quota without room is no reason for a restart, because the new Pod
+/// might not run either.
 async fn resize(
     context: &Context,
     desired: &Desired,
     pod: &Premise,
+    after: Option<i64>,
     resources: &Value,
     annotations: &Value,
 ) -> Result<Done, ApplyError> {
-    let patch = json!({
-        "metadata": {"resourceVersion": pod.resource_version},
-        "spec": {"containers": [{"name": "etcd", "resources": resources}]},
-    });
     let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
-    let api = api(context, &desired.namespace, "Pod");
-    let patch = Patch::Strategic(patch);
+    let (api, what) = (api(context, &desired.namespace, "Pod"), format!("Pod {}", pod.name));
+    let mut version = pod.resource_version.clone();
+    if let Some(generation) = after {
+        let mark = json!({names::RESIZE_AFTER: generation.to_string()});
+        let patch = Patch::Merge(json!({"metadata": {"resourceVersion": version, "annotations": mark}}));
+        let marked =
+            write(context, "change", what.clone(), api.patch(&pod.name, &parameters, &patch)).await?;
+        version = marked.metadata.resource_version.unwrap_or(version);
+    }
+    let patch = Patch::Strategic(json!({
+        "metadata": {"resourceVersion": version},
+        "spec": {"containers": [{"name": "etcd", "resources": resources}]},
+    }));
     let request = api.patch_subresource("resize", &pod.name, &parameters, &patch);
-    let annotations = match write(context, "resize", format!("Pod {}", pod.name), request).await {
+    let annotations = match write(context, "resize", what, request).await {
         Ok(_) => annotations.clone(),
         Err(error) if error.is_impossible() => {
             tracing::info!(error = %chain(&error), "the member restarts for its new resources");
-            json!({names::RESOURCES: null})
+            match after {
+                Some(_) => json!({names::RESOURCES: null, names::RESIZE_AFTER: null}),
+                // The mark of an earlier change stays true.
+                None => json!({names::RESOURCES: null}),
+            }
         }
         Err(error) => return Err(error),
     };

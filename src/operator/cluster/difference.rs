@@ -44,7 +44,7 @@ impl Difference {
             Some(has) => has == wanted,
             None => was_made_from(desired, pod),
         };
-        if runs_wanted {
+        if runs_wanted && pod.unrecorded.is_none() {
             (pod.template.as_deref() != Some(&template_hash(desired))).then_some(Self::AtNextRestart)
         } else if marked.is_none_or(|has| has.strip_prefix(BEFORE) == Some(&wanted)) {
             Some(Self::EditedBefore)
@@ -72,6 +72,7 @@ pub fn marks_of_resources(desired: &Desired, pod: &MemberPod) -> Value {
         names::SETTINGS: hash(desired),
         names::RESOURCES: json!(desired.spec.resources).to_string(),
         names::TEMPLATE: template,
+        names::RESIZE_AFTER: null,
     })
 }
 

@@ -38,6 +38,7 @@ const OUT_OF_MEMORY: &str = "OOMKilled";
 pub struct MemberPod {
     pub uid: String,
     pub resource_version: String,
+    pub generation: i64,
     /// UID of its controller, normally the EtcdCluster.
     pub owner_uid: Option<String>,
     /// `Pending`, `Running`, `Succeeded`, `Failed` or `Unknown`.
@@ -60,6 +61,8 @@ pub struct MemberPod {
     pub settings: Option<String>,
     /// The `spec.resources` that the Pod has ([`names::RESOURCES`]), if they can be changed without a restart.
     pub resources: Option<ResourceRequirements>,
+    /// The resources of its etcd container, if they were changed and `resources` does not say so yet ([`names::RESIZE_AFTER`]).
+    pub unrecorded: Option<ResourceRequirements>,
     /// What its etcd container requests of a node.
     pub requests: BTreeMap<String, Quantity>,
     /// Why the kubelet has not applied changed resources yet.
@@ -156,6 +159,7 @@ impl MemberPod {
         Self {
             uid: pod.uid().unwrap_or_default(),
             resource_version: pod.resource_version().unwrap_or_default(),
+            generation: pod.metadata.generation.unwrap_or_default(),
             owner_uid: pod
                 .owner_references()
                 .iter()
@@ -175,6 +179,7 @@ impl MemberPod {
                 .annotations()
                 .get(names::RESOURCES)
                 .and_then(|resources| serde_json::from_str(resources).ok()),
+            unrecorded: unrecorded(pod),
             requests: etcd_of(pod)
                 .and_then(|etcd| etcd.resources.as_ref()?.requests.clone())
                 .unwrap_or_default(),
@@ -372,6 +377,12 @@ fn initial_cluster(pod: &Pod) -> BTreeSet<String> {
 fn lacks_backup(container: &ContainerStatus) -> Option<String> {
     let end = last_end(container).filter(|end| container.name == CONTAINER && end.exit_code != 0)?;
     Some(words(end.message.as_deref().unwrap_or_default()))
+}
+
+fn unrecorded(pod: &Pod) -> Option<ResourceRequirements> {
+    let before: i64 = pod.annotations().get(names::RESIZE_AFTER)?.parse().ok()?;
+    let etcd = etcd_of(pod).filter(|_| pod.metadata.generation > Some(before))?;
+    Some(etcd.resources.clone().unwrap_or_default())
 }
 
 fn is_running(container: &ContainerStatus) -> bool {

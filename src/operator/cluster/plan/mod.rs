@@ -112,6 +112,8 @@ pub enum Ensure {
     /// Gives a running Pod the resources of the spec.
     Resize {
         pod: Premise,
+        /// The value of [`crate::operator::names::RESIZE_AFTER`] to set first, unless it marks an earlier change.
+        after: Option<i64>,
         /// Resources of its etcd container.
         resources: Value,
         /// Annotations of the Pod after that.

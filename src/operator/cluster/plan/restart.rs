@@ -68,9 +68,11 @@ fn resize(roster: &Roster, due: &[(&Member, Cause)]) -> Option<Ensure> {
         return None;
     }
     let pod = member.pod?;
+    let has = pod.unrecorded.as_ref().or(pod.resources.as_ref());
     Some(Ensure::Resize {
         pod: pod.premise(&member.name, String::new()),
-        resources: changed(&json!(pod.resources), &json!(desired.spec.resources)),
+        after: pod.unrecorded.is_none().then_some(pod.generation),
+        resources: changed(&json!(has), &json!(desired.spec.resources)),
         annotations: marks_of_resources(desired, pod),
     })
 }
