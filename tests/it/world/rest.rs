@@ -194,7 +194,9 @@ fn complaint(world: &World) -> Option<String> {
     if text(cluster, "/status/summary").as_deref() == Some("Healthy") {
         return Some(format!("it says Healthy: {why}; {what} was refused"));
     }
-    let is_told = world.refused.values().any(|(_, words)| told.contains(words));
+    // The status has the words of three obstacles, and counts the others.
+    let is_counted = told.contains("Other refused writes: ");
+    let is_told = is_counted || world.refused.values().any(|(_, words)| told.contains(words));
     (!is_told).then(|| format!("the status does not say that {what} was refused: {why}"))
 }
 
