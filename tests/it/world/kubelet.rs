@@ -57,7 +57,7 @@ pub(crate) struct Container {
     restarts: u32,
     not_before: Millis,
     last_words: Option<(Value, String)>,
-    mark: Option<Mark>,
+    pub(super) mark: Option<Mark>,
     /// Whether etcd last ended because its node died.
     pub(crate) cut_off: bool,
     /// The incarnation for which this Pod has put the old data aside.

@@ -465,7 +465,10 @@ impl Members for Way {
             };
             let answers: Survey = members.into_iter().map(answer).collect();
             let serving = answers.values().flatten().filter(|answer| answer.quorum.is_some());
-            world.named_leaders = serving.filter_map(|answer| answer.leader).collect();
+            world.named_leaders = serving.clone().filter_map(|answer| answer.leader).collect();
+            world
+                .proven
+                .extend(serving.map(|answer| (answer.member_id, (answer.raft_term, answer.applied_index))));
             if waits && world.unanswered > 0 {
                 world.stale = true;
                 let millis = world.unanswered;

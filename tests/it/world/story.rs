@@ -10,7 +10,7 @@ use quorate::operator::names;
 use serde_json::{Value, json};
 
 use super::apiserver::policy::Policy;
-use super::apiserver::{Key, identity, text};
+use super::apiserver::{Key, identity, text, uid_of};
 use super::invariants::{self, Truth};
 use super::kubelet::Disk;
 use super::operator::Moment::{Counted, Named};
@@ -553,7 +553,7 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         Act::Damage(member) => harm(world, member, |disk, _| disk.damaged = disk.data.data.is_some()),
         // When a node dies, the guard's last mark is some seconds old. If the volume is then rolled back to a later state,
         // no check can detect it, so that is not tried.
-        Act::RollBack(member) if was_cut_off(world, member) => {}
+        Act::RollBack(member) if was_cut_off(world, member) || has_no_witness(world, member) => {}
         Act::RollBack(member) => harm(world, member, |disk, saved| {
             if let Some(saved) = saved {
                 let format = disk.data.data.as_ref().map(|data| data.format);
@@ -725,6 +725,19 @@ fn is_deleted(world: &World, member: &str) -> bool {
 fn was_cut_off(world: &World, member: &str) -> bool {
     let container = world.pod(member).and_then(|(_, uid)| world.containers.get(&uid));
     container.is_some_and(|container| container.cut_off)
+}
+
+/// Whether the guard's mark has gone with its Pod, and the copy has all that the member has proven to an operator.
+fn has_no_witness(world: &World, member: &str) -> bool {
+    let container = world.pod(member).and_then(|(_, uid)| world.containers.get(&uid));
+    let is_marked = container.is_some_and(|container| container.runs || container.mark.is_some());
+    let claim = world.api.get("PersistentVolumeClaim", member);
+    let copy = claim.and_then(|claim| world.saved.get(uid_of(claim))?.data.data.as_deref());
+    let has_all = |copy: &etcd::Data| {
+        let end = (copy.log.last_term(), copy.log.last());
+        world.proven.get(&copy.member).is_none_or(|proven| end >= *proven)
+    };
+    (!is_marked || is_deleted(world, member)) && copy.is_some_and(has_all)
 }
 
 /// Saves a copy of a member's volume.
