@@ -250,7 +250,9 @@ async fn a_quiet_prefix_keeps_its_place_during_the_writes_of_others() {
         |key| key.starts_with(PREFIX.as_bytes()),
     );
     println!("measured: {verdict:?}");
-    assert!(verdict.exact > 100, "{verdict:?}");
+    // A busy machine sends fewer probes. Each one that arrives has a checkpoint of its own.
+    let probes = verdict.changes - before.len();
+    assert!(probes > 0 && verdict.exact >= probes, "{verdict:?}");
 }
 
 /// The checkpoint's revision, once it is above the given one.
