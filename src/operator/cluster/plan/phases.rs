@@ -11,7 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::super::desired::Desired;
 use super::super::observed::{Look, Observed};
 use super::super::replacement::{Cause, Replacement};
-use super::repair::{counts, is_urgent};
+use super::repair::{counts, is_superseded, is_urgent};
 use super::replacement::{How, Running, is_another_bad, is_one_of_several};
 use super::roster::{Member, Roster};
 use super::safety::{self, Disruption};
@@ -272,6 +272,10 @@ fn consider(look: Look, roster: Option<&Roster>, replacement: &Replacement, busy
         Ok(member) => member,
         Err(why) => return Verdict::rejected(&why),
     };
+    // The running replacement may wait for this member, and gives way only to an urgent repair of it.
+    if busy && is_superseded(look, member, replacement) {
+        return no_longer_needed(member);
+    }
     if busy {
         return Verdict::pending(
             "Another member of this cluster is being replaced. This replacement starts after that."
@@ -291,14 +295,7 @@ fn consider(look: Look, roster: Option<&Roster>, replacement: &Replacement, busy
         return several();
     }
     if replacement.cause.is_repair() && !super::repair::is_needed(look, member, replacement) {
-        // The member may be unhealthy for another reason than before, such as when its Pod has ended while its volume
-        // was being deleted.
-        let why = if member.healthy {
-            "is healthy again."
-        } else {
-            "does not answer, but no longer for the reason of this replacement. The operator decides again."
-        };
-        return Verdict::rejected(&format!("{} {why}", member.name));
+        return no_longer_needed(member);
     }
     // If the member is healthy after all, the new one must join first.
     if replacement.spec.strategy == ReplacementStrategy::Auto && is_late(observed, member) {
@@ -312,6 +309,17 @@ fn consider(look: Look, roster: Option<&Roster>, replacement: &Replacement, busy
     let waits = replacement.cause.is_repair() || roster.voters.iter().any(|voter| is_late(observed, voter));
     let refused = |why: String| if waits { Verdict::pending(why) } else { Verdict::rejected(&why) };
     preflight(roster, replacement, member).unwrap_or_else(refused)
+}
+
+fn no_longer_needed(member: &Member) -> Verdict {
+    // The member may be unhealthy for another reason than before, such as when its Pod has ended while its volume was being
+    // deleted.
+    let why = if member.healthy {
+        "is healthy again."
+    } else {
+        "does not answer, but no longer for the reason of this replacement. The operator decides again."
+    };
+    Verdict::rejected(&format!("{} {why}", member.name))
 }
 
 /// Whether a member has only just stopped answering, although its Pod is ready.

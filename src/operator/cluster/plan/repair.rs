@@ -271,6 +271,14 @@ pub(super) fn is_needed(look: Look, member: &Member, replacement: &Replacement) 
     diagnose(look, member).is_some_and(|found| found.cause.strategy() == replacement.spec.strategy)
 }
 
+/// Whether a repair was made for a healthy member that needs an urgent one by now.
+pub(super) fn is_superseded(look: Look, member: &Member, replacement: &Replacement) -> bool {
+    let leaves_first = |found: Diagnosis| matches!(found.cause, Cause::BadData | Cause::Down);
+    matches!(replacement.cause, Cause::Moves | Cause::StorageEdited | Cause::SharesPlace)
+        && !member.healthy
+        && diagnose(look, member).is_some_and(leaves_first)
+}
+
 fn diagnose<'a>(look: Look, member: &'a Member<'a>) -> Option<Diagnosis<'a>> {
     let Look { desired, observed } = look;
     let of = |cause, volume, why: String| Some(Diagnosis { member, cause, volume, why });
