@@ -10,7 +10,8 @@ use super::connect::{Address, ClientIdentity, connect};
 use super::hash::KeyHash;
 use super::membership::{Asked, Call, ChangeError, Members, Roll};
 use super::survey::{
-    Alarm, HASH_DEADLINE, Peers, Silence, Survey, chain, hash, is_ready, listed, peers, survey, words,
+    Alarm, HASH_DEADLINE, Peers, Silence, Survey, chain, hash, is_cut_off, is_ready, listed, peers, survey,
+    words,
 };
 use super::{ClusterId, MemberId};
 
@@ -59,6 +60,10 @@ impl Members for Dialled {
 
     fn is_ready(&self, member: Address) -> Asked<'_, bool> {
         Box::pin(async move { is_ready(&member).await })
+    }
+
+    fn is_cut_off(&self, member: Address) -> Asked<'_, bool> {
+        Box::pin(async move { is_cut_off(&member).await })
     }
 
     fn change(

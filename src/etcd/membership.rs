@@ -84,6 +84,9 @@ pub trait Members: Send + Sync {
     fn peers(&self, members: BTreeMap<String, Address>) -> Asked<'_, Peers>;
     /// Whether a member's etcd says that it is ready. Its kubelet asks only once a second.
     fn is_ready(&self, member: Address) -> Asked<'_, bool>;
+    /// Whether a member is known not to reach the leader. A learner's status does not show that: it names its last leader
+    /// for ever. etcd promotes it as long as it has nine tenths of the log (tried on 3.5.35, 3.6.16, 3.7.3).
+    fn is_cut_off(&self, member: Address) -> Asked<'_, bool>;
     /// Asks one member for a change.
     fn change(
         &self,

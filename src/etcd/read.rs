@@ -14,15 +14,23 @@ const LONGEST_ANSWER: u64 = 1 << 20;
 
 /// The body of a 200 answer of `host` (`address:port`), or an error text.
 pub async fn read(host: &str, path: &str) -> Result<Vec<u8>, String> {
-    match tokio::time::timeout(DEADLINE, ask(host, path)).await {
+    let answer = async { ask(TcpStream::connect(host).await?, host, path).await };
+    match tokio::time::timeout(DEADLINE, answer).await {
         Err(_) => Err(format!("no answer from {host} within {} s", DEADLINE.as_secs())),
         Ok(Err(error)) => Err(format!("{host}: {error}")),
         Ok(Ok(answer)) => body(&answer).map(<[u8]>::to_vec).map_err(|why| format!("{host}: {why}")),
     }
 }
 
-async fn ask(host: &str, path: &str) -> std::io::Result<Vec<u8>> {
-    let mut stream = TcpStream::connect(host).await?;
+/// Whether a health check fails: `host` takes the request, and answers 503 or not in time. A port that a NetworkPolicy or a
+/// mesh keeps closed tells nothing.
+pub(super) async fn fails(host: &str, path: &str) -> bool {
+    let Ok(Ok(stream)) = tokio::time::timeout(DEADLINE, TcpStream::connect(host)).await else { return false };
+    let Ok(answer) = tokio::time::timeout(DEADLINE, ask(stream, host, path)).await else { return true };
+    answer.is_ok_and(|answer| answer.split(|byte| *byte == b' ').nth(1) == Some(b"503"))
+}
+
+async fn ask(mut stream: TcpStream, host: &str, path: &str) -> std::io::Result<Vec<u8>> {
     let request = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut answer = Vec::new();
@@ -63,5 +71,24 @@ mod tests {
         server.abort();
         assert_eq!(page, Ok(long.into_bytes()));
         assert_eq!(nothing, Err(format!("{host}: it answers HTTP/1.0 404 Not Found")));
+    }
+
+    #[tokio::test]
+    async fn a_check_fails_only_if_its_server_says_so_or_hangs() {
+        use axum::routing::get;
+        let routes = axum::Router::new()
+            .route("/well", get("ok"))
+            .route("/ill", get(http::StatusCode::SERVICE_UNAVAILABLE))
+            .route("/hangs", get(std::future::pending::<()>));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let host = listener.local_addr().unwrap().to_string();
+        let server = tokio::spawn(async move { axum::serve(listener, routes).await });
+        for (path, wanted) in [("/well", false), ("/unknown", false), ("/ill", true), ("/hangs", true)] {
+            assert_eq!(fails(&host, path).await, wanted, "{path}");
+        }
+        server.abort();
+        let closed = tokio::net::TcpSocket::new_v4().unwrap();
+        closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        assert!(!fails(&closed.local_addr().unwrap().to_string(), "/well").await);
     }
 }

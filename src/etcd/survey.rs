@@ -11,7 +11,7 @@ use futures::future::join_all;
 use super::connect::{Address, ClientIdentity, connect};
 use super::flags::METRICS_PORT;
 use super::hash::KeyHash;
-use super::read::read;
+use super::read::{fails, read};
 use super::version::Minor;
 use super::{ClusterId, MemberId};
 
@@ -194,7 +194,7 @@ async fn ask_hash(
 
 /// Asks every member for its peer connections. etcd tells them in its metrics only.
 pub(super) async fn peers(members: BTreeMap<String, Address>) -> Peers {
-    let questions = members.into_iter().map(async |(name, address)| {
+    let questions = members.into_iter().map(|(name, address)| async move {
         let metrics = read(&metrics_address(&address), "/metrics").await;
         (name, metrics.and_then(|metrics| active_peers(&String::from_utf8_lossy(&metrics))))
     });
@@ -203,6 +203,11 @@ pub(super) async fn peers(members: BTreeMap<String, Address>) -> Peers {
 
 pub(super) async fn is_ready(address: &Address) -> bool {
     read(&metrics_address(address), "/readyz").await.is_ok()
+}
+
+/// A learner refuses linearizable reads of clients, but makes one for this check.
+pub(super) async fn is_cut_off(address: &Address) -> bool {
+    fails(&metrics_address(address), "/readyz/linearizable_read").await
 }
 
 fn metrics_address(address: &Address) -> String {

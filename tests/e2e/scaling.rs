@@ -5,10 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use etcd_client::Client as Etcd;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt;
+use kube::api::ListParams;
 use serde_json::json;
 
+use crate::faults::harm::Link;
 use crate::operator::kill_operators;
-use crate::support::{Story, eventually, full, measured, story, story_alone};
+use crate::support::{Story, eventually, full, kubectl, measured, story, story_alone};
 use futures::stream::{FuturesUnordered, StreamExt};
 use quorate::etcd::connect::connect;
 
@@ -213,6 +217,42 @@ async fn members_join_where_no_client_writes() {
         for member in ["main-1", "main-2"] {
             assert_eq!(story.count(member, "key-").await, 6500);
         }
+    })
+    .await;
+}
+
+/// etcd would promote this learner, and then need its vote.
+#[tokio::test]
+async fn a_learner_that_is_cut_off_from_the_leader_is_not_promoted() {
+    story("cut-learner", async |story| {
+        story.create(json!({"replicas": 1})).await;
+        story.healthy().await;
+        story.write("before-", 200).await;
+        // One learner copies the data, and waits for the Pod of the other one.
+        story.quota(json!({"pods": "2"})).await;
+        story.patch(json!({"replicas": 3})).await;
+        let has_data = async || {
+            let claims = story.api::<PersistentVolumeClaim>().list(&ListParams::default()).await.ok()?;
+            let is_level = |claim: &PersistentVolumeClaim| {
+                claim.annotations().get("quorate.dev/state").is_some_and(|state| state == "member")
+            };
+            claims.into_iter().filter(is_level).map(|claim| claim.name_any()).find(|name| name != "main-0")
+        };
+        let learner = eventually("a learner has the data", has_data).await;
+        let leader = story.pod("main-0").await.and_then(|pod| pod.status?.pod_ip).unwrap();
+        let link = Link::of(story, &learner).await;
+        link.cut(&[leader]);
+        kubectl(&["-n", &story.namespace, "delete", "resourcequota", "--all"]);
+        let words = format!("the learner {learner} does not reach the leader");
+        let said =
+            async || story.status().await.conditions.into_iter().find(|one| one.message.contains(&words));
+        measured(&eventually("the status names the learner", said).await.message);
+        story.write("meanwhile-", 10).await;
+        let list = story.etcd("main-0").await.member_list().await.unwrap();
+        assert_eq!(list.members().iter().filter(|member| member.is_learner()).count(), 2);
+        link.heal();
+        reaches(story, 3).await;
+        assert_eq!(story.count(&learner, "meanwhile-").await, 10);
     })
     .await;
 }

@@ -581,6 +581,11 @@ async fn make(
         applied.refused = Some(unreachable(&change.via));
         return Ok(());
     };
+    if let Some(learner) = cut_off_learner(context, look, change).await {
+        let why = format!("the learner {learner} does not reach the leader. Check the network between them");
+        applied.refused = Some(refused(&ChangeError::Wait(why)));
+        return Ok(());
+    }
     let identity = || observed.credentials.operator.clone();
     let roll = match context.etcd.roll(address.clone(), identity()).await {
         Ok(roll) => roll,
@@ -610,6 +615,20 @@ async fn make(
         applied.notes.push((Reason::MembershipChanged, change.why.clone()));
     }
     Ok(())
+}
+
+/// A learner that is to be promoted, and could not vote. A cluster of one member would lose its quorum by that (I-1).
+async fn cut_off_learner<'a>(context: &Context, look: Look<'a>, change: &Change) -> Option<&'a str> {
+    let observed = look.observed;
+    for (name, id) in &observed.record.members {
+        if change.calls.contains(&Call::Promote(*id))
+            && let Some(address) = observed.addresses.get(name)
+            && context.etcd.is_cut_off(address.clone()).await
+        {
+            return Some(name);
+        }
+    }
+    None
 }
 
 /// Reads the Pods again, and asks all members that answered, because the other writes of this pass have taken time.

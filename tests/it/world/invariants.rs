@@ -21,11 +21,18 @@ const FRESH: Millis = 15_000;
 /// How old the Pods can be that a pass without delays has read.
 const PASS: Millis = 1_000;
 
+/// Term and index of each member when it last answered one operator process with quorum.
+pub(crate) type Proven = BTreeMap<MemberId, (u64, u64)>;
+
 /// What the checks remember.
 #[derive(Clone, Default)]
 pub(crate) struct Witness {
     /// Last (term, index) in each member's log when its process ended last.
     high: BTreeMap<MemberId, (u64, u64)>,
+    /// The volume's data at that position.
+    newest: BTreeMap<MemberId, etcd::Disk>,
+    /// What members had proven to the operator that created a Pod, by the Pod's UID.
+    proven: BTreeMap<String, Proven>,
     /// The etcd clusters to which clients have written, by the EtcdCluster's UID.
     served: BTreeMap<String, BTreeSet<ClusterId>>,
     /// When each member last failed to answer.
@@ -232,9 +239,10 @@ fn deletes_pod(world: &mut World, request: &Request, truth: &Truth) {
 const RESTART: [&str; 8] =
     ["version", "image", "quotaBackend", "compaction", "logLevel", "extraArgs", "resources", "podTemplate"];
 
-/// Remembers the spec from which a Pod was created.
-pub(crate) fn created(world: &mut World, pod: &str) {
+/// Remembers the spec from which a Pod was created, and what its operator knew.
+pub(crate) fn created(world: &mut World, pod: &str, proven: &Proven) {
     let pod: Value = serde_json::from_str(pod).unwrap();
+    world.witness.proven.insert(uid_of(&pod).to_owned(), proven.clone());
     let mut spec = world.cluster().map(|cluster| cluster["spec"].clone()).unwrap_or_default();
     let etcd = &pod["spec"]["containers"][0];
     // After a failed trial a Pod gets the resources of an earlier spec.
@@ -282,7 +290,7 @@ fn restarts(world: &mut World, request: &Request, truth: &Truth) {
     // The request may have been held until the edit was taken back.
     if !is_requested && !is_edited(world, &process) && !world.stale {
         world.violate("I-2 restraint", &format!("restarts {name}, whose spec has not changed"));
-    } else if truth.alive.len() < truth.voters.len() && !recently_silent(world, truth) {
+    } else if is_one_down(world, truth) {
         world.violate("I-1 quorum", &format!("restarts {name} while another member is down"));
     } else if is_known_leader(world, truth, status.member) && truth.voters.len() > 1 {
         world.violate("I-8 leader", &format!("restarts the leader {name}"));
@@ -382,7 +390,9 @@ fn tells(world: &mut World, request: &Request, truth: &Truth) {
     });
     let just_now =
         truth.voters.keys().all(|id| world.witness.silent.get(id).is_none_or(|at| world.now - at > FRESH));
-    if ready && !serves && just_now {
+    // A delayed pass has only the members' last answers.
+    let has_served = world.stale && !world.named_leaders.is_empty();
+    if ready && !serves && just_now && !has_served {
         world.violate("I-12 truth", "says Ready while no member can read with quorum");
     }
 }
@@ -430,10 +440,7 @@ pub(crate) fn before_call(world: &mut World, truth: Option<&Truth>, call: &Call)
             if truth.learners.len() >= 2 && !world.stale {
                 world.violate("I-2 restraint", "adds a third learner");
             }
-            // The operator cannot know of a member that is evicted after it has read the Pods.
-            let lately = |name: &String| world.evicted.get(name).is_some_and(|at| world.now - at < PASS);
-            let down = truth.voters.iter().filter(|(id, name)| !truth.alive.contains(id) && !lately(name));
-            if down.count() > 0 && truth.voters.len() % 2 == 1 && !recently_silent(world, truth) {
+            if truth.voters.len() % 2 == 1 && is_one_down(world, truth) {
                 world.violate("I-2 restraint", "grows while a voter is down");
             }
         }
@@ -493,13 +500,20 @@ fn lacks_only_room(world: &World, truth: &Truth, id: MemberId) -> bool {
     (disk.full || world.starving.contains(name)) && trusted && node_is_up && !goes && !world.stale
 }
 
+/// Whether a voter is down, and the operator can know it. It cannot know of one that is evicted after it has read the Pods.
+fn is_one_down(world: &World, truth: &Truth) -> bool {
+    let lately = |name: &String| world.evicted.get(name).is_some_and(|at| world.now - at < PASS);
+    truth.voters.iter().any(|(id, name)| !truth.alive.contains(id) && !lately(name))
+        && !recently_silent(world, truth)
+}
+
 /// Whether a voter fell silent so late that the operator may not have seen it yet.
 fn recently_silent(world: &World, truth: &Truth) -> bool {
     let late = |id| world.witness.silent.get(id).is_some_and(|at| world.now - at < FRESH);
     world.stale && truth.voters.keys().any(late)
 }
 
-/// Before a learner becomes a voter, both its volume and the status must record its ID.
+/// Before a learner becomes a voter, both its volume and the status must record its ID, and it must reach the leader.
 fn promotes(world: &mut World, truth: &Truth, id: MemberId) {
     let Some(name) = truth.learners.get(&id).cloned() else { return };
     let hex = id.to_string();
@@ -511,6 +525,10 @@ fn promotes(world: &mut World, truth: &Truth, id: MemberId) {
         });
     if !noted || !recorded {
         world.violate("I-4 no amnesia", &format!("promotes {name}, which is not on record"));
+    }
+    let process = world.pod(&name).map(|(_, process)| process);
+    if !world.stale && process.is_some_and(|process| world.etcd.is_cut_from_leader(&process)) {
+        world.violate("I-1 quorum", &format!("promotes {name}, which is cut off from the leader"));
     }
 }
 
@@ -540,6 +558,20 @@ pub(crate) fn evicted(world: &mut World, name: &str) {
         let what = format!("{name} ({member}) may be evicted, and there is no quorum without it");
         world.violate("I-1 quorum", &what);
     }
+}
+
+/// The data from before a roll-back that no record can show (docs/architecture.md, "Of the guard"): the older log still has
+/// all that the guard has marked, and all that the member has proven to the operator that created its Pod. No invariant
+/// holds after a start on it, so the world takes such a roll-back back.
+pub(crate) fn before_unseen_roll_back(world: &World, pod: &str, disk: &etcd::Disk) -> Option<etcd::Disk> {
+    let data = disk.data.as_deref()?;
+    let end = (data.log.last_term(), data.log.last());
+    let is_older = end < *world.witness.high.get(&data.member)?;
+    let marked = world.containers.get(pod)?.mark.map(|mark| (mark.term, mark.index));
+    let proven = world.witness.proven.get(pod).and_then(|proven| proven.get(&data.member)).copied();
+    let is_unseen = is_older && Some(end) >= marked.max(proven);
+    let votes = || Truth::of(world).is_none_or(|truth| !truth.learners.contains_key(&data.member));
+    world.witness.newest.get(&data.member).filter(|_| is_unseen && votes()).cloned()
 }
 
 /// A process is about to start.
@@ -594,7 +626,11 @@ pub(crate) fn process_starts(world: &mut World, uid: &str, start: &Start, disk: 
 pub(crate) fn process_ended(witness: &mut Witness, disk: &etcd::Disk) {
     if let Some(data) = &disk.data {
         let high = witness.high.entry(data.member).or_default();
-        *high = (*high).max((data.log.last_term(), data.log.last()));
+        let end = (data.log.last_term(), data.log.last());
+        if end >= *high {
+            *high = end;
+            witness.newest.insert(data.member, disk.clone());
+        }
     }
 }
 

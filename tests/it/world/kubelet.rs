@@ -58,8 +58,6 @@ pub(crate) struct Container {
     not_before: Millis,
     last_words: Option<(Value, String)>,
     pub(super) mark: Option<Mark>,
-    /// Whether etcd last ended because its node died.
-    pub(crate) cut_off: bool,
     /// The incarnation for which this Pod has put the old data aside.
     wiped: Option<u32>,
     address: String,
@@ -244,11 +242,12 @@ fn lost_backup(at: &str) -> Value {
     })
 }
 
-/// Kills etcd together with its node.
+/// Kills etcd together with its node, so the guard writes no last mark.
 pub(crate) fn cut_off(world: &mut World, uid: &str) {
+    let mark = world.containers.get(uid).and_then(|container| container.mark);
     stop(world, uid);
     if let Some(container) = world.containers.get_mut(uid) {
-        container.cut_off = true;
+        container.mark = mark;
     }
 }
 
@@ -427,7 +426,8 @@ fn start(world: &mut World, uid: &str, pod: &Value) {
     }
     let arguments: Vec<&str> = etcd["command"].as_array().unwrap().iter().filter_map(Value::as_str).collect();
     let start = flags(&arguments);
-    let data = world.disks[&claim].data.clone();
+    let data = &world.disks[&claim].data;
+    let data = invariants::before_unseen_roll_back(world, uid, data).unwrap_or_else(|| data.clone());
     if let Some(format) = data.data.as_ref().map(|data| data.format).filter(|format| *format > start.minor) {
         if !world.stale {
             world.violate(
@@ -451,7 +451,7 @@ fn start(world: &mut World, uid: &str, pod: &Value) {
     world.disks.entry(claim).or_default().stamp = Some(stamp);
     let now = world.clock();
     if let Some(container) = world.containers.get_mut(uid) {
-        (container.runs, container.started, container.cut_off) = (true, true, false);
+        (container.runs, container.started) = (true, true);
         container.since = now;
     }
 }

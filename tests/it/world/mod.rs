@@ -68,8 +68,6 @@ pub(crate) struct World {
     pub(crate) stale: bool,
     /// The leaders that members with quorum named when the current pass asked them last.
     pub(crate) named_leaders: BTreeSet<MemberId>,
-    /// Term and index of each member when it last answered an operator with quorum.
-    pub(crate) proven: BTreeMap<MemberId, (u64, u64)>,
     /// The disruption controller's last count.
     pub(crate) counted: disruption::Counted,
     /// Nodes that are being drained.
@@ -130,7 +128,6 @@ impl World {
             containers: BTreeMap::new(),
             stale: false,
             named_leaders: BTreeSet::new(),
-            proven: BTreeMap::new(),
             counted: disruption::Counted::default(),
             drained: BTreeSet::new(),
             evicted: BTreeMap::new(),

@@ -102,6 +102,7 @@ impl Orders {
 struct Gate {
     world: Shared,
     orders: Mutex<Orders>,
+    proven: Mutex<invariants::Proven>,
     signals: mpsc::UnboundedSender<Signal>,
     released: Notify,
 }
@@ -179,6 +180,7 @@ impl Operator {
         let gate = Arc::new(Gate {
             world: world.clone(),
             orders: Mutex::default(),
+            proven: Mutex::default(),
             signals: sender,
             released: Notify::new(),
         });
@@ -320,7 +322,7 @@ async fn serve(gate: &Gate, request: HttpRequest<Body>) -> Response<Body> {
         Some(409) => failed(409, "Conflict", "the object has been modified"),
         Some(429) => failed(429, "TooManyRequests", "too many requests"),
         Some(code) => failed(code, "InternalError", "the apiserver is ill"),
-        None => act(&mut lock(&gate.world), &request),
+        None => act(&mut lock(&gate.world), &request, &lock(&gate.proven)),
     };
     let date = DateTimePrinter::new().timestamp_to_rfc9110_string(&lock(&gate.world).timestamp()).unwrap();
     gate.leave(&ruling).await;
@@ -329,7 +331,7 @@ async fn serve(gate: &Gate, request: HttpRequest<Body>) -> Response<Body> {
 }
 
 /// Executes a request, and checks the invariants before and after it.
-fn act(world: &mut World, request: &Request) -> (u16, String) {
+fn act(world: &mut World, request: &Request, proven: &invariants::Proven) -> (u16, String) {
     if request.part == "log" && request.object() == super::restores::POD {
         return (200, super::restores::LOG.to_owned());
     }
@@ -352,7 +354,7 @@ fn act(world: &mut World, request: &Request) -> (u16, String) {
     let (code, answer) =
         if request.evicts { disruption::asked(world, request) } else { world.api.respond(request, &now) };
     if code == 201 && request.kind == "Pod" && !request.evicts {
-        invariants::created(world, &answer);
+        invariants::created(world, &answer, proven);
     }
     let what = request.words();
     if code < 300 {
@@ -466,8 +468,7 @@ impl Members for Way {
             let answers: Survey = members.into_iter().map(answer).collect();
             let serving = answers.values().flatten().filter(|answer| answer.quorum.is_some());
             world.named_leaders = serving.clone().filter_map(|answer| answer.leader).collect();
-            world
-                .proven
+            lock(&self.0.proven)
                 .extend(serving.map(|answer| (answer.member_id, (answer.raft_term, answer.applied_index))));
             if waits && world.unanswered > 0 {
                 world.stale = true;
@@ -527,6 +528,12 @@ impl Members for Way {
     /// In the world, a kubelet sees at once that etcd is ready.
     fn is_ready(&self, _: Address) -> Asked<'_, bool> {
         Box::pin(async { false })
+    }
+
+    fn is_cut_off(&self, member: Address) -> Asked<'_, bool> {
+        let mut world = lock(&self.0.world);
+        let is_cut_off = process(&world, &member).is_ok_and(|process| !world.etcd.checks_read(&process));
+        Box::pin(async move { is_cut_off })
     }
 
     fn change(

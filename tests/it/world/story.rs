@@ -10,7 +10,7 @@ use quorate::operator::names;
 use serde_json::{Value, json};
 
 use super::apiserver::policy::Policy;
-use super::apiserver::{Key, identity, text, uid_of};
+use super::apiserver::{Key, identity, text};
 use super::invariants::{self, Truth};
 use super::kubelet::Disk;
 use super::operator::Moment::{Counted, Named};
@@ -551,9 +551,6 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         }
         Act::LoseData(member) => harm(world, member, |disk, _| disk.data = etcd::Disk::default()),
         Act::Damage(member) => harm(world, member, |disk, _| disk.damaged = disk.data.data.is_some()),
-        // When a node dies, the guard's last mark is some seconds old. If the volume is then rolled back to a later state,
-        // no check can detect it, so that is not tried.
-        Act::RollBack(member) if was_cut_off(world, member) || has_no_witness(world, member) => {}
         Act::RollBack(member) => harm(world, member, |disk, saved| {
             if let Some(saved) = saved {
                 let format = disk.data.data.as_ref().map(|data| data.format);
@@ -578,7 +575,6 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
             }
         }
         Act::Clock(operator, skew) => drop(world.skews.insert(OPERATORS[*operator], *skew)),
-        Act::Copy(member) if is_deleted(world, member) => {}
         Act::Copy(member) => copy(world, member),
         Act::DeleteVolume(member) => strangers::removed(world, "PersistentVolumeClaim", member),
         Act::Forge(member) => {
@@ -717,29 +713,6 @@ fn node_dies(world: &mut World, node: &str) {
     }
 }
 
-/// The guard's mark goes with such a Pod. A copy from its last moments may be as new as all that an operator has seen.
-fn is_deleted(world: &World, member: &str) -> bool {
-    world.pod(member).is_some_and(|(pod, _)| !pod["metadata"]["deletionTimestamp"].is_null())
-}
-
-fn was_cut_off(world: &World, member: &str) -> bool {
-    let container = world.pod(member).and_then(|(_, uid)| world.containers.get(&uid));
-    container.is_some_and(|container| container.cut_off)
-}
-
-/// Whether the guard's mark has gone with its Pod, and the copy has all that the member has proven to an operator.
-fn has_no_witness(world: &World, member: &str) -> bool {
-    let container = world.pod(member).and_then(|(_, uid)| world.containers.get(&uid));
-    let is_marked = container.is_some_and(|container| container.runs || container.mark.is_some());
-    let claim = world.api.get("PersistentVolumeClaim", member);
-    let copy = claim.and_then(|claim| world.saved.get(uid_of(claim))?.data.data.as_deref());
-    let has_all = |copy: &etcd::Data| {
-        let end = (copy.log.last_term(), copy.log.last());
-        world.proven.get(&copy.member).is_none_or(|proven| end >= *proven)
-    };
-    (!is_marked || is_deleted(world, member)) && copy.is_some_and(has_all)
-}
-
 /// Saves a copy of a member's volume.
 fn copy(world: &mut World, member: &str) {
     let Some(claim) = world.api.get("PersistentVolumeClaim", member).map(|claim| identity(claim).1) else {
@@ -833,6 +806,7 @@ fn expect(world: &mut World, what: &str, value: &str) {
             let image = |pod: &Value| text(pod, "/spec/containers/0/image").unwrap_or_default();
             world.api.all("Pod").map(image).collect::<Vec<_>>().join(" ")
         }
+        "events" => world.journal.iter().filter(|line| !line.contains("  > ")).map(String::as_str).collect(),
         "hashes" => world.hashes.to_string(),
         "sizes" => {
             let sizes = world
@@ -848,7 +822,7 @@ fn expect(world: &mut World, what: &str, value: &str) {
         "summary" => world.cluster().and_then(|cluster| text(cluster, "/status/summary")).unwrap_or_default(),
         condition => conditions(condition),
     };
-    let holds = if matches!(what, "summary" | "budget" | "conditions" | "images") {
+    let holds = if matches!(what, "summary" | "budget" | "conditions" | "images" | "events") {
         is.contains(value)
     } else {
         is == value

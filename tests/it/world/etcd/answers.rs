@@ -38,6 +38,11 @@ impl Etcd {
         Ok(self.processes[index].data.store.puts + 1)
     }
 
+    /// Whether `/readyz/linearizable_read` succeeds, which a learner answers, too.
+    pub(crate) fn checks_read(&mut self, process: &str) -> bool {
+        self.answering(process).and_then(|index| self.read_index(index)).is_ok()
+    }
+
     /// The current member list, or the one that this process knows.
     pub(crate) fn member_list(&mut self, process: &str, linearizable: bool) -> Result<Vec<Member>, Error> {
         let index = self.answering_voter(process)?;

@@ -124,6 +124,13 @@ impl Etcd {
         self.index(process).is_some_and(|index| self.active_since(index, member).is_some())
     }
 
+    /// Whether messages between a process and the leader that it follows are lost, in either direction.
+    pub(crate) fn is_cut_from_leader(&self, process: &str) -> bool {
+        let Some(index) = self.index(process) else { return false };
+        let leader = self.processes[index].lead.and_then(|leader| self.peer(index, leader));
+        leader.is_some_and(|leader| !self.connects(index, leader))
+    }
+
     /// The number of voters to which a process has been connected since before this time, itself included.
     pub(super) fn connected_voters(&self, index: usize, since: Millis) -> usize {
         let own = &self.processes[index];
