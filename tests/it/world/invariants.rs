@@ -21,8 +21,16 @@ const FRESH: Millis = 15_000;
 /// How old the Pods can be that a pass without delays has read.
 const PASS: Millis = 1_000;
 
-/// Term and index of each member when it last answered one operator process with quorum.
-pub(crate) type Proven = BTreeMap<MemberId, (u64, u64)>;
+/// Term and index of each member when it last answered with quorum.
+type Proven = BTreeMap<MemberId, (u64, u64)>;
+
+/// What one operator process has been told.
+#[derive(Default)]
+pub(crate) struct Known {
+    pub(crate) proven: Proven,
+    /// The spec that it has read last.
+    pub(crate) spec: Value,
+}
 
 /// What the checks remember.
 #[derive(Clone, Default)]
@@ -162,8 +170,11 @@ pub(crate) fn before_write(world: &mut World, request: &Request) {
 }
 
 fn before_record(world: &mut World, request: &Request) {
-    // If the EtcdCluster is gone, a held pass may still write to its remains: they serve no client any more.
-    if world.cluster().is_some()
+    // A held pass may still write to the remains of an EtcdCluster that is gone: they serve no client any more.
+    let named = &request.body["metadata"]["uid"];
+    let pod = existing(world, request).filter(|pod| named.is_null() || *named == uid_of(pod));
+    let owner = &pod.unwrap_or(&request.body)["metadata"]["labels"][names::CLUSTER_UID];
+    if world.cluster().is_some_and(|cluster| !world.stale || *owner == uid_of(cluster))
         && request.kind == "Pod"
         && request.body["metadata"]["labels"]["quorate.dev/role"] == "voter"
     {
@@ -240,10 +251,10 @@ const RESTART: [&str; 8] =
     ["version", "image", "quotaBackend", "compaction", "logLevel", "extraArgs", "resources", "podTemplate"];
 
 /// Remembers the spec from which a Pod was created, and what its operator knew.
-pub(crate) fn created(world: &mut World, pod: &str, proven: &Proven) {
+pub(crate) fn created(world: &mut World, pod: &str, known: &Known) {
     let pod: Value = serde_json::from_str(pod).unwrap();
-    world.witness.proven.insert(uid_of(&pod).to_owned(), proven.clone());
-    let mut spec = world.cluster().map(|cluster| cluster["spec"].clone()).unwrap_or_default();
+    world.witness.proven.insert(uid_of(&pod).to_owned(), known.proven.clone());
+    let mut spec = known.spec.clone();
     let etcd = &pod["spec"]["containers"][0];
     // After a failed trial a Pod gets the resources of an earlier spec.
     let is_tried = world.api.get("Pod", &names::trial(super::CLUSTER)).is_some()

@@ -102,7 +102,7 @@ impl Orders {
 struct Gate {
     world: Shared,
     orders: Mutex<Orders>,
-    proven: Mutex<invariants::Proven>,
+    known: Mutex<invariants::Known>,
     signals: mpsc::UnboundedSender<Signal>,
     released: Notify,
 }
@@ -180,7 +180,7 @@ impl Operator {
         let gate = Arc::new(Gate {
             world: world.clone(),
             orders: Mutex::default(),
-            proven: Mutex::default(),
+            known: Mutex::default(),
             signals: sender,
             released: Notify::new(),
         });
@@ -322,7 +322,7 @@ async fn serve(gate: &Gate, request: HttpRequest<Body>) -> Response<Body> {
         Some(409) => failed(409, "Conflict", "the object has been modified"),
         Some(429) => failed(429, "TooManyRequests", "too many requests"),
         Some(code) => failed(code, "InternalError", "the apiserver is ill"),
-        None => act(&mut lock(&gate.world), &request, &lock(&gate.proven)),
+        None => act(&mut lock(&gate.world), &request, &mut lock(&gate.known)),
     };
     let date = DateTimePrinter::new().timestamp_to_rfc9110_string(&lock(&gate.world).timestamp()).unwrap();
     gate.leave(&ruling).await;
@@ -331,12 +331,15 @@ async fn serve(gate: &Gate, request: HttpRequest<Body>) -> Response<Body> {
 }
 
 /// Executes a request, and checks the invariants before and after it.
-fn act(world: &mut World, request: &Request, proven: &invariants::Proven) -> (u16, String) {
+fn act(world: &mut World, request: &Request, known: &mut invariants::Known) -> (u16, String) {
     if request.part == "log" && request.object() == super::restores::POD {
         return (200, super::restores::LOG.to_owned());
     }
     if !request.is_write() {
         let (code, answer) = world.api.read(request);
+        if let Some(cluster) = world.cluster().filter(|_| request.kind == "EtcdCluster") {
+            known.spec = cluster["spec"].clone();
+        }
         remember(world, request, code, &answer);
         return (code, answer);
     }
@@ -354,7 +357,7 @@ fn act(world: &mut World, request: &Request, proven: &invariants::Proven) -> (u1
     let (code, answer) =
         if request.evicts { disruption::asked(world, request) } else { world.api.respond(request, &now) };
     if code == 201 && request.kind == "Pod" && !request.evicts {
-        invariants::created(world, &answer, proven);
+        invariants::created(world, &answer, known);
     }
     let what = request.words();
     if code < 300 {
@@ -468,7 +471,8 @@ impl Members for Way {
             let answers: Survey = members.into_iter().map(answer).collect();
             let serving = answers.values().flatten().filter(|answer| answer.quorum.is_some());
             world.named_leaders = serving.clone().filter_map(|answer| answer.leader).collect();
-            lock(&self.0.proven)
+            lock(&self.0.known)
+                .proven
                 .extend(serving.map(|answer| (answer.member_id, (answer.raft_term, answer.applied_index))));
             if waits && world.unanswered > 0 {
                 world.stale = true;
