@@ -472,7 +472,12 @@ fn gives_up(world: &mut World, request: &Request, truth: &Truth) {
         others && world.etcd.is_connected(process, id)
     });
     let node = world.pod(&name).and_then(|(pod, _)| text(pod, "/spec/nodeName"));
-    let unseen = world.unreachable.contains(&name) && node.is_some_and(|node| !world.nodes[&node]);
+    // A member that hangs keeps its connections, and its kubelet may have reported it just before it fell silent.
+    let is_shown = |node: &str| {
+        world.api.get("Node", node).is_some_and(|node| node["status"]["conditions"][0]["status"] != "True")
+    };
+    let is_silent = |node: String| !world.nodes[&node] && (truth.alive.contains(&id) || is_shown(&node));
+    let unseen = world.unreachable.contains(&name) && node.is_some_and(is_silent);
     // A user has deleted the member's Pod and volume: it ends as soon as its kubelet is back.
     let ends = |kind| {
         world.api.get(kind, &name).is_some_and(|object| !object["metadata"]["deletionTimestamp"].is_null())

@@ -171,6 +171,7 @@ fn complaint(world: &World) -> Option<String> {
         conditions.map(|one| word(one, "reason") + " " + &word(one, "message") + "\n").collect();
     if let Some(taken) = strangers::in_the_way(world).first()
         && !told.contains("NameTaken")
+        && !waits_for_trial(world)
     {
         return Some(format!("the status does not say that {taken} belongs to another application"));
     }
@@ -200,6 +201,19 @@ fn complaint(world: &World) -> Option<String> {
     (!is_told).then(|| format!("the status does not say that {what} was refused: {why}"))
 }
 
+/// Before a cluster begins anew from a backup, that is tried in a Pod of its own.
+fn is_trial_refused(world: &World) -> bool {
+    let trial = ("Pod", names::trial(CLUSTER));
+    world.refused.values().any(|(object, _)| *object == trial)
+}
+
+/// Whether a sleeping cluster cannot begin anew yet. It needs no other object until then.
+fn waits_for_trial(world: &World) -> bool {
+    let gives_up = world.cluster().and_then(|cluster| text(cluster, "/spec/startFrom/givesUp"));
+    let recorded = world.cluster().and_then(|cluster| text(cluster, "/status/clusterID"));
+    gives_up.is_some() && gives_up == recorded && is_trial_refused(world)
+}
+
 /// Whether the cluster has formed, or may lack something that its members need for that.
 fn has_formed(world: &World) -> bool {
     let is_needed = |(kind, _, name): &Key| match *kind {
@@ -217,9 +231,7 @@ fn missing_pod(world: &World) -> Option<String> {
     if needed.iter().any(|kind| world.api.policies.iter().any(|policy| policy.hinders_pods(kind))) {
         return None;
     }
-    // Before a cluster begins anew from a backup, that is tried in a Pod of its own.
-    let trial = ("Pod", names::trial(super::CLUSTER));
-    if world.refused.values().any(|(object, _)| *object == trial) {
+    if is_trial_refused(world) {
         return None;
     }
     let uid = uid_of(world.cluster()?);
