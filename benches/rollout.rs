@@ -27,7 +27,7 @@ use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::{Api, ResourceExt};
 use members::{dial, is_ready};
 use quorate::api::EtcdCluster;
-use quorate::operator::names;
+use quorate_plan::names;
 use serde_json::{Value, json};
 use shared::{Bench, Spread, until};
 

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    quorate::cli::main(std::env::args_os().collect())
+    quorate_cli::main(std::env::args_os().collect())
 }

@@ -3,7 +3,8 @@
 use etcd_client::Client as Etcd;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::{Api, Client, ResourceExt};
-use quorate::etcd::connect::{Address, ClientIdentity, ConnectError, connect};
+use quorate_client::connect::{ConnectError, connect};
+use quorate_etcd::address::{Address, ClientIdentity};
 
 /// Connects to the member of this Pod with the cluster's client certificate.
 pub(crate) async fn dial(client: &Client, cluster: &str, pod: &Pod) -> Result<Etcd, ConnectError> {

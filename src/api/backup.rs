@@ -18,9 +18,9 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::crd::{self, bound_resources, change};
-use super::reference::{ClusterRef, SecretRef};
-use super::rules;
+use crate::crd::{bound_resources, change};
+use crate::reference::{ClusterRef, SecretRef};
+use crate::{crd, rules};
 
 /// What to back up, and where to. It cannot be changed: create another EtcdBackup.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -278,7 +278,7 @@ fn default_keep() -> i32 {
 }
 
 /// The CRDs.
-pub(super) fn definitions() -> [CustomResourceDefinition; 2] {
+pub(crate) fn definitions() -> [CustomResourceDefinition; 2] {
     let bound = |root: &mut JSONSchemaProps| change(root, &["spec", "resources"], bound_resources);
     [crd::definition::<EtcdBackup>(bound), crd::definition::<EtcdBackupSchedule>(bound)]
 }
@@ -354,7 +354,7 @@ pub struct BackupStore {
     pub claim_name: Option<String>,
 }
 
-pub(super) fn is_one_moment() -> Rule {
+pub(crate) fn is_one_moment() -> Rule {
     Rule::new("[has(self.file), has(self.revision), has(self.time)].filter(set, set).size() <= 1")
         .message("startFrom names one state. Use one of file, revision and time.")
 }
@@ -369,7 +369,7 @@ fn a_survivor_has_only_consent() -> Rule {
         .message("survivor needs givesUp, and takes no file, revision or time. Use kubectl quorate recover.")
 }
 
-pub(super) fn has_day_and_zone() -> Rule {
+pub(crate) fn has_day_and_zone() -> Rule {
     Rule::new("self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]+(Z|[+-][0-9:]+)$')")
         .message("time must name the day and the zone. Use one such as 2026-12-24T14:03:00Z.")
 }

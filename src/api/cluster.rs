@@ -18,12 +18,12 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::access::AccessSpec;
-use super::backup::StartFrom;
-use super::crd::{MOST_ENTRIES, bound_resources, bound_values, change, drop_descriptions, take_bytes};
-use super::pod::PodMetadata;
-use super::restore::RestoreRecord;
-use super::{crd, rules};
+use crate::access::AccessSpec;
+use crate::backup::StartFrom;
+use crate::crd::{MOST_ENTRIES, bound_resources, bound_values, change, drop_descriptions, take_bytes};
+use crate::pod::PodMetadata;
+use crate::restore::RestoreRecord;
+use crate::{crd, rules};
 
 /// Settings of the etcd cluster. Every field has a default: an empty spec gives three members with TLS, volumes of 8Gi
 /// and a PodDisruptionBudget.
@@ -863,7 +863,7 @@ pub struct MemberStatus {
 }
 
 /// The CRD.
-pub(super) fn definition() -> CustomResourceDefinition {
+pub(crate) fn definition() -> CustomResourceDefinition {
     crd::definition::<EtcdCluster>(|root| {
         change(root, &["spec", "resources"], bound_resources);
         change(root, &["spec", "quotaBackend"], take_bytes);

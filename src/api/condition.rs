@@ -2,7 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-use super::reason::Reason;
+use crate::reason::Reason;
 
 /// The cluster serves with quorum: a leader is known and writes are accepted. For a mirror: the target follows the
 /// source.

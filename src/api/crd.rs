@@ -11,7 +11,7 @@ use serde_json::json;
 const LONGEST_VALUE: i64 = 4096;
 /// Maximum number of entries of a map that declares no limit of its own. The apiserver estimates the cost of a
 /// validation rule by it.
-pub(super) const MOST_ENTRIES: i64 = 64;
+pub(crate) const MOST_ENTRIES: i64 = 64;
 
 /// Maximum number of resources of a container: CPU, memory, ephemeral storage, huge pages.
 const MOST_AMOUNTS: i64 = 16;
@@ -19,7 +19,7 @@ const MOST_AMOUNTS: i64 = 16;
 const LONGEST_AMOUNT: i64 = 32;
 
 /// The CRD of a kind. `complete` changes the derived schema.
-pub(super) fn definition<K: CustomResourceExt>(
+pub(crate) fn definition<K: CustomResourceExt>(
     complete: impl Fn(&mut JSONSchemaProps),
 ) -> CustomResourceDefinition {
     let mut definition = K::crd();
@@ -36,7 +36,7 @@ pub(super) fn definition<K: CustomResourceExt>(
 }
 
 /// Changes the property with this path, if the schema has it.
-pub(super) fn change(root: &mut JSONSchemaProps, path: &[&str], change: impl FnOnce(&mut JSONSchemaProps)) {
+pub(crate) fn change(root: &mut JSONSchemaProps, path: &[&str], change: impl FnOnce(&mut JSONSchemaProps)) {
     if let Some(property) = property(root, path) {
         change(property);
     }
@@ -56,7 +56,7 @@ fn children(schema: &mut JSONSchemaProps) -> impl Iterator<Item = &mut JSONSchem
 }
 
 /// Removes the texts within a type of Kubernetes, which `kubectl explain pod` has, too: they would be a third of the CRD.
-pub(super) fn drop_descriptions(schema: &mut JSONSchemaProps) {
+pub(crate) fn drop_descriptions(schema: &mut JSONSchemaProps) {
     for child in children(schema) {
         child.description = None;
         drop_descriptions(child);
@@ -78,12 +78,12 @@ fn property<'a>(schema: &'a mut JSONSchemaProps, path: &[&str]) -> Option<&'a mu
 }
 
 /// Allows a number of bytes as a size, as in a Pod.
-pub(super) fn take_bytes(size: &mut JSONSchemaProps) {
+pub(crate) fn take_bytes(size: &mut JSONSchemaProps) {
     size.type_ = None;
     size.x_kubernetes_int_or_string = Some(true);
 }
 
-pub(super) fn bound_resources(resources: &mut JSONSchemaProps) {
+pub(crate) fn bound_resources(resources: &mut JSONSchemaProps) {
     // `claims` refers to a part of the Pod that the spec does not offer.
     resources.properties.get_or_insert_default().remove("claims");
     for map in ["requests", "limits"] {
@@ -104,7 +104,7 @@ fn bound_amounts(map: &mut JSONSchemaProps) {
     }
 }
 
-pub(super) fn bound_values(map: &mut JSONSchemaProps) {
+pub(crate) fn bound_values(map: &mut JSONSchemaProps) {
     if let Some(JSONSchemaPropsOrBool::Schema(value)) = &mut map.additional_properties {
         value.max_length = Some(LONGEST_VALUE);
     }

@@ -18,10 +18,10 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::crd::{bound_resources, bound_values, change};
-use super::pod::PodMetadata;
-use super::reference::SecretRef;
-use super::{crd, mirror_rules, rules};
+use crate::crd::{bound_resources, bound_values, change};
+use crate::pod::PodMetadata;
+use crate::reference::SecretRef;
+use crate::{crd, mirror_rules, rules};
 
 /// Settings of the mirror. Only the two sites and the active one are required: by default the whole keyspace of the
 /// active site is copied to the other one.
@@ -668,7 +668,7 @@ pub struct SiteStatus {
 const LONGEST_PREFIX: i64 = 512;
 
 /// The CRD.
-pub(super) fn definition() -> CustomResourceDefinition {
+pub(crate) fn definition() -> CustomResourceDefinition {
     crd::definition::<EtcdMirror>(|root| {
         change(root, &["spec", "agent", "resources"], bound_resources);
         change(root, &["spec", "mappings"], |mappings| {

@@ -1,10 +1,10 @@
 //! Validation rules of an EtcdMirror, in CEL: what `kubectl apply` refuses.
 //!
-//! **Invariant:** as in [`super::rules`], every message names the field and ends with the solution.
+//! **Invariant:** as in [`crate::rules`], every message names the field and ends with the solution.
 
 use kube::core::Rule;
 
-use super::rules::explained;
+use crate::rules::explained;
 
 /// Both names for messages, which appear only if there are two sites. (The apiserver assumes an unlimited cost for
 /// `join`.)
@@ -13,14 +13,14 @@ const EITHER: &str = "self.sites[0].name + ' or ' + self.sites[1].name";
 const BOTH: &str = "self.sites[0].name + ' and ' + self.sites[1].name";
 
 /// The names of the mirror's objects begin with its name, which is also the label that selects its Pods.
-pub(super) fn name_leaves_room_for_children() -> Rule {
+pub(crate) fn name_leaves_room_for_children() -> Rule {
     Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')").message(
         "metadata.name must be at most 40 characters: small letters, digits and dashes, beginning with a letter. \
          The names of a Deployment and of ConfigMaps begin with it. Choose a shorter or simpler name.",
     )
 }
 
-pub(super) fn sites_are_two() -> Rule {
+pub(crate) fn sites_are_two() -> Rule {
     explained(
         "self.size() == 2".to_owned(),
         "'sites must be exactly two, the active one and the one that follows, and there are ' + \
@@ -29,7 +29,7 @@ pub(super) fn sites_are_two() -> Rule {
 }
 
 /// If a namespace is set, the operator checks it: a rule cannot read the object's own namespace.
-pub(super) fn sites_are_not_one_cluster() -> Rule {
+pub(crate) fn sites_are_not_one_cluster() -> Rule {
     Rule::new(
         "self.size() != 2 || !self.all(site, has(site.clusterRef) && !has(site.clusterRef.namespace)) || \
          self.exists(one, self.exists(other, one.clusterRef.name != other.clusterRef.name))",
@@ -40,7 +40,7 @@ pub(super) fn sites_are_not_one_cluster() -> Rule {
     )
 }
 
-pub(super) fn sites_share_no_endpoint() -> Rule {
+pub(crate) fn sites_share_no_endpoint() -> Rule {
     Rule::new(
         "self.size() != 2 || !self.all(site, has(site.external)) || !self[0].external.endpoints.exists(endpoint, \
          endpoint in self[1].external.endpoints)",
@@ -51,7 +51,7 @@ pub(super) fn sites_share_no_endpoint() -> Rule {
     )
 }
 
-pub(super) fn sites_keep_their_names() -> Rule {
+pub(crate) fn sites_keep_their_names() -> Rule {
     explained(
         "oldSelf.all(old, self.exists(site, site.name == old.name))".to_owned(),
         "'names of sites cannot change: the records in etcd contain them. Keep ' + oldSelf[0].name + ' and ' + \
@@ -59,14 +59,14 @@ pub(super) fn sites_keep_their_names() -> Rule {
     )
 }
 
-pub(super) fn site_is_one_thing() -> Rule {
+pub(crate) fn site_is_one_thing() -> Rule {
     Rule::new("has(self.clusterRef) != has(self.external)").message(
         "each of the sites must have exactly one of clusterRef and external, which say where its etcd is. Keep one of \
          them.",
     )
 }
 
-pub(super) fn site_name_can_be_a_file() -> Rule {
+pub(crate) fn site_name_can_be_a_file() -> Rule {
     explained(
         "self.matches('^[a-z]([-a-z0-9]{0,29}[a-z0-9])?$')".to_owned(),
         "'the name ' + self + ' in sites must be at most 31 small letters, digits and dashes, beginning with a \
@@ -74,14 +74,14 @@ pub(super) fn site_name_can_be_a_file() -> Rule {
     )
 }
 
-pub(super) fn active_is_a_site() -> Rule {
+pub(crate) fn active_is_a_site() -> Rule {
     explained(
         "self.sites.size() != 2 || self.sites.exists(site, site.name == self.active)".to_owned(),
         &format!("'active ' + self.active + ' is no name in sites. Use ' + {EITHER} + '.'"),
     )
 }
 
-pub(super) fn ignore_site_is_a_site() -> Rule {
+pub(crate) fn ignore_site_is_a_site() -> Rule {
     explained(
         "!has(self.ignoreSite) || self.sites.size() != 2 || self.sites.exists(site, site.name == self.ignoreSite)"
             .to_owned(),
@@ -89,7 +89,7 @@ pub(super) fn ignore_site_is_a_site() -> Rule {
     )
 }
 
-pub(super) fn id_can_be_a_key() -> Rule {
+pub(crate) fn id_can_be_a_key() -> Rule {
     explained(
         "self.matches('^[a-z0-9-]{1,63}$') && self != 'claims'".to_owned(),
         "'id ' + self + ' cannot be a part of a key: it must be 1 to 63 small letters, digits and dashes, and not \
@@ -97,7 +97,7 @@ pub(super) fn id_can_be_a_key() -> Rule {
     )
 }
 
-pub(super) fn id_stays() -> Rule {
+pub(crate) fn id_stays() -> Rule {
     explained(
         "self == oldSelf".to_owned(),
         "'id cannot change (' + oldSelf + ' -> ' + self + '): the checkpoint in etcd is stored under it. Keep ' + \
@@ -105,7 +105,7 @@ pub(super) fn id_stays() -> Rule {
     )
 }
 
-pub(super) fn mappings_name_both_sites() -> Rule {
+pub(crate) fn mappings_name_both_sites() -> Rule {
     explained(
         "!has(self.mappings) || self.sites.size() != 2 || self.mappings.all(mapping, mapping.prefixes.size() == 2 && \
          self.sites.all(site, site.name in mapping.prefixes))"
@@ -118,7 +118,7 @@ pub(super) fn mappings_name_both_sites() -> Rule {
 }
 
 /// A key in two mappings would have two names at the other site.
-pub(super) fn mappings_are_disjoint() -> Rule {
+pub(crate) fn mappings_are_disjoint() -> Rule {
     Rule::new(
         "!has(self.mappings) || self.mappings.exists(mapping, self.sites.exists(site, !(site.name in \
          mapping.prefixes))) || self.sites.all(site, self.mappings.all(one, self.mappings.exists_one(other, \
@@ -130,28 +130,28 @@ pub(super) fn mappings_are_disjoint() -> Rule {
     )
 }
 
-pub(super) fn prefixes_are_not_the_mirrors() -> Rule {
+pub(crate) fn prefixes_are_not_the_mirrors() -> Rule {
     Rule::new("self.all(site, !self[site].startsWith('/__quorate/mirror/'))").message(
         "mappings: prefixes may not begin with /__quorate/mirror/, where mirrors keep their checkpoints. Use \
          another prefix.",
     )
 }
 
-pub(super) fn patterns_are_short() -> Rule {
+pub(crate) fn patterns_are_short() -> Rule {
     Rule::new("self.all(pattern, pattern.size() > 0 && pattern.size() <= 1024)").message(
         "ignore: a pattern must have from 1 to 1024 characters, because every key is matched with it. Use several short \
          patterns.",
     )
 }
 
-pub(super) fn endpoints_are_there() -> Rule {
+pub(crate) fn endpoints_are_there() -> Rule {
     Rule::new("self.size() > 0").message(
         "external.endpoints is empty, so the agent cannot connect. Use the client URLs of all members, such as \
          https://etcd-0.north.example:2379.",
     )
 }
 
-pub(super) fn endpoints_are_urls() -> Rule {
+pub(crate) fn endpoints_are_urls() -> Rule {
     explained(
         "self.all(endpoint, endpoint.matches('^https?://([a-zA-Z0-9._-]+|\\\\[[0-9a-fA-F:.]+\\\\]):[0-9]{1,5}$'))"
             .to_owned(),
@@ -160,7 +160,7 @@ pub(super) fn endpoints_are_urls() -> Rule {
     )
 }
 
-pub(super) fn endpoints_are_alike() -> Rule {
+pub(crate) fn endpoints_are_alike() -> Rule {
     Rule::new(
         "self.all(endpoint, endpoint.startsWith('https://')) || self.all(endpoint, !endpoint.startsWith('https://'))",
     )
@@ -170,7 +170,7 @@ pub(super) fn endpoints_are_alike() -> Rule {
     )
 }
 
-pub(super) fn external_has_certificates() -> Rule {
+pub(crate) fn external_has_certificates() -> Rule {
     Rule::new(
         "has(self.tlsSecretRef) || self.endpoints.size() == 0 || !self.endpoints.all(endpoint, \
          endpoint.startsWith('https://'))",
@@ -181,7 +181,7 @@ pub(super) fn external_has_certificates() -> Rule {
     )
 }
 
-pub(super) fn external_uses_its_certificates() -> Rule {
+pub(crate) fn external_uses_its_certificates() -> Rule {
     Rule::new(
         "!has(self.tlsSecretRef) || self.endpoints.size() == 0 || !self.endpoints.all(endpoint, \
          endpoint.startsWith('http://'))",
@@ -189,14 +189,14 @@ pub(super) fn external_uses_its_certificates() -> Rule {
     .message("external.tlsSecretRef is only used with https, and ignored with http. Use https, or remove it.")
 }
 
-pub(super) fn fence_names_roles() -> Rule {
+pub(crate) fn fence_names_roles() -> Rule {
     Rule::new("self.mode != 'Roles' || (has(self.roles) && self.roles.size() > 0)").message(
         "fence.mode Roles needs fence.roles with the etcd roles of the applications that write to the active site. Use their \
          names, or mode Manual if you stop the writers yourself.",
     )
 }
 
-pub(super) fn fence_uses_its_roles() -> Rule {
+pub(crate) fn fence_uses_its_roles() -> Rule {
     Rule::new("self.mode != 'Manual' || (!has(self.roles) && !has(self.root))").message(
         "fence.roles and fence.root are only used in mode Roles: mode Manual does not keep writers out. Use mode Roles, \
          or remove them.",
@@ -204,7 +204,7 @@ pub(super) fn fence_uses_its_roles() -> Rule {
 }
 
 /// Permissions are taken at the old site, and given back at the new one.
-pub(super) fn fence_reaches_both_sites() -> Rule {
+pub(crate) fn fence_reaches_both_sites() -> Rule {
     explained(
         "!has(self.fence) || self.fence.mode != 'Roles' || self.sites.size() != 2 || (has(self.fence.root) && \
          self.fence.root.size() == 2 && self.sites.all(site, self.fence.root.exists(root, root.site == site.name)))"
@@ -216,7 +216,7 @@ pub(super) fn fence_reaches_both_sites() -> Rule {
     )
 }
 
-pub(super) fn root_has_a_secret() -> Rule {
+pub(crate) fn root_has_a_secret() -> Rule {
     Rule::new("has(self.tlsSecretRef) || has(self.authSecretRef)").message(
         "fence.root needs a Secret of etcd's user root at each site. Use tlsSecretRef or authSecretRef.",
     )

@@ -15,9 +15,9 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::crd::{bound_values, change, take_bytes};
-use super::reference::ClusterRef;
-use super::{crd, rules};
+use crate::crd::{bound_values, change, take_bytes};
+use crate::reference::ClusterRef;
+use crate::{crd, rules};
 
 /// Settings of the replacement. They cannot be changed: create another EtcdMemberReplacement, or delete this one. If it
 /// is deleted before the old member has left, the replacement is undone; after that the new member still joins.
@@ -288,7 +288,7 @@ fn default_time_limit() -> String {
 }
 
 /// The CRD.
-pub(super) fn definition() -> CustomResourceDefinition {
+pub(crate) fn definition() -> CustomResourceDefinition {
     crd::definition::<EtcdMemberReplacement>(|root| {
         change(root, &["spec", "placement", "nodeSelector"], bound_values);
         change(root, &["spec", "storage", "size"], take_bytes);

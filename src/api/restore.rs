@@ -14,9 +14,9 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::backup::{BackupStore, has_day_and_zone, is_one_moment};
-use super::crd;
-use super::reference::ClusterRef;
+use crate::backup::{BackupStore, has_day_and_zone, is_one_moment};
+use crate::crd;
+use crate::reference::ClusterRef;
 
 /// Which backup takes the place of which data. It cannot be changed: create another EtcdRestore.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -173,7 +173,7 @@ pub struct RestoreRecord {
 }
 
 /// The CRD.
-pub(super) fn definition() -> CustomResourceDefinition {
+pub(crate) fn definition() -> CustomResourceDefinition {
     crd::definition::<EtcdRestore>(|_| ())
 }
 

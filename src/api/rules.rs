@@ -8,9 +8,9 @@
 
 use kube::core::{Message, Rule};
 
-/// A size that Kubernetes, etcd and [`super::quantity`] read in the same way, with few enough digits for 64 bits.
+/// A size that Kubernetes, etcd and [`crate::quantity`] read in the same way, with few enough digits for 64 bits.
 const SIZE: &str = "^([1-9][0-9]{0,14}|[1-9][0-9]{0,9}(Ki|Mi)|[1-9][0-9]{0,5}(Gi|Ti))$";
-/// A duration that Go and [`super::duration`] read in the same way.
+/// A duration that Go and [`crate::duration`] read in the same way.
 const DURATION: &str = "^([0-9]{1,6}(h|m|s))+$";
 /// A version that users may set: a minor version, or a patch of it.
 const VERSION: &str = "^3[.][567]([.](0|[1-9][0-9]{0,2}))?$";
@@ -114,7 +114,7 @@ const OWNED_FLAGS: &[(&str, &[&str])] = &[
 ];
 
 /// A rule whose message is an expression too, so that it shows the refused values.
-pub(super) fn explained(rule: String, message: &str) -> Rule {
+pub(crate) fn explained(rule: String, message: &str) -> Rule {
     Rule { message: Some(Message::Expression(message.to_owned())), ..Rule::new(rule) }
 }
 
@@ -140,7 +140,7 @@ fn shown(amount: &str) -> String {
 }
 
 /// The names of the cluster's objects begin with its name. They must be valid, and must not be those of other objects.
-pub(super) fn name_leaves_room_for_children() -> Rule {
+pub(crate) fn name_leaves_room_for_children() -> Rule {
     Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')").message(
         "metadata.name must be at most 40 characters: small letters, digits and dashes, beginning with a letter. \
          The names of Pods, Services and certificates begin with it. Choose a shorter or simpler name.",
@@ -148,27 +148,27 @@ pub(super) fn name_leaves_room_for_children() -> Rule {
 }
 
 /// `main-peers` is the headless Service of `main`.
-pub(super) fn name_is_not_anothers_service() -> Rule {
+pub(crate) fn name_is_not_anothers_service() -> Rule {
     Rule::new("!self.metadata.name.endsWith('-peers')").message(
         "metadata.name may not end with -peers: it would be the name of a Service of another EtcdCluster. Choose \
          another name.",
     )
 }
 
-pub(super) fn replicas_are_not_none() -> Rule {
+pub(crate) fn replicas_are_not_none() -> Rule {
     Rule::new("self != 0").message(
         "replicas cannot be 0: a cluster needs members. Use state: Hibernated to stop them and keep their data.",
     )
 }
 
-pub(super) fn replicas_are_odd() -> Rule {
+pub(crate) fn replicas_are_odd() -> Rule {
     Rule::new("self in [0, 1, 3, 5, 7]").message(
         "replicas must be 1, 3, 5 or 7: an even number tolerates no more failures than one member fewer, and more \
          than 7 members only make writes slower. Use 3 or 5.",
     )
 }
 
-pub(super) fn version_is_known() -> Rule {
+pub(crate) fn version_is_known() -> Rule {
     explained(
         format!("self.matches('{VERSION}')"),
         "'version ' + self + ' is not known. Use 3.5, 3.6 or 3.7, or a patch of one of them such as 3.6.16.'",
@@ -176,7 +176,7 @@ pub(super) fn version_is_known() -> Rule {
 }
 
 /// The lowest versions are those of `etcd::version`; a test compares them.
-pub(super) fn version_is_not_dangerous() -> Rule {
+pub(crate) fn version_is_not_dangerous() -> Rule {
     explained(
         format!(
             "!self.matches('{VERSION}') || self.split('.').size() < 3 || int(self.split('.')[2]) >= \
@@ -189,7 +189,7 @@ pub(super) fn version_is_not_dangerous() -> Rule {
 
 /// Upgrades go one minor version at a time. Among the known versions only 3.5 and 3.7 are two apart, and a rule for
 /// each such pair costs the apiserver less than arithmetic.
-pub(super) fn version_skips_no_minor() -> Rule {
+pub(crate) fn version_skips_no_minor() -> Rule {
     explained(
         "!self.spec.version.startsWith('3.7') || !oldSelf.spec.version.startsWith('3.5')".to_owned(),
         "'version ' + oldSelf.spec.version + ' -> ' + self.spec.version + ' skips 3.6; upgrade one minor at a \
@@ -199,7 +199,7 @@ pub(super) fn version_skips_no_minor() -> Rule {
 }
 
 /// Members take the next version one at a time, and all of them start together when a cluster wakes.
-pub(super) fn version_stays_while_hibernated() -> Rule {
+pub(crate) fn version_stays_while_hibernated() -> Rule {
     Rule::new("!has(oldSelf.state) || oldSelf.state != 'Hibernated' || self.version == oldSelf.version")
         .message("version cannot be changed while state is Hibernated, because members take it one at a time. Use state: Running first.")
         .field_path(".version")
@@ -207,7 +207,7 @@ pub(super) fn version_stays_while_hibernated() -> Rule {
 
 /// An upgrade ends when the last member runs the new version, so the spec may be ahead of the members by one minor
 /// version only.
-pub(super) fn version_waits_for_members() -> Rule {
+pub(crate) fn version_waits_for_members() -> Rule {
     explained(
         "self.spec.version == oldSelf.spec.version || !self.spec.version.startsWith('3.7') || !has(self.status) || \
          !has(self.status.members) || \
@@ -220,7 +220,7 @@ pub(super) fn version_waits_for_members() -> Rule {
 }
 
 /// etcd goes down one minor version at a time, too. Before the cluster has formed, there are no data.
-pub(super) fn version_goes_down_by_one() -> Rule {
+pub(crate) fn version_goes_down_by_one() -> Rule {
     explained(
         "self.spec.version == oldSelf.spec.version || !self.spec.version.startsWith('3.5') || !has(self.status) || \
          !has(self.status.clusterID) || (!oldSelf.spec.version.startsWith('3.7') && (!has(self.status.members) || \
@@ -232,7 +232,7 @@ pub(super) fn version_goes_down_by_one() -> Rule {
     .field_path(".spec.version")
 }
 
-pub(super) fn repository_has_no_tag() -> Rule {
+pub(crate) fn repository_has_no_tag() -> Rule {
     explained(
         "self.matches('^([a-zA-Z0-9.-]+(:[0-9]+)?/)?[a-z0-9]+([._/-]+[a-z0-9]+)*$')".to_owned(),
         "'image.repository ' + self + ' must be a repository without tag or digest, such as \
@@ -240,21 +240,21 @@ pub(super) fn repository_has_no_tag() -> Rule {
     )
 }
 
-pub(super) fn tag_can_begin_so() -> Rule {
+pub(crate) fn tag_can_begin_so() -> Rule {
     Rule::new("self.matches('^([a-zA-Z0-9_][a-zA-Z0-9_.-]*)?$')").message(
         "image.tagPrefix is the text before the version number in the tag, of letters, digits, _, . and -. Use v, or \"\" \
          for no text.",
     )
 }
 
-pub(super) fn digest_is_sha256() -> Rule {
+pub(crate) fn digest_is_sha256() -> Rule {
     Rule::new("self.matches('^sha256:[0-9a-f]{64}$')").message(
         "image.digest must be sha256: and 64 hexadecimal digits. Copy it from `docker images --digests`.",
     )
 }
 
 /// `field` is the path below `spec`.
-pub(super) fn is_size(field: &str) -> Rule {
+pub(crate) fn is_size(field: &str) -> Rule {
     explained(
         is_a_size("self"),
         &format!(
@@ -264,7 +264,7 @@ pub(super) fn is_size(field: &str) -> Rule {
     )
 }
 
-pub(super) fn quota_fits_the_volume() -> Rule {
+pub(crate) fn quota_fits_the_volume() -> Rule {
     let (quota, size) = ("self.quotaBackend", "self.storage.size");
     explained(
         format!(
@@ -283,7 +283,7 @@ pub(super) fn quota_fits_the_volume() -> Rule {
     )
 }
 
-pub(super) fn quota_grows_upwards() -> Rule {
+pub(crate) fn quota_grows_upwards() -> Rule {
     let (quota, most) = ("self.quotaBackend", "self.maintenance.growQuotaTo");
     explained(
         format!(
@@ -301,7 +301,7 @@ pub(super) fn quota_grows_upwards() -> Rule {
     )
 }
 
-pub(super) fn quota_is_enough() -> Rule {
+pub(crate) fn quota_is_enough() -> Rule {
     explained(
         format!("!{} || {}.compareTo(quantity('16Mi')) >= 0", is_a_size("self"), quantity("self")),
         &format!(
@@ -311,7 +311,7 @@ pub(super) fn quota_is_enough() -> Rule {
     )
 }
 
-pub(super) fn resources_are_quantities() -> Rule {
+pub(crate) fn resources_are_quantities() -> Rule {
     let good = |map: &str| {
         let amount = format!("self.{map}[name]");
         format!(
@@ -326,7 +326,7 @@ pub(super) fn resources_are_quantities() -> Rule {
     )
 }
 
-pub(super) fn requests_fit_limits() -> Rule {
+pub(crate) fn requests_fit_limits() -> Rule {
     let (request, limit) = ("self.requests[name]", "self.limits[name]");
     let is_none = |amount: &str| format!("({} && !isQuantity({amount}))", is_text(amount));
     Rule::new(format!(
@@ -343,7 +343,7 @@ pub(super) fn requests_fit_limits() -> Rule {
     )
 }
 
-pub(super) fn retention_is_a_duration() -> Rule {
+pub(crate) fn retention_is_a_duration() -> Rule {
     explained(
         format!(
             "self.mode != 'Periodic' || (self.retention.matches('{DURATION}') && \
@@ -354,7 +354,7 @@ pub(super) fn retention_is_a_duration() -> Rule {
     )
 }
 
-pub(super) fn retention_is_a_number() -> Rule {
+pub(crate) fn retention_is_a_number() -> Rule {
     explained(
         "self.mode != 'Revision' || self.retention.matches('^[1-9][0-9]{0,14}$')".to_owned(),
         "'compaction.retention ' + self.retention + ' is not a number of revisions. In mode Revision use one such \
@@ -362,14 +362,14 @@ pub(super) fn retention_is_a_number() -> Rule {
     )
 }
 
-pub(super) fn deadline_is_a_duration() -> Rule {
+pub(crate) fn deadline_is_a_duration() -> Rule {
     explained(
         format!("self.matches('{DURATION}') && duration(self) >= duration('1m')"),
         "'progressDeadline ' + self + ' is not a duration of at least one minute. Use one such as 15m or 1h30m.'",
     )
 }
 
-pub(super) fn tls_mode_stays() -> Rule {
+pub(crate) fn tls_mode_stays() -> Rule {
     explained(
         "self == oldSelf".to_owned(),
         "'tls.mode cannot change in place (' + oldSelf + ' -> ' + self + '): members with the old and the new \
@@ -377,21 +377,21 @@ pub(super) fn tls_mode_stays() -> Rule {
     )
 }
 
-pub(super) fn secrets_are_named() -> Rule {
+pub(crate) fn secrets_are_named() -> Rule {
     Rule::new("self.mode != 'Secrets' || has(self.secrets)").message(
         "tls.mode Secrets needs tls.secrets with the names of your Secrets. Add server, peer and operator, or use mode \
          OperatorManaged.",
     )
 }
 
-pub(super) fn secrets_are_used() -> Rule {
+pub(crate) fn secrets_are_used() -> Rule {
     Rule::new("self.mode == 'Secrets' || !has(self.secrets)").message(
         "tls.secrets is only used in tls.mode Secrets, and ignored in other modes. Use mode Secrets, or remove \
          tls.secrets.",
     )
 }
 
-pub(super) fn rotation_is_of_durations() -> Rule {
+pub(crate) fn rotation_is_of_durations() -> Rule {
     let good = |field: &str| format!("self.{field}.matches('{DURATION}')");
     Rule::new(format!("{} && {} && {}", good("renewBefore"), good("leafLife"), good("authorityLife"))).message(
         "tls.rotation.renewBefore, leafLife and authorityLife must be durations. Use durations such as 720h, 8760h and \
@@ -399,7 +399,7 @@ pub(super) fn rotation_is_of_durations() -> Rule {
     )
 }
 
-pub(super) fn rotation_leaves_time() -> Rule {
+pub(crate) fn rotation_leaves_time() -> Rule {
     let good = |field: &str| format!("!self.{field}.matches('{DURATION}')");
     let bad = format!("{} || {} || {}", good("renewBefore"), good("leafLife"), good("authorityLife"));
     let before = "duration(self.renewBefore)";
@@ -415,26 +415,26 @@ pub(super) fn rotation_leaves_time() -> Rule {
     )
 }
 
-pub(super) fn auth_needs_certificates() -> Rule {
+pub(crate) fn auth_needs_certificates() -> Rule {
     Rule::new("!self.auth.enabled || self.tls.mode != 'Disabled'").message(
         "auth.enabled needs certificates, because their common names are etcd's users, but tls.mode is Disabled. Set \
          auth.enabled to false, or create a new EtcdCluster with tls.mode OperatorManaged.",
     )
 }
 
-pub(super) fn grace_is_enough() -> Rule {
+pub(crate) fn grace_is_enough() -> Rule {
     Rule::new("self >= 30 && self <= 3600").message(
         "podTemplate.terminationGracePeriodSeconds must be from 30 to 3600: in that time a member hands over leadership \
          and writes its data to disk. Use 60.",
     )
 }
 
-pub(super) fn user_is_not_root() -> Rule {
+pub(crate) fn user_is_not_root() -> Rule {
     Rule::new("self >= 1 && self <= 2147483647")
         .message("podTemplate.runAsUser must be from 1 to 2147483647: members never run as root. Use 65532.")
 }
 
-pub(super) fn names_are_names() -> Rule {
+pub(crate) fn names_are_names() -> Rule {
     let dns = "^([*][.])?[a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?([.][a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?)*$";
     Rule::new(format!("self.all(name, name.matches('{dns}') || name.matches('^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$'))"))
         .message(
@@ -443,25 +443,25 @@ pub(super) fn names_are_names() -> Rule {
         )
 }
 
-pub(super) fn names_are_of_the_operator() -> Rule {
+pub(crate) fn names_are_of_the_operator() -> Rule {
     Rule::new("!has(self.access) || !has(self.access.names) || self.tls.mode == 'OperatorManaged'").message(
         "access.names are for certificates that the operator creates, and it creates none in this tls.mode. Use the \
          names in your own certificates, and remove access.names.",
     )
 }
 
-pub(super) fn class_is_of_a_load_balancer() -> Rule {
+pub(crate) fn class_is_of_a_load_balancer() -> Rule {
     Rule::new("!has(self.class) || self.type == 'LoadBalancer'")
         .message("access.service.class is for load balancers only. Use type LoadBalancer, or remove class.")
 }
 
-pub(super) fn service_annotations_are_free() -> Rule {
+pub(crate) fn service_annotations_are_free() -> Rule {
     Rule::new("self.all(key, !key.startsWith('quorate.dev/'))")
         .message("access.service.annotations may not begin with quorate.dev/. Use a prefix of your own.")
 }
 
 /// `what` is `labels` or `annotations`.
-pub(super) fn keys_are_free(what: &str) -> Rule {
+pub(crate) fn keys_are_free(what: &str) -> Rule {
     Rule::new("self.all(key, !key.startsWith('quorate.dev/') && !key.startsWith('app.kubernetes.io/'))").message(
         format!(
             "podTemplate.metadata.{what} may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds \
@@ -471,7 +471,7 @@ pub(super) fn keys_are_free(what: &str) -> Rule {
     )
 }
 
-pub(super) fn flags_are_names() -> Rule {
+pub(crate) fn flags_are_names() -> Rule {
     Rule::new("self.all(flag, flag.matches('^[a-z][a-z0-9-]*$'))").message(
         "extraArgs must be names of etcd's flags in small letters, with their values. Leave out the leading dashes, as \
          in heartbeat-interval: \"200\".",
@@ -480,7 +480,7 @@ pub(super) fn flags_are_names() -> Rule {
 
 /// The message gives advice for each refused flag. It is built from constants, because the apiserver assumes an
 /// unlimited length for the key of a map, and refuses messages that could be as long.
-pub(super) fn flags_are_not_owned() -> Rule {
+pub(crate) fn flags_are_not_owned() -> Rule {
     let all: Vec<String> =
         OWNED_FLAGS.iter().flat_map(|(_, flags)| *flags).map(|flag| format!("'{flag}'")).collect();
     let mut message = "'extraArgs may not set these flags.'".to_owned();
@@ -493,7 +493,7 @@ pub(super) fn flags_are_not_owned() -> Rule {
 }
 
 /// `field` is the path below `spec`.
-pub(super) fn is_duration(field: &str) -> Rule {
+pub(crate) fn is_duration(field: &str) -> Rule {
     explained(
         format!("self.matches('{DURATION}') && duration(self) >= duration('10s')"),
         &format!("'{field} ' + self + ' is not a duration of at least 10s. Use one such as 10m or 1h30m.'"),
@@ -501,7 +501,7 @@ pub(super) fn is_duration(field: &str) -> Rule {
 }
 
 /// `field` is the path below `spec`.
-pub(super) fn is_hexadecimal(field: &str) -> Rule {
+pub(crate) fn is_hexadecimal(field: &str) -> Rule {
     explained(
         "self.matches('^[0-9a-fA-F]+$')".to_owned(),
         &format!(
@@ -511,27 +511,27 @@ pub(super) fn is_hexadecimal(field: &str) -> Rule {
 }
 
 /// A replacement is done once, so its spec must stay as it was when it was done.
-pub(super) fn replacement_stays() -> Rule {
+pub(crate) fn replacement_stays() -> Rule {
     Rule::new("!has(oldSelf.spec) || self.spec == oldSelf.spec").message(
         "spec of an EtcdMemberReplacement cannot change. Delete it, and create another one. Until the old member has \
          left, a deletion undoes the replacement.",
     )
 }
 
-pub(super) fn one_member_is_named() -> Rule {
+pub(crate) fn one_member_is_named() -> Rule {
     Rule::new("[has(self.member), has(self.memberID), has(self.node)].exists_one(given, given)").message(
         "exactly one of member, memberID and node must name the member to replace. Keep one of them.",
     )
 }
 
-pub(super) fn kept_volumes_are_removed_first() -> Rule {
+pub(crate) fn kept_volumes_are_removed_first() -> Rule {
     Rule::new("!(self.volume == 'Keep' && self.strategy == 'AddFirst')").message(
         "volume Keep and strategy AddFirst contradict each other: the old member uses the volume until it has left. \
          Use volume New, or strategy RemoveFirst.",
     )
 }
 
-pub(super) fn kept_volumes_stay_as_they_are() -> Rule {
+pub(crate) fn kept_volumes_stay_as_they_are() -> Rule {
     Rule::new("!(self.volume == 'Keep' && (has(self.storage) || has(self.placement)))").message(
         "storage and placement apply to a new volume, but volume is Keep. Use volume New, or remove them.",
     )

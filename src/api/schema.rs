@@ -4,9 +4,9 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 
 /// All CRDs of Quorate.
 pub fn all_crds() -> Vec<CustomResourceDefinition> {
-    [super::cluster::definition(), super::replacement::definition(), super::mirror::definition()]
+    [crate::cluster::definition(), crate::replacement::definition(), crate::mirror::definition()]
         .into_iter()
-        .chain(super::backup::definitions())
-        .chain([super::restore::definition()])
+        .chain(crate::backup::definitions())
+        .chain([crate::restore::definition()])
         .collect()
 }

@@ -38,12 +38,12 @@ pub struct Database<P> {
 /// Called for each entry of a bucket, in the order of the keys.
 type Each<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Damage> + 'a;
 
-pub(super) const MAGIC: u32 = 0xED0C_DAED;
-pub(super) const BRANCH: u16 = 1;
-pub(super) const LEAF: u16 = 2;
+pub(crate) const MAGIC: u32 = 0xED0C_DAED;
+pub(crate) const BRANCH: u16 = 1;
+pub(crate) const LEAF: u16 = 2;
 /// Length of a page's header, and of each row after it.
-pub(super) const HEADER: usize = 16;
-pub(super) const ROW: usize = 16;
+pub(crate) const HEADER: usize = 16;
+pub(crate) const ROW: usize = 16;
 /// Length of the description of a database, without its checksum.
 const META: usize = 56;
 /// bbolt uses the page size of the machine on which the file was made.
@@ -70,7 +70,7 @@ impl Meta {
 }
 
 /// The checksum of a description: 64 bits of FNV-1a.
-pub(super) fn sum(bytes: &[u8]) -> u64 {
+pub(crate) fn sum(bytes: &[u8]) -> u64 {
     let add = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, add)
 }

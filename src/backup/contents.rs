@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 
-use super::bolt::{Damage, Database, Pages};
+use crate::bolt::{Damage, Database, Pages};
 
 /// The bucket with a record for each change of a key.
-pub(super) const KEYS: &[u8] = b"key";
+pub(crate) const KEYS: &[u8] = b"key";
 const META: &[u8] = b"meta";
 /// The revisions up to which history was compacted, and will be.
 const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
@@ -56,13 +56,13 @@ pub struct Contents {
 }
 
 /// The name of a record, which [`revision`] reads.
-pub(super) fn record_name((revision, place): Revision, deleted: bool) -> Vec<u8> {
+pub(crate) fn record_name((revision, place): Revision, deleted: bool) -> Vec<u8> {
     let end: &[u8] = if deleted { b"t" } else { b"" };
     [&revision.to_be_bytes(), &b"_"[..], &place.to_be_bytes(), end].concat()
 }
 
 /// Reads the name of a record: 8 bytes, `_`, 8 bytes, and `t` if the key was deleted.
-pub(super) fn revision(name: &[u8]) -> Option<(Revision, bool)> {
+pub(crate) fn revision(name: &[u8]) -> Option<(Revision, bool)> {
     let number = |from: usize| Some(i64::from_be_bytes(name.get(from..from + 8)?.try_into().ok()?));
     let deleted = match name.get(17..)? {
         b"" => false,
@@ -164,7 +164,7 @@ impl Contents {
 }
 
 /// The leases of living keys.
-pub(super) fn used_leases<P: Pages>(database: &Database<P>) -> Result<BTreeSet<i64>, Damage> {
+pub(crate) fn used_leases<P: Pages>(database: &Database<P>) -> Result<BTreeSet<i64>, Damage> {
     let mut leases = HashMap::new();
     records(database, |_, _, deleted, value| {
         let Leased { key, lease } = decoded(value)?;

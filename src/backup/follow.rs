@@ -12,10 +12,10 @@ use jiff::Timestamp;
 use prost::Message as _;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::contents::KeyValue;
-use super::log::{Entry, Piece, text};
-use super::series::Series;
-use super::store::{Store, StoreError};
+use crate::change_log::{LogEntry, Piece, text};
+use crate::contents::KeyValue;
+use crate::series::Series;
+use crate::store::{Store, StoreError};
 
 /// Changes are kept so long after the first one.
 const PAUSE: Duration = Duration::from_secs(8);
@@ -63,7 +63,7 @@ pub struct Start {
 /// Changes that are not kept yet.
 #[derive(Default)]
 struct Pending {
-    entries: Vec<Entry>,
+    entries: Vec<LogEntry>,
     bytes: usize,
     /// The revision before the first one, and the last one.
     kept: i64,
@@ -137,13 +137,13 @@ pub async fn follow(
             }
             if kv.lease != 0 && leases.insert(kv.lease) {
                 let seconds = life(client.lease_client(), kv.lease).await?;
-                pending.entries.push(Entry::Lease(kv.lease, seconds));
+                pending.entries.push(LogEntry::Lease(kv.lease, seconds));
             }
             pending.bytes += kv.encoded_len();
             pending.entries.push(if deleted {
-                Entry::Delete(revision, KeyValue { key: kv.key, ..KeyValue::default() }.encode_to_vec())
+                LogEntry::Delete(revision, KeyValue { key: kv.key, ..KeyValue::default() }.encode_to_vec())
             } else {
-                Entry::Put(revision, kv.encode_to_vec())
+                LogEntry::Put(revision, kv.encode_to_vec())
             });
         }
     }
@@ -174,7 +174,7 @@ impl Pending {
         }
         if (now - self.timed).abs() >= EXACTLY {
             self.timed = now;
-            self.entries.push(Entry::Time(now, since));
+            self.entries.push(LogEntry::Time(now, since));
         }
     }
 }
@@ -182,7 +182,7 @@ impl Pending {
 /// Keeps the changes in a file.
 async fn flush(store: &Store, series: &Series, mut pending: Pending) -> Result<(), StoreError> {
     let Piece { name, .. } = Piece::new(series, pending.kept + 1..=pending.last, pending.begins);
-    pending.entries.insert(0, Entry::Name(name.clone()));
+    pending.entries.insert(0, LogEntry::Name(name.clone()));
     let mut file = store.begin()?;
     let written = std::io::Write::write_all(file.as_file_mut(), &text(&pending.entries));
     written.map_err(|source| StoreError::File { what: format!("could not write {name}"), source })?;

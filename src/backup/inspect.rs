@@ -7,8 +7,8 @@ use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
 
-use super::bolt::{Damage, Database, Pages};
-use super::contents::Contents;
+use crate::bolt::{Damage, Database, Pages};
+use crate::contents::Contents;
 
 /// etcd ends a snapshot with the SHA-256 of all before it. The database is a number of blocks of this size.
 const SUM: usize = 32;
@@ -36,10 +36,10 @@ impl Sum {
     }
 
     /// The size of the database, if the checksum is right.
-    fn checked(self) -> Result<u64, Unusable> {
+    fn checked(self) -> Result<u64, InvalidSnapshot> {
         let bytes = self.length.checked_sub(SUM as u64).filter(|bytes| bytes % BLOCK == 0);
-        let bytes = bytes.ok_or(Unusable::NoSum)?;
-        (self.before.finalize().as_slice() == self.last).then_some(bytes).ok_or(Unusable::WrongSum)
+        let bytes = bytes.ok_or(InvalidSnapshot::NoSum)?;
+        (self.before.finalize().as_slice() == self.last).then_some(bytes).ok_or(InvalidSnapshot::WrongSum)
     }
 }
 
@@ -55,7 +55,7 @@ pub struct Snapshot {
 
 /// The file is no whole snapshot.
 #[derive(Debug, thiserror::Error)]
-pub enum Unusable {
+pub enum InvalidSnapshot {
     /// The checksum is missing.
     #[error("it does not end with a checksum: it was cut, or is no snapshot but the file of a member")]
     NoSum,
@@ -76,7 +76,7 @@ impl Pages for File {
 }
 
 /// Reads the whole file twice.
-pub fn inspect(path: &Path) -> Result<Snapshot, Unusable> {
+pub fn inspect(path: &Path) -> Result<Snapshot, InvalidSnapshot> {
     let mut file = File::open(path).map_err(Damage::Read)?;
     let (mut sum, mut buffer) = (Sum::default(), vec![0; 1 << 20]);
     loop {
@@ -88,7 +88,7 @@ pub fn inspect(path: &Path) -> Result<Snapshot, Unusable> {
 }
 
 /// Reads a file of which this is the checksum.
-pub fn examine(path: &Path, sum: Sum) -> Result<Snapshot, Unusable> {
+pub fn examine(path: &Path, sum: Sum) -> Result<Snapshot, InvalidSnapshot> {
     let bytes = sum.checked()?;
     let database = Database::open(File::open(path).map_err(Damage::Read)?, bytes)?;
     let contents = Contents::of(&database)?;
@@ -110,8 +110,8 @@ mod tests {
                 sum.checked().map_err(|why| why.to_string())
             };
             assert_eq!(sum(&file), Ok(5 * 512), "{step}");
-            assert_eq!(sum(&file[..file.len() - 1]), Err(Unusable::NoSum.to_string()), "{step}");
-            assert_eq!(sum(&file[512..]), Err(Unusable::WrongSum.to_string()), "{step}");
+            assert_eq!(sum(&file[..file.len() - 1]), Err(InvalidSnapshot::NoSum.to_string()), "{step}");
+            assert_eq!(sum(&file[512..]), Err(InvalidSnapshot::WrongSum.to_string()), "{step}");
         }
     }
 }

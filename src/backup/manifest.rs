@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::ways::Window;
+use crate::recovery_chain::Window;
 
 /// The content of the file.
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
@@ -30,5 +30,5 @@ pub const END: &str = ".json";
 
 /// The name of the file beside a snapshot.
 pub fn beside(snapshot: &str) -> String {
-    format!("{}{END}", snapshot.trim_end_matches(super::series::END))
+    format!("{}{END}", snapshot.trim_end_matches(crate::series::END))
 }

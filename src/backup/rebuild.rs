@@ -9,11 +9,11 @@ use std::path::Path;
 use prost::Message;
 use sha2::{Digest as _, Sha256};
 
-use super::bolt::Damage;
-use super::contents::{KEYS, record_name, revision, used_leases};
-use super::inspect::Snapshot;
-use super::log::{Damaged, Entry, parse};
-use super::write::Writer;
+use crate::bolt::Damage;
+use crate::bolt_writer::Writer;
+use crate::change_log::{Damaged, LogEntry, parse};
+use crate::contents::{KEYS, record_name, revision, used_leases};
+use crate::inspect::Snapshot;
 
 /// The bucket with the leases.
 const LEASES: &[u8] = b"lease";
@@ -172,19 +172,19 @@ fn changes(
         let (mut seen, mut is_forked) = ((0, 0), false);
         for entry in entries {
             let (revision, deleted, record) = match entry {
-                Entry::Name(written) if written == *name => continue,
-                Entry::Name(written) => return Err(RebuildError::Renamed((*name).to_owned(), written)),
-                Entry::Time(at, since) => {
+                LogEntry::Name(written) if written == *name => continue,
+                LogEntry::Name(written) => return Err(RebuildError::Renamed((*name).to_owned(), written)),
+                LogEntry::Time(at, since) => {
                     seen = (at, since);
                     continue;
                 }
-                Entry::Lease(id, seconds) => {
+                LogEntry::Lease(id, seconds) => {
                     let lease = Lease { id, seconds }.encode_to_vec();
                     leases.entry(id.to_be_bytes().to_vec()).or_insert(lease);
                     continue;
                 }
-                Entry::Put(revision, record) => (revision, false, record),
-                Entry::Delete(revision, record) => (revision, true, record),
+                LogEntry::Put(revision, record) => (revision, false, record),
+                LogEntry::Delete(revision, record) => (revision, true, record),
             };
             let (at, since) = seen;
             let passed = match moment {

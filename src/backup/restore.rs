@@ -4,8 +4,8 @@
 
 use etcd_client::{Client, Compare, CompareOp, Error, GetOptions, Txn, TxnOp};
 
-use super::bolt::Damage;
-use super::contents::Keys;
+use crate::bolt::Damage;
+use crate::contents::Keys;
 
 /// Keys in one answer. With the largest values that etcd takes by default, it would be too large for the client.
 const PAGE: i64 = 500;
@@ -26,7 +26,7 @@ pub struct Wanted {
 
 /// How the keys of a snapshot differ from those in etcd.
 #[derive(Debug, Default)]
-pub struct Difference {
+pub struct KeyDifferences {
     /// Keys that only the snapshot has.
     pub gone: Vec<Wanted>,
     /// Keys with another value.
@@ -51,8 +51,12 @@ pub enum RestoreError {
 }
 
 /// Compares the keys with this prefix.
-pub async fn compare(client: &mut Client, prefix: &[u8], mut snapshot: Keys) -> Result<Difference, Error> {
-    let mut difference = Difference::default();
+pub async fn compare(
+    client: &mut Client,
+    prefix: &[u8],
+    mut snapshot: Keys,
+) -> Result<KeyDifferences, Error> {
+    let mut difference = KeyDifferences::default();
     let (mut from, end) = (if prefix.is_empty() { vec![0] } else { prefix.to_vec() }, after(prefix));
     let mut page = PAGE;
     loop {

@@ -9,7 +9,7 @@ use etcd_client::Client;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
 
-use super::inspect::Sum;
+use crate::inspect::Sum;
 
 /// A member that sends nothing for this time has ended, or cannot be reached.
 const SILENCE: Duration = Duration::from_mins(1);

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-
-use crate::etcd::ClusterId;
+use quorate_etcd::ClusterId;
 
 /// Ends the name of a snapshot.
 pub const END: &str = ".db";

@@ -23,8 +23,8 @@ use object_store::{
 };
 use tempfile::{NamedTempFile, TempPath};
 
-use super::manifest;
-use super::seal::{Identity, InvalidKey, MAGIC, OpenError, Recipient, open, seal};
+use crate::encryption::{InvalidKey, MAGIC, OpenError, PrivateKey, Recipient, open, seal};
+use crate::manifest;
 
 /// Begins the name of a file that is being written.
 const BEGUN: &str = ".quorate-backup-";
@@ -44,7 +44,7 @@ const TRIES: (usize, Duration) = (5, Duration::from_mins(1));
 pub struct Store {
     room: Room,
     recipients: Vec<Recipient>,
-    identities: Vec<Identity>,
+    identities: Vec<PrivateKey>,
 }
 
 enum Room {
@@ -62,7 +62,7 @@ struct Bucket {
 
 /// Credentials, keys and other settings: the environment variables of the cloud and of `age`, in lower case. `ca.crt` has the
 /// authorities of a store's own certificates.
-pub type Settings = BTreeMap<String, String>;
+pub type StoreSettings = BTreeMap<String, String>;
 
 /// A file in a store.
 #[derive(Clone, Debug)]
@@ -171,7 +171,7 @@ const CLOUDS: [Cloud; 3] = [
 
 impl Cloud {
     /// Why the settings have no whole credentials. The libraries would then ask the cloud's metadata service.
-    fn lack(&self, settings: &Settings) -> Option<String> {
+    fn lack(&self, settings: &StoreSettings) -> Option<String> {
         let mut why = format!("there are no credentials: set {}", self.told);
         for name in self.credentials {
             let Some(value) = settings.get(*name) else { continue };
@@ -196,7 +196,7 @@ impl Local {
 
 impl Store {
     /// Opens a folder, or the bucket of a URL such as `s3://bucket/folder`.
-    pub fn open(place: &str, settings: &Settings) -> Result<Self, StoreError> {
+    pub fn open(place: &str, settings: &StoreSettings) -> Result<Self, StoreError> {
         let room = match place.split_once("://") {
             None => Room::Folder(PathBuf::from(place)),
             Some((scheme, rest)) => Room::Bucket(Bucket::open(scheme, rest, settings)?),
@@ -209,7 +209,7 @@ impl Store {
         }
         let unusable = |wrong: InvalidKey| StoreError::Unusable(wrong.to_string());
         let recipients = words_of(settings, "age_recipients").map(Recipient::parse);
-        let identities = words_of(settings, "age_identity").map(Identity::parse);
+        let identities = words_of(settings, "age_identity").map(PrivateKey::parse);
         Ok(Self {
             room,
             recipients: recipients.collect::<Result<_, _>>().map_err(unusable)?,
@@ -394,7 +394,7 @@ impl Store {
 }
 
 /// The words of a setting. Lines that begin with # are comments, as in the files of `age-keygen`.
-fn words_of<'a>(settings: &'a Settings, name: &str) -> impl Iterator<Item = &'a str> {
+fn words_of<'a>(settings: &'a StoreSettings, name: &str) -> impl Iterator<Item = &'a str> {
     let lines = settings.get(name).map_or("", String::as_str).split(['\n', '\r']);
     lines
         .filter(|line| !line.starts_with('#'))
@@ -409,12 +409,12 @@ fn is_sealed(path: &Path) -> bool {
 }
 
 /// The settings that one cloud's library knows, by its own keys.
-fn known<K: FromStr>(settings: &Settings) -> impl Iterator<Item = (K, &String)> {
+fn known<K: FromStr>(settings: &StoreSettings) -> impl Iterator<Item = (K, &String)> {
     settings.iter().filter_map(|(name, value)| Some((name.parse().ok()?, value)))
 }
 
 impl Bucket {
-    fn open(scheme: &str, rest: &str, settings: &Settings) -> Result<Self, StoreError> {
+    fn open(scheme: &str, rest: &str, settings: &StoreSettings) -> Result<Self, StoreError> {
         let url = format!("{scheme}://{}", rest.trim_end_matches('/'));
         let unusable = |why: &str| StoreError::Unusable(format!("{url}: {why}"));
         let cloud = CLOUDS.iter().find(|cloud| cloud.scheme == scheme).ok_or_else(|| {
@@ -537,7 +537,7 @@ impl Bucket {
 }
 
 /// The image has no certificates of authorities, so the known ones are always trusted, beside those of the machine.
-fn options(settings: &Settings) -> Result<ClientOptions, Error> {
+fn options(settings: &StoreSettings) -> Result<ClientOptions, Error> {
     let plain = settings.values().any(|value| value.contains("http://"));
     let mut options =
         ClientOptions::new().with_timeout_disabled().with_read_timeout(SILENCE).with_allow_http(plain);

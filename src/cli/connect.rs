@@ -8,14 +8,14 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{Api, PostParams};
 use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
+use quorate_api::duration::parse_duration;
 
-use super::problem::{Problem, Request, classify};
-use super::terminal::quoted;
-use crate::api::duration::parse_duration;
+use crate::problem::{Problem, Request, classify};
+use crate::terminal::quoted;
 
 /// Options for the Kubernetes cluster and the namespace.
 #[derive(clap::Args, Debug)]
-pub(super) struct Options {
+pub(crate) struct Options {
     /// Namespace; default: that of the kubeconfig's context, else `default`.
     #[arg(short, long, value_name = "NAMESPACE")]
     namespace: Option<String>,
@@ -32,19 +32,19 @@ pub(super) struct Options {
 
 /// The Kubernetes cluster that the user has chosen.
 #[derive(Clone)]
-pub(super) struct Host {
-    pub(super) client: kube::Client,
+pub(crate) struct Host {
+    pub(crate) client: kube::Client,
     /// Namespace of objects that are given by name only.
-    pub(super) namespace: String,
+    pub(crate) namespace: String,
     /// Address of the API server, for messages.
-    pub(super) address: String,
+    pub(crate) address: String,
     /// Deadline of each request.
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl Options {
     /// Reads the kubeconfig, without sending a request.
-    pub(super) async fn open(&self) -> anyhow::Result<Host> {
+    pub(crate) async fn open(&self) -> anyhow::Result<Host> {
         let mut config = self.config().await?;
         // Only the deadline of `Host::call` applies, so that a timeout always has the same message.
         config.connect_timeout = None;
@@ -55,7 +55,7 @@ impl Options {
     }
 
     /// The flags that lead another command to the same Kubernetes cluster and namespace.
-    pub(super) fn arguments(&self, host: &Host) -> String {
+    pub(crate) fn arguments(&self, host: &Host) -> String {
         let context = self.context.as_ref().map(|context| format!(" --context={}", quoted(context)));
         let file =
             self.kubeconfig.as_ref().map(|file| format!(" --kubeconfig={}", quoted(&file.to_string_lossy())));
@@ -111,7 +111,7 @@ fn no_context() -> String {
 
 impl Host {
     /// Sends a request with the deadline, and turns a failure into a [`Problem`].
-    pub(super) async fn call<T>(
+    pub(crate) async fn call<T>(
         &self,
         request: Request<'_>,
         sent: impl Future<Output = kube::Result<T>>,
@@ -123,7 +123,7 @@ impl Host {
     }
 
     /// Creates a Pod and returns its name.
-    pub(super) async fn create_pod(&self, pod: &Pod) -> Result<String, Problem> {
+    pub(crate) async fn create_pod(&self, pod: &Pod) -> Result<String, Problem> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
         let created = tokio::time::timeout(self.timeout, pods.create(&PostParams::default(), pod)).await;
         let request =
@@ -139,12 +139,12 @@ impl Host {
     }
 
     /// The error after the deadline.
-    pub(super) fn late(&self) -> Problem {
+    pub(crate) fn late(&self) -> Problem {
         Problem::Timeout { address: self.address.clone(), seconds: self.timeout.as_secs_f64() }
     }
 }
 
-pub(super) fn positive(text: &str) -> Result<Duration, String> {
+pub(crate) fn positive(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         Ok(duration) if duration.is_zero() => Err("it must be longer than zero".to_owned()),
         parsed => parsed.map_err(|error| error.to_string()),

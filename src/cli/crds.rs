@@ -2,16 +2,16 @@
 
 use anyhow::Context as _;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use quorate_api::schema;
 
-use super::{Exit, terminal};
-use crate::api::schema;
+use crate::{Exit, terminal};
 
 /// Arguments of `crds`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Arguments {}
+pub(crate) struct Arguments {}
 
 /// Prints all definitions.
-pub(super) fn execute(Arguments {}: &Arguments) -> anyhow::Result<Exit> {
+pub(crate) fn execute(Arguments {}: &Arguments) -> anyhow::Result<Exit> {
     terminal::print(&documents(&schema::all_crds())?)?;
     Ok(Exit::Done)
 }

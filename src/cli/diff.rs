@@ -1,23 +1,24 @@
 //! `diff`: shows which keys have changed since a snapshot, or since a moment.
 
-use super::look::grouped;
-use super::restore_keys::{Compared, Sides, readable};
-use super::{Exit, terminal};
-use crate::backup::restore::{Difference, Wanted};
+use quorate_backup::restore::{KeyDifferences, Wanted};
+
+use crate::restore_keys::{KeyComparison, Sides, readable};
+use crate::style::grouped;
+use crate::{Exit, terminal};
 
 /// Shows every key that differs.
-pub(super) async fn execute(sides: Sides) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(sides: Sides) -> anyhow::Result<Exit> {
     let Some(from) = &sides.from else { return sides.in_a_pod("diff", Vec::new()).await };
-    let Compared { snapshot, difference, .. } = sides.compare(from).await?;
+    let KeyComparison { snapshot, difference, .. } = sides.compare(from).await?;
     terminal::print(&report(&difference, snapshot.contents.revision))?;
-    let Difference { gone, changed, only_now, leased, .. } = &difference;
+    let KeyDifferences { gone, changed, only_now, leased, .. } = &difference;
     let is_same = gone.is_empty() && changed.is_empty() && only_now.is_empty() && *leased == 0;
     Ok(if is_same { Exit::Done } else { Exit::Degraded })
 }
 
 /// One line for each key, in their order, and a sum.
-fn report(difference: &Difference, revision: i64) -> String {
-    let Difference { gone, changed, only_now, same, leased } = difference;
+fn report(difference: &KeyDifferences, revision: i64) -> String {
+    let KeyDifferences { gone, changed, only_now, same, leased } = difference;
     let signed = |sign: char, keys: &[Wanted]| -> Vec<(Vec<u8>, char)> {
         keys.iter().map(|one| (one.key.clone(), sign)).collect()
     };
@@ -49,7 +50,7 @@ mod tests {
     #[test]
     fn keys_stand_in_their_order_with_what_has_become_of_them() {
         let wanted = |key: &str| Wanted { key: key.into(), record: Vec::new(), seen: 0 };
-        let difference = Difference {
+        let difference = KeyDifferences {
             gone: vec![wanted("/a/2"), wanted("/a/4\n")],
             changed: vec![wanted("/a/1")],
             only_now: vec![b"/a/3".to_vec()],

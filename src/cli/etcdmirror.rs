@@ -12,17 +12,17 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::{WatchStreamExt as _, watcher};
+use quorate_api::EtcdMirror;
+use quorate_api::duration::parse_duration;
+use quorate_api::mirror::{EtcdMirrorStatus, FenceMode, SwitchStatus};
+use quorate_api::reason::Reason;
+use quorate_operator::mirror::writers::{COMMAND, WRITERS_STOPPED, is_left_over, said, stopped};
+use quorate_plan::names::{RESYNC, VERIFY};
 use serde_json::{Value, json};
 
-use super::connect::{self, Host};
-use super::problem::{Problem, Request};
-use super::{Exit, terminal};
-use crate::api::EtcdMirror;
-use crate::api::duration::parse_duration;
-use crate::api::mirror::{EtcdMirrorStatus, FenceMode, SwitchStatus};
-use crate::api::reason::Reason;
-use crate::operator::mirror::writers::{COMMAND, WRITERS_STOPPED, is_left_over, said, stopped};
-use crate::operator::names::{RESYNC, VERIFY};
+use crate::connect::Host;
+use crate::problem::{Problem, Request};
+use crate::{Exit, connect, terminal};
 
 /// Plural name and group, in the terms of RBAC.
 const RESOURCE: &str = "etcdmirrors.quorate.dev";
@@ -31,24 +31,24 @@ const EDITS: usize = 3;
 
 /// Commands for an EtcdMirror.
 #[derive(clap::Subcommand, Debug)]
-pub(super) enum Verb {
+pub(crate) enum Verb {
     /// Show the state of a mirror, and what to do about problems.
-    Status(Named),
+    Status(MirrorName),
     /// Write nothing to the target until `resume`.
-    Pause(Change),
+    Pause(EditArguments),
     /// Continue a paused or stopped mirror.
-    Resume(Change),
+    Resume(EditArguments),
     /// Compare both sides now.
-    Verify(Change),
+    Verify(EditArguments),
     /// Scan both sides and write the differences; or approve the changes that `status` shows.
-    Resync(Resync),
+    Resync(ResyncArguments),
     /// Make the other site the active one.
-    Switch(Switch),
+    Switch(SwitchArguments),
 }
 
 /// Selects an EtcdMirror.
 #[derive(clap::Args, Debug)]
-pub(super) struct Named {
+pub(crate) struct MirrorName {
     /// Name of the EtcdMirror.
     #[arg(value_name = "NAME")]
     name: String,
@@ -58,9 +58,9 @@ pub(super) struct Named {
 
 /// Arguments of all commands that change an EtcdMirror.
 #[derive(clap::Args, Debug)]
-pub(super) struct Change {
+pub(crate) struct EditArguments {
     #[command(flatten)]
-    named: Named,
+    named: MirrorName,
     /// Only let the Kubernetes API check the change, and show it.
     #[arg(long)]
     dry_run: bool,
@@ -68,9 +68,9 @@ pub(super) struct Change {
 
 /// Arguments of `resync`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Resync {
+pub(crate) struct ResyncArguments {
     #[command(flatten)]
-    change: Change,
+    change: EditArguments,
     /// Hash that `status` shows: approves exactly those changes.
     #[arg(long, value_name = "HASH")]
     approve: Option<String>,
@@ -78,9 +78,9 @@ pub(super) struct Resync {
 
 /// Arguments of `switch`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Switch {
+pub(crate) struct SwitchArguments {
     #[command(flatten)]
-    change: Change,
+    change: EditArguments,
     /// Site that becomes active; default: the one that follows.
     #[arg(long, value_name = "SITE")]
     to: Option<String>,
@@ -97,13 +97,13 @@ fn duration(text: &str) -> Result<Duration, String> {
 }
 
 /// Runs the command.
-pub(super) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
     match verb {
         Verb::Status(named) => show(&named).await,
         Verb::Pause(change) => patch(&change, &json!({"spec": {"state": "Paused"}})).await,
         Verb::Resume(change) => patch(&change, &json!({"spec": {"state": "Running"}})).await,
         Verb::Verify(change) => verify(&change).await,
-        Verb::Resync(Resync { change, approve }) => {
+        Verb::Resync(ResyncArguments { change, approve }) => {
             let word = approve.unwrap_or_else(|| Timestamp::now().to_string());
             patch(&change, &annotation(RESYNC, &word)).await
         }
@@ -115,7 +115,7 @@ fn annotation(name: &str, value: &str) -> Value {
     json!({"metadata": {"annotations": {name: value}}})
 }
 
-async fn show(named: &Named) -> anyhow::Result<Exit> {
+async fn show(named: &MirrorName) -> anyhow::Result<Exit> {
     let host = named.connection.open().await?;
     let object = get(&host, &named.name).await?;
     terminal::print(&picture(&object))?;
@@ -129,13 +129,13 @@ async fn get(host: &Host, name: &str) -> Result<EtcdMirror, Problem> {
     host.call(request, api.get(name)).await
 }
 
-async fn patch(change: &Change, what: &Value) -> anyhow::Result<Exit> {
+async fn patch(change: &EditArguments, what: &Value) -> anyhow::Result<Exit> {
     let host = change.named.connection.open().await?;
     write(&host, change, what).await?;
     Ok(Exit::Done)
 }
 
-async fn verify(change: &Change) -> anyhow::Result<Exit> {
+async fn verify(change: &EditArguments) -> anyhow::Result<Exit> {
     let host = change.named.connection.open().await?;
     write(&host, change, &annotation(VERIFY, &Timestamp::now().to_string())).await?;
     if !change.dry_run {
@@ -148,7 +148,7 @@ async fn verify(change: &Change) -> anyhow::Result<Exit> {
 }
 
 /// Returns the changed EtcdMirror.
-async fn write(host: &Host, change: &Change, what: &Value) -> anyhow::Result<EtcdMirror> {
+async fn write(host: &Host, change: &EditArguments, what: &Value) -> anyhow::Result<EtcdMirror> {
     let name = &change.named.name;
     let request =
         Request { verb: "patch", resource: RESOURCE, name: Some(name), namespace: Some(&host.namespace) };
@@ -168,7 +168,7 @@ async fn write(host: &Host, change: &Change, what: &Value) -> anyhow::Result<Etc
     Ok(changed)
 }
 
-async fn switch_over(switch: &Switch) -> anyhow::Result<Exit> {
+async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit> {
     let name = &switch.change.named.name;
     let host = switch.change.named.connection.open().await?;
     let object = get(&host, name).await?;
@@ -229,7 +229,7 @@ fn asked_already(object: &EtcdMirror) -> (String, Exit) {
 }
 
 /// The site to make active; `None` if there is nothing to change.
-fn wanted(object: &EtcdMirror, switch: &Switch) -> Result<Option<String>, String> {
+fn wanted(object: &EtcdMirror, switch: &SwitchArguments) -> Result<Option<String>, String> {
     let active = &object.spec.active;
     let names: Vec<&str> = object.spec.sites.iter().map(|site| site.name.as_str()).collect();
     let source = object.status.as_ref().and_then(|status| status.source.as_deref());
@@ -359,7 +359,7 @@ fn picture(object: &EtcdMirror) -> String {
             lines += &format!("  {name:<12}{fact}\n");
         }
     };
-    let number = |number: i64| crate::operator::mirror::status::thousands(number.unsigned_abs());
+    let number = |number: i64| quorate_operator::mirror::status::thousands(number.unsigned_abs());
     line("Lag", lag(object, &status));
     line(
         "Checkpoint",
@@ -555,11 +555,11 @@ mod tests {
         assert_eq!(verdict(&object), Exit::Degraded);
     }
 
-    fn switch(line: &str) -> Switch {
+    fn switch(line: &str) -> SwitchArguments {
         #[derive(clap::Parser)]
         struct Parser {
             #[command(flatten)]
-            switch: Switch,
+            switch: SwitchArguments,
         }
         let words = std::iter::once("switch").chain(line.split(' '));
         <Parser as clap::Parser>::try_parse_from(words).unwrap().switch

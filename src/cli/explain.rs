@@ -1,10 +1,10 @@
 //! `explain`: prints the section of the operations manual about a reason, without a network.
 
-use super::problem::Problem;
-use super::{Exit, terminal};
+use crate::problem::Problem;
+use crate::{Exit, terminal};
 
-/// The manual, which is built into the program.
-const MANUAL: &str = include_str!("../../docs/operations.md");
+/// The reasons. `docs/operations.md` gets them from this file, so that an edit of the documents compiles nothing.
+const MANUAL: &str = include_str!("reasons.md");
 
 /// Words with which `quorate mirror` ends, and the reasons that an EtcdMirror has for the same causes.
 const OTHER_NAMES: [(&str, &str); 10] = [
@@ -22,14 +22,14 @@ const OTHER_NAMES: [(&str, &str); 10] = [
 
 /// Arguments of `explain`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     /// A reason such as QuorumLost; default: list all reasons.
     #[arg(value_name = "REASON")]
     reason: Option<String>,
 }
 
 /// Prints the section, or the list of reasons.
-pub(super) fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
+pub(crate) fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
     let Some(reason) = &arguments.reason else {
         terminal::print(&list(MANUAL))?;
         return Ok(Exit::Done);

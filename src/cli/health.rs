@@ -4,19 +4,19 @@
 use std::collections::BTreeSet;
 
 use kube::ResourceExt as _;
+use quorate_api::quantity::format_bytes;
+use quorate_client::survey::{hashes, survey};
+use quorate_etcd::MemberId;
+use quorate_etcd::hash::{Comparison, Hashes, compare};
+use quorate_etcd::quorum::{margin, quorum};
+use quorate_etcd::survey::{Answer, QuorumAnswer, Survey};
 
-use super::connect;
-use super::reach::Endpoints;
-use super::{Exit, status, terminal};
-use crate::api::quantity::format_bytes;
-use crate::etcd::MemberId;
-use crate::etcd::hash::{Comparison, Hashes, compare};
-use crate::etcd::quorum::{margin, quorum};
-use crate::etcd::survey::{Answer, QuorumAnswer, Survey, hashes, survey};
+use crate::reach::Endpoints;
+use crate::{Exit, connect, status, terminal};
 
 /// Arguments of `health`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     /// Name of an EtcdCluster; default: all in the namespace.
     #[arg(value_name = "NAME", conflicts_with = "endpoints")]
     name: Option<String>,
@@ -34,7 +34,7 @@ const NO_COMMON_ALGORITHM: &str = ". If etcdctl can connect, the member's certif
      curve P-521, which quorate cannot check: use a key of P-256, P-384, Ed25519 or RSA";
 
 /// Prints a line for each cluster, and returns the worst exit code.
-pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if !arguments.endpoints.urls.is_empty() {
         return of_endpoints(&arguments).await;
     }

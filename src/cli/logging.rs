@@ -6,7 +6,7 @@ use tracing_subscriber::EnvFilter;
 
 /// Format of the log.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Format {
+pub(crate) enum Format {
     /// Text on a terminal, JSON otherwise.
     Auto,
     /// Text for people.
@@ -16,7 +16,7 @@ pub(super) enum Format {
 }
 
 /// Starts logging to standard error. The level is info unless RUST_LOG sets another one.
-pub(super) fn start(format: Format) -> anyhow::Result<()> {
+pub(crate) fn start(format: Format) -> anyhow::Result<()> {
     let filter = EnvFilter::builder().with_default_directive(tracing::Level::INFO.into()).from_env()?;
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let json = match format {

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 
 use anyhow::Context as _;
+use quorate_operator::run::{OperatorConfig, run};
+use quorate_plan::installation::{ETCD_REPOSITORY, Installation};
 
-use super::{Exit, logging};
-use crate::operator::installation::{ETCD_REPOSITORY, Installation};
-use crate::operator::run::{Config, run};
+use crate::{Exit, logging};
 
 /// Arguments of `operator`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     /// Namespaces to watch, separated by commas; default: all.
     #[arg(long, env = "QUORATE_WATCH_NAMESPACES", value_name = "NAMESPACES", value_delimiter = ',')]
     namespaces: Vec<String>,
@@ -85,7 +85,7 @@ impl FromStr for Group {
 }
 
 /// Runs the operator until it gets a signal to stop, or loses its lease.
-pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { namespaces, listen, lease_namespace, identity, log_format, .. } = arguments;
     let User(user) = arguments.run_as_user;
     let groups = [("runAsGroup", arguments.run_as_group), ("fsGroup", arguments.fs_group)];
@@ -106,7 +106,8 @@ pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         Some(identity) => identity,
         None => host_name()?,
     };
-    run(Config { namespaces: named(namespaces), listen, lease_namespace, identity, installation }).await?;
+    run(OperatorConfig { namespaces: named(namespaces), listen, lease_namespace, identity, installation })
+        .await?;
     Ok(Exit::Done)
 }
 

@@ -1,10 +1,10 @@
 //! Errors between the user and the Kubernetes API, with messages that say what to do.
 
-use super::Exit;
+use crate::Exit;
 
 /// An error with its own message and exit code.
 #[derive(thiserror::Error, Debug)]
-pub(super) enum Problem {
+pub(crate) enum Problem {
     /// The command line is invalid.
     #[error("{0}")]
     Usage(String),
@@ -65,15 +65,15 @@ pub(super) enum Problem {
 
 /// A request to the Kubernetes API, in the terms of RBAC.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Request<'a> {
+pub(crate) struct Request<'a> {
     /// `get`, `list`, `watch` or `create`.
-    pub(super) verb: &'a str,
+    pub(crate) verb: &'a str,
     /// Plural name and group of the resource.
-    pub(super) resource: &'a str,
+    pub(crate) resource: &'a str,
     /// Name of the object, if the request is for only one.
-    pub(super) name: Option<&'a str>,
+    pub(crate) name: Option<&'a str>,
     /// `None` means all namespaces.
-    pub(super) namespace: Option<&'a str>,
+    pub(crate) namespace: Option<&'a str>,
 }
 
 impl std::fmt::Display for Request<'_> {
@@ -95,7 +95,7 @@ const FORBIDDEN: u16 = 403;
 const NOT_FOUND: u16 = 404;
 
 /// Turns kube's error for a request to `address` into a [`Problem`].
-pub(super) fn classify(error: kube::Error, request: &Request<'_>, address: &str) -> Problem {
+pub(crate) fn classify(error: kube::Error, request: &Request<'_>, address: &str) -> Problem {
     let unreachable = |cause| Problem::Unreachable { address: address.to_owned(), cause };
     #[expect(clippy::wildcard_enum_match_arm, reason = "kube's enum depends on its features")]
     match error {
@@ -107,7 +107,7 @@ pub(super) fn classify(error: kube::Error, request: &Request<'_>, address: &str)
         // If the resource itself is unknown, the answer does not name an object.
         kube::Error::Api(status)
             if status.code == NOT_FOUND
-                && request.resource.ends_with(crate::api::GROUP)
+                && request.resource.ends_with(quorate_api::GROUP)
                 && status.details.as_ref().is_none_or(|details| details.name.is_empty()) =>
         {
             Problem::NotInstalled
@@ -145,7 +145,7 @@ fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
 }
 
 /// The exit code for an error.
-pub(super) fn exit(error: &anyhow::Error) -> Exit {
+pub(crate) fn exit(error: &anyhow::Error) -> Exit {
     match error.chain().find_map(|cause| cause.downcast_ref::<Problem>()) {
         Some(Problem::Usage(_)) => Exit::Usage,
         Some(Problem::Forbidden(_)) => Exit::Forbidden,
@@ -162,7 +162,7 @@ pub(super) fn exit(error: &anyhow::Error) -> Exit {
 }
 
 /// One sentence for each error in the chain. An error whose text is already part of the previous one is left out.
-pub(super) fn sentences(error: &anyhow::Error) -> String {
+pub(crate) fn sentences(error: &anyhow::Error) -> String {
     let mut lines: Vec<String> = Vec::new();
     let mut above = String::new();
     for cause in error.chain() {

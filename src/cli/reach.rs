@@ -6,21 +6,21 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use kube::ResourceExt as _;
+use quorate_client::survey::survey;
+use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::survey::{Answer, Survey};
+use quorate_plan::names;
 
-use super::connect;
-use super::ctl::{Forward, identity_of, secret};
-use super::problem::Problem;
-use super::status;
-use crate::etcd::connect::{Address, ClientIdentity};
-use crate::etcd::survey::{Answer, Survey, survey};
-use crate::operator::names;
+use crate::ctl::{Forward, identity_of, secret};
+use crate::problem::Problem;
+use crate::{connect, status};
 
 /// Members of any etcd.
 #[derive(clap::Args, Debug)]
-pub(super) struct Endpoints {
+pub(crate) struct Endpoints {
     /// Client URLs of any etcd, such as https://10.0.0.1:2379,https://10.0.0.2:2379, in place of an EtcdCluster.
     #[arg(long = "endpoints", id = "endpoints", value_name = "URLS", value_delimiter = ',')]
-    pub(super) urls: Vec<String>,
+    pub(crate) urls: Vec<String>,
     /// File with the authorities of the members' certificates, for --endpoints with https.
     #[arg(long, value_name = "FILE", requires = "endpoints")]
     cacert: Option<PathBuf>,
@@ -35,33 +35,33 @@ pub(super) struct Endpoints {
 
 /// Which etcd a command is about.
 #[derive(clap::Args, Debug)]
-pub(super) struct Target {
+pub(crate) struct Target {
     #[command(flatten)]
     endpoints: Endpoints,
     #[command(flatten)]
-    pub(super) connection: connect::Options,
+    pub(crate) connection: connect::Options,
 }
 
 /// Addresses by the names of members, or by their URLs, and the certificate to use.
-pub(super) type Reached = (BTreeMap<String, Address>, Option<ClientIdentity>);
+pub(crate) type Reached = (BTreeMap<String, Address>, Option<ClientIdentity>);
 
 /// Members that can be asked. Forwarded ports are closed when this is dropped.
-pub(super) struct Members {
-    pub(super) addresses: BTreeMap<String, Address>,
-    pub(super) identity: Option<ClientIdentity>,
+pub(crate) struct Members {
+    pub(crate) addresses: BTreeMap<String, Address>,
+    pub(crate) identity: Option<ClientIdentity>,
     /// The answer of each member.
-    pub(super) survey: Survey,
+    pub(crate) survey: Survey,
     _forwards: Vec<Forward>,
 }
 
 impl Target {
     /// Whether it is an etcd that Quorate does not run.
-    pub(super) fn is_foreign(&self) -> bool {
+    pub(crate) fn is_foreign(&self) -> bool {
         !self.endpoints.urls.is_empty()
     }
 
     /// Connects to the members of the EtcdCluster `name`, as etcd's user root, or to the endpoints.
-    pub(super) async fn open(&self, name: Option<&str>) -> anyhow::Result<Members> {
+    pub(crate) async fn open(&self, name: Option<&str>) -> anyhow::Result<Members> {
         let ((addresses, identity), forwards) = match (name, self.endpoints.urls.is_empty()) {
             (Some(name), true) => self.forward(name).await?,
             (None, false) => (self.endpoints.open()?, Vec::new()),
@@ -103,7 +103,7 @@ impl Target {
 
 impl Endpoints {
     /// Reads the URLs and the files.
-    pub(super) fn open(&self) -> anyhow::Result<Reached> {
+    pub(crate) fn open(&self) -> anyhow::Result<Reached> {
         let addresses = addresses(&self.urls)?;
         let identity = self.identity()?;
         if self.urls.iter().any(|url| url.starts_with("https://")) != identity.is_some() {
@@ -125,7 +125,7 @@ impl Endpoints {
 
 impl Members {
     /// The members that read with quorum, followers first, since a command burdens the one that it asks.
-    pub(super) fn reading(&self) -> Vec<(&String, &Answer)> {
+    pub(crate) fn reading(&self) -> Vec<(&String, &Answer)> {
         let answers = self.survey.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().ok()?)));
         let mut reading: Vec<_> = answers.filter(|(_, answer)| answer.quorum.is_some()).collect();
         reading.sort_by_key(|(_, answer)| answer.leader == Some(answer.member_id));
@@ -133,7 +133,7 @@ impl Members {
     }
 
     /// The first of them, or why there is none.
-    pub(super) fn best(&self) -> Result<&String, Problem> {
+    pub(crate) fn best(&self) -> Result<&String, Problem> {
         self.reading().first().map(|(name, _)| *name).ok_or_else(|| {
             let silence = |(name, answer): (&String, &Result<Answer, String>)| match answer {
                 Ok(_) => format!("{name} has no quorum"),
@@ -146,7 +146,7 @@ impl Members {
 }
 
 /// Addresses of client URLs.
-pub(super) fn addresses(endpoints: &[String]) -> Result<BTreeMap<String, Address>, Problem> {
+pub(crate) fn addresses(endpoints: &[String]) -> Result<BTreeMap<String, Address>, Problem> {
     let address = |url: &String| {
         let dial = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
         let dial = dial.map(|dial| dial.trim_end_matches('/')).filter(|dial| dial.contains(':'));

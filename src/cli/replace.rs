@@ -11,19 +11,19 @@ use kube::api::{Api, PostParams};
 use kube::core::ObjectMeta;
 use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Resource as _, ResourceExt as _};
-
-use super::connect::{self, Host};
-use super::problem::{Problem, Request};
-use super::{Exit, status, terminal};
-use crate::api::EtcdMemberReplacement;
-use crate::api::cluster::{EtcdClusterStatus, MemberStatus};
-use crate::api::duration::parse_duration;
-use crate::api::reference::ClusterRef;
-use crate::api::replacement::{
+use quorate_api::EtcdMemberReplacement;
+use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
+use quorate_api::duration::parse_duration;
+use quorate_api::reference::ClusterRef;
+use quorate_api::replacement::{
     EtcdMemberReplacementSpec, EtcdMemberReplacementStatus, Phase, ReplacementPlacement, ReplacementStorage,
     ReplacementStrategy, ReplacementVolume,
 };
-use crate::etcd::quorum::may_be_replaced;
+use quorate_etcd::quorum::may_be_replaced;
+
+use crate::connect::Host;
+use crate::problem::{Problem, Request};
+use crate::{Exit, connect, status, terminal};
 
 /// Plural name and group, in the terms of RBAC.
 const RESOURCE: &str = "etcdmemberreplacements.quorate.dev";
@@ -36,7 +36,7 @@ const NODE: &str = "kubernetes.io/hostname";
 
 /// Arguments of `replace`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
     #[arg(value_name = "CLUSTER")]
     cluster: String,
@@ -85,12 +85,12 @@ enum Strategy {
     RemoveFirst,
 }
 
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     parse_duration(text).map_err(|error| error.to_string())
 }
 
 /// Creates the EtcdMemberReplacement. With `--wait` it returns when the replacement has ended.
-pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
     let api: Api<EtcdMemberReplacement> = Api::namespaced(host.client.clone(), &host.namespace);
     let request =

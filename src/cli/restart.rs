@@ -7,21 +7,21 @@ use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{Api, ListParams, Patch, PatchParams};
+use quorate_api::condition::{ALL_MEMBERS_HEALTHY, is_true};
+use quorate_plan::names;
 use serde_json::json;
 
-use super::connect::{self, Host};
-use super::problem::{Problem, Request};
-use super::replace::duration;
-use super::{Exit, status, terminal};
-use crate::api::condition::{ALL_MEMBERS_HEALTHY, is_true};
-use crate::operator::names;
+use crate::connect::Host;
+use crate::problem::{Problem, Request};
+use crate::replace::duration;
+use crate::{Exit, connect, status, terminal};
 
 /// Time between two looks at the members.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Arguments of `restart`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
     #[arg(value_name = "CLUSTER")]
     cluster: String,
@@ -36,7 +36,7 @@ pub(super) struct Arguments {
 }
 
 /// Marks the members' Pods. With `--wait` it returns when the members have restarted.
-pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
     let cluster = status::understand(&status::get(&host, &arguments.cluster).await?)?;
     let running = pods(&host, &cluster.name_any()).await?;
@@ -73,7 +73,7 @@ pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 }
 
 /// UIDs of the members' Pods, by name.
-pub(super) async fn pods(host: &Host, cluster: &str) -> anyhow::Result<BTreeMap<String, String>> {
+pub(crate) async fn pods(host: &Host, cluster: &str) -> anyhow::Result<BTreeMap<String, String>> {
     let api: Api<Pod> = Api::namespaced(host.client.clone(), &host.namespace);
     let request = Request { verb: "list", resource: "pods", name: None, namespace: Some(&host.namespace) };
     let selected = ListParams::default().labels(&format!("{}={cluster},{}", names::CLUSTER, names::MEMBER));

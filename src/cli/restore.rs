@@ -8,21 +8,21 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use kube::ResourceExt as _;
 use kube::api::{Api, ListParams, Patch, PatchParams};
+use quorate_api::backup::{BackupStore, StartFrom};
+use quorate_api::cluster::{ClusterState, OnDelete};
+use quorate_api::condition::{READY, is_true};
+use quorate_api::reason::Reason;
+use quorate_api::{EtcdCluster, EtcdClusterStatus, EtcdMirror};
+use quorate_backup::fetched::Fetched;
+use quorate_operator::mirror::observed::using;
 use serde_json::{Value, json};
 
-use super::backup::schedule::Choice;
-use super::backup::when::When;
-use super::connect::{Host, Options, positive};
-use super::problem::{self, Problem, Request};
-use super::terminal::quoted;
-use super::{Exit, restart, status, terminal};
-use crate::api::backup::{BackupStore, StartFrom};
-use crate::api::cluster::{ClusterState, OnDelete};
-use crate::api::condition::{READY, is_true};
-use crate::api::reason::Reason;
-use crate::api::{EtcdCluster, EtcdClusterStatus, EtcdMirror};
-use crate::backup::fetched::Fetched;
-use crate::operator::mirror::observed::using;
+use crate::backup::schedule::ScheduleChoice;
+use crate::backup::when::When;
+use crate::connect::{Host, Options, positive};
+use crate::problem::{Problem, Request};
+use crate::terminal::quoted;
+use crate::{Exit, problem, restart, status, terminal};
 
 /// Time between two looks at the cluster.
 const LOOK: Duration = Duration::from_millis(500);
@@ -31,7 +31,7 @@ const STOPPING: Duration = Duration::from_mins(10);
 
 /// Arguments of `restore`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
     #[arg(value_name = "NAME")]
     name: String,
@@ -48,7 +48,7 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive)]
     wait: Duration,
     #[command(flatten)]
-    choice: Choice,
+    choice: ScheduleChoice,
     #[command(flatten)]
     connection: Options,
 }
@@ -60,18 +60,18 @@ struct Restore {
 }
 
 /// A cluster whose data are replaced, by this command or by `recover`.
-pub(super) struct InPlace {
+pub(crate) struct InPlace {
     name: String,
     wait: Duration,
     /// The flags that lead another command to the same namespace.
-    pub(super) place: String,
-    pub(super) host: Host,
+    pub(crate) place: String,
+    pub(crate) host: Host,
     /// The cluster as the command has found it.
-    pub(super) found: EtcdCluster,
+    pub(crate) found: EtcdCluster,
 }
 
 /// Checks the backup and shows the plan. With `--gives-up` it returns when the restored cluster serves.
-pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let target = InPlace::open(&arguments.name, arguments.wait, &arguments.connection).await?;
     Restore { arguments, target }.run().await
 }
@@ -137,7 +137,7 @@ impl Restore {
 }
 
 impl InPlace {
-    pub(super) async fn open(name: &str, wait: Duration, connection: &Options) -> anyhow::Result<Self> {
+    pub(crate) async fn open(name: &str, wait: Duration, connection: &Options) -> anyhow::Result<Self> {
         let host = connection.open().await?;
         let found = status::understand(&status::get(&host, name).await?)?;
         if found.spec.paused {
@@ -147,7 +147,7 @@ impl InPlace {
     }
 
     /// The ID of the present data.
-    pub(super) fn present(&self) -> anyhow::Result<&str> {
+    pub(crate) fn present(&self) -> anyhow::Result<&str> {
         let name = &self.name;
         self.found.cluster_id().with_context(|| {
             format!("{name} has no cluster ID yet, so it has no data to give up: see `kubectl quorate status {name}`")
@@ -155,13 +155,13 @@ impl InPlace {
     }
 
     /// Finishes what an earlier run has begun.
-    pub(super) async fn go_on(&self, given: &str, from: &StartFrom) -> anyhow::Result<Exit> {
+    pub(crate) async fn go_on(&self, given: &str, from: &StartFrom) -> anyhow::Result<Exit> {
         terminal::print(&format!("{given} was given up already, for {}.\n", backup(from)))?;
         self.finish(from).await
     }
 
     /// The EtcdMirrors that use the cluster, in words. A missing right to list them does not hold up a restore.
-    pub(super) async fn mirrors(&self) -> String {
+    pub(crate) async fn mirrors(&self) -> String {
         let Host { client, namespace, timeout, .. } = &self.host;
         let everywhere = (Api::<EtcdMirror>::all(client.clone()), "");
         let here = (Api::namespaced(client.clone(), namespace), " (other namespaces cannot be listed)");
@@ -179,7 +179,7 @@ impl InPlace {
     }
 
     /// Restores, and after any failure says where that leaves the cluster.
-    pub(super) async fn finish(&self, from: &StartFrom) -> anyhow::Result<Exit> {
+    pub(crate) async fn finish(&self, from: &StartFrom) -> anyhow::Result<Exit> {
         let restored = tokio::select! {
             restored = self.restore(from) => restored,
             _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("the command was interrupted")),
@@ -242,7 +242,7 @@ impl InPlace {
         Err(Problem::Late(format!("{late} in {} s", longest.as_secs())).into())
     }
 
-    pub(super) async fn cluster(&self) -> anyhow::Result<EtcdCluster> {
+    pub(crate) async fn cluster(&self) -> anyhow::Result<EtcdCluster> {
         let name = &self.name;
         let cluster = status::understand(&status::get(&self.host, name).await?)?;
         anyhow::ensure!(cluster.uid() == self.found.uid(), "{name} was deleted and created anew meanwhile");
@@ -265,13 +265,13 @@ impl InPlace {
 }
 
 fn file_name(text: &str) -> Result<String, String> {
-    if text.contains('/') || !text.ends_with(crate::backup::series::END) {
+    if text.contains('/') || !text.ends_with(quorate_backup::series::END) {
         return Err("give a file name without a folder, as `kubectl quorate backups` shows it".to_owned());
     }
     Ok(text.to_owned())
 }
 
-pub(super) fn wrong_id(name: &str, given: &str) -> Problem {
+pub(crate) fn wrong_id(name: &str, given: &str) -> Problem {
     Problem::Usage(format!(
         "{given} is not the cluster ID of {name}, so nothing was changed: leave --gives-up out to see the plan"
     ))
@@ -326,7 +326,7 @@ fn plan(cluster: &EtcdCluster, from: &StartFrom, contents: &str, mirrors: &str) 
 }
 
 /// The lines of a plan that are the same for every source.
-pub(super) fn consequences(cluster: &EtcdCluster, mirrors: &str) -> String {
+pub(crate) fn consequences(cluster: &EtcdCluster, mirrors: &str) -> String {
     let (name, present) = (cluster.name_any(), cluster.cluster_id().unwrap_or_default());
     let revision = cluster.status.as_ref().and_then(|status| status.revision);
     let revision = revision.map(|revision| format!(", last seen at revision {revision}")).unwrap_or_default();

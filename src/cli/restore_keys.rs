@@ -4,26 +4,26 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use etcd_client::Client;
+use quorate_backup::contents::{Keys, value_of};
+use quorate_backup::inspect::Snapshot;
+use quorate_backup::restore::{KeyDifferences, Wanted, compare, restore};
+use quorate_backup::store::Local;
+use quorate_client::connect::connect;
 
-use super::backup::place::Access;
-use super::backup::schedule::Choice;
-use super::backup::when::When;
-use super::problem::Problem;
-use super::reach::{Members, Target};
-use super::terminal::Progress;
-use super::{Exit, backup, terminal};
-use crate::backup::contents::{Keys, value_of};
-use crate::backup::inspect::Snapshot;
-use crate::backup::restore::{Difference, Wanted, compare, restore};
-use crate::backup::store::Local;
-use crate::etcd::connect::connect;
+use crate::backup::location::StoreOptions;
+use crate::backup::schedule::ScheduleChoice;
+use crate::backup::when::When;
+use crate::problem::Problem;
+use crate::reach::{Members, Target};
+use crate::terminal::Progress;
+use crate::{Exit, backup, terminal};
 
 /// How many keys of each kind are shown.
 const SHOWN: usize = 10;
 
 /// Arguments of `restore-keys`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     #[command(flatten)]
     sides: Sides,
     /// Write the keys that are gone. Without this, the command only shows what it would write.
@@ -36,38 +36,38 @@ pub(super) struct Arguments {
 
 /// A snapshot and an etcd whose keys are compared.
 #[derive(clap::Args, Debug)]
-pub(super) struct Sides {
+pub(crate) struct Sides {
     /// Name of the EtcdCluster; left out with --endpoints.
     #[arg(value_name = "NAME")]
     name: Option<String>,
     /// The snapshot, from `backup save` or `etcdctl snapshot save`; or a folder or bucket, for the newest one in it.
     /// Default: the store of the cluster's EtcdBackupSchedule.
     #[arg(long, value_name = "FILE", conflicts_with = "schedule")]
-    pub(super) from: Option<PathBuf>,
+    pub(crate) from: Option<PathBuf>,
     #[command(flatten)]
-    choice: Choice,
+    choice: ScheduleChoice,
     #[command(flatten)]
     when: When,
     /// Only keys that begin so, such as /app/. An empty one means all.
     #[arg(long, value_name = "PREFIX")]
     prefix: String,
     #[command(flatten)]
-    access: Access,
+    access: StoreOptions,
     #[command(flatten)]
     target: Target,
 }
 
 /// What was compared. Forwarded ports are closed, and a fetched snapshot goes, when this is dropped.
-pub(super) struct Compared {
-    pub(super) snapshot: Snapshot,
-    pub(super) difference: Difference,
+pub(crate) struct KeyComparison {
+    pub(crate) snapshot: Snapshot,
+    pub(crate) difference: KeyDifferences,
     client: Client,
     _held: (Local, Members),
 }
 
 impl Sides {
     /// Runs the command `verb` where the backups of the cluster's schedule are.
-    pub(super) async fn in_a_pod(&self, verb: &str, mut flags: Vec<String>) -> anyhow::Result<Exit> {
+    pub(crate) async fn in_a_pod(&self, verb: &str, mut flags: Vec<String>) -> anyhow::Result<Exit> {
         let name = self.name.as_ref().filter(|_| !self.target.is_foreign());
         let what = "give the NAME of an EtcdCluster, or --from and --endpoints";
         let name = name.ok_or_else(|| Problem::Usage(what.to_owned()))?;
@@ -77,7 +77,7 @@ impl Sides {
     }
 
     /// Compares them.
-    pub(super) async fn compare(&self, from: &Path) -> anyhow::Result<Compared> {
+    pub(crate) async fn compare(&self, from: &Path) -> anyhow::Result<KeyComparison> {
         let Self { name, when, prefix, access, target, .. } = self;
         let file = access.open(from)?.newest(when).await?;
         let snapshot = backup::open(&file.path)?;
@@ -89,12 +89,12 @@ impl Sides {
         let difference = compare(&mut client, prefix.as_bytes(), keys)
             .await
             .with_context(|| format!("could not read the keys of {member}"))?;
-        Ok(Compared { snapshot, difference, client, _held: (file, members) })
+        Ok(KeyComparison { snapshot, difference, client, _held: (file, members) })
     }
 }
 
 /// Compares, and writes with `--yes`.
-pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { sides, yes, overwrite } = arguments;
     let Some(from) = &sides.from else {
         let flags = [yes.then_some("--yes"), overwrite.then_some("--overwrite")];
@@ -102,7 +102,7 @@ pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             .in_a_pod("restore-keys", flags.into_iter().flatten().map(str::to_owned).collect())
             .await;
     };
-    let Compared { snapshot, difference, mut client, _held } = sides.compare(from).await?;
+    let KeyComparison { snapshot, difference, mut client, _held } = sides.compare(from).await?;
     terminal::print(&report(&difference, snapshot.contents.revision, overwrite))?;
     let mut wanted = difference.gone;
     if overwrite {
@@ -131,12 +131,12 @@ pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 }
 
 /// A key as text in one line.
-pub(super) fn readable(key: &[u8]) -> String {
+pub(crate) fn readable(key: &[u8]) -> String {
     String::from_utf8_lossy(key).escape_debug().to_string()
 }
 
-fn report(difference: &Difference, revision: i64, overwrite: bool) -> String {
-    let Difference { gone, changed, same, only_now, leased } = difference;
+fn report(difference: &KeyDifferences, revision: i64, overwrite: bool) -> String {
+    let KeyDifferences { gone, changed, same, only_now, leased } = difference;
     let mut text = format!("Since revision {revision}: {same} keys are as they were.\n");
     let mut tell = |what: &str, keys: &[Wanted]| {
         if keys.is_empty() {

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 
 /// When to use colours.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Color {
+pub(crate) enum Color {
     /// On a terminal, unless NO_COLOR is set.
     Auto,
     /// Always.
@@ -19,7 +19,7 @@ pub(super) enum Color {
 
 impl Color {
     /// Whether standard output gets colours.
-    pub(super) fn wanted(self) -> bool {
+    pub(crate) fn wanted(self) -> bool {
         match self {
             Self::Always => true,
             Self::Never => false,
@@ -33,12 +33,12 @@ impl Color {
 }
 
 /// Whether standard output is a terminal.
-pub(super) fn is_terminal() -> bool {
+pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }
 
 /// Columns of the terminal. `None` if there is no terminal: lines are not wrapped then.
-pub(super) fn width() -> Option<usize> {
+pub(crate) fn width() -> Option<usize> {
     terminal_size::terminal_size_of(io::stdout()).map(|(width, _)| usize::from(width.0))
 }
 
@@ -48,7 +48,7 @@ pub(super) fn width() -> Option<usize> {
 struct ReaderLeft;
 
 /// Writes to standard output without delay.
-pub(super) fn print(text: &str) -> anyhow::Result<()> {
+pub(crate) fn print(text: &str) -> anyhow::Result<()> {
     let mut output = io::stdout().lock();
     match output.write_all(text.as_bytes()).and_then(|()| output.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(ReaderLeft.into()),
@@ -57,19 +57,19 @@ pub(super) fn print(text: &str) -> anyhow::Result<()> {
 }
 
 /// Whether the error only means that our output is not read any more.
-pub(super) fn reader_left(error: &anyhow::Error) -> bool {
+pub(crate) fn reader_left(error: &anyhow::Error) -> bool {
     error.is::<ReaderLeft>()
 }
 
 /// Writes lines to standard error. If that is closed, there is no other way to report anything.
-pub(super) fn complain(text: &str) {
+pub(crate) fn complain(text: &str) {
     let mut output = io::stderr().lock();
     let written = writeln!(output, "{text}");
     drop(written);
 }
 
 /// A word of a command that the user copies into a shell.
-pub(super) fn quoted(word: &str) -> String {
+pub(crate) fn quoted(word: &str) -> String {
     if word.chars().all(|one| one.is_ascii_alphanumeric() || "-_./:@".contains(one)) {
         return word.to_owned();
     }
@@ -77,7 +77,7 @@ pub(super) fn quoted(word: &str) -> String {
 }
 
 /// Shows how far long work is, in one line of standard error, if that is a terminal.
-pub(super) struct Progress {
+pub(crate) struct Progress {
     what: &'static str,
     shown: Cell<Option<Instant>>,
 }
@@ -87,12 +87,12 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 impl Progress {
     /// `what` follows the percentage.
-    pub(super) fn new(what: &'static str) -> Self {
+    pub(crate) fn new(what: &'static str) -> Self {
         Self { what, shown: Cell::new(None) }
     }
 
     /// Shows that `done` of `all` is done.
-    pub(super) fn tell(&self, done: u64, all: u64) {
+    pub(crate) fn tell(&self, done: u64, all: u64) {
         let is_new = self.shown.get().is_none_or(|at| at.elapsed() >= PAUSE);
         if io::stderr().is_terminal() && is_new {
             let percent = done.saturating_mul(100).checked_div(all).unwrap_or(100);

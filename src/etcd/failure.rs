@@ -238,7 +238,7 @@ impl Failure {
         Self::of_lines(lines).or_else(unsaid)
     }
 
-    /// Maps the guard's cause (guard/src/refusal.rs). The guard also calls a WAL damaged that the disk cannot read;
+    /// Maps the guard's cause (src/guard/refusal.rs). The guard also calls a WAL damaged that the disk cannot read;
     /// there a new volume is needed.
     fn of_cause(cause: &str, sentence: &str) -> Self {
         match cause {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::version::{Minor, Version};
+use crate::version::{Minor, Version};
 
 pub const CLIENT_PORT: u16 = 2379;
 pub const PEER_PORT: u16 = 2380;

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::MemberId;
+use crate::MemberId;
 
 /// Hash of one member's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

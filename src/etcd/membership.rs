@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 
-use super::connect::{Address, ClientIdentity};
-use super::hash::KeyHash;
-use super::survey::{Alarm, ListedMember, Peers, Silence, Survey};
-use super::version::Minor;
-use super::{ClusterId, MemberId};
+use crate::address::{Address, ClientIdentity};
+use crate::hash::KeyHash;
+use crate::survey::{Alarm, ListedMember, Peers, Silence, Survey};
+use crate::version::Minor;
+use crate::{ClusterId, MemberId};
 
 /// A change of the member list, leadership or alarms.
 #[derive(Clone, Debug, PartialEq, Eq)]

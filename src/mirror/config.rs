@@ -5,9 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::keyspace::{InvalidKeyspace, Keyspace, Mapping, OWN_KEYS, Side};
-use super::parking::Parking;
-use super::transaction::Lease;
+use crate::engine::transaction::Lease;
+use crate::keyspace::{InvalidKeyspace, Keyspace, Mapping, OWN_KEYS, Side};
+use crate::store::holding_leases::Parking;
 
 /// The mirror's ID in etcd. It is never a UID or a hash, so an EtcdMirror that is deleted and created again is the same
 /// mirror.
@@ -22,15 +22,15 @@ const MAX_ID_BYTES: usize = 63;
 #[error(
     "the mirror ID {0:?} cannot be used: 1 to 63 of the characters a-z, 0-9 and - are allowed; choose another --id"
 )]
-pub struct InvalidId(String);
+pub struct InvalidMirrorId(String);
 
 impl MirrorId {
     /// Checks an ID.
-    pub fn new(name: &str) -> Result<Self, InvalidId> {
+    pub fn new(name: &str) -> Result<Self, InvalidMirrorId> {
         let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         // The key `claims` is beside the mirrors' folders.
         let good = (1..=MAX_ID_BYTES).contains(&name.len()) && name.bytes().all(fits) && name != "claims";
-        if good { Ok(Self(name.to_owned())) } else { Err(InvalidId(name.to_owned())) }
+        if good { Ok(Self(name.to_owned())) } else { Err(InvalidMirrorId(name.to_owned())) }
     }
 
     /// Full name of one of this mirror's own keys.
@@ -200,7 +200,7 @@ pub fn allowed_deletes(target_keys: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mirror::transaction::capacity;
+    use crate::engine::transaction::capacity;
 
     #[test]
     fn an_id_is_a_label() {

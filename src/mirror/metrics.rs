@@ -1,6 +1,6 @@
 //! Prometheus metrics of a mirror, encoded from one report at each scrape.
 
-use super::run::{Report, Trouble};
+use crate::run::{Report, Trouble};
 
 /// Name, type, help text, and the value in a report; `None` while it is unknown.
 type Metric = (&'static str, &'static str, &'static str, fn(&Report) -> Option<f64>);
@@ -26,7 +26,7 @@ pub const METRICS: [Metric; 21] = [
         "history_margin_ratio",
         "gauge",
         "Part of the source's history that is left behind the checkpoint; 0: a scan is needed.",
-        super::run::Report::history_margin,
+        crate::run::Report::history_margin,
     ),
     ("source_up", "gauge", "1 while the source answers.", |report| {
         up(report, report.source_problem.as_ref())
@@ -77,12 +77,12 @@ pub fn text(report: &Report) -> String {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a gauge is a float, and revisions are far below 2^53")]
-fn view(report: &Report, number: fn(&super::machine::View) -> i64) -> Option<f64> {
+fn view(report: &Report, number: fn(&crate::engine::machine::View) -> i64) -> Option<f64> {
     report.view.as_ref().map(|view| number(view) as f64)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a counter is a float")]
-fn stat(report: &Report, number: fn(&super::machine::Stats) -> u64) -> Option<f64> {
+fn stat(report: &Report, number: fn(&crate::engine::machine::Stats) -> u64) -> Option<f64> {
     report.view.as_ref().map(|view| number(&view.stats) as f64)
 }
 
@@ -98,7 +98,7 @@ fn one(yes: bool) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mirror::machine::View;
+    use crate::engine::machine::View;
 
     #[test]
     fn a_report_is_a_scrape() {

@@ -4,24 +4,25 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::MissedTickBehavior;
 
-use super::connect::{Access, Connection};
-use super::denial::Denial;
-use super::follow::Source;
-use super::inspect::{Heads, discarded, heads};
-use super::keyspace::{InvalidKeyspace, Keyspace, Side};
-use super::lag::Lag;
-use super::lease::Lessor;
-use super::machine::{Command, Event, Look, Machine, Mode, Settings, View};
-use super::pace::{Pace, Pacer};
-use super::quirks::warnings;
-use super::stop::Stop;
-use super::text::shown;
-use super::wire::{Came, LATE};
-use super::write::Target;
+use crate::client::compaction::{Heads, discarded, heads};
+use crate::client::connect::{Access, Connection};
+use crate::client::denial::Denial;
+use crate::client::leases::Lessor;
+use crate::client::quirks::warnings;
+use crate::client::source::Source;
+use crate::client::target::Target;
+use crate::client::wire::{Came, LATE};
+use crate::engine::lag::Lag;
+use crate::engine::machine::{Command, Event, GapCheck, Machine, Mode, RunSettings, View};
+use crate::engine::pace::{Pace, Pacer};
+use crate::keyspace::{InvalidKeyspace, Keyspace, Side};
+use crate::stop::Stop;
+use crate::text::shown;
 
 /// Interval of the machine's ticks.
 const TICK: Duration = Duration::from_millis(100);
@@ -50,9 +51,9 @@ const ANSWERS: usize = 16;
 
 /// Everything needed to run a mirror.
 #[derive(Clone, Debug)]
-pub struct Order {
+pub struct RunRequest {
     /// Settings of the machine. The epoch is chosen here for each run.
-    pub settings: Settings,
+    pub settings: RunSettings,
     /// Access to the source.
     pub source: Access,
     /// Access to the target.
@@ -122,7 +123,7 @@ impl Board {
     }
 
     /// Lets the lag grow while no machine runs, until this is dropped.
-    pub(super) async fn grow_older(&self) -> Infallible {
+    pub(crate) async fn grow_older(&self) -> Infallible {
         let (before, begun) = (self.read().lag_seconds, Instant::now());
         loop {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -140,14 +141,25 @@ pub enum Ended {
     Stopped(Stop),
 }
 
-/// Mirrors until `told` resolves, or until the mirror stops for good.
+/// Mirrors until `shutdown` resolves, or until the mirror stops for good.
 pub async fn run(
-    order: Order,
+    order: RunRequest,
     board: Board,
-    told: impl Future<Output = ()>,
+    shutdown: impl Future<Output = ()>,
 ) -> Result<Ended, InvalidKeyspace> {
+    tokio::select! {
+        ended = mirror(order, board) => ended,
+        () = shutdown => Ok(Ended::Told),
+    }
+}
+
+/// Boxed, because an `async fn` is compiled again in each crate that polls it.
+fn mirror(order: RunRequest, board: Board) -> BoxFuture<'static, Result<Ended, InvalidKeyspace>> {
+    Box::pin(turns(order, board))
+}
+
+async fn turns(order: RunRequest, board: Board) -> Result<Ended, InvalidKeyspace> {
     let keyspace = order.settings.config.keyspace()?;
-    let mut told = std::pin::pin!(told);
     let mut settings = order.settings.clone();
     let (begun, mut wait, mut before) = (Instant::now(), LOOK_AGAIN, "");
     let mut read_at: Option<Heads> = None;
@@ -157,7 +169,6 @@ pub async fn run(
         let (stop, ran) = tokio::select! {
             ended = turn.go() => ended,
             never = look_at_history(&order.source, &keyspace, &board) => match never {},
-            () = &mut told => return Ok(Ended::Told),
         };
         // To have caught up is no problem, and an agent goes on after it.
         board.read().stopped = (stop != Stop::Done).then(|| stop.clone());
@@ -175,7 +186,6 @@ pub async fn run(
         let now = tokio::select! {
             now = waited => now,
             never = board.grow_older() => match never {},
-            () = &mut told => return Ok(Ended::Told),
         };
         read_at = now;
         settings.resync = false;
@@ -185,7 +195,12 @@ pub async fn run(
 
 /// Waits until a side may have changed since `before`, when the turn `epoch` began. Until then a full read would find the
 /// same. Returns where the sides are now, if both answer.
-async fn changed(order: &Order, keyspace: &Keyspace, epoch: &str, before: Option<Heads>) -> Option<Heads> {
+async fn changed(
+    order: &RunRequest,
+    keyspace: &Keyspace,
+    epoch: &str,
+    before: Option<Heads>,
+) -> Option<Heads> {
     let begun = Instant::now();
     loop {
         let now = heads(&order.source, &order.target, keyspace, &order.settings.id, epoch).await?;
@@ -243,7 +258,13 @@ struct Turn<'a> {
 }
 
 impl<'a> Turn<'a> {
-    fn new(settings: Settings, keyspace: &Keyspace, order: &Order, board: &'a Board, begun: Instant) -> Self {
+    fn new(
+        settings: RunSettings,
+        keyspace: &Keyspace,
+        order: &RunRequest,
+        board: &'a Board,
+        begun: Instant,
+    ) -> Self {
         let (send, came) = mpsc::channel(ANSWERS);
         let id = settings.id.clone();
         let (source, heard) = Source::new(order.source.clone(), keyspace.clone(), &id, send.clone());
@@ -524,7 +545,7 @@ fn tell((side, bad, good): Line, known: &mut Option<Trouble>, problem: Option<St
     *known = problem.map(|text| Trouble { text, since });
 }
 
-fn tell_look(look: &Look) {
+fn tell_look(look: &GapCheck) {
     if look.writes > 0 {
         let keys: Vec<String> = look.keys.iter().map(|key| shown(key)).collect();
         let (writes, keys) = (look.writes, keys.join(", "));

@@ -6,10 +6,10 @@ use axum::http::{HeaderName, StatusCode};
 use axum::routing::get;
 use tokio::net::TcpListener;
 
-use super::agent::run::Agent;
-use super::agent::status::AgentStatus;
-use super::metrics;
-use super::run::{Board, Report};
+use crate::agent::run::Agent;
+use crate::agent::status::AgentStatus;
+use crate::metrics;
+use crate::run::{Board, Report};
 
 /// Serves until the future is dropped. A mirror is ready while it copies: not after it has stopped, nor while a side
 /// does not answer.

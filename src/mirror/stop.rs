@@ -1,12 +1,13 @@
 //! The reasons why a mirror stops by itself. Each has one message that says what to do.
 
-use super::agent::status::Problem;
-use super::config::claims_key;
-use super::origin::Origin;
-use super::quirks::WITHOUT_QUIRKS;
-use super::resync::Counts;
-use super::text::shown;
-use crate::etcd::ClusterId;
+use quorate_etcd::ClusterId;
+
+use crate::agent::status::Problem;
+use crate::client::quirks::WITHOUT_QUIRKS;
+use crate::config::claims_key;
+use crate::engine::resync::Counts;
+use crate::store::origin::Origin;
+use crate::text::shown;
 
 /// Why it stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,20 +6,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use etcd_client::{Client, Error, GetOptions, Txn, TxnOp, TxnOpResponse};
 use futures::{StreamExt, TryStreamExt};
+use quorate_client::error::words;
 
-use super::assembler::Event;
-use super::batch::Change;
-use super::checkpoint::{Checkpoint, Position};
-use super::config::{Config, MirrorId};
-use super::connect::{Access, reach, told_of};
-use super::follow::PAGE_DEADLINE;
-use super::keyspace::{Fate, Keyspace, Side, Span, next_key};
-use super::parking::Parking;
-use super::resync::{Compared, Counts, Differing, Entry, Nameless, Page, compare};
-use super::text::shown;
-use super::wire::{LATE, PAGE_BYTES, page_of, range, too_much};
-use super::write::{read_own, within};
-use crate::etcd::survey::words;
+use crate::client::connect::{Access, reach, told_of};
+use crate::client::source::PAGE_DEADLINE;
+use crate::client::target::{read_own, within};
+use crate::client::wire::{LATE, PAGE_BYTES, page_of, range, too_much};
+use crate::config::{Config, MirrorId};
+use crate::engine::assembler::WatchEvent;
+use crate::engine::batch::KeyChange;
+use crate::engine::resync::{Compared, Counts, Differing, Nameless, Page, PageEntry, compare};
+use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
+use crate::store::checkpoint::{Checkpoint, Position};
+use crate::store::holding_leases::Parking;
+use crate::text::shown;
 
 /// Keys of the first page, while their size is unknown.
 const FIRST_PAGE_KEYS: usize = 256;
@@ -34,7 +34,7 @@ const NAMED: usize = 10;
 
 /// Result of a comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct VerifyResult {
     /// Revision of the source.
     pub revision: i64,
     /// Revision of the target.
@@ -48,40 +48,40 @@ pub struct Verdict {
 /// The comparison was not possible.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct VerifyError(pub(super) String);
+pub struct VerifyError(pub(crate) String);
 
 /// Access to both sides, each at one revision.
-pub(super) struct Both {
-    pub(super) source: Client,
-    pub(super) target: Client,
+pub(crate) struct Both {
+    pub(crate) source: Client,
+    pub(crate) target: Client,
     /// Revision of the source.
-    pub(super) revision: i64,
+    pub(crate) revision: i64,
     /// Revision of the target.
-    pub(super) target_revision: i64,
+    pub(crate) target_revision: i64,
     /// Checked mappings and patterns.
-    pub(super) keyspace: Keyspace,
+    pub(crate) keyspace: Keyspace,
     /// The configuration that they come from.
-    pub(super) config: Config,
+    pub(crate) config: Config,
     /// The mirror's parking leases.
-    pub(super) parking: Parking,
+    pub(crate) parking: Parking,
     /// Number of keys in the next page.
     keys: AtomicUsize,
 }
 
 /// The keys of both sides in one range.
-pub(super) struct Part {
+pub(crate) struct Part {
     /// Keys of the source, in order.
-    pub(super) source: Vec<Entry>,
+    pub(crate) source: Vec<PageEntry>,
     /// Keys of the target, in order.
-    pub(super) target: Vec<Entry>,
+    pub(crate) target: Vec<PageEntry>,
     /// The source key at which the next part begins; `None` at the end.
-    pub(super) end: Option<Vec<u8>>,
+    pub(crate) end: Option<Vec<u8>>,
 }
 
 /// Compares all mirrored keys.
-pub async fn verify(source: &Access, target: &Access, id: &MirrorId) -> Result<Verdict, VerifyError> {
+pub async fn verify(source: &Access, target: &Access, id: &MirrorId) -> Result<VerifyResult, VerifyError> {
     let both = open(source, target, id).await?;
-    let mut verdict = Verdict {
+    let mut verdict = VerifyResult {
         revision: both.revision,
         target_revision: both.target_revision,
         counts: Counts::default(),
@@ -106,19 +106,21 @@ pub async fn verify_changed(
     stand: &Stand,
     target: &Access,
     id: &MirrorId,
-    changes: &[Event],
-) -> Result<Verdict, VerifyError> {
+    changes: &[WatchEvent],
+) -> Result<VerifyResult, VerifyError> {
     let upto = changes.iter().filter(|event| event.revision <= stand.revision);
-    let newest: BTreeMap<&[u8], &Event> = upto.map(|event| (event.change.key.as_slice(), event)).collect();
+    let newest: BTreeMap<&[u8], &WatchEvent> =
+        upto.map(|event| (event.change.key.as_slice(), event)).collect();
     let (newest, leases) = (newest.into_values().collect::<Vec<_>>(), (stand.config.leases, id.parking()));
     let read = futures::stream::iter(batches(&newest)).map(|batch| stand.entries(batch));
     let read: Vec<_> =
         read.buffered(TOGETHER).try_collect().await.map_err(|error| VerifyError(told_of(target, &error)))?;
     let (revision, target_revision) = (stand.revision, stand.target_revision);
-    let mut verdict = Verdict { revision, target_revision, counts: Counts::default(), named: Vec::new() };
+    let mut verdict =
+        VerifyResult { revision, target_revision, counts: Counts::default(), named: Vec::new() };
     for (event, there) in newest.into_iter().zip(read.into_iter().flatten()) {
-        let Change { key, value, lease } = event.change.clone();
-        let here = value.map(|value| Entry { key, value, lease, modified: event.revision });
+        let KeyChange { key, value, lease } = event.change.clone();
+        let here = value.map(|value| PageEntry { key, value, lease, modified: event.revision });
         let compared = compare(&stand.keyspace, leases, here.as_slice(), there.as_slice());
         verdict.add(compared.map_err(nameless)?);
     }
@@ -126,7 +128,7 @@ pub async fn verify_changed(
 }
 
 /// Divides changes into what one transaction can read.
-fn batches<'a>(changes: &'a [&'a Event]) -> Vec<&'a [&'a Event]> {
+fn batches<'a>(changes: &'a [&'a WatchEvent]) -> Vec<&'a [&'a WatchEvent]> {
     let (mut batches, mut from, mut bytes) = (Vec::new(), 0, 0);
     for (at, event) in changes.iter().enumerate() {
         bytes += event.change.bytes();
@@ -150,7 +152,7 @@ pub struct Stand {
 
 impl Stand {
     /// The target's entries for these changes.
-    async fn entries(&self, changes: &[&Event]) -> Result<Vec<Option<Entry>>, Error> {
+    async fn entries(&self, changes: &[&WatchEvent]) -> Result<Vec<Option<PageEntry>>, Error> {
         let (mut entries, mut rest, mut size) = (Vec::new(), changes, changes.len());
         while !rest.is_empty() {
             let (batch, later) = rest.split_at(size.min(rest.len()));
@@ -167,8 +169,8 @@ impl Stand {
     }
 
     /// The same in one transaction.
-    async fn at_once(&self, changes: &[&Event]) -> Result<Vec<Option<Entry>>, Error> {
-        let name = |event: &&Event| match self.keyspace.of_source(&event.change.key) {
+    async fn at_once(&self, changes: &[&WatchEvent]) -> Result<Vec<Option<PageEntry>>, Error> {
+        let name = |event: &&WatchEvent| match self.keyspace.of_source(&event.change.key) {
             Fate::Mirrored(name) => name,
             Fate::Ignored | Fate::Own | Fate::Outside | Fate::Nameless => event.change.key.clone(),
         };
@@ -214,7 +216,7 @@ pub async fn stand(target: &Access, id: &MirrorId) -> Result<Stand, VerifyError>
     Ok(Stand { client, revision, target_revision, keyspace, config: checkpoint.config })
 }
 
-impl Verdict {
+impl VerifyResult {
     fn add(&mut self, compared: Compared) {
         self.counts.equal += compared.equal;
         self.counts.add(&compared.differing);
@@ -229,7 +231,7 @@ fn nameless(Nameless(key): Nameless) -> VerifyError {
 
 impl Both {
     /// Access to the source and the target, each with its revision.
-    pub(super) fn new(
+    pub(crate) fn new(
         (source, revision): (Client, i64),
         (target, target_revision): (Client, i64),
         config: Config,
@@ -252,7 +254,7 @@ impl Both {
     }
 
     /// Reads one page of both sides, from `cursor` on in the mapping with index `place`.
-    pub(super) async fn part(&self, place: usize, cursor: Option<&[u8]>) -> Result<Part, VerifyError> {
+    pub(crate) async fn part(&self, place: usize, cursor: Option<&[u8]>) -> Result<Part, VerifyError> {
         let spans = self.keyspace.spans(Side::Source);
         let everything = Span { start: vec![0], end: None };
         let span = spans.get(place).map_or(everything, |span| span.from(cursor));
@@ -265,7 +267,7 @@ impl Both {
             let part = Span { start: vec![0], end: Some(next_key(&last.key)) };
             end = self.keyspace.opposite(place, &part, Side::Target).and_then(|span| span.end);
         }
-        let before = |entry: &Entry| end.as_ref().is_none_or(|end| entry.key < *end);
+        let before = |entry: &PageEntry| end.as_ref().is_none_or(|end| entry.key < *end);
         let source = here.entries.into_iter().filter(before).collect();
         Ok(Part { source, target: target.entries, end })
     }

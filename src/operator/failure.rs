@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::context::REQUEST_DEADLINE;
-use super::read::ObserveError;
-use super::write::ApplyError;
+use crate::context::REQUEST_DEADLINE;
+use crate::read::ObserveError;
+use crate::write::ApplyError;
 
 /// First and longest pause after a failure.
 const BACK_OFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));

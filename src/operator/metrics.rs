@@ -50,10 +50,10 @@ pub enum Amount {
 }
 
 /// The series of a metric for one object.
-pub type Series = Vec<(Labels, Amount)>;
+pub type TimeSeries = Vec<(Labels, Amount)>;
 
 /// A metric of all objects of a kind: its name, its help text, and its series for an object.
-pub type ObjectGauge<S> = (&'static str, &'static str, fn(&S) -> Series);
+pub type ObjectGauge<S> = (&'static str, &'static str, fn(&S) -> TimeSeries);
 
 /// The state of an object when it was last observed.
 pub trait Sample: Sized + 'static {
@@ -74,7 +74,7 @@ struct Objects(Mutex<BTreeMap<&'static str, OfKind>>);
 #[derive(Debug)]
 struct OfKind {
     headings: Vec<Heading>,
-    objects: BTreeMap<(String, String), Vec<Series>>,
+    objects: BTreeMap<(String, String), Vec<TimeSeries>>,
 }
 
 /// Type, status and reason of a condition.
@@ -88,7 +88,7 @@ pub fn labels(conditions: &[Condition]) -> Vec<ConditionLabels> {
 }
 
 /// A series for each condition.
-pub fn conditions(conditions: &[ConditionLabels]) -> Series {
+pub fn conditions(conditions: &[ConditionLabels]) -> TimeSeries {
     let labels = |(type_, status, reason): &ConditionLabels| {
         vec![("type", type_.clone()), ("status", status.clone()), ("reason", reason.clone())]
     };
@@ -96,12 +96,12 @@ pub fn conditions(conditions: &[ConditionLabels]) -> Series {
 }
 
 /// A series without additional labels; none if the value is unknown.
-pub fn one(amount: Option<Amount>) -> Series {
+pub fn one(amount: Option<Amount>) -> TimeSeries {
     amount.into_iter().map(|amount| (vec![], amount)).collect()
 }
 
 /// 1 or 0.
-pub fn truth(value: bool) -> Series {
+pub fn truth(value: bool) -> TimeSeries {
     one(Some(Amount::Whole(i64::from(value))))
 }
 

@@ -3,11 +3,12 @@
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Resource};
+use quorate_plan::kind::ObjectKind;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::context::{Context, REQUEST_DEADLINE};
+use crate::context::{Context, REQUEST_DEADLINE};
 
 /// Kubernetes could not be read. The reconcile ends, because a decision would be a guess.
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +41,7 @@ impl ObserveError {
 }
 
 /// Sends one read request.
-pub(super) async fn read<T>(
+pub(crate) async fn read<T>(
     what: &str,
     request: impl Future<Output = kube::Result<T>>,
 ) -> Result<T, ObserveError> {
@@ -52,13 +53,13 @@ pub(super) async fn read<T>(
 }
 
 /// An object: its kind and name, its metadata, and all of it as JSON.
-pub(super) type Child = ((&'static str, String), ObjectMeta, Value);
+pub(crate) type Child = ((ObjectKind, String), ObjectMeta, Value);
 
 /// Reads one object. The answer to a get has no kind, so `kind` is returned with it.
-pub(super) async fn child<K>(
+pub(crate) async fn child<K>(
     context: &Context,
     namespace: &str,
-    kind: &'static str,
+    kind: ObjectKind,
     name: String,
 ) -> Result<Option<Child>, ObserveError>
 where

@@ -10,18 +10,18 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::controller::{Action, Controller};
 use kube::{Api, Client, Resource, ResourceExt};
+use quorate_api::condition::STALLED;
+use quorate_api::reason::Reason;
+use quorate_client::error::chain;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::context::{Context, REQUEST_DEADLINE};
-use super::failure::ReconcileError;
-use super::metrics::Sample;
-use super::scope::{Scope, Seen};
-use super::write::{Notes, publish, put_status};
-use crate::api::condition::STALLED;
-use crate::api::reason::Reason;
-use crate::etcd::survey::chain;
+use crate::context::{Context, REQUEST_DEADLINE};
+use crate::failure::ReconcileError;
+use crate::metrics::Sample;
+use crate::scope::{Scope, Seen};
+use crate::write::{Notes, publish, put_status};
 
 /// Pause after too many passes, and while this replica does not hold the lease.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -176,7 +176,7 @@ async fn tell_unreadable<K: Kind>(
 }
 
 /// Reports an invalid spec. Only a change of the object ends that.
-pub(super) async fn tell_invalid<K: Kind>(
+pub(crate) async fn tell_invalid<K: Kind>(
     context: &Context,
     object: &K,
     why: &(dyn Display + Sync),
@@ -190,7 +190,7 @@ pub(super) async fn tell_invalid<K: Kind>(
 /// Writes the status if it has changed. The write has the resourceVersion of the object, so it is refused if another
 /// client, such as a second operator, has changed the object. Then the reconcile starts again. Returns the object's new
 /// resourceVersion.
-pub(super) async fn write_status<K: Kind>(
+pub(crate) async fn write_status<K: Kind>(
     context: &Context,
     object: &K,
     after: K::Status,

@@ -9,11 +9,11 @@ use jiff::{SignedDuration, Timestamp};
 const PAUSES: (SignedDuration, SignedDuration) =
     (SignedDuration::from_secs(1), SignedDuration::from_secs(30));
 
-/// Refused writes, by the UID of the object that they belong to, and by what was to be written.
-pub struct Refusals<T>(HashMap<(String, String), Refusal<T>>);
+/// Refused writes, for one object, by what was to be written.
+pub struct Refusals<T>(HashMap<String, Refusal<T>>);
 
 struct Refusal<T> {
-    told: T,
+    error: T,
     count: u32,
     tried: Timestamp,
     generation: i64,
@@ -28,37 +28,30 @@ impl<T> Default for Refusals<T> {
 impl<T: Clone + PartialEq> Refusals<T> {
     /// The error, while it is too early to repeat the write. An edit of the spec ends the pause, because it may solve
     /// the problem.
-    pub fn standing(&self, uid: &str, what: &str, generation: i64, now: Timestamp) -> Option<T> {
-        let refusal = self.0.get(&(uid.to_owned(), what.to_owned()))?;
+    pub fn standing(&self, what: &str, generation: i64, now: Timestamp) -> Option<T> {
+        let refusal = self.0.get(what)?;
         let (first, longest) = PAUSES;
         let pause = first.checked_mul(1 << refusal.count.min(10)).unwrap_or(longest).min(longest);
         let since = now.duration_since(refusal.tried);
         // A clock that was set back does not delay the next attempt.
         let early = since < pause && since >= SignedDuration::ZERO;
-        (early && refusal.generation == generation).then(|| refusal.told.clone())
+        (early && refusal.generation == generation).then(|| refusal.error.clone())
     }
 
     /// Records a refusal. Returns whether the error is new.
-    pub fn refused(&mut self, uid: &str, what: &str, generation: i64, now: Timestamp, told: T) -> bool {
-        let before = self.0.get(&(uid.to_owned(), what.to_owned()));
-        let is_news = before.is_none_or(|before| before.told != told);
+    pub fn refused(&mut self, what: &str, generation: i64, now: Timestamp, error: T) -> bool {
+        let before = self.0.get(what);
+        let is_news = before.is_none_or(|before| before.error != error);
         let same = before.filter(|before| before.generation == generation);
         let count = same.map_or(0, |before| before.count.saturating_add(1));
-        let refusal = Refusal { told, count, tried: now, generation };
-        self.0.insert((uid.to_owned(), what.to_owned()), refusal);
+        let refusal = Refusal { error, count, tried: now, generation };
+        self.0.insert(what.to_owned(), refusal);
         is_news
     }
 
     /// Records that the write was accepted.
-    pub fn accepted(&mut self, uid: &str, what: &str) {
-        if !self.0.is_empty() {
-            self.0.remove(&(uid.to_owned(), what.to_owned()));
-        }
-    }
-
-    /// Deletes the records of an object.
-    pub fn forget(&mut self, uid: &str) {
-        self.0.retain(|(of, _), _| of != uid);
+    pub fn accepted(&mut self, what: &str) {
+        self.0.remove(what);
     }
 }
 
@@ -70,17 +63,17 @@ mod tests {
     fn a_refused_write_waits_longer_each_time_and_an_edit_ends_the_pause() {
         let at = |seconds| Timestamp::from_second(seconds).unwrap();
         let mut refusals = Refusals::default();
-        assert!(refusals.refused("u", "Pod main-0", 1, at(100), "quota"));
-        assert_eq!(refusals.standing("u", "Pod main-0", 1, at(100)), Some("quota"));
-        assert_eq!(refusals.standing("u", "Pod main-0", 1, at(101)), None);
-        assert_eq!(refusals.standing("u", "Pod main-0", 2, at(100)), None);
-        assert_eq!(refusals.standing("u", "Pod main-1", 1, at(100)), None);
+        assert!(refusals.refused("Pod main-0", 1, at(100), "quota"));
+        assert_eq!(refusals.standing("Pod main-0", 1, at(100)), Some("quota"));
+        assert_eq!(refusals.standing("Pod main-0", 1, at(101)), None);
+        assert_eq!(refusals.standing("Pod main-0", 2, at(100)), None);
+        assert_eq!(refusals.standing("Pod main-1", 1, at(100)), None);
         for second in 101..120 {
-            assert!(!refusals.refused("u", "Pod main-0", 1, at(second), "quota"));
+            assert!(!refusals.refused("Pod main-0", 1, at(second), "quota"));
         }
-        assert_eq!(refusals.standing("u", "Pod main-0", 1, at(119 + 29)), Some("quota"));
-        assert_eq!(refusals.standing("u", "Pod main-0", 1, at(119 + 30)), None);
-        refusals.accepted("u", "Pod main-0");
-        assert_eq!(refusals.standing("u", "Pod main-0", 1, at(119)), None);
+        assert_eq!(refusals.standing("Pod main-0", 1, at(119 + 29)), Some("quota"));
+        assert_eq!(refusals.standing("Pod main-0", 1, at(119 + 30)), None);
+        refusals.accepted("Pod main-0");
+        assert_eq!(refusals.standing("Pod main-0", 1, at(119)), None);
     }
 }

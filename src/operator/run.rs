@@ -5,33 +5,35 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use kube::api::ListParams;
 use kube::client::ClientBuilder;
 use kube::runtime::controller::{Action, Error as ControllerError};
 use kube::{Client, Config as ClientConfig, Resource, ResourceExt};
+use quorate_api;
+use quorate_client::error::chain;
+use quorate_client::members::Dialled;
+use quorate_plan::installation::Installation;
 use tokio::sync::watch;
 use tower::util::MapResponseLayer;
 
-use super::clock::ApiserverClock;
-use super::context::{Authority, Context};
-use super::failure::{ReconcileError, pause_after};
-use super::installation::Installation;
-use super::lead::Candidate;
-use super::listen::{ListenError, listen};
-use super::metrics::{Metrics, ReconcileLabels};
-use super::read::read;
-use super::reconcile::{Kind, gone, reconcile};
-use super::scope::{Scope, Seen};
-use super::serve::serve;
-use super::write::publish_mistake;
-use crate::api;
-use crate::etcd::change::Dialled;
-use crate::etcd::survey::chain;
+use crate::clock::ApiserverClock;
+use crate::context::Context;
+use crate::failure::{ReconcileError, pause_after};
+use crate::lease::Candidate;
+use crate::listen::{ListenError, listen};
+use crate::metrics::{Metrics, ReconcileLabels};
+use crate::permit::WritePermit;
+use crate::read::read;
+use crate::reconcile::{Kind, gone, reconcile};
+use crate::scope::{Scope, Seen};
+use crate::serve::serve;
+use crate::write::publish_mistake;
 
 /// Settings of the operator.
 #[derive(Clone, Debug)]
-pub struct Config {
+pub struct OperatorConfig {
     /// Namespaces to watch; all if empty.
     pub namespaces: Vec<String>,
     /// Address of `/metrics`, `/livez` and `/readyz`; `None` for all addresses.
@@ -62,12 +64,18 @@ pub enum RunError {
 }
 
 /// Runs until SIGTERM, or until the lease is lost.
-pub async fn run(config: Config) -> Result<(), RunError> {
+pub fn run(config: OperatorConfig) -> BoxFuture<'static, Result<(), RunError>> {
+    // An `async fn` is compiled in the crate that polls it: without the box, the whole operator would be for each edit of
+    // the command line.
+    Box::pin(operate(config))
+}
+
+async fn operate(config: OperatorConfig) -> Result<(), RunError> {
     let clock = ApiserverClock::new(Arc::new(jiff::Timestamp::now));
     let client = client(clock.clone()).await.map_err(RunError::Client)?;
     let listener = listen(config.listen).await?;
     let metrics = Arc::new(Metrics::new());
-    let authority = Arc::new(Authority::default());
+    let authority = Arc::new(WritePermit::default());
     let stop = stop_signal()?;
     let server = tokio::spawn(serve(listener, metrics.clone(), stopped(stop.clone())));
 
@@ -130,7 +138,7 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
 }
 
 /// Runs the controllers of all kinds, for each watched namespace or for all.
-async fn controllers(config: &Config, context: &Arc<Context>) {
+async fn controllers(config: &OperatorConfig, context: &Arc<Context>) {
     let scopes: Vec<_> = if config.namespaces.is_empty() {
         vec![Scope::All]
     } else {
@@ -138,11 +146,11 @@ async fn controllers(config: &Config, context: &Arc<Context>) {
     };
     let kinds = async |scope: Scope| {
         tokio::join!(
-            control::<api::EtcdCluster>(&scope, context),
-            control::<api::EtcdMirror>(&scope, context),
-            control::<api::EtcdBackup>(&scope, context),
-            control::<api::EtcdBackupSchedule>(&scope, context),
-            control::<api::EtcdRestore>(&scope, context)
+            control::<quorate_api::EtcdCluster>(&scope, context),
+            control::<quorate_api::EtcdMirror>(&scope, context),
+            control::<quorate_api::EtcdBackup>(&scope, context),
+            control::<quorate_api::EtcdBackupSchedule>(&scope, context),
+            control::<quorate_api::EtcdRestore>(&scope, context)
         );
     };
     futures::future::join_all(scopes.into_iter().map(kinds)).await;
@@ -199,13 +207,13 @@ async fn measured<K: Resource<DynamicType = ()>>(
     let begun = Instant::now();
     let uid = object.uid().unwrap_or_default();
     let kind = K::kind(&());
-    context.meet(&kind, &object.namespace().unwrap_or_default(), &object.name_any(), &uid);
-    if let Some(left) = context.pause_left(&uid, object.metadata.generation) {
+    context.memory.register(&kind, &object.namespace().unwrap_or_default(), &object.name_any(), &uid);
+    if let Some(left) = context.memory.pause_left(&uid, object.metadata.generation) {
         return Ok(Action::requeue(left));
     }
     let result = contained(work).await;
     match &result {
-        Ok(_) => context.succeeded(&uid),
+        Ok(_) => context.memory.succeeded(&uid),
         Err(ReconcileError::Panic(what)) => publish_mistake(&context, &*object, what).await,
         Err(_) => {}
     }
@@ -240,9 +248,9 @@ fn backed_off<K: Resource<DynamicType = ()>>(
     context: &Context,
 ) -> Action {
     let uid = object.uid().unwrap_or_default();
-    let pause = pause_after(error, context.failures(&uid), rand::random::<f64>());
+    let pause = pause_after(error, context.memory.failures(&uid), rand::random::<f64>());
     let pause = pause.max(Duration::from_millis(10));
-    context.failed(
+    context.memory.failed(
         &uid,
         object.metadata.generation,
         if error.wakes_itself() { pause } else { Duration::ZERO },

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use tokio::net::TcpListener;
 
-use super::metrics::Metrics;
+use crate::metrics::Metrics;
 
 /// Serves until `stop` resolves. A replica without the lease is ready too, because it can take over.
 pub async fn serve(

@@ -13,8 +13,8 @@ use kube::runtime::utils::Backoff;
 use kube::runtime::watcher;
 use kube::{Client, Resource, ResourceExt};
 
-use super::reconcile::Kind;
-use super::scope::{Scope, Seen};
+use crate::reconcile::Kind;
+use crate::scope::{Scope, Seen};
 
 /// Number of concurrent reconciles of a kind. Each spends most of its time waiting for the network.
 const CONCURRENCY: u16 = 32;

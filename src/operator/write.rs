@@ -3,26 +3,26 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
-use kube::core::GroupVersionKind;
 use kube::runtime::events::{Event, EventType};
 use kube::{Api, Resource, ResourceExt};
+use quorate_api::reason::Reason;
+use quorate_client::error::chain;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::manifests::common::{fingerprint, name_of};
+use quorate_plan::names;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::context::{Context, NoAuthority, REQUEST_DEADLINE};
-use super::cure::cure;
-use super::manifest::{fingerprint, name_of};
-use super::names;
-use crate::api::GROUP;
-use crate::api::reason::Reason;
-use crate::etcd::survey::chain;
+use crate::context::{Context, REQUEST_DEADLINE};
+use crate::permit::NotLeader;
+use crate::remedy::cure;
 
 /// A write has failed. Earlier writes remain, and all of them can be repeated.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
     /// The lease is lost.
     #[error("not written")]
-    NoAuthority(#[from] NoAuthority),
+    NoAuthority(#[from] NotLeader),
     /// The apiserver has refused the write.
     #[error("cannot {verb} {what}")]
     Refused {
@@ -97,7 +97,7 @@ impl ApplyError {
 }
 
 /// Sends a write request, if this replica still has the right to write.
-pub(super) async fn write<T>(
+pub(crate) async fn write<T>(
     context: &Context,
     verb: &'static str,
     what: String,
@@ -112,15 +112,8 @@ pub(super) async fn write<T>(
 }
 
 /// The objects of a kind that Quorate writes.
-pub(super) fn api(context: &Context, namespace: &str, kind: &str) -> Api<DynamicObject> {
-    let (group, version) = match kind {
-        "PodDisruptionBudget" => ("policy", "v1"),
-        "Deployment" => ("apps", "v1"),
-        "Job" | "CronJob" => ("batch", "v1"),
-        "EtcdCluster" | "EtcdMemberReplacement" | "EtcdRestore" => (GROUP, "v1alpha1"),
-        _ => ("", "v1"),
-    };
-    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
+pub(crate) fn api(context: &Context, namespace: &str, kind: ObjectKind) -> Api<DynamicObject> {
+    let resource = ApiResource::from_gvk(&kind.gvk());
     Api::namespaced_with(context.client.clone(), namespace, &resource)
 }
 
@@ -129,30 +122,31 @@ pub(super) fn api(context: &Context, namespace: &str, kind: &str) -> Api<Dynamic
 ///
 /// An admission policy may revert an apply. So an apply that changed nothing is not repeated while the object keeps the
 /// resourceVersion `before`.
-pub(super) async fn put(
+pub(crate) async fn put(
     context: &Context,
     api: &Api<DynamicObject>,
     of: &str,
-    kind: &str,
+    kind: ObjectKind,
     manifest: &Value,
     before: Option<&str>,
 ) -> Result<bool, ApplyError> {
     let name = name_of(manifest);
-    let (what, applied) = (format!("{kind} {name}"), fingerprint(manifest));
-    if before.is_some_and(|before| context.futile(of, &what, before) == Some(applied)) {
+    let (object, applied) = ((kind, name.clone()), fingerprint(manifest));
+    if before.is_some_and(|before| context.memory.futile(of, &object, before) == Some(applied)) {
         return Ok(false);
     }
     let (parameters, patch) = (PatchParams::apply(names::MANAGER).force(), Patch::Apply(manifest));
-    let after = write(context, "apply", what.clone(), api.patch(&name, &parameters, &patch)).await?;
+    let after =
+        write(context, "apply", format!("{kind} {name}"), api.patch(&name, &parameters, &patch)).await?;
     let same = before.filter(|before| after.resource_version().as_deref() == Some(*before));
     if let Some(same) = same {
-        context.was_futile(of, &what, applied, same);
+        context.memory.was_futile(of, object, applied, same);
     }
     Ok(same.is_none())
 }
 
 /// Deletes a Pod whose etcd has only tried something. It has no data worth writing to disk.
-pub(super) async fn end_trial(
+pub(crate) async fn end_trial(
     context: &Context,
     namespace: &str,
     name: &str,
@@ -160,13 +154,13 @@ pub(super) async fn end_trial(
 ) -> Result<(), ApplyError> {
     let preconditions = Some(Preconditions { uid: Some(uid.to_owned()), resource_version: None });
     let parameters = DeleteParams { preconditions, ..DeleteParams::default().grace_period(0) };
-    let api = api(context, namespace, "Pod");
+    let api = api(context, namespace, ObjectKind::Pod);
     write(context, "delete", format!("Pod {name}"), api.delete(name, &parameters)).await.map(drop)
 }
 
 /// Writes the status of one of our objects, if it has not changed since it was read. Otherwise another operator, or a user,
 /// was faster, and the caller looks again. Returns the object's new resourceVersion.
-pub(super) async fn put_status<K>(
+pub(crate) async fn put_status<K>(
     context: &Context,
     (namespace, name): (&str, &str),
     resource_version: Option<&str>,
@@ -192,7 +186,7 @@ where
 }
 
 /// The apiserver's message, without the rest of its answer.
-pub(super) fn refusal(error: &ApplyError) -> String {
+pub(crate) fn refusal(error: &ApplyError) -> String {
     if let ApplyError::Refused { source: kube::Error::Api(status), .. } = error {
         return format!("{error}: {}", status.message);
     }
@@ -203,7 +197,7 @@ pub(super) fn refusal(error: &ApplyError) -> String {
 pub type Notes = Vec<(Reason, String)>;
 
 /// Publishes events for users. An event that cannot be published is only logged.
-pub(super) async fn publish<K>(context: &Context, object: &K, notes: Notes)
+pub(crate) async fn publish<K>(context: &Context, object: &K, notes: Notes)
 where
     K: Resource<DynamicType = ()>,
 {

@@ -21,7 +21,7 @@ async fn cluster_ids(story: &Story) -> BTreeSet<String> {
     if story.api::<Secret>().get_opt("main-client").await.unwrap().is_none() {
         return BTreeSet::new();
     }
-    let survey = quorate::etcd::survey::survey(story.addresses().await, Some(&story.identity().await)).await;
+    let survey = quorate_client::survey::survey(story.addresses().await, Some(&story.identity().await)).await;
     let mut ids: BTreeSet<String> =
         survey.values().flatten().map(|answer| answer.cluster_id.to_string()).collect();
     ids.extend(story.status().await.cluster_id);

@@ -12,10 +12,10 @@ use object_store::azure::{AzureAccessKey, AzureAuthorizer, AzureCredential};
 use object_store::client::HttpRequestBody;
 use quorate::api::EtcdBackupSchedule;
 use quorate_pair::programs::{Running, until};
+use quorate_standins::s3::{buckets, s3_settings, serve_at};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::s3::{buckets, s3_settings, serve_at};
 use crate::support::{Story, dial, eventually, quorate, story};
 
 /// So many revisions a restore leaves out.

@@ -11,7 +11,8 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
 use quorate::api::EtcdCluster;
-use quorate::etcd::connect::{Address, ClientIdentity, connect};
+use quorate_client::connect::connect;
+use quorate_etcd::address::{Address, ClientIdentity};
 use serde_json::json;
 
 use crate::support::{Story, client_port, dial, eventually, full, pod_is_ready, story};

@@ -9,10 +9,10 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{DeleteParams, PostParams};
 use kube::{Api, ResourceExt};
 use quorate::api::{EtcdCluster, EtcdMemberReplacement};
+use quorate_standins::gitops::{argo, kstatus};
 use serde_json::{Value, json};
 
 use crate::certificates::{brought, secret};
-use crate::judges::{argo, kstatus};
 use crate::support::{Story, eventually, kubectl, story};
 
 #[tokio::test]

@@ -9,9 +9,7 @@
     reason = "a story that cannot go on panics; clippy exempts only the test functions themselves"
 )]
 
-mod judges;
 mod operator;
-mod s3;
 mod support;
 
 mod alone;

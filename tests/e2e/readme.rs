@@ -16,10 +16,12 @@ async fn the_commands_of_the_readme_do_what_it_says() {
     story("readme", async |story| {
         let folder = tempfile::tempdir().unwrap();
         prepare(story, folder.path());
-        let pages = [include_str!("../../README.md"), include_str!("../../docs/clusters.md")];
+        let pages = ["README.md", "docs/clusters.md"].map(|page| {
+            std::fs::read_to_string(std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap()
+        });
         let mut ran = 0;
         let can_run = |command: &&str| !NOT_HERE.iter().any(|tool| command.starts_with(tool));
-        for command in pages.into_iter().flat_map(commands).filter(can_run) {
+        for command in pages.iter().flat_map(|page| commands(page)).filter(can_run) {
             run(folder.path(), command);
             if command.ends_with("cluster.yaml") {
                 story.healthy().await;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::ListParams;
-use quorate::operator::names;
+use quorate_plan::names;
 use serde_json::{Value, json};
 
 use crate::nodes::Drained;
@@ -52,9 +52,21 @@ async fn rolls_out(story: &Story, edit: Value) {
     ));
 }
 
-/// In the long form a node is drained meanwhile, and the operators are killed every two seconds.
 #[tokio::test]
 async fn an_edit_reaches_every_member_under_load() {
+    story("edit", async |story| {
+        story.create(json!({})).await;
+        story.healthy().await;
+        let labels = json!({"metadata": {"labels": {"team": "storage"}}});
+        rolls_out(story, json!({"quotaBackend": "1Gi", "podTemplate": labels})).await;
+        assert_eq!(story.pod("main-0").await.unwrap().labels()["team"], "storage");
+    })
+    .await;
+}
+
+/// In the long form a node is drained meanwhile, and the operators are killed every two seconds.
+#[tokio::test]
+async fn members_go_through_all_versions_under_load() {
     if !full() {
         let plain = async |story: &Story| {
             story.create(json!({"version": "3.5"})).await;

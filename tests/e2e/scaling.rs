@@ -5,16 +5,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use etcd_client::Client as Etcd;
+use futures::stream::{FuturesUnordered, StreamExt};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 use kube::api::ListParams;
+use quorate_client::connect::connect;
+use quorate_support::size::quick_or_thorough;
 use serde_json::json;
 
 use crate::faults::harm::Link;
 use crate::operator::kill_operators;
 use crate::support::{Story, eventually, full, kubectl, measured, story, story_alone};
-use futures::stream::{FuturesUnordered, StreamExt};
-use quorate::etcd::connect::connect;
 
 /// How long an operator lives.
 const LIVES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(5);
@@ -192,7 +193,7 @@ async fn from_3_to_5_to_3_to_5_members_while_operators_are_killed() {
 
 #[tokio::test]
 async fn from_3_to_5_to_3_members() {
-    scales(&[3, 5, 3], "3.7", false).await;
+    scales(&[3, 5, 3], quick_or_thorough("3.6", "3.7"), false).await;
 }
 
 #[tokio::test]

@@ -22,16 +22,18 @@ use kube::runtime::{WatchStreamExt, reflector, watcher};
 use kube::{Api, Client, ResourceExt};
 use quorate::api::EtcdCluster;
 use quorate::api::cluster::EtcdClusterStatus;
-use quorate::etcd::connect::{Address, ClientIdentity, connect};
+use quorate_client::connect::connect;
+use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_history::check::{Verdict, check};
 use quorate_history::record;
+pub(crate) use quorate_support::size::full;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, RwLock};
 
 /// Longest wait for anything: far above what a loaded machine of two cores needs, also where its host withholds them for some
 /// minutes; long stories load it more.
 fn deadline() -> Duration {
-    Duration::from_secs(if full() { 900 } else { 600 })
+    Duration::from_secs(if full() { 900 } else { quorate_support::size::quick_or_thorough(300, 600) })
 }
 
 /// So long after an answer it is asked again.
@@ -45,11 +47,6 @@ const LOAD_AFTERWARDS: Duration = Duration::from_secs(2);
 /// A load with fewer acknowledged writes proves nothing. About 25 are made in a second, but none while a cluster of one is down.
 const FEWEST_WRITES: usize = 101;
 const FEWEST_WRITES_OF_ONE: usize = 40;
-
-/// Whether this is a part of `cargo verify --full`: the same stories, with larger numbers.
-pub(crate) fn full() -> bool {
-    std::env::var("QUORATE_FULL").is_ok_and(|full| full == "1")
-}
 
 /// Tells a number that is worth reading although the story passes: `cargo verify` collects these lines.
 pub(crate) fn measured(words: &str) {

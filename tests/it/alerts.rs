@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::process::Command;
 
-use quorate::mirror::metrics::METRICS;
+use quorate_mirror::metrics::METRICS;
+use quorate_standins::schema::yaml;
+use quorate_support::programs::tool;
 use serde_json::Value;
-
-use crate::offline::yaml;
 
 const MANUAL: &str = "https://github.com/quorate/quorate/blob/main/docs/operations.md#";
 
@@ -99,7 +99,7 @@ fn alerts_and_dashboards_use_metrics_that_exist() {
 /// Runs Prometheus' own test tool, which says when alerts fire and when they do not.
 fn judge(cases: &str) {
     let cases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it").join(cases);
-    let output = Command::new("promtool").args(["test", "rules"]).arg(cases).output();
+    let output = Command::new(tool("promtool")).args(["test", "rules"]).arg(cases).output();
     let output = output.expect("promtool is in PATH: it is in Debian's package prometheus");
     let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");

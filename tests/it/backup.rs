@@ -11,17 +11,17 @@ use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::response::IntoResponse as _;
 use etcd_client::{CompactionOptions, PutOptions};
-use quorate::backup::inspect::inspect;
-use quorate::backup::store::{Store, StoreError};
-use quorate::etcd::connect::Address;
-use quorate::etcd::survey::hashes;
+use quorate_backup::inspect::inspect;
+use quorate_backup::store::{Store, StoreError};
+use quorate_client::survey::hashes;
+use quorate_etcd::address::Address;
 use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::{MINORS, Running, own_addresses, program, until};
+use quorate_pair::programs::{Running, own_addresses, program, until};
+use quorate_standins::s3::{buckets, s3_settings, serve_at};
+use quorate_support::size::minors;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
-
-use crate::s3::{buckets, s3_settings, serve_at};
 
 /// A key that `age-keygen` has made for these tests.
 const PUBLIC: &str = "age12ykm8lg2cks8sem43k67aza8fpr4fjpfmgt799gt8kjt4zveruhs5ecxqd";
@@ -70,7 +70,7 @@ pub(crate) async fn fill(etcd: &Etcd) {
 
 #[tokio::test]
 async fn a_snapshot_is_proven_by_the_hash_of_another_member() {
-    for minor in MINORS {
+    for minor in minors() {
         let etcd = Etcd::start(Settings::of(minor).members(3)).await;
         fill(&etcd).await;
         // A new member writes the version of its database some time after its start; until then 3.5 can open it.
@@ -142,10 +142,11 @@ async fn the_last_member_still_gives_its_data_and_etcds_own_program_restores_the
 
 #[tokio::test]
 async fn the_commands_of_the_manual_open_a_backup_without_quorate() {
-    let (_, section) = include_str!("../../docs/backup.md").split_once("\n## Without Quorate\n").unwrap();
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/backup.md")).unwrap();
+    let (_, section) = page.split_once("\n## Without Quorate\n").unwrap();
     let lines: Vec<&str> = section.split("```").nth(1).unwrap().lines().skip(1).collect();
     let (server, steps) = lines.split_last().unwrap();
-    for minor in MINORS {
+    for minor in minors() {
         let etcd = Etcd::start(Settings::of(minor)).await;
         etcd.client().await.put("/app/key", "saved", None).await.unwrap();
         let folder = TempDir::new().unwrap();
@@ -333,8 +334,8 @@ async fn a_lasting_backup_outlives_the_regular_ones() {
 /// A damaged tree whose checksum is right, as from a faulty machine: no panic, and no endless walk.
 #[tokio::test]
 async fn damaged_pages_end_in_an_error() {
-    use quorate::backup::bolt::{Database, Pages};
-    use quorate::backup::contents::Contents;
+    use quorate_backup::bolt::{Database, Pages};
+    use quorate_backup::contents::Contents;
     struct Memory(Vec<u8>);
     impl Pages for Memory {
         fn part(&self, offset: u64, length: usize) -> std::io::Result<Vec<u8>> {

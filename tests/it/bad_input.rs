@@ -3,22 +3,22 @@
 use expect_test::expect;
 use quorate::api::cluster::EtcdClusterStatus;
 use quorate::api::{EtcdCluster, EtcdMemberReplacement};
-use quorate::etcd::flags::InitialState;
-use quorate::etcd::version::{Minor, Version};
-use quorate::operator::cluster::desired::Desired;
-use quorate::operator::cluster::manifests::pod::{Member, pod, template_hash};
-use quorate::operator::cluster::manifests::volume::{Special, volume};
-use quorate::operator::cluster::member_pod::{GuardReport, MemberPod};
-use quorate::operator::cluster::member_volume::Volume;
-use quorate::operator::cluster::observed::Observed;
-use quorate::operator::cluster::plan::{Finding, Plan, Step, plan};
-use quorate::operator::cluster::record::Record;
-use quorate::operator::cluster::status::status;
-use quorate::operator::installation::Installation;
+use quorate_etcd::flags::InitialState;
+use quorate_etcd::version::{Minor, Version};
+use quorate_plan::desired::Desired;
+use quorate_plan::installation::Installation;
+use quorate_plan::manifests::pod::{PodIdentity, pod, template_hash};
+use quorate_plan::manifests::volume::{Special, volume};
+use quorate_plan::observed::Observed;
+use quorate_plan::observed::member_pod::{GuardReport, MemberPod};
+use quorate_plan::observed::member_volume::Volume;
+use quorate_plan::observed::record::Record;
+use quorate_plan::rules::{Finding, Plan, Step, plan};
+use quorate_plan::status::status;
+use quorate_standins::schema::refusals;
 use serde_json::{Value, json};
 
 use crate::bad_input_files::{Case, cases};
-use crate::offline::refusals;
 
 fn cluster(spec: &Value) -> Value {
     json!({
@@ -154,7 +154,7 @@ fn amounts_without_quotation_marks_are_accepted_and_reach_the_pod_and_the_volume
     assert_eq!(refusals(&cluster(&json!({"quotaBackend": "1073741824"})), None), Vec::<String>::new());
     let object: EtcdCluster = serde_json::from_value(cluster(&spec)).unwrap();
     let desired = Desired::of(&object, &Installation::of("quorate:test")).unwrap();
-    let etcd = pod(&desired, &Member::any("main-0"))["spec"]["containers"][0].clone();
+    let etcd = pod(&desired, &PodIdentity::any("main-0"))["spec"]["containers"][0].clone();
     assert_eq!(
         etcd["resources"],
         json!({"requests": {"cpu": "1", "memory": "1Gi"}, "limits": {"cpu": "2", "memory": "2147483648"}})
@@ -166,18 +166,18 @@ fn amounts_without_quotation_marks_are_accepted_and_reach_the_pod_and_the_volume
 
 /// The operator's plan for a member that has never run and whose volume of this class is not bound.
 fn unbound(class: Option<&str>, spec: &Value) -> Plan {
-    let mut observed = crate::plan::healthy();
+    let mut observed = quorate_fixtures::healthy();
     let volume = Volume {
         bound: false,
         storage_class: class.map(str::to_owned),
-        ..crate::plan::volume("main-0", None)
+        ..quorate_fixtures::volume("main-0", None)
     };
     let why = "0/3 nodes are available: pod has unbound immediate PersistentVolumeClaims".to_owned();
-    let waits = MemberPod { running: false, ran: false, ready: false, ..crate::plan::pod("main-0") };
+    let waits = MemberPod { running: false, ran: false, ready: false, ..quorate_fixtures::pod("main-0") };
     observed.record = Record { bootstrap: observed.record.bootstrap, ..Record::default() };
     observed.survey.clear();
     observed.volumes.insert("main-0".to_owned(), volume);
-    let desired = crate::plan::desired(&json!({}), spec);
+    let desired = quorate_fixtures::desired(&json!({}), spec);
     let template = Some(template_hash(&desired));
     observed.pods.insert("main-0".to_owned(), MemberPod { unschedulable: Some(why), template, ..waits });
     plan(&desired, &observed)
@@ -281,15 +281,16 @@ fn a_version_goes_down_by_one_minor() {
 /// All members ran 3.6.16, then every Pod was re-created with 3.7, and none answers. Returns the version of new Pods after a
 /// change back to 3.6, judged by the status that the operator has written meanwhile.
 fn way_back(pod: impl Fn(MemberPod) -> MemberPod, begins_anew: bool) -> String {
-    let desired = crate::plan::desired(&json!({}), &json!({"version": "3.7"}));
-    let mut observed = crate::plan::healthy();
+    let desired = quorate_fixtures::desired(&json!({}), &json!({"version": "3.7"}));
+    let mut observed = quorate_fixtures::healthy();
     let write = |before: &EtcdClusterStatus, observed: &Observed| {
         status(before, &desired, observed, &[], jiff::Timestamp::UNIX_EPOCH)
     };
     let ran = write(&EtcdClusterStatus::default(), &observed);
     observed.survey.clear();
     for (name, found) in &mut observed.pods {
-        let new = MemberPod { release: Some("3.7.3".to_owned()), ready: false, ..crate::plan::pod(name) };
+        let new =
+            MemberPod { release: Some("3.7.3".to_owned()), ready: false, ..quorate_fixtures::pod(name) };
         *found = pod(new);
     }
     if begins_anew {
@@ -300,7 +301,7 @@ fn way_back(pod: impl Fn(MemberPod) -> MemberPod, begins_anew: bool) -> String {
     // The status is written twice, because the second write must keep what the first has recorded.
     let now = write(&write(&ran, &observed), &observed);
     observed.record = Record::of(Some(&now));
-    let back = crate::plan::with_status(&json!({"version": "3.6"}), &serde_json::to_value(now).unwrap());
+    let back = quorate_fixtures::with_status(&json!({"version": "3.6"}), &serde_json::to_value(now).unwrap());
     back.release.status(&observed).resolved
 }
 
@@ -332,7 +333,7 @@ fn the_next_minor_is_refused_until_every_member_runs_the_current_one() {
 
 #[test]
 fn every_flag_that_the_operator_sets_is_refused_in_extra_args() {
-    use quorate::etcd::flags::Flags;
+    use quorate_etcd::flags::Flags;
     let extra = std::collections::BTreeMap::new();
     for minor in [Minor::V3_5, Minor::V3_6, Minor::V3_7] {
         let flags = Flags {

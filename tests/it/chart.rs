@@ -8,11 +8,12 @@ use std::process::Command;
 use std::sync::Mutex;
 
 use quorate::api::schema::all_crds;
-use quorate::operator::cluster::plan::plan;
+use quorate_fixtures::{created, desired, healthy};
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::rules::plan;
+use quorate_standins::schema::yaml;
+use quorate_support::programs::tool;
 use serde_json::{Value, json};
-
-use crate::offline::yaml;
-use crate::plan::{created, desired, healthy};
 
 const HEADER: &str =
     "# generated from crds/ and deploy/chart by `UPDATE_EXPECT=1 cargo test --test it chart`, do not edit\n";
@@ -39,12 +40,7 @@ fn generated(file: &str, wanted: &str) {
 }
 
 fn helm(arguments: &[&str]) -> Result<String, String> {
-    let Some(folder) = std::env::var_os("QUORATE_BIN") else {
-        panic!(
-            "QUORATE_BIN is not set: run `export QUORATE_BIN=$(cargo cluster programs)`, then this test again"
-        );
-    };
-    let output = Command::new(Path::new(&folder).join("helm")).args(arguments).output().unwrap();
+    let output = Command::new(tool("helm")).args(arguments).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
@@ -232,7 +228,7 @@ fn operator_members_and_agents_keep_to_the_same_architectures() {
     let mut observed = healthy();
     observed.pods.clear();
     let plan = plan(&desired(&json!({}), &json!({})), &observed);
-    assert_eq!(nodes(created(&plan, "Pod")[0]), usual);
+    assert_eq!(nodes(created(&plan, ObjectKind::Pod)[0]), usual);
     assert_eq!(nodes(&crate::mirror_plan::agent()), usual);
 }
 
@@ -337,7 +333,7 @@ fn pod_monitors_select_existing_labels_and_ports() {
     let mut observed = healthy();
     observed.pods.clear();
     let plan = plan(&desired(&json!({}), &json!({})), &observed);
-    let pod = created(&plan, "Pod")[0];
+    let pod = created(&plan, ObjectKind::Pod)[0];
     let etcd = &all["PodMonitor quorate-system quorate-etcd"]["spec"];
     for (label, value) in etcd["selector"]["matchLabels"].as_object().unwrap() {
         assert_eq!(pod["metadata"]["labels"][label], *value, "{label}");

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use expect_test::{expect, expect_file};
-use kube::core::cel::{compile_schema, estimate_rule_cost};
+use kube_cel::{compile_schema, estimate_rule_cost};
 use quorate::api::schema::all_crds;
+use quorate_standins::schema::{refusals, schema, schema_of, yaml};
 use serde_json::{Value, json};
-
-use crate::offline::{refusals, schema, schema_of, yaml};
 
 /// `kubectl apply` without `--server-side` stores a copy of the object in an annotation, which may have 256 KiB.
 const LARGEST: usize = 256 * 1024;
@@ -216,7 +215,7 @@ fn a_new_object_does_not_look_finished() {
 fn an_empty_spec_becomes_the_documented_defaults() {
     let object = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": "main"}, "spec": {}});
     assert_eq!(refusals(&object, None), Vec::<String>::new());
-    let defaulted = kube::core::cel::apply_defaults(&schema(), &object);
+    let defaulted = kube_cel::apply_defaults(&schema(), &object);
     expect![[r#"
         {
           "auth": {
@@ -277,7 +276,7 @@ fn an_empty_spec_becomes_the_documented_defaults() {
 fn types_and_schema_agree_on_defaults() {
     let object = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": "main"}, "spec": {}});
     let typed: quorate::api::EtcdCluster = serde_json::from_value(object.clone()).unwrap();
-    let defaulted = kube::core::cel::apply_defaults(&schema(), &object);
+    let defaulted = kube_cel::apply_defaults(&schema(), &object);
     assert_eq!(serde_json::to_value(&typed).unwrap().get("spec"), defaulted.get("spec"));
 }
 
@@ -358,7 +357,7 @@ fn a_mirror_of_two_sites_gets_the_documented_defaults() {
         ]},
     });
     assert_eq!(refusals(&object, None), Vec::<String>::new());
-    let defaulted = kube::core::cel::apply_defaults(&schema_of("EtcdMirror"), &object);
+    let defaulted = kube_cel::apply_defaults(&schema_of("EtcdMirror"), &object);
     expect![[r#"
         {
           "active": "a",

@@ -2,11 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use kube::core::cel::apply_defaults;
+use kube_cel::apply_defaults;
 use quorate::api::{EtcdCluster, EtcdMemberReplacement, EtcdMirror};
+use quorate_standins::schema::{refusals, schema, schema_of, yaml};
 use serde_json::{Value, json};
-
-use crate::offline::{refusals, schema, schema_of, yaml};
 
 fn files() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/examples");

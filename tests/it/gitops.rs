@@ -3,15 +3,14 @@
 use jiff::Timestamp;
 use quorate::api::EtcdCluster;
 use quorate::api::cluster::EtcdClusterStatus;
-use quorate::operator::cluster::desired::Desired;
-use quorate::operator::cluster::observed::Observed;
-use quorate::operator::cluster::plan::plan;
-use quorate::operator::cluster::status::{recorded, status};
-use quorate::operator::installation::Installation;
+use quorate_fixtures::{healthy, nothing, pod};
+use quorate_plan::desired::Desired;
+use quorate_plan::installation::Installation;
+use quorate_plan::observed::Observed;
+use quorate_plan::rules::plan;
+use quorate_plan::status::{recorded, status};
+use quorate_standins::gitops::{argo, kstatus};
 use serde_json::{Value, json};
-
-use crate::judges::{argo, kstatus};
-use crate::plan::{healthy, nothing, pod};
 
 fn object(spec: &Value, deleting: bool) -> EtcdCluster {
     let mut metadata = json!({"name": "main", "namespace": "test", "uid": "uid-of-ours", "generation": 3});
@@ -83,7 +82,7 @@ fn a_first_start_is_in_progress_and_fails_after_its_deadline() {
 fn a_member_without_a_node_is_a_failure_with_the_operators_message() {
     let mut observed = healthy();
     observed.survey.remove("main-2");
-    let waits = quorate::operator::cluster::member_pod::MemberPod {
+    let waits = quorate_plan::observed::member_pod::MemberPod {
         phase: "Pending".to_owned(),
         ready: false,
         running: false,
@@ -129,7 +128,7 @@ fn an_unusable_spec_is_a_failure() {
     let mut object = object(&json!({"version": "3.4.1"}), false);
     let error = Desired::of(&object, &Installation::of("quorate:test")).unwrap_err();
     let before = EtcdClusterStatus::default();
-    let status = quorate::operator::cluster::status::invalid(&before, &object, &error, Timestamp::UNIX_EPOCH);
+    let status = quorate_plan::status::invalid(&before, &object, &error, Timestamp::UNIX_EPOCH);
     object.status = Some(status);
     assert_eq!(judged(&serde_json::to_value(&object).unwrap()), ("Failed", "Degraded".to_owned()));
 }
@@ -141,7 +140,7 @@ fn folders_in_the_examples_for_argo_cd_and_flux_exist() {
     for file in ["argocd/applications.yaml", "flux/kustomizations.yaml", "flux/operator/release.yaml"] {
         let text = std::fs::read_to_string(root.join("deploy").join(file)).unwrap();
         for part in text.split("\n---\n") {
-            let object = crate::offline::yaml(part);
+            let object = quorate_standins::schema::yaml(part);
             let folder = ["/spec/source/path", "/spec/path", "/spec/chart/spec/chart"];
             for folder in folder.iter().filter_map(|pointer| object.pointer(pointer)?.as_str()) {
                 assert!(root.join(folder).is_dir(), "{file}: there is no {folder}");

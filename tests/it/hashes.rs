@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use etcd_client::CompactionOptions;
-use quorate::etcd::connect::Address;
-use quorate::etcd::hash::{Comparison, Hashes, KeyHash, compare};
-use quorate::etcd::survey::{hashes, survey};
+use quorate_client::survey::{hashes, survey};
+use quorate_etcd::address::Address;
+use quorate_etcd::hash::{Comparison, Hashes, KeyHash, compare};
 use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::MINORS;
+use quorate_support::size::minors;
 
 /// Asks all members for their hashes as the operator does; `None` while one of them does not answer in time.
 async fn compared(etcd: &Etcd) -> Option<(Hashes, Comparison)> {
@@ -47,7 +47,7 @@ async fn compared_at_last(etcd: &Etcd) -> (Hashes, Comparison) {
 /// afterwards.
 #[tokio::test]
 async fn idle_members_can_be_compared_after_a_compaction_and_a_restart() {
-    for minor in MINORS {
+    for minor in minors() {
         let mut etcd = Etcd::start(Settings::of(minor).members(3)).await;
         let mut client = etcd.client().await;
         for number in 0..5 {

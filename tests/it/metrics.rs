@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use expect_test::expect;
-use quorate::mirror::metrics::METRICS;
-use quorate::operator::backup::metrics::ScheduleSample;
-use quorate::operator::cluster::metrics::ClusterSample;
-use quorate::operator::metrics::{Metrics, ReconcileLabels};
-use quorate::operator::mirror::metrics::MirrorSample;
+use quorate_mirror::metrics::METRICS;
+use quorate_operator::backup::metrics::ScheduleSample;
+use quorate_operator::cluster::metrics::ClusterSample;
+use quorate_operator::metrics::{Metrics, ReconcileLabels};
+use quorate_operator::mirror::metrics::MirrorSample;
 
 fn sample() -> ClusterSample {
     let condition =

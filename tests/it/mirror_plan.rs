@@ -8,21 +8,21 @@ use jiff::{SignedDuration, Timestamp};
 use quorate::api::EtcdMirror;
 use quorate::api::mirror::EtcdMirrorStatus;
 use quorate::api::reason::Reason;
-use quorate::mirror::agent::config::{AgentConfig, Fence, Requests};
-use quorate::mirror::agent::status::{
+use quorate_mirror::agent::config::{AgentConfig, Fence, Requests};
+use quorate_mirror::agent::status::{
     AgentPhase, AgentStatus, Problem, ProblemReason, SiteSeen, Switch, SwitchStep, Verification,
 };
-use quorate::operator::installation::Installation;
-use quorate::operator::manifest::says_all;
-use quorate::operator::mirror::desired::Desired;
-use quorate::operator::mirror::observed::{AgentPod, Cluster, ClusterSeen, Fields, Observed, Pair};
-use quorate::operator::mirror::plan::{Ensure, Plan, plan};
-use quorate::operator::mirror::status::{differs, status, thousands};
-use quorate::operator::mirror::writers::{WRITERS_STOPPED, said};
+use quorate_operator::mirror::desired::Desired;
+use quorate_operator::mirror::observed::{AgentPod, Cluster, ClusterSeen, Fields, MirrorOutline, Observed};
+use quorate_operator::mirror::plan::{MirrorWrite, Plan, plan};
+use quorate_operator::mirror::status::{differs, status, thousands};
+use quorate_operator::mirror::writers::{WRITERS_STOPPED, said};
+use quorate_plan::installation::Installation;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::manifests::common::says_all;
+use quorate_standins::gitops::{argo, kstatus};
+use quorate_standins::schema::refusals;
 use serde_json::{Value, json};
-
-use crate::judges::{argo, kstatus};
-use crate::offline::refusals;
 
 const NAMESPACE: &str = "team";
 
@@ -94,7 +94,7 @@ fn decide(desired: &Desired, observed: &Observed) -> Plan {
 fn carried_out(observed: &Observed, plan: &Plan) -> Observed {
     let mut after = observed.clone();
     for ensure in &plan.ensure {
-        if let Ensure::Apply { kind, manifest } = ensure {
+        if let MirrorWrite::Apply { kind, manifest } = ensure {
             let name = manifest["metadata"]["name"].as_str().unwrap().to_owned();
             after.children.insert((*kind, name), manifest.clone());
         }
@@ -102,12 +102,14 @@ fn carried_out(observed: &Observed, plan: &Plan) -> Observed {
     after
 }
 
-fn manifest<'a>(plan: &'a Plan, kind: &str, name: &str) -> &'a Value {
+fn manifest<'a>(plan: &'a Plan, kind: ObjectKind, name: &str) -> &'a Value {
     let found = plan.ensure.iter().find_map(|ensure| match ensure {
-        Ensure::Apply { kind: found, manifest } if *found == kind && manifest["metadata"]["name"] == name => {
+        MirrorWrite::Apply { kind: found, manifest }
+            if *found == kind && manifest["metadata"]["name"] == name =>
+        {
             Some(manifest)
         }
-        Ensure::Apply { .. } | Ensure::Touch { .. } => None,
+        MirrorWrite::Apply { .. } | MirrorWrite::Touch { .. } => None,
     });
     found.unwrap_or_else(|| panic!("the plan has no {kind} {name}: {:?}", plan.ensure))
 }
@@ -115,11 +117,11 @@ fn manifest<'a>(plan: &'a Plan, kind: &str, name: &str) -> &'a Value {
 /// The agent's Pod as its Deployment creates it.
 pub(crate) fn agent() -> Value {
     let plan = decide(&desired(&json!({})), &ready_to_start());
-    manifest(&plan, "Deployment", "dc-agent").pointer("/spec/template").unwrap().clone()
+    manifest(&plan, ObjectKind::Deployment, "dc-agent").pointer("/spec/template").unwrap().clone()
 }
 
 fn file(plan: &Plan) -> AgentConfig {
-    let text = manifest(plan, "ConfigMap", "dc-agent")["data"]["config.yaml"].as_str().unwrap();
+    let text = manifest(plan, ObjectKind::ConfigMap, "dc-agent")["data"]["config.yaml"].as_str().unwrap();
     serde_saphyr::from_str(text).unwrap()
 }
 
@@ -196,7 +198,7 @@ fn a_new_mirror_gets_its_file_its_agent_and_its_active_site() {
     expect!["[apply ConfigMap dc-active, apply ConfigMap dc-agent, apply Deployment dc-agent]"]
         .assert_eq(&format!("{:?}", plan.ensure));
     assert_eq!(plan.findings, []);
-    let text = manifest(&plan, "ConfigMap", "dc-agent")["data"]["config.yaml"].as_str().unwrap();
+    let text = manifest(&plan, ObjectKind::ConfigMap, "dc-agent")["data"]["config.yaml"].as_str().unwrap();
     expect![[r#"
         fingerprint: f1206840aa9b3888
         namespace: team
@@ -241,7 +243,9 @@ fn a_new_mirror_gets_its_file_its_agent_and_its_active_site() {
           "endpoints": "https://main.team.svc:2379",
           "site": "south"
         }"#]]
-    .assert_eq(&serde_json::to_string_pretty(&manifest(&plan, "ConfigMap", "dc-active")["data"]).unwrap());
+    .assert_eq(
+        &serde_json::to_string_pretty(&manifest(&plan, ObjectKind::ConfigMap, "dc-active")["data"]).unwrap(),
+    );
 }
 
 #[test]
@@ -251,7 +255,8 @@ fn the_agent_is_one_restricted_pod_of_the_operators_image() {
         "metadata": {"labels": {"team": "storage"}},
     }}});
     let plan = decide(&desired(&more), &ready_to_start());
-    let text = serde_json::to_string_pretty(&manifest(&plan, "Deployment", "dc-agent")["spec"]).unwrap();
+    let text =
+        serde_json::to_string_pretty(&manifest(&plan, ObjectKind::Deployment, "dc-agent")["spec"]).unwrap();
     expect![[r#"
         {
           "replicas": 1,
@@ -430,9 +435,9 @@ fn a_field_removed_from_the_spec_is_a_difference() {
     let with = json!({"agent": {"podTemplate": {"nodeSelector": {"disk": "ssd"}}}});
     let observed = carried_out(&ready_to_start(), &decide(&desired(&with), &ready_to_start()));
     let without = decide(&desired(&json!({})), &observed);
-    let agent = manifest(&without, "Deployment", "dc-agent");
+    let agent = manifest(&without, ObjectKind::Deployment, "dc-agent");
     assert_eq!(agent["spec"]["template"]["spec"]["nodeSelector"], json!({"kubernetes.io/os": "linux"}));
-    assert!(!says_all(agent, &observed.children[&("Deployment", "dc-agent".to_owned())]));
+    assert!(!says_all(agent, &observed.children[&(ObjectKind::Deployment, "dc-agent".to_owned())]));
 }
 
 /// The apiserver stores the Deployment in its own form: without empty fields, and with amounts rewritten.
@@ -440,7 +445,7 @@ fn a_field_removed_from_the_spec_is_a_difference() {
 fn the_apiservers_defaults_are_no_difference_but_a_manual_edit_is() {
     let desired = desired(&json!({"agent": {"resources": {"requests": {"cpu": "0.1"}, "limits": {}}}}));
     let mut observed = carried_out(&ready_to_start(), &decide(&desired, &ready_to_start()));
-    let key = ("Deployment", "dc-agent".to_owned());
+    let key = (ObjectKind::Deployment, "dc-agent".to_owned());
     let typed: k8s_openapi::api::apps::v1::Deployment =
         serde_json::from_value(observed.children[&key].clone()).unwrap();
     let mut stored = serde_json::to_value(typed).unwrap();
@@ -559,7 +564,7 @@ fn a_paused_mirror_keeps_its_agent_and_a_stopped_one_does_not() {
     let paused = decide(&desired(&json!({"state": "Paused"})), &observed);
     assert_eq!(format!("{:?}", paused.ensure), "[apply ConfigMap dc-agent, touch dc-agent-1]");
     let stopped = decide(&desired(&json!({"state": "Stopped"})), &observed);
-    assert_eq!(manifest(&stopped, "Deployment", "dc-agent")["spec"]["replicas"], 0);
+    assert_eq!(manifest(&stopped, ObjectKind::Deployment, "dc-agent")["spec"]["replicas"], 0);
     let mut gone = carried_out(&observed, &stopped);
     (gone.pods, gone.answer) = (BTreeMap::new(), None);
     assert_eq!(decide(&desired(&json!({"state": "Stopped"})), &gone).ensure, []);
@@ -583,7 +588,7 @@ fn a_cluster_of_another_namespace_is_used_only_with_consent_and_through_a_copy_o
 
     observed.clusters.insert("south".to_owned(), ClusterSeen::Formed(main_cluster("storage")));
     let plan = decide(&desired, &observed);
-    let copy = manifest(&plan, "Secret", "dc-agent-south");
+    let copy = manifest(&plan, ObjectKind::Secret, "dc-agent-south");
     assert_eq!(copy["metadata"]["namespace"], NAMESPACE);
     assert_eq!(copy["data"].as_object().unwrap().len(), 3);
     assert!(!format!("{plan:?}").contains("data"), "a logged plan shows no private key");
@@ -593,15 +598,15 @@ fn a_cluster_of_another_namespace_is_used_only_with_consent_and_through_a_copy_o
     let mut running = carried_out(&observed, &plan);
     running.clusters.insert("south".to_owned(), ClusterSeen::NoConsent);
     let stopped = decide(&desired, &running);
-    assert_eq!(manifest(&stopped, "Deployment", "dc-agent")["spec"]["replicas"], 0);
+    assert_eq!(manifest(&stopped, ObjectKind::Deployment, "dc-agent")["spec"]["replicas"], 0);
     // The copied keys are deleted as well, and only once.
-    assert_eq!(manifest(&stopped, "Secret", "dc-agent-south").get("data"), None);
+    assert_eq!(manifest(&stopped, ObjectKind::Secret, "dc-agent-south").get("data"), None);
     assert_eq!(decide(&desired, &carried_out(&running, &stopped)).ensure, []);
 }
 
 #[test]
 fn consent_is_given_to_named_namespaces() {
-    use quorate::operator::mirror::observed::consents;
+    use quorate_operator::mirror::observed::consents;
     let cluster = |allowed: Option<&str>| {
         let annotations = allowed.map(|allowed| json!({"quorate.dev/allow-mirrors-from": allowed}));
         let object = json!({
@@ -645,7 +650,7 @@ fn objects_of_other_applications_are_left_alone() {
     let desired = desired(&json!({}));
     let mut observed = ready_to_start();
     let foreign = json!({"metadata": {"name": "dc-active"}, "data": {"endpoints": "mine"}});
-    observed.children.insert(("ConfigMap", "dc-active".to_owned()), foreign);
+    observed.children.insert((ObjectKind::ConfigMap, "dc-active".to_owned()), foreign);
     let plan = decide(&desired, &observed);
     expect!["[apply ConfigMap dc-agent, apply Deployment dc-agent]"].assert_eq(&format!("{:?}", plan.ensure));
     assert_eq!(plan.findings[0].reason, Reason::NameTaken);
@@ -663,8 +668,11 @@ fn no_agent_runs_with_a_foreign_config_map_secret_or_deployment() {
     fresh.clusters.insert("south".to_owned(), ClusterSeen::Formed(main_cluster("storage")));
     let running = carried_out(&fresh, &decide(&desired, &fresh));
     let others = [json!([]), json!([{"uid": "uid-of-ours"}]), json!([{"uid": "other", "controller": true}])];
-    for (kind, name) in [("ConfigMap", "dc-agent"), ("Secret", "dc-agent-south"), ("Deployment", "dc-agent")]
-    {
+    for (kind, name) in [
+        (ObjectKind::ConfigMap, "dc-agent"),
+        (ObjectKind::Secret, "dc-agent-south"),
+        (ObjectKind::Deployment, "dc-agent"),
+    ] {
         for owners in &others {
             for observed in [&fresh, &running] {
                 let mut observed = observed.clone();
@@ -673,13 +681,13 @@ fn no_agent_runs_with_a_foreign_config_map_secret_or_deployment() {
                 let plan = decide(&desired, &observed);
                 assert_eq!(plan.findings[0].reason, Reason::NameTaken, "{kind} {owners}");
                 for ensure in &plan.ensure {
-                    let Ensure::Apply { kind: written, manifest } = ensure else { panic!("{ensure:?}") };
+                    let MirrorWrite::Apply { kind: written, manifest } = ensure else { panic!("{ensure:?}") };
                     let metadata = &manifest["metadata"];
                     assert!(
                         (*written, &metadata["name"]) != (kind, &json!(name)),
                         "{kind} {name} is changed"
                     );
-                    let stops = *written != "Deployment" || manifest["spec"]["replicas"] == 0;
+                    let stops = *written != ObjectKind::Deployment || manifest["spec"]["replicas"] == 0;
                     assert!(stops, "an agent runs with {kind} {name}");
                 }
             }
@@ -694,7 +702,7 @@ fn the_deletion_of_an_earlier_mirrors_objects_is_waited_for() {
     let owner = json!([{"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdMirror", "name": "dc", "uid": "earlier",
         "controller": true}]);
     let left = json!({"metadata": {"name": "dc-active", "ownerReferences": owner}});
-    observed.children.insert(("ConfigMap", "dc-active".to_owned()), left);
+    observed.children.insert((ObjectKind::ConfigMap, "dc-active".to_owned()), left);
     let finding = decide(&desired, &observed).findings.remove(0);
     assert_eq!((finding.reason, finding.stalled), (Reason::NameTaken, false), "{}", finding.message);
 }
@@ -706,23 +714,26 @@ fn each_write_requires_the_observed_resource_version() {
     let version = |plan: &Plan, kind| manifest(plan, kind, "dc-agent")["metadata"]["resourceVersion"].clone();
     let first = decide(&desired, &ready_to_start());
     let mut observed = carried_out(&ready_to_start(), &first);
-    for kind in ["ConfigMap", "Deployment"] {
+    for kind in [ObjectKind::ConfigMap, ObjectKind::Deployment] {
         assert_eq!(version(&first, kind), "1", "no {kind} has it");
         let child = observed.children.get_mut(&(kind, "dc-agent".to_owned())).unwrap();
         child["metadata"]["resourceVersion"] = "42".into();
         child["metadata"]["annotations"] = json!({});
     }
     let again = decide(&desired, &observed);
-    assert_eq!(["ConfigMap", "Deployment"].map(|kind| version(&again, kind)), ["42", "42"]);
+    assert_eq!(
+        [ObjectKind::ConfigMap, ObjectKind::Deployment].map(|kind| version(&again, kind)),
+        ["42", "42"]
+    );
     let stopped = decide(&stopped, &observed);
-    assert_eq!(version(&stopped, "Deployment"), "42");
+    assert_eq!(version(&stopped, ObjectKind::Deployment), "42");
 }
 
 #[test]
 fn a_missing_pod_of_the_agent_is_reported_with_the_apiservers_message() {
     let desired = desired(&json!({}));
     let mut observed = carried_out(&ready_to_start(), &decide(&desired, &ready_to_start()));
-    let agent = observed.children.get_mut(&("Deployment", "dc-agent".to_owned())).unwrap();
+    let agent = observed.children.get_mut(&(ObjectKind::Deployment, "dc-agent".to_owned())).unwrap();
     agent["status"] = json!({"conditions": [
         {"type": "Progressing", "status": "True", "reason": "NewReplicaSetCreated", "message": "Created"},
         {"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate",
@@ -746,7 +757,7 @@ fn a_mirror_that_would_close_a_circle_has_no_agent() {
     let mut back = object(&json!({"active": "north"}));
     back.metadata.name = Some("back".to_owned());
     back.metadata.creation_timestamp = Some(serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap());
-    observed.others.push(Pair::of(&back));
+    observed.others.push(MirrorOutline::of(&back));
     check(
         &desired,
         &observed,
@@ -794,7 +805,8 @@ fn a_fence_with_roles_mounts_the_secrets_of_root() {
         certificates.collect::<Vec<_>>(),
         [Some("/etc/quorate/fence/south/tls/tls.crt"), Some("/etc/quorate/site/north/tls/tls.crt")]
     );
-    let volumes = manifest(&plan, "Deployment", "dc-agent").pointer("/spec/template/spec/volumes").unwrap();
+    let volumes =
+        manifest(&plan, ObjectKind::Deployment, "dc-agent").pointer("/spec/template/spec/volumes").unwrap();
     let secrets: Vec<&str> = volumes
         .as_array()
         .unwrap()
@@ -1021,7 +1033,7 @@ fn the_answer_of_an_agent_with_an_outdated_file_does_not_count() {
     assert!(conditions(&status).contains(said), "{}", conditions(&status));
     // The Pod is touched every few seconds, not in every pass.
     let touched = |observed: &Observed| match decide(&desired, observed).ensure.as_slice() {
-        [Ensure::Touch { file, .. }] => Some(file.clone()),
+        [MirrorWrite::Touch { file, .. }] => Some(file.clone()),
         [] => None,
         other => panic!("{other:?}"),
     };
@@ -1070,7 +1082,7 @@ fn the_active_site_is_the_one_recorded_in_etcd() {
     let switching = desired(&json!({"active": "north", "fence": {"mode": "Manual"}}));
     let site = |observed: &Observed, before: &EtcdMirrorStatus| {
         let plan = plan(&switching, &Observed { children: BTreeMap::new(), ..observed.clone() }, before);
-        manifest(&plan, "ConfigMap", "dc-active")["data"]["site"].as_str().unwrap().to_owned()
+        manifest(&plan, ObjectKind::ConfigMap, "dc-active")["data"]["site"].as_str().unwrap().to_owned()
     };
     let fresh = EtcdMirrorStatus::default();
     let known =

@@ -11,28 +11,29 @@ use axum::middleware::{Next, from_fn};
 use etcd_client::{Client, CompactionOptions, DeleteOptions, PutOptions, Txn, TxnOp};
 use futures::FutureExt as _;
 use futures::future::join_all;
-use quorate::backup::inspect::inspect;
-use quorate::backup::log::{Entry, Piece, parse, text};
-use quorate::backup::rebuild::has_all_leases;
-use quorate::etcd::connect::Address;
-use quorate::etcd::survey::hashes;
+use quorate_backup::change_log::{LogEntry, Piece, parse, text};
+use quorate_backup::inspect::inspect;
+use quorate_backup::rebuild::has_all_leases;
+use quorate_client::survey::hashes;
+use quorate_etcd::address::Address;
 use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::{MINORS, Running, until};
+use quorate_pair::programs::{Running, until};
 use quorate_pair::proxy::Proxy;
+use quorate_standins::s3::{buckets, s3_settings};
+use quorate_support::size::minors;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
 use crate::backup::serve;
-use crate::s3::{buckets, s3_settings};
 
 /// What a drill runs.
 const FROM_CHANGES: [&str; 5] = ["backup", "fetch", ".", "new", "--from-changes"];
 
 /// Of each minor version: the changes in a third of its history, and the revisions that are made again.
 fn numbers() -> (usize, usize) {
-    if crate::mirror::full() { (700, 1000) } else { (150, 20) }
+    if quorate_support::size::full() { (700, 1000) } else { (150, 20) }
 }
 
 /// Starts `quorate backup follow`.
@@ -210,7 +211,7 @@ fn the_changes_are_checked(etcd: &Etcd, folder: &Path) {
     let whole: Vec<_> = pieces.map(|path| (std::fs::read(&path).unwrap(), path)).collect();
     for (bytes, path) in &whole {
         let mut entries = parse(bytes).unwrap();
-        let put = entries.iter().rposition(|entry| matches!(entry, Entry::Put(..)));
+        let put = entries.iter().rposition(|entry| matches!(entry, LogEntry::Put(..)));
         put.map(|at| entries.remove(at));
         std::fs::write(path, text(&entries)).unwrap();
     }
@@ -225,8 +226,7 @@ fn the_changes_are_checked(etcd: &Etcd, folder: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_revision_comes_back_as_the_source_had_it() {
-    let [one, two, three] = MINORS;
-    tokio::join!(every_moment_of(one), every_moment_of(two), every_moment_of(three));
+    futures::future::join_all(minors().map(every_moment_of)).await;
 }
 
 /// Two of them, both killed again and again, while etcd discards its history every second, and after that damaged files.
@@ -413,7 +413,7 @@ async fn kill_at_request(etcd: &Etcd, root: &Path, last: usize, takes_effect: bo
 async fn the_next_follower_goes_on_wherever_the_last_one_has_ended() {
     let etcd = Etcd::start(Settings::of("3.6")).await;
     let mut client = etcd.client().await;
-    let requests: usize = if crate::mirror::full() { 8 } else { 5 };
+    let requests: usize = if quorate_support::size::full() { 8 } else { 5 };
     let cases = join_all((0..2 * requests).map(async |case| {
         let root = TempDir::new().unwrap();
         let folder = root.path().join("backups");

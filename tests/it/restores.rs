@@ -16,8 +16,10 @@ use kube::runtime::watcher::{self, Event};
 use kube::{Api, ResourceExt as _};
 use quorate_guard::config::{Config, DATA};
 use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::{MINORS, PATIENCE, Running, own_addresses, program, until};
+use quorate_pair::programs::{PATIENCE, Running, own_addresses, program, until};
 use quorate_pair::proxy::Proxy;
+use quorate_support::programs::tool;
+use quorate_support::size::MINORS;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 
@@ -212,8 +214,7 @@ async fn apiserver(etcd: &str, folder: &Path) -> (Running, kube::Client) {
     fs::write(folder.join("accounts.key"), key.serialize_pem()).unwrap();
     fs::write(folder.join("accounts.pub"), key.public_key_pem()).unwrap();
     fs::write(folder.join("tokens"), "secret,admin,admin,system:masters\n").unwrap();
-    let mut command =
-        Command::new(Path::new(&std::env::var_os("QUORATE_BIN").unwrap()).join("kube-apiserver"));
+    let mut command = Command::new(tool("kube-apiserver"));
     command.current_dir(folder).stderr(File::create(folder.join("log")).unwrap());
     command.args([
         format!("--etcd-servers={etcd}"),

@@ -9,21 +9,24 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use quorate::api::EtcdCluster;
 use quorate::api::cluster::{BootstrapStatus, EtcdClusterStatus};
-use quorate::etcd::survey::{Answer, ListedMember};
-use quorate::etcd::{ClusterId, MemberId};
-use quorate::operator::cluster::credentials::{
-    self, Authority, Credentials, Leaf, LeafState, Presented, SecretState, Stage,
+use quorate_etcd::survey::{Answer, ListedMember};
+use quorate_etcd::{ClusterId, MemberId};
+use quorate_fixtures::answer;
+use quorate_operator::cluster::apply::issue::{
+    change_authority, issue_authority, issue_leaf, issue_old_client,
 };
-use quorate::operator::cluster::desired::Desired;
-use quorate::operator::cluster::issue::{change_authority, issue_authority, issue_leaf, issue_old_client};
-use quorate::operator::cluster::member_pod::MemberPod;
-use quorate::operator::cluster::member_volume::Volume;
-use quorate::operator::cluster::observed::Observed;
-use quorate::operator::cluster::plan::{Ensure, Step, plan};
-use quorate::operator::cluster::rotation::{Change, due};
-use quorate::operator::cluster::settings;
-use quorate::operator::cluster::status::status;
-use quorate::operator::installation::Installation;
+use quorate_plan::desired::{Desired, settings};
+use quorate_plan::installation::Installation;
+use quorate_plan::observed::Observed;
+use quorate_plan::observed::member_pod::MemberPod;
+use quorate_plan::observed::member_volume::Volume;
+use quorate_plan::rules::{Ensure, Step, plan};
+use quorate_plan::status::status;
+use quorate_plan::tls::credentials;
+use quorate_plan::tls::credentials::{
+    CertificateAuthority, Credentials, Leaf, LeafState, Presented, RotationStage, SecretState,
+};
+use quorate_plan::tls::rotation::{RotationStep, due};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rustls::RootCertStore;
@@ -31,8 +34,6 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use serde_json::{Value, json};
-
-use crate::plan::answer;
 
 const MEMBERS: [&str; 3] = ["main-0", "main-1", "main-2"];
 
@@ -81,7 +82,7 @@ impl Secrets {
         MEMBERS.iter().map(|name| (*name).to_owned()).collect()
     }
 
-    fn read(&self) -> Authority {
+    fn read(&self) -> CertificateAuthority {
         match credentials::authority(Some(&secret(&self.authority))) {
             SecretState::Usable(authority) => authority,
             SecretState::Damaged(why) => panic!("the authorities' Secret is damaged: {why}"),
@@ -109,7 +110,7 @@ impl Secrets {
         made
     }
 
-    fn change(&mut self, change: &Change) {
+    fn change(&mut self, change: &RotationStep) {
         let fields = change_authority(&self.desired, &self.read(), change, self.now).unwrap();
         for (name, value) in fields {
             match value {
@@ -131,7 +132,7 @@ impl Secrets {
         }
     }
 
-    fn due(&self, seen: Presented) -> Option<Change> {
+    fn due(&self, seen: Presented) -> Option<RotationStep> {
         due(&self.desired, &self.credentials(seen), &Self::members())
     }
 
@@ -182,10 +183,10 @@ fn members_accept_each_other_even_if_their_certificates_are_one_stage_behind() {
     secrets.renew();
     moments.push(secrets.files());
     secrets.now += hours(24 * 30);
-    secrets.change(&Change::Retire);
+    secrets.change(&RotationStep::Retire);
     secrets.renew();
     moments.push(secrets.files());
-    secrets.change(&Change::Forget);
+    secrets.change(&RotationStep::Forget);
     secrets.renew();
     moments.push(secrets.files());
     for (at, pair) in moments.windows(2).enumerate() {
@@ -212,7 +213,7 @@ fn members_accept_each_other_even_if_their_certificates_are_one_stage_behind() {
 fn each_stage_waits_for_its_conditions() {
     let mut secrets = Secrets::new(&json!({"quorate.dev/rotate-authority": "why not"}), &json!({}));
     let current = seen(true, None);
-    let Some(Change::Rotate { request, .. }) = secrets.due(current) else { panic!("nothing is due") };
+    let Some(RotationStep::Rotate { request, .. }) = secrets.due(current) else { panic!("nothing is due") };
     assert_eq!(request.as_deref(), Some("why not"));
     secrets.change(&secrets.due(current).unwrap());
     secrets.now += hours(24 * 31);
@@ -222,15 +223,15 @@ fn each_stage_waits_for_its_conditions() {
     secrets.now -= hours(24 * 2);
     assert_eq!(secrets.due(current), None, "applications had no time to take the new client certificate");
     secrets.now += hours(24 * 2);
-    assert_eq!(secrets.due(current), Some(Change::Retire));
-    secrets.change(&Change::Retire);
+    assert_eq!(secrets.due(current), Some(RotationStep::Retire));
+    secrets.change(&RotationStep::Retire);
     secrets.renew();
     for not_yet in [seen(true, Some(true)), seen(true, None), seen(false, Some(false))] {
         assert_eq!(secrets.due(not_yet), None, "{not_yet:?} is not enough to forget the old authority");
     }
     let done = seen(true, Some(false));
-    assert_eq!(secrets.due(done), Some(Change::Forget));
-    secrets.change(&Change::Forget);
+    assert_eq!(secrets.due(done), Some(RotationStep::Forget));
+    secrets.change(&RotationStep::Forget);
     assert_eq!(secrets.renew(), 0, "no further certificate is renewed");
     assert_eq!(secrets.read().handled_request.as_deref(), Some("why not"));
     assert_eq!(secrets.due(done), None, "the same request is not handled twice");
@@ -251,7 +252,7 @@ fn authorities_and_leaf_certificates_are_renewed_before_they_expire() {
     assert_eq!(secrets.renew(), 0);
     secrets.now += hours(24 * 60);
     assert_eq!(secrets.renew(), 0);
-    assert!(matches!(secrets.due(seen(true, None)), Some(Change::Rotate { request: None, .. })));
+    assert!(matches!(secrets.due(seen(true, None)), Some(RotationStep::Rotate { request: None, .. })));
 }
 
 #[test]
@@ -266,8 +267,8 @@ fn a_second_replacement_of_the_authorities_works_like_the_first() {
         assert!(accepts(&before["client-ca.crt"], &after["server.crt"], secrets.now));
         assert!(accepts(&after["client-ca.crt"], &before["server.crt"], secrets.now));
         secrets.now += hours(24 * 31);
-        secrets.change(&Change::Retire);
-        secrets.change(&Change::Forget);
+        secrets.change(&RotationStep::Retire);
+        secrets.change(&RotationStep::Forget);
         secrets.renew();
     }
 }
@@ -282,7 +283,7 @@ fn the_probe_is_accepted_only_by_members_that_trust_the_old_authority() {
     let chain = String::from_utf8(probe.certificate).unwrap();
     assert!(accepts(&old["client-ca.crt"], &chain, secrets.now));
     assert!(accepts(&secrets.files()["client-ca.crt"], &chain, secrets.now));
-    secrets.change(&Change::Retire);
+    secrets.change(&RotationStep::Retire);
     secrets.renew();
     assert!(!accepts(&secrets.files()["client-ca.crt"], &chain, secrets.now));
 }
@@ -312,7 +313,7 @@ fn an_invalid_secret_of_the_authorities_is_reported_with_the_reason() {
 
 /// Three recorded members that serve, in the last stage of a replacement.
 fn retiring(secrets: &Secrets, accept_old: [bool; 3]) -> Observed {
-    let mut observed = crate::plan::nothing();
+    let mut observed = quorate_fixtures::nothing();
     observed.record.cluster_id = Some(ClusterId(1));
     observed.record.bootstrap = Some(BootstrapStatus::default());
     observed.record.next_serial = 3;
@@ -345,7 +346,8 @@ fn retiring(secrets: &Secrets, accept_old: [bool; 3]) -> Observed {
         };
         observed.pods.insert(name.clone(), pod);
         let identity = Some((ClusterId(1), MemberId(id)));
-        let volume = Volume { cluster_uid: Some("uid".to_owned()), ..crate::plan::volume(&name, identity) };
+        let volume =
+            Volume { cluster_uid: Some("uid".to_owned()), ..quorate_fixtures::volume(&name, identity) };
         observed.volumes.insert(name, volume);
     }
     settle(secrets, &mut observed);
@@ -367,9 +369,9 @@ fn in_retiring() -> Secrets {
     secrets.change(&secrets.due(seen(true, None)).unwrap());
     secrets.renew();
     secrets.now += hours(24 * 31);
-    secrets.change(&Change::Retire);
+    secrets.change(&RotationStep::Retire);
     secrets.renew();
-    assert_eq!(secrets.read().stage, Stage::Retiring);
+    assert_eq!(secrets.read().stage, RotationStage::Retiring);
     secrets
 }
 

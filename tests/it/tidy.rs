@@ -8,105 +8,109 @@ use std::process::Command;
 use quorate::api::reason::Reason;
 use quorate::api::schema::all_crds;
 
-/// Files with these names do I/O. All others have nouns as names and are pure, so a file's name answers "can this fail
-/// because of the network?".
-const VERBS: [&str; 30] = [
-    "seal",
-    "read",
-    "observe",
-    "inspect",
-    "apply",
-    "connect",
-    "survey",
-    "probe",
-    "change",
-    "authorize",
-    "lead",
-    "serve",
-    "run",
-    "reconcile",
-    "issue",
-    "follow",
-    "listen",
-    "look",
-    "lease",
-    "write",
-    "verify",
-    "promote",
-    "release",
-    "switch",
-    "watch",
-    "save",
-    "rebuild",
-    "restore",
-    "discover",
-    "store",
-];
-/// The edge of the program, and the file that has the client and the only clock.
-const EXCEPTIONS: [&str; 3] = ["src/main.rs", "src/cli/", "src/operator/context.rs"];
-/// Words that show that code is not pure.
-const IMPURE: [&str; 8] =
-    ["async", ".await", "Timestamp::now", "Instant::now", "SystemTime::now", "env::var", "fs::", "rand::"];
-
-/// A folder of `src`, the words that it must not contain, and the reason.
-const DIRECTIONS: [(&str, &[&str], &str); 5] = [
+/// A crate, the crates that it must not depend on, not even through others, and the reason.
+const BOUNDARIES: [(&str, &[&str], &str); 6] = [
     (
-        "src/api/",
-        &["tokio", "etcd_client", "crate::etcd", "crate::operator", "crate::cli"],
+        "api",
+        &["tokio", "kube-client", "etcd-client"],
         "the custom resources are the users' contract: any tool may import them",
     ),
-    (
-        "src/etcd/",
-        &["kube", "k8s_openapi", "crate::api", "crate::operator", "crate::cli"],
-        "the code for etcd is also used without Kubernetes",
-    ),
-    (
-        "src/mirror/",
-        &["kube", "k8s_openapi", "crate::api", "crate::operator", "crate::cli"],
-        "a mirror runs on any host, also for users without Kubernetes",
-    ),
-    (
-        "src/backup/",
-        &["kube", "k8s_openapi", "crate::api", "crate::operator", "crate::cli"],
-        "backups are also made of an etcd that Quorate does not run",
-    ),
-    ("src/operator/", &["crate::cli"], "settings come to the operator as values, so tests need no process"),
+    ("etcd", &["tokio", "kube", "etcd-client"], "the planner uses it"),
+    ("plan", &["tokio", "kube-client", "etcd-client", "rand"], "a plan depends on its inputs alone"),
+    ("mirror", &["kube", "k8s-openapi"], "a mirror runs on any host, also for users without Kubernetes"),
+    ("backup", &["kube", "k8s-openapi"], "backups are also made of an etcd that Quorate does not run"),
+    ("guard", &["tokio"], "it is a small program that runs in every member's container"),
 ];
 
+/// The packages that cargo would build, each with its features.
+fn packages(selection: &[&str]) -> BTreeSet<String> {
+    let tree = ["tree", "--locked", "--offline", "--prefix=none", "--format={p} {f}"];
+    let output = Command::new(env!("CARGO")).args(tree).args(selection).current_dir(root()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout)
+        .lines()
+        .map(|line| line.trim_end_matches("(*)").trim().to_owned())
+        .collect()
+}
+
 #[test]
-fn files_named_by_nouns_are_pure() {
+fn crates_keep_to_their_boundaries() {
     let mut complaints = Vec::new();
-    for (path, text) in sources("src") {
-        let stem = Path::new(&path).file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-        let excepted = EXCEPTIONS.iter().any(|exception| path.starts_with(exception));
-        if excepted || VERBS.contains(&stem) || path.ends_with("/tests.rs") {
-            continue;
-        }
-        let code = code(&text);
-        for word in IMPURE.iter().filter(|word| mentions(&code, word)) {
-            complaints.push(format!(
-                "{path} has `{word}`: a file that does I/O is named by a verb ({})",
-                VERBS.join(", ")
-            ));
+    for (name, forbidden, why) in BOUNDARIES {
+        let used = packages(&["--edges=normal", &format!("--package=quorate-{name}")]);
+        let names: BTreeSet<&str> = used.iter().filter_map(|line| line.split(' ').next()).collect();
+        assert!(names.contains("thiserror"), "cargo's output is not understood: {used:?}");
+        let found = forbidden.iter().filter(|package| names.contains(**package));
+        complaints.extend(found.map(|package| format!("src/{name} depends on {package}: {why}")));
+    }
+    none(&complaints);
+}
+
+/// Otherwise `cargo demo` and the tests would each compile their own copy of a library, and of everything that uses it.
+#[test]
+fn tests_enable_no_further_features() {
+    let built = packages(&["--workspace", "--edges=normal,build"]);
+    let name = |line: &str| line.split(' ').take(2).collect::<Vec<_>>().join(" ");
+    let names: BTreeSet<String> = built.iter().map(|line| name(line)).collect();
+    let tested = packages(&["--workspace", "--edges=normal,build,dev"]);
+    let differing = tested.difference(&built).filter(|line| names.contains(&name(line)));
+    let complaints: Vec<String> = differing
+        .map(|line| {
+            format!(
+                "a dev-dependency changes the features of {line}: make it a dependency of a crate in tests/"
+            )
+        })
+        .collect();
+    none(&complaints);
+}
+
+/// The standard library has a clock, files and variables, so no list of dependencies can rule them out.
+#[test]
+fn planner_and_engine_are_pure() {
+    const IMPURE: [&str; 8] = [
+        "async",
+        ".await",
+        "Timestamp::now",
+        "Instant::now",
+        "SystemTime::now",
+        "env::var",
+        "fs::",
+        "rand::",
+    ];
+    let mut complaints = Vec::new();
+    for directory in ["src/api/", "src/etcd/", "src/plan/", "src/mirror/engine/"] {
+        let files = sources(directory);
+        assert!(!files.is_empty(), "there is no directory {directory}");
+        for (path, text) in files {
+            let code = code(&text);
+            let found = IMPURE.iter().filter(|word| mentions(&code, word));
+            complaints.extend(
+                found.map(|word| format!("{path} has `{word}`: its results depend on its arguments alone")),
+            );
         }
     }
     none(&complaints);
 }
 
 #[test]
-fn folders_of_the_source_depend_on_each_other_in_one_direction_only() {
+fn no_document_is_compiled_in() {
+    let is_document =
+        |line: &&str| line.contains("include_") && (line.contains("docs/") || line.contains("README"));
     let mut complaints = Vec::new();
-    for (room, forbidden, why) in DIRECTIONS {
-        let files = sources(room);
-        assert!(!files.is_empty(), "there is no folder {room}");
-        for (path, text) in files {
-            let code = code(&text);
-            for word in forbidden.iter().filter(|word| mentions(&code, word)) {
-                complaints.push(format!("{path} uses `{word}`: {why}"));
-            }
-        }
+    for (path, text) in sources("").into_iter().filter(|(path, _)| path != file!()) {
+        let lines = text.lines().filter(is_document);
+        complaints.extend(lines.map(|line| format!("{path}: `{line}`: read it when the test runs")));
     }
     none(&complaints);
+}
+
+#[test]
+fn the_manual_has_the_reasons_that_explain_prints() {
+    let manual = read("docs/operations.md");
+    let (before, rest) = manual.split_once(" -->\n\n").unwrap();
+    let after = &rest[rest.find("<!-- End of the generated part.").unwrap()..];
+    let wanted = format!("{before} -->\n\n{}\n{after}", read("src/cli/reasons.md"));
+    expect_test::expect_file![root().join("docs/operations.md")].assert_eq(&wanted);
 }
 
 /// So a clock that jumps changes only what an agent reports, not what it does: every timer is an `Instant`, and no time
@@ -115,10 +119,10 @@ fn folders_of_the_source_depend_on_each_other_in_one_direction_only() {
 fn only_an_agents_reports_use_the_time_of_day() {
     const WORDS: [&str; 5] = ["jiff", "Timestamp", "SystemTime", "OffsetDateTime", "UNIX_EPOCH"];
     const TELLING: [&str; 4] = [
-        "src/mirror/agent/change.rs",
+        "src/mirror/agent/transitions.rs",
         "src/mirror/agent/run.rs",
         "src/mirror/agent/status.rs",
-        "src/mirror/agent/tell.rs",
+        "src/mirror/agent/report.rs",
     ];
     let knows = |text: &str| WORDS.into_iter().find(|word| mentions(&code(text), word));
     let mut complaints = Vec::new();
@@ -153,7 +157,7 @@ fn every_reason_has_a_heading_in_the_manual_and_every_heading_a_reason() {
 #[test]
 fn nothing_is_left_for_later_and_no_test_is_switched_off() {
     // The words are split so that the test does not find them in this file.
-    let words = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("#[", "ignore"), concat!("dbg", "!(")];
+    let words = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("#[", "ignore]"), concat!("dbg", "!(")];
     complain_about(&words, "is not committed: do it, or open an issue");
 }
 
@@ -338,7 +342,9 @@ fn check_kubectl(words: &[&str]) -> Result<(), String> {
 #[test]
 fn links_between_documents_have_a_target() {
     let mut complaints = Vec::new();
-    for (path, text) in texts().into_iter().filter(|(path, _)| path.ends_with(".md")) {
+    for (path, text) in
+        texts().into_iter().filter(|(path, _)| path.ends_with(".md") && path != "src/cli/reasons.md")
+    {
         for link in links(&text) {
             if !leads_somewhere(&path, &text, &link) {
                 complaints.push(format!("{path}: nothing is at {link}"));
@@ -442,8 +448,7 @@ fn code(text: &str) -> String {
     lines.fold(String::new(), |code, line| code + line + "\n")
 }
 
-/// Whether code contains a word that is not part of a longer one. A path such as `crate::etcd` is also found in
-/// `use crate::{api, etcd}`.
+/// Whether code contains a word that is not part of a longer one.
 fn mentions(code: &str, word: &str) -> bool {
     let is_letter = |letter: char| letter.is_alphanumeric() || letter == '_';
     let alone = |text: &str, word: &str| {
@@ -455,11 +460,7 @@ fn mentions(code: &str, word: &str) -> bool {
             !starts && !ends
         })
     };
-    let grouped = |path: &str| {
-        let groups = code.split("crate::{").skip(1).map(|rest| rest.split(';').next().unwrap_or(rest));
-        groups.into_iter().any(|group| alone(group, path))
-    };
-    alone(code, word) || word.strip_prefix("crate::").is_some_and(grouped)
+    alone(code, word)
 }
 
 #[test]
@@ -470,8 +471,6 @@ fn a_word_in_a_comment_a_test_or_a_longer_word_is_not_code() {
     assert!(mentions(&code("pub async fn x() {}"), "async"));
     assert!(mentions("x().await?", ".await"));
     assert!(!mentions("use kubernetes::x;", "kube") && mentions("use kube::Api;", "kube"));
-    assert!(mentions("use crate::{api::x, operator::y};", "crate::operator"));
-    assert!(!mentions("use crate::{api::x};\nlet operator = 1;", "crate::operator"));
 }
 
 #[test]

@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use jiff::Timestamp;
+use quorate_backup::follow::{FollowError, Start, follow};
+use quorate_backup::series::Series;
+use quorate_client::connect::connect_to_watch;
+use quorate_etcd::ClusterId;
 
-use super::place::{Access, Place};
+use super::location::{Location, StoreOptions};
 use super::{named, read, snapshot_of};
-use crate::backup::follow::{FollowError, Start, follow};
-use crate::backup::series::Series;
-use crate::cli::problem::{Problem, sentences};
-use crate::cli::reach::Target;
-use crate::cli::{Exit, terminal};
-use crate::etcd::ClusterId;
-use crate::etcd::connect::connect_to_watch;
+use crate::problem::{Problem, sentences};
+use crate::reach::Target;
+use crate::{Exit, terminal};
 
 /// Pause before changes are kept again after a failure.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ pub(super) struct Follow {
     #[arg(long = "name", value_name = "NAME", default_value = "etcd")]
     series: String,
     #[command(flatten)]
-    access: Access,
+    access: StoreOptions,
     #[command(flatten)]
     target: Target,
 }
@@ -68,7 +68,7 @@ pub(super) async fn keep_changes(arguments: Follow) -> anyhow::Result<Exit> {
 async fn follow_once(
     target: &Target,
     name: Option<&str>,
-    place: &Place,
+    place: &Location,
     series: &str,
     (gap, has_kept): (bool, &Cell<bool>),
 ) -> anyhow::Result<FollowError> {

@@ -1,12 +1,12 @@
 //! `backup`: saves a snapshot in a file, folder or bucket, with the proof that it holds what the members do, and checks and
 //! lists what is kept.
 
+mod compare;
 mod follow;
-mod moment;
-mod picture;
-pub(super) mod place;
-mod proof;
+pub(super) mod location;
+mod point_in_time;
 pub(super) mod schedule;
+mod timeline;
 pub(super) mod when;
 
 use std::net::SocketAddr;
@@ -14,30 +14,31 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use compare::{Proof, prove};
 use etcd_client::{Client, GetOptions, GetResponse};
+use follow::{Follow, keep_changes};
 use futures::future::join_all;
 use jiff::Timestamp;
+use location::{Location, StoreOptions};
+use quorate_api::quantity::format_bytes;
+use quorate_backup::inspect::{Snapshot, Sum, examine, inspect};
+use quorate_backup::manifest::{Manifest, beside};
+use quorate_backup::save::{SaveError, save, while_syncing};
+use quorate_backup::series::Series;
+use quorate_backup::store::{Store, StoreError};
+use quorate_client::connect::connect;
+use quorate_client::survey::survey;
+use quorate_etcd::ClusterId;
+use quorate_etcd::address::Address;
+use quorate_etcd::version::{InvalidVersion, Minor};
+use schedule::ClusterName;
 use tempfile::NamedTempFile;
-
-use super::problem::{Problem, sentences};
-use super::reach::{Members, Target, addresses};
-use super::terminal::Progress;
-use super::{Exit, terminal};
-use crate::api::quantity::format_bytes;
-use crate::backup::inspect::{Snapshot, Sum, examine, inspect};
-use crate::backup::manifest::{Manifest, beside};
-use crate::backup::save::{SaveError, save, while_syncing};
-use crate::backup::series::Series;
-use crate::backup::store::{Store, StoreError};
-use crate::etcd::ClusterId;
-use crate::etcd::connect::{Address, connect};
-use crate::etcd::survey::survey;
-use crate::etcd::version::{InvalidVersion, Minor};
-use follow::{Follow, keep_changes};
-use place::{Access, Place};
-use proof::{Proof, prove};
-use schedule::Named;
 use when::When;
+
+use crate::problem::{Problem, sentences};
+use crate::reach::{Members, Target, addresses};
+use crate::terminal::Progress;
+use crate::{Exit, terminal};
 
 /// How long a member may take to tell its state.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -46,7 +47,7 @@ const REPORTED: usize = 10;
 
 /// Arguments of `backup`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
@@ -55,19 +56,19 @@ pub(super) struct Arguments {
 #[derive(clap::Subcommand, Debug)]
 enum Command {
     /// Make a backup in the store of an EtcdCluster's schedule, without waiting for the next one.
-    #[command(after_help = super::EXIT_CODES)]
-    Now(Named),
+    #[command(after_help = crate::EXIT_CODES)]
+    Now(ClusterName),
     /// Save a snapshot, check it, and compare it with another member.
-    #[command(after_help = super::EXIT_CODES)]
+    #[command(after_help = crate::EXIT_CODES)]
     Save(Box<Save>),
     /// Check that a snapshot is whole, and show what it holds; or all snapshots in a folder or bucket.
-    #[command(after_help = super::EXIT_CODES)]
+    #[command(after_help = crate::EXIT_CODES)]
     Check(Where),
     /// Keep every change since the last snapshot, too, until this command is stopped. Then any revision can come back.
-    #[command(after_help = super::EXIT_CODES)]
+    #[command(after_help = crate::EXIT_CODES)]
     Follow(Box<Follow>),
     /// Copy a snapshot into a file, the newest one of a folder or bucket, and check it.
-    #[command(after_help = super::EXIT_CODES)]
+    #[command(after_help = crate::EXIT_CODES)]
     Fetch {
         #[command(flatten)]
         from: Where,
@@ -84,7 +85,7 @@ enum Command {
         version: Option<Minor>,
     },
     /// List the snapshots in a folder or bucket.
-    #[command(after_help = super::EXIT_CODES)]
+    #[command(after_help = crate::EXIT_CODES)]
     List(Where),
 }
 
@@ -94,7 +95,7 @@ struct Where {
     #[arg(value_name = "FILE")]
     place: PathBuf,
     #[command(flatten)]
-    access: Access,
+    access: StoreOptions,
 }
 
 #[derive(clap::Args, Debug)]
@@ -117,13 +118,13 @@ struct Save {
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
     #[command(flatten)]
-    access: Access,
+    access: StoreOptions,
     #[command(flatten)]
     target: Target,
 }
 
 /// Runs the subcommand.
-pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     match arguments.command {
         Command::Now(cluster) => cluster.save().await,
         Command::Save(arguments) => take(*arguments).await,
@@ -150,7 +151,7 @@ fn minor(text: &str) -> Result<Minor, String> {
 
 /// Copies a snapshot into a file, which appears only if the snapshot is whole and of use.
 async fn bring(
-    from: &Place,
+    from: &Location,
     into: &Path,
     when: &When,
     from_changes: bool,
@@ -188,12 +189,12 @@ async fn bring(
     }
     folder.keep(part, file, true, |_, _| ()).await?;
     // `restore` reads this line from the log of a Pod.
-    terminal::print(&crate::backup::fetched::line(&what, &describe(&snapshot)))?;
+    terminal::print(&quorate_backup::fetched::line(&what, &describe(&snapshot)))?;
     Ok(Exit::Done)
 }
 
 /// Opens a snapshot that is whole.
-pub(super) fn open(file: &Path) -> anyhow::Result<Snapshot> {
+pub(crate) fn open(file: &Path) -> anyhow::Result<Snapshot> {
     inspect(file).with_context(|| format!("{} cannot be used", file.display()))
 }
 
@@ -232,7 +233,7 @@ fn named(mut what: Vec<PathBuf>, target: &Target) -> anyhow::Result<(Option<Stri
 /// Saves a snapshot and its proof.
 async fn snapshot_of(
     members: &Members,
-    place: &Place,
+    place: &Location,
     series: &str,
     (keep, lasting): (Option<u16>, bool),
     report: Option<PathBuf>,
@@ -326,7 +327,7 @@ async fn read(client: &mut Client, member: &str) -> anyhow::Result<GetResponse> 
 }
 
 async fn keep_it(
-    place: &Place,
+    place: &Location,
     part: NamedTempFile,
     name: &str,
     replaces: bool,

@@ -8,17 +8,17 @@ use futures::{AsyncBufReadExt as _, TryStreamExt as _};
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, LogParams};
+use quorate_api::backup::BackupStore;
+use quorate_operator::backup::manifests::{LONGEST_SECONDS, endpoints, pod_for_command};
+use quorate_operator::backup::observed::stuck;
+use quorate_operator::backup::task::{Asks as _, Task};
+use quorate_plan::manifests::backup_store::access;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::api::backup::BackupStore;
-use crate::cli::connect::{Host, Options};
-use crate::cli::problem::{Problem, Request, sentences};
-use crate::cli::{Exit, status, terminal};
-use crate::operator::backup::manifests::{LONGEST_SECONDS, endpoints, pod_for_command};
-use crate::operator::backup::observed::stuck;
-use crate::operator::backup::task::{Asks as _, Task};
-use crate::operator::snapshots::access;
+use crate::connect::{Host, Options};
+use crate::problem::{Problem, Request, sentences};
+use crate::{Exit, status, terminal};
 
 /// The Pod may wait so long for a node, its volume and its image.
 const PATIENCE: Duration = Duration::from_mins(5);
@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// Which schedule's store is meant.
 #[derive(clap::Args, Debug)]
-pub(in crate::cli) struct Choice {
+pub(crate) struct ScheduleChoice {
     /// Name of the EtcdBackupSchedule, if the cluster has several.
     #[arg(long, value_name = "NAME")]
     schedule: Option<String>,
@@ -34,25 +34,25 @@ pub(in crate::cli) struct Choice {
 
 /// An EtcdCluster with a schedule.
 #[derive(clap::Args, Debug)]
-pub(in crate::cli) struct Named {
+pub(crate) struct ClusterName {
     /// Name of the EtcdCluster.
     #[arg(value_name = "NAME")]
     name: String,
     #[command(flatten)]
-    choice: Choice,
+    choice: ScheduleChoice,
     #[command(flatten)]
     connection: Options,
 }
 
 /// The schedule that was chosen.
-pub(in crate::cli) struct Schedule {
+pub(crate) struct Schedule {
     host: Host,
     task: Task,
 }
 
-impl Named {
+impl ClusterName {
     /// Shows what is kept. The EtcdCluster may be gone.
-    pub(in crate::cli) async fn list(self) -> anyhow::Result<Exit> {
+    pub(crate) async fn list(self) -> anyhow::Result<Exit> {
         self.choice.find(&self.connection, &self.name).await?.run(&["backup", "list"], Vec::new()).await
     }
 
@@ -62,13 +62,13 @@ impl Named {
     }
 }
 
-impl Choice {
+impl ScheduleChoice {
     /// The same choice for another command.
-    pub(in crate::cli) fn argument(&self) -> Option<String> {
+    pub(crate) fn argument(&self) -> Option<String> {
         self.schedule.as_ref().map(|name| format!("--schedule={name}"))
     }
 
-    pub(in crate::cli) async fn find(&self, connection: &Options, cluster: &str) -> anyhow::Result<Schedule> {
+    pub(crate) async fn find(&self, connection: &Options, cluster: &str) -> anyhow::Result<Schedule> {
         let host = connection.open().await?;
         let all = status::backups::schedules(&host, cluster).await?;
         let mut fitting =
@@ -87,16 +87,12 @@ impl Choice {
 }
 
 impl Schedule {
-    pub(in crate::cli) fn store(&self) -> &BackupStore {
+    pub(crate) fn store(&self) -> &BackupStore {
         &self.task.store
     }
 
     /// Runs a command that also talks to the members.
-    pub(in crate::cli) async fn run_with_etcd(
-        &self,
-        verb: &[&str],
-        mut flags: Vec<String>,
-    ) -> anyhow::Result<Exit> {
+    pub(crate) async fn run_with_etcd(&self, verb: &[&str], mut flags: Vec<String>) -> anyhow::Result<Exit> {
         let cluster = status::understand(&status::get(&self.host, &self.task.cluster).await?)?;
         flags.extend(endpoints(&self.task, &cluster));
         self.run(verb, flags).await
@@ -108,7 +104,7 @@ impl Schedule {
     }
 
     /// The same for the store or one file in it. Also returns the last line of the output.
-    pub(in crate::cli) async fn run_on(
+    pub(crate) async fn run_on(
         &self,
         verb: &[&str],
         file: Option<&str>,

@@ -2,13 +2,13 @@
 
 use jiff::civil::{DateTime, Time};
 use jiff::{Timestamp, Zoned};
+use quorate_backup::rebuild::Moment;
 
-use crate::backup::rebuild::Moment;
-use crate::cli::problem::Problem;
+use crate::problem::Problem;
 
 /// A moment between two snapshots. `quorate backup follow` keeps what it takes.
 #[derive(clap::Args, Debug)]
-pub(in crate::cli) struct When {
+pub(crate) struct When {
     /// The state at the end of this revision of etcd: that of a backup, or any where every change is kept.
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..), conflicts_with = "at")]
     revision: Option<i64>,
@@ -25,7 +25,7 @@ impl When {
     }
 
     /// The same moment for a command on another machine.
-    pub(in crate::cli) fn argument(&self) -> Result<Option<String>, Problem> {
+    pub(crate) fn argument(&self) -> Result<Option<String>, Problem> {
         let time = self.time()?.map(|time| format!("--at={time}"));
         Ok(time.or(self.revision.map(|revision| format!("--revision={revision}"))))
     }

@@ -8,12 +8,12 @@ use anyhow::Context as _;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
+use quorate_client::handshake::{Handshake, probe};
+use quorate_etcd::address::{Address, ClientIdentity};
 use tempfile::TempDir;
 
-use crate::cli::connect::Host;
-use crate::cli::problem::{Problem, Request};
-use crate::etcd::connect::{Address, ClientIdentity};
-use crate::etcd::probe::{Handshake, probe};
+use crate::connect::Host;
+use crate::problem::{Problem, Request};
 
 /// Keys of the Secret, and etcdctl's variables for the files.
 const FILES: [(&str, &str); 3] =
@@ -21,16 +21,12 @@ const FILES: [(&str, &str); 3] =
 
 /// Files with a client certificate, which are deleted when this is dropped.
 #[derive(Debug)]
-pub(super) struct Credentials {
+pub(super) struct CertificateFiles {
     folder: TempDir,
 }
 
 /// Reads the client certificate of `cluster` from the Secret `name`.
-pub(in crate::cli) async fn identity_of(
-    host: &Host,
-    cluster: &str,
-    name: &str,
-) -> anyhow::Result<ClientIdentity> {
+pub(crate) async fn identity_of(host: &Host, cluster: &str, name: &str) -> anyhow::Result<ClientIdentity> {
     let secret = fetch(host, cluster, name).await?;
     let [authority, certificate, key] = FILES.map(|(file, _)| field(&secret, name, file));
     Ok(ClientIdentity { authority: authority?, certificate: certificate?, key: key? })
@@ -63,7 +59,7 @@ fn field(secret: &Secret, name: &str, key: &str) -> Result<Vec<u8>, Problem> {
     })
 }
 
-impl Credentials {
+impl CertificateFiles {
     /// Stores the client certificate of `cluster` from the Secret `name`.
     pub(super) async fn fetch(host: &Host, cluster: &str, name: &str) -> anyhow::Result<Self> {
         Self::store(&fetch(host, cluster, name).await?, name)
@@ -139,7 +135,7 @@ mod tests {
     #[test]
     fn files_are_private_and_go_with_the_value() {
         let credentials =
-            Credentials::store(&secret(&["ca.crt", "tls.crt", "tls.key"]), "main-client").unwrap();
+            CertificateFiles::store(&secret(&["ca.crt", "tls.crt", "tls.key"]), "main-client").unwrap();
         let folder = credentials.folder.path().to_owned();
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(&folder), 0o700);
@@ -163,7 +159,7 @@ mod tests {
                 vec![made.cert.der().clone()],
                 PrivateKeyDer::from_pem_slice(key.as_bytes())?,
             )?;
-        let listener = TcpListener::bind((super::super::ADDRESS, 0)).await?;
+        let listener = TcpListener::bind((crate::ctl::ADDRESS, 0)).await?;
         let port = listener.local_addr()?.port();
         let server = tokio::spawn(async move {
             let acceptor = TlsAcceptor::from(Arc::new(config));
@@ -175,7 +171,7 @@ mod tests {
         let fields = [("ca.crt", &certificate), ("tls.crt", &certificate), ("tls.key", &key)];
         let data = fields.into_iter().map(|(name, value)| (name.to_owned(), text(value))).collect();
         let credentials =
-            Credentials::store(&Secret { data: Some(data), ..Secret::default() }, "own-client")?;
+            CertificateFiles::store(&Secret { data: Some(data), ..Secret::default() }, "own-client")?;
         let chosen = credentials.name_of(port, "own-server").await;
         server.abort();
         chosen
@@ -191,7 +187,7 @@ mod tests {
 
     #[test]
     fn an_incomplete_secret_is_named() {
-        let error = Credentials::store(&secret(&["ca.crt", "tls.crt"]), "main-client").unwrap_err();
+        let error = CertificateFiles::store(&secret(&["ca.crt", "tls.crt"]), "main-client").unwrap_err();
         assert!(error.to_string().contains("the Secret main-client has no tls.key"), "{error}");
     }
 }

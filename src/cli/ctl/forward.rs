@@ -8,9 +8,9 @@ use kube::api::{Api, Portforwarder};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::cli::connect::Host;
-use crate::cli::problem::{Problem, Request};
-use crate::cli::terminal;
+use crate::connect::Host;
+use crate::problem::{Problem, Request};
+use crate::terminal;
 
 /// etcd's client port.
 const CLIENT_PORT: u16 = 2379;
@@ -18,9 +18,9 @@ const CLIENT_PORT: u16 = 2379;
 const CONNECTIONS: usize = 32;
 
 /// A forwarded port, which is closed when this is dropped.
-pub(in crate::cli) struct Forward {
+pub(crate) struct Forward {
     /// The port on 127.0.0.1.
-    pub(in crate::cli) port: u16,
+    pub(crate) port: u16,
     task: JoinHandle<()>,
 }
 
@@ -33,7 +33,7 @@ impl Drop for Forward {
 impl Forward {
     /// Opens the first connection to the member before etcdctl starts, so that a refusal is reported with its cause and
     /// not as etcdctl's "deadline exceeded".
-    pub(in crate::cli) async fn open(host: &Host, pod: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn open(host: &Host, pod: &str) -> anyhow::Result<Self> {
         let first = dial(host, pod).await?;
         let listener =
             TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("could not listen on 127.0.0.1")?;

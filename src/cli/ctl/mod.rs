@@ -13,26 +13,26 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use credentials::CertificateFiles;
+pub(crate) use credentials::identity_of;
+pub(crate) use forward::Forward;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
+use quorate_api::EtcdCluster;
+use quorate_api::cluster::{MemberStatus, TlsMode};
+use quorate_plan::names;
 use rustix::process::{Pid, kill_process};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::connect::{self, Host};
-use super::problem::{Problem, Request};
-use super::{Exit, status, terminal};
-use crate::api::EtcdCluster;
-use crate::api::cluster::{MemberStatus, TlsMode};
-use crate::operator::names;
-use credentials::Credentials;
-pub(super) use credentials::identity_of;
-pub(super) use forward::Forward;
+use crate::connect::Host;
+use crate::problem::{Problem, Request};
+use crate::{Exit, connect, status, terminal};
 
 /// Arguments of `ctl`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
     #[arg(value_name = "NAME")]
     name: String,
@@ -50,7 +50,7 @@ pub(super) struct Arguments {
     etcdctl: PathBuf,
     /// Arguments of etcdctl, such as: get hello. With flags, write `--` first: -- endpoint status -w table
     #[arg(required = true, value_name = "ETCDCTL ARGUMENTS")]
-    pub(super) rest: Vec<OsString>,
+    pub(crate) rest: Vec<OsString>,
 }
 
 /// Flags for the address and the certificates, which `ctl` sets itself by environment variables; etcdctl refuses to
@@ -67,12 +67,12 @@ const ADDRESS: &str = "127.0.0.1";
 const FAREWELL: Duration = Duration::from_secs(10);
 
 /// Runs etcdctl and returns its exit code.
-pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     refuse_owned(&arguments.rest)?;
     let host = arguments.connection.open().await?;
     let cluster = status::understand(&status::get(&host, &arguments.name).await?)?;
     let credentials = match secret(&cluster, &arguments.name, arguments.root)? {
-        Some(secret) => Some(Credentials::fetch(&host, &arguments.name, &secret).await?),
+        Some(secret) => Some(CertificateFiles::fetch(&host, &arguments.name, &secret).await?),
         None => None,
     };
     let members = match arguments.member.as_deref() {
@@ -93,7 +93,7 @@ pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 }
 
 /// The Secret with the client certificate to use; `None` without TLS.
-pub(super) fn secret(cluster: &EtcdCluster, name: &str, root: bool) -> Result<Option<String>, Problem> {
+pub(crate) fn secret(cluster: &EtcdCluster, name: &str, root: bool) -> Result<Option<String>, Problem> {
     let secrets = cluster.spec.tls.secrets.as_ref();
     match (cluster.spec.tls.mode, root) {
         (TlsMode::Disabled, _) => Ok(None),
@@ -133,7 +133,7 @@ async fn ask(
     arguments: &Arguments,
     host: &Host,
     cluster: &EtcdCluster,
-    credentials: Option<&Credentials>,
+    credentials: Option<&CertificateFiles>,
     member: &str,
 ) -> anyhow::Result<u8> {
     // Signals are handled from here on, so that none ends this process before the file with the key is deleted.

@@ -4,16 +4,16 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::cli::connect::positive;
-use crate::cli::etcdmirror;
-use crate::cli::logging;
-use crate::cli::problem::Problem;
-use crate::mirror::config::{Config, Leases, Limits, MirrorId, Policy};
-use crate::mirror::connect::{Access, UserName};
-use crate::mirror::discover::is_encrypted;
-use crate::mirror::keyspace::{Mapping, Side};
-use crate::mirror::machine::{Mode, Settings};
-use crate::mirror::pace::Pace;
+use quorate_mirror::client::connect::{Access, UserName};
+use quorate_mirror::client::discover::is_encrypted;
+use quorate_mirror::config::{Config, Leases, Limits, MirrorId, Policy};
+use quorate_mirror::engine::machine::{Mode, RunSettings};
+use quorate_mirror::engine::pace::Pace;
+use quorate_mirror::keyspace::{Mapping, Side};
+
+use crate::connect::positive;
+use crate::problem::Problem;
+use crate::{etcdmirror, logging};
 
 /// Arguments that an agent's configuration file replaces.
 const IN_THE_FILE: [&str; 28] = [
@@ -50,7 +50,7 @@ const IN_THE_FILE: [&str; 28] = [
 /// Arguments of `mirror`.
 #[derive(clap::Args, Debug)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-pub(in crate::cli) struct Arguments {
+pub(crate) struct Arguments {
     #[command(subcommand)]
     pub(super) action: Option<Action>,
     /// Mirror between two sites with the settings of this file, which is read again when it changes. It replaces the
@@ -272,7 +272,7 @@ impl Target {
 
 /// The parsed arguments.
 pub(super) struct Meant {
-    pub(super) settings: Settings,
+    pub(super) settings: RunSettings,
     pub(super) source: Access,
     pub(super) target: Access,
     pub(super) pace: Pace,
@@ -297,7 +297,7 @@ impl Follow {
         let said = self.initial_sync.is_some() || self.prune;
         let config = config.in_order();
         config.keyspace().map_err(|error| Problem::Usage(error.to_string()))?;
-        let settings = Settings {
+        let settings = RunSettings {
             id: mirror_id(&self.id)?,
             config,
             policy: said.then_some(Policy { overwrite, prune: self.prune }),

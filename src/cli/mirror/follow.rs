@@ -6,22 +6,23 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use quorate_mirror::agent::run as agent;
+use quorate_mirror::agent::run::Agent;
+use quorate_mirror::client::connect::check_certificates;
+use quorate_mirror::engine::machine::{Mode, View};
+use quorate_mirror::engine::resync::Difference;
+use quorate_mirror::run::{Board, Ended, Report, RunRequest, Trouble, run};
+use quorate_mirror::serve::serve;
+use quorate_mirror::stop::Stop;
+use quorate_mirror::text::shown;
+use quorate_mirror::verify::verify;
+use quorate_operator::listen::listen;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::arguments::{Follow, Meant};
 use super::stopped;
-use crate::cli::problem::Problem;
-use crate::cli::{Exit, logging, terminal};
-use crate::mirror::agent::run::{self as agent, Agent};
-use crate::mirror::connect::check_certificates;
-use crate::mirror::machine::{Mode, View};
-use crate::mirror::resync::Difference;
-use crate::mirror::run::{Board, Ended, Order, Report, Trouble, run};
-use crate::mirror::serve::serve;
-use crate::mirror::stop::Stop;
-use crate::mirror::text::shown;
-use crate::mirror::verify::verify;
-use crate::operator::listen::listen;
+use crate::problem::Problem;
+use crate::{Exit, logging, terminal};
 
 /// A run that is to end does so when nothing has come through for this long.
 const STUCK: Duration = Duration::from_mins(10);
@@ -108,7 +109,7 @@ pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
     let line = std::io::stderr().is_terminal().then(|| tokio::spawn(draw(board.clone())));
     let Meant { settings, source, target, pace } = meant;
     let ends = settings.mode != Mode::Follow;
-    let order = Order { settings, source, target, pace };
+    let order = RunRequest { settings, source, target, pace };
     let ended = tokio::select! {
         ended = run(order, board.clone(), asked_to_end()?) => ended,
         stop = given_up(patience, || board.read().stopped.clone()) => Ok(Ended::Stopped(stop)),
@@ -199,7 +200,7 @@ fn state(view: &View, lag: Option<Duration>, keys: Option<u64>) -> String {
 }
 
 /// Prints the result of a comparison.
-fn told(verdict: &crate::mirror::verify::Verdict) -> anyhow::Result<Exit> {
+fn told(verdict: &quorate_mirror::verify::VerifyResult) -> anyhow::Result<Exit> {
     let counts = verdict.counts;
     let mut text = format!(
         "source at revision {}, target at revision {}: {} keys equal, {} missing, {} differing, {} only in the target\n",

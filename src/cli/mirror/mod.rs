@@ -4,15 +4,15 @@ mod arguments;
 mod follow;
 mod target;
 
-use super::{Exit, etcdmirror, terminal};
-use crate::mirror::agent::status::ProblemReason;
-use crate::mirror::stop::Stop;
-
 use arguments::Action;
-pub(super) use arguments::Arguments;
+pub(crate) use arguments::Arguments;
+use quorate_mirror::agent::status::ProblemReason;
+use quorate_mirror::stop::Stop;
+
+use crate::{Exit, etcdmirror, terminal};
 
 /// Exit codes, for the help text.
-pub(super) const EXIT_CODES: &str = "\
+pub(crate) const EXIT_CODES: &str = "\
 Exit codes: 0 done, or told to stop; 1 differences found by --verify or --dry-run; 2 failed; 3 wrong usage; \
 10 the target has keys of its own; 11 the source is another cluster or was restored; 12 a scan would delete too many \
 keys; 13 another agent has taken over; 14 the target was promoted, or the sites do not agree; 15 another mirror has \
@@ -22,7 +22,7 @@ password, its permissions or a certificate, speaks another protocol, or lets not
 --dry-run: any other mirror goes on trying).";
 
 /// Runs a mirror, or one of the other commands.
-pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     match arguments.action {
         Some(Action::Promote(of)) => target::promote(of).await,
         Some(Action::Checkpoint(of)) => target::checkpoint(of).await,

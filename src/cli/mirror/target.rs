@@ -1,13 +1,15 @@
 //! Commands that need only the target: show its checkpoint or its list of lost changes, promote it, or remove a claim.
 
+use quorate_mirror::client::connect::reach;
+use quorate_mirror::client::target::read_own;
+use quorate_mirror::store::checkpoint::{Checkpoint, Position};
+use quorate_mirror::store::release;
+use quorate_mirror::switchover::lost_writes::Lost;
+use quorate_mirror::switchover::promote;
+
 use super::arguments::{OfTarget, mirror_id};
-use crate::cli::problem::Problem;
-use crate::cli::{Exit, terminal};
-use crate::mirror::agent::lost::Lost;
-use crate::mirror::checkpoint::{Checkpoint, Position};
-use crate::mirror::connect::reach;
-use crate::mirror::write::read_own;
-use crate::mirror::{promote, release};
+use crate::problem::Problem;
+use crate::{Exit, terminal};
 
 pub(super) async fn promote(of: OfTarget) -> anyhow::Result<Exit> {
     let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
@@ -64,7 +66,7 @@ pub(super) async fn lost(of: OfTarget) -> anyhow::Result<Exit> {
     let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
     let client = reach(&access).await?;
     let answer = client.kv_client().get(id.key("lost"), None).await.map_err(|error| {
-        Problem::Other(format!("the target does not answer: {}", crate::etcd::survey::words(&error)))
+        Problem::Other(format!("the target does not answer: {}", quorate_client::error::words(&error)))
     })?;
     let Some(kv) = answer.kvs().first() else {
         terminal::print("there is no list: no site has come back since this one was promoted\n")?;
@@ -98,7 +100,7 @@ pub(super) async fn checkpoint(of: OfTarget) -> anyhow::Result<Exit> {
     let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
     let client = reach(&access).await?;
     let own = read_own(&client, &id).await.map_err(|error| {
-        Problem::Other(format!("the target does not answer: {}", crate::etcd::survey::words(&error)))
+        Problem::Other(format!("the target does not answer: {}", quorate_client::error::words(&error)))
     })?;
     let Some(stored) = own.checkpoint else {
         return Err(

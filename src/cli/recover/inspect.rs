@@ -1,4 +1,4 @@
-//! Gathers the evidence: the guard reads each voter's volume in a Pod of its own (`guard/src/inspect.rs`).
+//! Gathers the evidence: the guard reads each voter's volume in a Pod of its own (`src/guard/inspect.rs`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,20 +9,20 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{Api, DeleteParams, ListParams, LogParams};
 use kube::{Resource as _, ResourceExt as _};
+use quorate_api::EtcdCluster;
+use quorate_operator::backup::observed::stuck;
+use quorate_plan::manifests::common::{NO_LINKERD, NO_MESH};
+use quorate_plan::manifests::guard::PROGRAM;
+use quorate_plan::manifests::restore::{SURVIVOR, read_only};
+use quorate_plan::names;
+use quorate_plan::observed::member_pod::MemberPod;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::plan::{Data, Member, Volume};
-use crate::api::EtcdCluster;
-use crate::cli::connect::Host;
-use crate::cli::problem::{Problem, Request, sentences};
-use crate::cli::terminal;
-use crate::operator::backup::observed::stuck;
-use crate::operator::cluster::manifests::guard::PROGRAM;
-use crate::operator::cluster::manifests::restore::{SURVIVOR, read_only};
-use crate::operator::cluster::member_pod::MemberPod;
-use crate::operator::manifest::{NO_LINKERD, NO_MESH};
-use crate::operator::names;
+use super::plan::{Data, VolumeEvidence, Voter};
+use crate::connect::Host;
+use crate::problem::{Problem, Request, sentences};
+use crate::terminal;
 
 const PAUSE: Duration = Duration::from_millis(250);
 /// Exit code of a guard that does not know `inspect`.
@@ -44,7 +44,7 @@ pub(super) async fn members(
     cluster: &EtcdCluster,
     image: Option<&str>,
     patience: Duration,
-) -> anyhow::Result<Vec<Member>> {
+) -> anyhow::Result<Vec<Voter>> {
     let name = cluster.name_any();
     let pod_of = |pods: &[Pod], member: &str| {
         let pod = pods.iter().find(|pod| pod.name_any() == member);
@@ -64,7 +64,7 @@ pub(super) async fn members(
     let after = member_pods(host, cluster).await?;
     let mut members = Vec::new();
     for (voter, volume) in voters.into_iter().zip(volumes) {
-        members.push(Member { status: voter.clone(), pod: pod_of(&after, &voter.name), volume: volume? });
+        members.push(Voter { status: voter.clone(), pod: pod_of(&after, &voter.name), volume: volume? });
     }
     Ok(members)
 }
@@ -77,13 +77,13 @@ async fn member_pods(host: &Host, cluster: &EtcdCluster) -> Result<Vec<Pod>, Pro
 
 impl Inspection<'_> {
     /// A failed request is an error, never a lost volume.
-    async fn volume(&self, member: &str, node: Option<String>) -> anyhow::Result<Volume> {
+    async fn volume(&self, member: &str, node: Option<String>) -> anyhow::Result<VolumeEvidence> {
         let host = self.host;
         let claims: Api<PersistentVolumeClaim> = Api::namespaced(host.client.clone(), &host.namespace);
         let claim = host.call(request(host, "get", "persistentvolumeclaims"), claims.get_opt(member)).await?;
-        let Some(claim) = claim else { return Ok(Volume::Useless("its volume is gone")) };
+        let Some(claim) = claim else { return Ok(VolumeEvidence::Useless("its volume is gone")) };
         if claim.labels().get(names::CLUSTER_UID) != self.cluster.metadata.uid.as_ref() {
-            return Ok(Volume::Useless("its volume belongs to another EtcdCluster"));
+            return Ok(VolumeEvidence::Useless("its volume belongs to another EtcdCluster"));
         }
         anyhow::ensure!(
             claim.metadata.deletion_timestamp.is_none(),
@@ -109,7 +109,7 @@ impl Inspection<'_> {
         volume
     }
 
-    async fn answer(&self, name: &str) -> anyhow::Result<Volume> {
+    async fn answer(&self, name: &str) -> anyhow::Result<VolumeEvidence> {
         let (host, pods) = (self.host, pods(self.host));
         let (begun, mut why) = (Instant::now(), None);
         while begun.elapsed() < self.patience {
@@ -123,21 +123,21 @@ impl Inspection<'_> {
                     let said = host.call(request(host, "get", "pods/log"), pods.logs(name, &all)).await?;
                     let data: Data = serde_json::from_str(&said)
                         .with_context(|| format!("the answer of the Pod {name} cannot be read"))?;
-                    return Ok(Volume::of(data, self.cluster.cluster_id()));
+                    return Ok(VolumeEvidence::of(data, self.cluster.cluster_id()));
                 }
                 Some((USAGE, _)) => anyhow::bail!(
                     "{} is too old to read a volume: name the operator's image with --image",
                     self.image
                 ),
-                Some((_, words)) => return Ok(Volume::Unread(words.unwrap_or_default())),
+                Some((_, words)) => return Ok(VolumeEvidence::Unread(words.unwrap_or_default())),
                 None if status.phase.as_deref() == Some("Failed") => {
-                    return Ok(Volume::Unread(status.message.unwrap_or_default()));
+                    return Ok(VolumeEvidence::Unread(status.message.unwrap_or_default()));
                 }
                 None => sleep(PAUSE).await,
             }
         }
         let late = || format!("it was not mounted in {} s (--patience)", self.patience.as_secs());
-        Ok(Volume::Unread(why.unwrap_or_else(late)))
+        Ok(VolumeEvidence::Unread(why.unwrap_or_else(late)))
     }
 
     /// The Pod runs on the node of the member's own, since most volumes are attached to one node at a time.

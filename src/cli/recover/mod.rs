@@ -9,19 +9,20 @@ mod plan;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::connect::{Options, positive};
-use super::problem::Problem;
-use super::restore::{InPlace, consequences, wrong_id};
-use super::terminal::quoted;
-use super::{Exit, restart, status, terminal};
-use crate::api::EtcdCluster;
-use crate::api::backup::StartFrom;
-use crate::api::cluster::ClusterState;
-use crate::api::condition::{READY, is_true};
+use quorate_api::EtcdCluster;
+use quorate_api::backup::StartFrom;
+use quorate_api::cluster::ClusterState;
+use quorate_api::condition::{READY, is_true};
+
+use crate::connect::{Options, positive};
+use crate::problem::Problem;
+use crate::restore::{InPlace, consequences, wrong_id};
+use crate::terminal::quoted;
+use crate::{Exit, restart, status, terminal};
 
 /// Arguments of `recover`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
     #[arg(value_name = "NAME")]
     name: String,
@@ -49,7 +50,7 @@ pub(super) struct Arguments {
 }
 
 /// Shows the evidence and the plan. With consent it returns when the new cluster serves.
-pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { name, lost, gives_up, survivor, image, patience, wait, connection } = &arguments;
     let target = InPlace::open(name, *wait, connection).await?;
     let InPlace { host, found, place, .. } = &target;

@@ -11,14 +11,14 @@
 //! **Invariant:** there is no plan while those that are alive make a majority. It may acknowledge writes behind a cut.
 
 use jiff::Timestamp;
+use quorate_api::backup::BackupMade;
+use quorate_api::cluster::MemberStatus;
+use quorate_etcd::failure::Failure;
+use quorate_etcd::quorum::quorum;
+use quorate_plan::observed::member_pod::MemberPod;
 use serde::Deserialize;
 
-use crate::api::backup::BackupMade;
-use crate::api::cluster::MemberStatus;
-use crate::cli::look::{Ink, Look, harmless, table};
-use crate::etcd::failure::Failure;
-use crate::etcd::quorum::quorum;
-use crate::operator::cluster::member_pod::MemberPod;
+use crate::style::{Ink, Style, harmless, table};
 
 /// A Pod on a dead node looks like one behind a cut, and Kubernetes never ends it.
 const DEAD_NODES: &str = "If a node is dead, make sure that it is switched off, and let Kubernetes end its Pods: \
@@ -37,7 +37,7 @@ pub(super) struct Data {
 }
 
 #[derive(Debug)]
-pub(super) enum Volume {
+pub(super) enum VolumeEvidence {
     /// It has a database of this cluster.
     Read(Data),
     /// Why nothing can come from it.
@@ -48,22 +48,22 @@ pub(super) enum Volume {
 
 /// What is known of a voter.
 #[derive(Debug)]
-pub(super) struct Member {
+pub(super) struct Voter {
     pub(super) status: MemberStatus,
     /// The default if it has none.
     pub(super) pod: MemberPod,
-    pub(super) volume: Volume,
+    pub(super) volume: VolumeEvidence,
 }
 
 #[derive(Debug)]
-pub(super) struct Plan<'a> {
-    pub(super) source: &'a Member,
+pub(super) struct RecoveryPlan<'a> {
+    pub(super) source: &'a Voter,
     /// Those that cannot vote again. A source with a damaged log is among them.
     pub(super) lost: Vec<&'a str>,
-    all: &'a [Member],
+    all: &'a [Voter],
 }
 
-impl Volume {
+impl VolumeEvidence {
     pub(super) fn of(data: Data, cluster_id: Option<&str>) -> Self {
         if !data.database {
             Self::Useless("its volume has no database")
@@ -75,11 +75,11 @@ impl Volume {
     }
 }
 
-impl Member {
+impl Voter {
     fn data(&self) -> Option<&Data> {
         match &self.volume {
-            Volume::Read(data) => Some(data),
-            Volume::Useless(_) | Volume::Unread(_) => None,
+            VolumeEvidence::Read(data) => Some(data),
+            VolumeEvidence::Useless(_) | VolumeEvidence::Unread(_) => None,
         }
     }
 
@@ -96,9 +96,9 @@ impl Member {
         let is_broken =
             matches!(self.pod.fatal_failure(), Some(Failure::DatabaseDamaged | Failure::DatabaseUnreadable));
         match self.volume {
-            Volume::Read(_) => !is_broken,
-            Volume::Unread(_) => self.is_alive() && !self.pod.has_fallen_silent(),
-            Volume::Useless(_) => false,
+            VolumeEvidence::Read(_) => !is_broken,
+            VolumeEvidence::Unread(_) => self.is_alive() && !self.pod.has_fallen_silent(),
+            VolumeEvidence::Useless(_) => false,
         }
     }
 
@@ -112,11 +112,13 @@ impl Member {
 
     fn state(&self) -> String {
         let volume = match (&self.volume, self.pod.fatal_failure()) {
-            (Volume::Read(Data { damage: Some(damage), .. }), _) => damage.clone(),
-            (Volume::Read(_), Some(failure)) => format!("etcd cannot start on its data ({failure:?})"),
-            (Volume::Read(_), None) => "its volume is sound".to_owned(),
-            (Volume::Useless(why), _) => (*why).to_owned(),
-            (Volume::Unread(why), _) => format!("its volume was not read: {why}"),
+            (VolumeEvidence::Read(Data { damage: Some(damage), .. }), _) => damage.clone(),
+            (VolumeEvidence::Read(_), Some(failure)) => {
+                format!("etcd cannot start on its data ({failure:?})")
+            }
+            (VolumeEvidence::Read(_), None) => "its volume is sound".to_owned(),
+            (VolumeEvidence::Useless(why), _) => (*why).to_owned(),
+            (VolumeEvidence::Unread(why), _) => format!("its volume was not read: {why}"),
         };
         let life = match (self.is_alive(), self.pod.running) {
             (true, true) => "last seen running",
@@ -128,9 +130,9 @@ impl Member {
 }
 
 /// The table of what was found.
-pub(super) fn evidence(members: &[Member]) -> String {
+pub(super) fn evidence(members: &[Voter]) -> String {
     let heading = ["MEMBER", "NODE", "TERM", "LAST INDEX", "ABOVE COMMIT", "STATE"].map(str::to_owned);
-    let row = |member: &Member| {
+    let row = |member: &Voter| {
         let numbers =
             member.data().map(|data| [data.term, data.index, data.index.saturating_sub(data.commit).max(0)]);
         let [term, index, above] =
@@ -140,20 +142,24 @@ pub(super) fn evidence(members: &[Member]) -> String {
     };
     let rows = std::iter::once(heading).chain(members.iter().map(row));
     let rows: Vec<_> = rows.map(|row| row.map(|text| (harmless(&text), Ink::Plain)).to_vec()).collect();
-    table(&rows, &Look { color: false, ascii: true, width: None, now: Timestamp::UNIX_EPOCH })
+    table(&rows, &Style { color: false, ascii: true, width: None, now: Timestamp::UNIX_EPOCH })
 }
 
 /// The plan for the cluster `name`, or why there is none. `chosen` is the user's own choice of the source.
-pub(super) fn plan<'a>(name: &str, all: &'a [Member], chosen: Option<&str>) -> Result<Plan<'a>, String> {
-    let alive = names(all, Member::is_alive);
+pub(super) fn plan<'a>(
+    name: &str,
+    all: &'a [Voter],
+    chosen: Option<&str>,
+) -> Result<RecoveryPlan<'a>, String> {
+    let alive = names(all, Voter::is_alive);
     if alive.len() >= quorum(all.len()) {
         return Err(format!(
             "a majority of {name} could still live ({}), so nothing was changed. Bring it back, and no write is lost: `kubectl quorate status {name}` says what it lacks. {DEAD_NODES}",
             alive.join(", ")
         ));
     }
-    let fits = |member: &&Member| match chosen {
-        Some(chosen) => member.status.name == chosen && !matches!(member.volume, Volume::Useless(_)),
+    let fits = |member: &&Voter| match chosen {
+        Some(chosen) => member.status.name == chosen && !matches!(member.volume, VolumeEvidence::Useless(_)),
         None => member.can_be_source(),
     };
     let source = all.iter().filter(fits).max_by_key(|member| (member.position(), member.is_whole()));
@@ -163,14 +169,14 @@ pub(super) fn plan<'a>(name: &str, all: &'a [Member], chosen: Option<&str>) -> R
             "no usable data of {name} were found. Go on from a backup with `kubectl quorate restore {name}`, or try a volume that was not read with --survivor"
         ),
     })?;
-    Ok(Plan { source, lost: names(all, |member| !member.is_alive()), all })
+    Ok(RecoveryPlan { source, lost: names(all, |member| !member.is_alive()), all })
 }
 
-fn names(all: &[Member], wanted: impl Fn(&Member) -> bool) -> Vec<&str> {
+fn names(all: &[Voter], wanted: impl Fn(&Voter) -> bool) -> Vec<&str> {
     all.iter().filter(|member| wanted(member)).map(|member| member.status.name.as_str()).collect()
 }
 
-impl Plan<'_> {
+impl RecoveryPlan<'_> {
     /// The plan for the user. `backup` is the last proven one.
     pub(super) fn words(&self, name: &str, backup: Option<&BackupMade>) -> String {
         let MemberStatus { name: source, unhealthy_since, .. } = &self.source.status;
@@ -206,7 +212,8 @@ impl Plan<'_> {
                 if is_newer { "is NEWER than the source's last healthy moment" } else { "is the last one" };
             words += &format!("Backup    {file} of {time} {age}: see `kubectl quorate restore {name}`\n");
         }
-        let unsure = names(self.all, |one| matches!(one.volume, Volume::Unread(_)) && one.pod.node.is_some());
+        let unsure =
+            names(self.all, |one| matches!(one.volume, VolumeEvidence::Unread(_)) && one.pod.node.is_some());
         if !unsure.is_empty() {
             words +=
                 &format!("Nodes     all Pods must end first, also {}. {DEAD_NODES}\n", unsure.join(", "));
@@ -217,8 +224,9 @@ impl Plan<'_> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_plan::observed::member_pod::GuardReport;
+
     use super::*;
-    use crate::operator::cluster::member_pod::GuardReport;
 
     fn data(term: i64, index: i64) -> Data {
         Data {
@@ -231,16 +239,16 @@ mod tests {
         }
     }
 
-    fn sound(term: i64, index: i64) -> Volume {
-        Volume::of(data(term, index), Some("a1"))
+    fn sound(term: i64, index: i64) -> VolumeEvidence {
+        VolumeEvidence::of(data(term, index), Some("a1"))
     }
 
-    fn wiped() -> Volume {
-        Volume::of(Data { database: false, ..data(0, 0) }, Some("a1"))
+    fn wiped() -> VolumeEvidence {
+        VolumeEvidence::of(Data { database: false, ..data(0, 0) }, Some("a1"))
     }
 
-    fn members(volumes: Vec<Volume>) -> Vec<Member> {
-        let member = |(number, volume): (usize, Volume)| Member {
+    fn members(volumes: Vec<VolumeEvidence>) -> Vec<Voter> {
+        let member = |(number, volume): (usize, VolumeEvidence)| Voter {
             status: MemberStatus { name: format!("main-{number}"), ..MemberStatus::default() },
             pod: MemberPod::default(),
             volume,
@@ -250,7 +258,7 @@ mod tests {
 
     #[test]
     fn the_highest_term_is_the_source_and_not_the_longest_log_or_another_clusters() {
-        let foreign = Volume::of(data(9, 900), Some("b2"));
+        let foreign = VolumeEvidence::of(data(9, 900), Some("b2"));
         let all = members(vec![sound(3, 50), sound(2, 90), foreign, wiped(), wiped()]);
         let best = plan("main", &all, None).unwrap();
         assert_eq!(best.source.status.name, "main-0");
@@ -264,7 +272,7 @@ mod tests {
 
     #[test]
     fn a_member_on_a_silent_node_is_alive_until_its_pod_is_gone() {
-        let mut all = members(vec![sound(2, 9), Volume::Unread("late".to_owned()), wiped()]);
+        let mut all = members(vec![sound(2, 9), VolumeEvidence::Unread("late".to_owned()), wiped()]);
         all[1].pod.running = true;
         let refusal = plan("main", &all, Some("main-0")).unwrap_err();
         assert!(refusal.contains("could still live (main-0, main-1)"), "{refusal}");
@@ -283,7 +291,8 @@ mod tests {
 
     #[test]
     fn a_single_member_with_a_damaged_log_is_lost_and_the_source() {
-        let all = members(vec![Volume::Read(Data { damage: Some("damaged".to_owned()), ..data(2, 9) })]);
+        let all =
+            members(vec![VolumeEvidence::Read(Data { damage: Some("damaged".to_owned()), ..data(2, 9) })]);
         let words = plan("main", &all, None).unwrap().words("main", None);
         assert!(words.contains("Lost      main-0") && words.contains("has lost from its log"), "{words}");
         assert!(plan("main", &members(vec![wiped()]), None).unwrap_err().contains("quorate restore main"));

@@ -2,18 +2,15 @@
 
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 use kube::{Resource as _, ResourceExt as _};
+use quorate_api::EtcdBackupSchedule;
+use quorate_api::condition::{STALLED, is_true};
 
-use crate::api::EtcdBackupSchedule;
-use crate::api::condition::{STALLED, is_true};
-use crate::cli::connect::Host;
-use crate::cli::look::{Ink, Look, grouped};
-use crate::cli::problem::{Problem, Request};
+use crate::connect::Host;
+use crate::problem::{Problem, Request};
+use crate::style::{Ink, Style, grouped};
 
 /// The schedules of a cluster.
-pub(in crate::cli) async fn schedules(
-    host: &Host,
-    cluster: &str,
-) -> Result<Vec<EtcdBackupSchedule>, Problem> {
+pub(crate) async fn schedules(host: &Host, cluster: &str) -> Result<Vec<EtcdBackupSchedule>, Problem> {
     let resource = ApiResource::erase::<EtcdBackupSchedule>(&());
     let api: Api<DynamicObject> = Api::namespaced_with(host.client.clone(), &host.namespace, &resource);
     let plural = EtcdBackupSchedule::plural(&());
@@ -24,19 +21,20 @@ pub(in crate::cli) async fn schedules(
 }
 
 /// What they say; `None` if there are none, or if this user may not read them.
-pub(super) async fn line(host: &Host, cluster: &str, look: &Look) -> Option<String> {
-    let told: Vec<String> = schedules(host, cluster).await.ok()?.iter().map(|one| about(one, look)).collect();
+pub(super) async fn line(host: &Host, cluster: &str, style: &Style) -> Option<String> {
+    let told: Vec<String> =
+        schedules(host, cluster).await.ok()?.iter().map(|one| about(one, style)).collect();
     (!told.is_empty()).then(|| told.join("; "))
 }
 
-fn about(schedule: &EtcdBackupSchedule, look: &Look) -> String {
+fn about(schedule: &EtcdBackupSchedule, style: &Style) -> String {
     let status = schedule.status.clone().unwrap_or_default();
     let last = status.last.as_ref().map(|last| {
-        let age = last.time.parse().map(|time| look.since(time)).unwrap_or_default();
+        let age = last.time.parse().map(|time| style.since(time)).unwrap_or_default();
         format!("{age} ago, revision {}, {}", grouped(last.revision), last.size)
     });
     let last = last.unwrap_or_else(|| "none yet".to_owned());
     let reason = status.reason.filter(|_| is_true(&status.conditions, STALLED));
-    let trouble = reason.map(|reason| format!(" - {}", look.paint(&reason, Ink::Warning)));
+    let trouble = reason.map(|reason| format!(" - {}", style.paint(&reason, Ink::Warning)));
     format!("{last} ({}){}", schedule.name_any(), trouble.unwrap_or_default())
 }

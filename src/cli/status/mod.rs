@@ -1,8 +1,8 @@
 //! `status`: shows the state of clusters, once or at every change.
 
 pub(super) mod backups;
-mod picture;
-mod verdict;
+mod render;
+mod summary;
 mod watch;
 
 use anyhow::Context as _;
@@ -10,21 +10,21 @@ use jiff::Timestamp;
 use kube::api::{Api, DynamicObject, ListParams};
 use kube::core::ApiResource;
 use kube::{Resource as _, ResourceExt as _};
+use quorate_api::EtcdCluster;
 use serde_json::{Value, json};
 
-use super::connect::{self, Host};
-use super::look::Look;
-use super::problem::{Problem, Request};
-use super::terminal::Color;
-use super::{Exit, terminal};
-use crate::api::EtcdCluster;
+use crate::connect::Host;
+use crate::problem::{Problem, Request};
+use crate::style::Style;
+use crate::terminal::Color;
+use crate::{Exit, connect, terminal};
 
 /// Plural name and group, in the terms of RBAC.
-pub(super) const RESOURCE: &str = "etcdclusters.quorate.dev";
+pub(crate) const RESOURCE: &str = "etcdclusters.quorate.dev";
 
 /// Arguments of `status`.
 #[derive(clap::Args, Debug)]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     /// Name of an EtcdCluster; default: all in the namespace.
     #[arg(value_name = "NAME")]
     name: Option<String>,
@@ -68,7 +68,7 @@ const PAGES: usize = 200;
 const SUGGESTIONS: usize = 10;
 
 /// Shows the clusters, and returns the exit code of the worst one.
-pub(super) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
     if arguments.watch {
         return watch::execute(&host, &arguments).await;
@@ -96,8 +96,8 @@ impl Arguments {
         (!self.all_namespaces).then_some(host.namespace.as_str())
     }
 
-    fn look(&self) -> Look {
-        Look {
+    fn style(&self) -> Style {
+        Style {
             color: self.color.wanted(),
             ascii: self.ascii,
             width: terminal::width(),
@@ -109,20 +109,20 @@ impl Arguments {
         if self.output != Output::Table {
             return None;
         }
-        backups::line(host, name, &self.look()).await
+        backups::line(host, name, &self.style()).await
     }
 
     /// Shows one cluster.
     fn show(&self, object: &DynamicObject, backups: Option<&str>) -> anyhow::Result<Exit> {
         let cluster = understand(object)?;
         let text = match self.output {
-            Output::Table => picture::picture(&cluster, backups, &self.look()),
+            Output::Table => render::picture(&cluster, backups, &self.style()),
             Output::Json => json_text(&plain(object)?)?,
             Output::Yaml => yaml_text(&plain(object)?)?,
             Output::Name => name_text(object),
         };
         terminal::print(&text)?;
-        Ok(verdict::judge(&cluster).exit())
+        Ok(summary::judge(&cluster).exit())
     }
 
     /// Shows the result of a list: the details of a single cluster, else one row per cluster.
@@ -140,25 +140,25 @@ impl Arguments {
 
     fn table(&self, clusters: &[EtcdCluster], backups: Option<&str>) -> String {
         match clusters {
-            [only] if !self.all_namespaces => picture::picture(only, backups, &self.look()),
-            clusters => picture::overview(clusters, self.all_namespaces, &self.look()),
+            [only] if !self.all_namespaces => render::picture(only, backups, &self.style()),
+            clusters => render::overview(clusters, self.all_namespaces, &self.style()),
         }
     }
 }
 
 /// The state of a cluster as a word, a phrase and an exit code.
-pub(super) fn verdict(cluster: &EtcdCluster) -> (&'static str, String, Exit) {
-    let verdict = verdict::judge(cluster);
+pub(crate) fn verdict(cluster: &EtcdCluster) -> (&'static str, String, Exit) {
+    let verdict = summary::judge(cluster);
     (verdict.state.word(), verdict.phrase.clone(), verdict.exit())
 }
 
 /// The exit code for several clusters.
 fn worst(clusters: &[EtcdCluster]) -> Exit {
-    worst_of(clusters.iter().map(|cluster| verdict::judge(cluster).exit()))
+    worst_of(clusters.iter().map(|cluster| summary::judge(cluster).exit()))
 }
 
 /// The worst exit code.
-pub(super) fn worst_of(exits: impl IntoIterator<Item = Exit>) -> Exit {
+pub(crate) fn worst_of(exits: impl IntoIterator<Item = Exit>) -> Exit {
     exits.into_iter().fold(Exit::Done, |worst, exit| match (worst, exit) {
         (Exit::Unavailable, _) | (_, Exit::Unavailable) => Exit::Unavailable,
         (Exit::Degraded, _) | (_, Exit::Degraded) => Exit::Degraded,
@@ -176,7 +176,7 @@ fn api(host: &Host, namespace: Option<&str>) -> Api<DynamicObject> {
 }
 
 /// Reads one cluster of the chosen namespace.
-pub(super) async fn get(host: &Host, name: &str) -> anyhow::Result<DynamicObject> {
+pub(crate) async fn get(host: &Host, name: &str) -> anyhow::Result<DynamicObject> {
     let request =
         Request { verb: "get", resource: RESOURCE, name: Some(name), namespace: Some(&host.namespace) };
     match host.call(request, api(host, Some(&host.namespace)).get_opt(name)).await? {
@@ -186,7 +186,7 @@ pub(super) async fn get(host: &Host, name: &str) -> anyhow::Result<DynamicObject
 }
 
 /// Reads all clusters of a namespace, or of all namespaces.
-pub(super) async fn list(host: &Host, namespace: Option<&str>) -> Result<Vec<DynamicObject>, Problem> {
+pub(crate) async fn list(host: &Host, namespace: Option<&str>) -> Result<Vec<DynamicObject>, Problem> {
     let api = api(host, namespace);
     let request = Request { verb: "list", resource: RESOURCE, name: None, namespace };
     let mut parameters = ListParams::default().limit(PAGE);
@@ -203,7 +203,7 @@ pub(super) async fn list(host: &Host, namespace: Option<&str>) -> Result<Vec<Dyn
 }
 
 /// Turns an object into an `EtcdCluster`.
-pub(super) fn understand(object: &DynamicObject) -> anyhow::Result<EtcdCluster> {
+pub(crate) fn understand(object: &DynamicObject) -> anyhow::Result<EtcdCluster> {
     let value = serde_json::to_value(object).context("could not read an answer of the Kubernetes API")?;
     serde_json::from_value(value).with_context(|| {
         format!(
@@ -276,5 +276,5 @@ fn yaml_text(value: &Value) -> anyhow::Result<String> {
 }
 
 fn name_text(object: &DynamicObject) -> String {
-    format!("etcdcluster.{}/{}\n", crate::api::GROUP, object.name_any())
+    format!("etcdcluster.{}/{}\n", quorate_api::GROUP, object.name_any())
 }

@@ -9,15 +9,15 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
+use quorate_api::EtcdCluster;
 
 use super::{
-    Arguments, Output, RESOURCE, api, json_text, missing, name_text, picture, plain, understand, worst,
+    Arguments, Output, RESOURCE, api, json_text, missing, name_text, plain, render, understand, worst,
     yaml_text,
 };
-use crate::api::EtcdCluster;
-use crate::cli::connect::Host;
-use crate::cli::problem::{Problem, Request, classify};
-use crate::cli::{Exit, terminal};
+use crate::connect::Host;
+use crate::problem::{Problem, Request, classify};
+use crate::{Exit, terminal};
 
 /// Clears the screen and goes to its upper left corner.
 const CLEAR: &str = "\x1b[2J\x1b[H";
@@ -159,7 +159,7 @@ impl Scene {
             let text = match (self.objects.get(key), arguments.output) {
                 (None, Output::Table) => format!("{}/{} was deleted", key.0, key.1),
                 (None, _) => continue,
-                (Some(object), Output::Table) => picture::line(&understand(object)?),
+                (Some(object), Output::Table) => render::line(&understand(object)?),
                 (Some(object), Output::Json) => json_text(&plain(object)?)?,
                 (Some(object), Output::Yaml) => format!("---\n{}", yaml_text(&plain(object)?)?),
                 (Some(object), Output::Name) => name_text(object),

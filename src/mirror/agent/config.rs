@@ -32,7 +32,7 @@ pub struct AgentConfig {
     /// Name of the site that clients write to.
     pub active: String,
     /// The last term in which etcd's records and `active` named the same site, as far as the file's writer knows. Only
-    /// a change of `active` after that term requests a switch: see [`heed`](super::heed).
+    /// a change of `active` after that term requests a switch: see [`heed`](super::next_action).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agreed_term: Option<u64>,
     /// Prefixes that correspond to each other, by site name. Empty: the whole keyspace.
@@ -64,7 +64,7 @@ pub struct AgentConfig {
     pub verify: Option<Verify>,
     /// Limits of the write rate.
     #[serde(default)]
-    pub limits: Limits,
+    pub limits: RateLimits,
     /// How writers are kept out of the old site during a switch; absent: switches are refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence: Option<Fence>,
@@ -87,13 +87,13 @@ pub struct Site {
     pub endpoints: Vec<String>,
     /// Credentials for these endpoints.
     #[serde(default)]
-    pub credentials: Credentials,
+    pub credentials: CredentialFiles,
 }
 
 /// Names of credential files. An agent reads the files again when they change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub struct Credentials {
+pub struct CredentialFiles {
     /// CA certificates of the servers, in PEM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority_file: Option<String>,
@@ -154,7 +154,7 @@ pub struct Verify {
 /// Limits of the write rate; without them the mirror writes as fast as both sides can.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub struct Limits {
+pub struct RateLimits {
     /// Keys per second written to the target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys_per_second: Option<u64>,
@@ -179,7 +179,7 @@ pub enum Fence {
         /// Names of etcd roles.
         roles: Vec<String>,
         /// Credentials of etcd's user root, by site name.
-        root: BTreeMap<String, Credentials>,
+        root: BTreeMap<String, CredentialFiles>,
     },
 }
 
@@ -213,7 +213,7 @@ impl Fence {
     }
 }
 
-impl Credentials {
+impl CredentialFiles {
     /// Root's credentials for a site. A missing CA is taken from the mirror's own credentials, and so is the
     /// certificate if root has a password.
     #[must_use]
@@ -277,11 +277,11 @@ mod tests {
 
     fn site(name: &str) -> Site {
         let file = |file: &str| Some(format!("/etc/quorate/sites/{name}/tls/{file}"));
-        let credentials = Credentials {
+        let credentials = CredentialFiles {
             authority_file: file("ca.crt"),
             certificate_file: file("tls.crt"),
             key_file: file("tls.key"),
-            ..Credentials::default()
+            ..CredentialFiles::default()
         };
         Site { name: name.to_owned(), endpoints: vec![format!("https://{name}.example:2379")], credentials }
     }
@@ -297,7 +297,7 @@ mod tests {
     fn the_file_can_be_read_by_a_person() {
         let fence = Fence::Roles {
             roles: vec!["writers".to_owned()],
-            root: BTreeMap::from([("south".to_owned(), Credentials::default())]),
+            root: BTreeMap::from([("south".to_owned(), CredentialFiles::default())]),
         };
         let mapping =
             BTreeMap::from([("south".to_owned(), "/a/".to_owned()), ("north".to_owned(), "/b/".to_owned())]);

@@ -4,13 +4,10 @@
 //! with the new file, and the engine continues from the checkpoint in the target. An invalid file does not end the
 //! agent: `/status` reports the problem, so that the file's author sees it.
 
-mod change;
 pub mod config;
-pub mod heed;
-pub mod lost;
-pub mod order;
+pub mod engine_settings;
+pub mod next_action;
+pub mod report;
 pub mod run;
 pub mod status;
-pub mod survey;
-pub mod switch;
-pub mod tell;
+mod transitions;

@@ -6,21 +6,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use etcd_client::{Txn, TxnOp, TxnOpResponse};
+use futures::future::LocalBoxFuture;
 use jiff::Timestamp;
 
 use super::config::{AgentConfig, Fence, Requests, RunState};
-use super::heed::{Heeded, Record, agreed_term, heeded, unknown};
-use super::order;
+use super::next_action::{NextAction, SiteKeys, agreed_term, heeded, unknown};
+use super::report::AgentFacts;
 use super::status::{AgentPhase, AgentStatus, Problem, ProblemReason, SwitchResult, Verification};
-use super::switch::{Attempt, expire};
-use super::tell::{self, Known};
-use crate::mirror::checkpoint::{FIRST_TERM, Site, SiteRole};
-use crate::mirror::config::{Config, MirrorId};
-use crate::mirror::connect::{Access, reach};
-use crate::mirror::run::{Board, Ended, Order, Report, run};
-use crate::mirror::saved;
-use crate::mirror::stop::Stop;
-use crate::mirror::verify::{Verdict, verify};
+use super::{engine_settings, report};
+use crate::client::connect::{Access, reach};
+use crate::client::credential_files;
+use crate::config::{Config, MirrorId};
+use crate::run::{Board, Ended, Report, RunRequest, run};
+use crate::stop::Stop;
+use crate::store::checkpoint::{FIRST_TERM, SiteRecord, SiteRole};
+use crate::switchover::steps::{Attempt, expire};
+use crate::verify::{VerifyResult, verify};
 
 /// How often the file is read.
 const READ_AGAIN: Duration = Duration::from_secs(1);
@@ -48,7 +49,7 @@ pub struct InvalidFile {
 pub fn read(file: &Path) -> Result<AgentConfig, InvalidFile> {
     let invalid = |problem: String| InvalidFile { file: file.to_owned(), problem };
     let bytes = std::fs::read(file).map_err(|error| invalid(error.to_string()))?;
-    let text = saved::text(&bytes).map_err(|error| invalid(error.to_string()))?;
+    let text = credential_files::text(&bytes).map_err(|error| invalid(error.to_string()))?;
     let config: AgentConfig = serde_saphyr::from_str(&text).map_err(|error| invalid(error.to_string()))?;
     Ok(if config.fingerprint.is_empty() { config.fingerprinted() } else { config })
 }
@@ -64,7 +65,7 @@ pub struct Agent {
 pub(super) struct State {
     config: AgentConfig,
     /// What the agent knows in addition to the engine's report.
-    pub(super) known: Known,
+    pub(super) known: AgentFacts,
     /// Whether the records of a site were missing or unreadable when they were last read.
     unread: bool,
     /// The last term in which this agent saw the file and the records name the same site.
@@ -78,8 +79,11 @@ pub(super) struct State {
 impl Agent {
     /// An agent that has not started yet.
     pub fn new(config: AgentConfig, board: Board) -> Self {
-        let known =
-            Known { started_at: Some(Timestamp::now()), done: config.done.clone(), ..Known::default() };
+        let known = AgentFacts {
+            started_at: Some(Timestamp::now()),
+            done: config.done.clone(),
+            ..AgentFacts::default()
+        };
         let state = State { config, known, unread: false, agreed: None, attempt: None, open_switch: None };
         Self { board, state: Arc::new(Mutex::new(state)) }
     }
@@ -96,7 +100,7 @@ impl Agent {
             let State { config, known, .. } = &mut *state;
             known.done.resync.clone_from(&config.requests.resync);
         }
-        tell::status(&state.config, &report, &state.known, Instant::now())
+        report::status(&state.config, &report, &state.known, Instant::now())
     }
 
     /// What monitoring is told: the engine's report, what keeps this agent from running an engine, and writers that are
@@ -123,9 +127,20 @@ impl Agent {
         }
     }
 
-    /// Mirrors as the file says, until `told` resolves or another agent takes over.
-    pub async fn run(&self, file: &Path, told: impl Future<Output = ()>) -> Ended {
-        let mut told = std::pin::pin!(told);
+    /// Mirrors as the file says, until `shutdown` resolves or another agent takes over.
+    pub async fn run(&self, file: &Path, shutdown: impl Future<Output = ()>) -> Ended {
+        tokio::select! {
+            ended = self.boxed(file) => ended,
+            () = shutdown => Ended::Told,
+        }
+    }
+
+    /// Boxed, because an `async fn` is compiled again in each crate that polls it.
+    fn boxed<'a>(&'a self, file: &'a Path) -> LocalBoxFuture<'a, Ended> {
+        Box::pin(self.follow_file(file))
+    }
+
+    async fn follow_file(&self, file: &Path) -> Ended {
         loop {
             let config = {
                 let mut state = self.state();
@@ -148,7 +163,6 @@ impl Agent {
                     self.take(next);
                 }
                 () = self.mismatched(&config) => self.forget_report(),
-                () = &mut told => return Ended::Told,
             }
         }
     }
@@ -235,16 +249,19 @@ impl Agent {
     }
 
     /// Reads etcd's records, which decide the direction: a change of the file alone never swaps source and target.
-    async fn heed_records(&self, config: &AgentConfig) -> Heeded {
+    async fn heed_records(&self, config: &AgentConfig) -> NextAction {
         let records = records(config, self.attempt().as_ref()).await;
         let heeded = heeded(config, &records, self.agreed(config, &records));
         let mut state = self.state();
         state.unread = records.iter().any(Option::is_none);
         let unread = state.unread;
-        if let Heeded::Switch { old, to } | Heeded::TakeBack { old, to } | Heeded::Reverse { old, to, .. } =
-            &heeded
+        if let NextAction::Switch { old, to }
+        | NextAction::TakeBack { old, to }
+        | NextAction::Reverse { old, to, .. } = &heeded
         {
-            if matches!(old.fence, Some(Fence::Roles { .. })) && order::writers(old, &old.active).is_ok() {
+            if matches!(old.fence, Some(Fence::Roles { .. }))
+                && engine_settings::writers(old, &old.active).is_ok()
+            {
                 state.open_switch = Some((old.clone(), to.clone()));
             }
         } else if !unread {
@@ -254,35 +271,37 @@ impl Agent {
         // A problem that is being retried stays in the status until it is solved, or until there is something else to
         // do.
         match &heeded {
-            Heeded::Return { .. } => {}
-            Heeded::Reverse { .. } => known.plan = None,
-            Heeded::Follow(_)
-            | Heeded::NoFence(_)
-            | Heeded::NotAsked(_)
-            | Heeded::TakeBack { .. }
-            | Heeded::Switch { .. } => {
+            NextAction::Return { .. } => {}
+            NextAction::Reverse { .. } => known.plan = None,
+            NextAction::Follow(_)
+            | NextAction::NoFence(_)
+            | NextAction::NotAsked(_)
+            | NextAction::TakeBack { .. }
+            | NextAction::Switch { .. } => {
                 (known.problem, known.plan) = (unknown(config, &records, known.switch.as_ref()), None);
             }
         }
         match &heeded {
-            Heeded::Follow(config) => {
+            NextAction::Follow(config) => {
                 (known.recorded, known.notice) = (None, None);
                 if !unread {
                     settle(known, &config.active);
                 }
             }
-            Heeded::NoFence(old) | Heeded::NotAsked(old) => {
+            NextAction::NoFence(old) | NextAction::NotAsked(old) => {
                 known.recorded = Some(old.active.clone());
-                let asked = matches!(heeded, Heeded::NoFence(_));
+                let asked = matches!(heeded, NextAction::NoFence(_));
                 known.notice = Some(if asked { no_fence(config, old) } else { not_asked(config, old) });
                 if !unread {
                     settle(known, &old.active);
                 }
             }
-            Heeded::TakeBack { old, .. } | Heeded::Switch { old, .. } => {
+            NextAction::TakeBack { old, .. } | NextAction::Switch { old, .. } => {
                 known.recorded = Some(old.active.clone());
             }
-            Heeded::Reverse { to, .. } | Heeded::Return { to, .. } => known.recorded = Some(to.clone()),
+            NextAction::Reverse { to, .. } | NextAction::Return { to, .. } => {
+                known.recorded = Some(to.clone());
+            }
         }
         heeded
     }
@@ -292,7 +311,7 @@ impl Agent {
     }
 
     /// The last term in which the file and the records named the same site, from these records or from memory.
-    fn agreed(&self, config: &AgentConfig, records: &[Option<Record>; 2]) -> Option<u64> {
+    fn agreed(&self, config: &AgentConfig, records: &[Option<SiteKeys>; 2]) -> Option<u64> {
         let mut state = self.state();
         state.agreed = agreed_term(config, records).or(state.agreed);
         state.agreed.or(config.agreed_term)
@@ -308,7 +327,7 @@ impl Agent {
             if stopped || self.state().unread {
                 let records = records(config, self.attempt().as_ref()).await;
                 if heeded(config, &records, self.agreed(config, &records))
-                    != Heeded::Follow(Box::new(config.clone()))
+                    != NextAction::Follow(Box::new(config.clone()))
                 {
                     return;
                 }
@@ -321,7 +340,7 @@ impl Agent {
 
     /// Runs with one version of the file. Does not return while copying is impossible or paused.
     async fn follow(&self, config: &AgentConfig) -> Turned {
-        if let Err(problem) = order::order(config, false) {
+        if let Err(problem) = engine_settings::order(config, false) {
             tracing::error!(reason = %problem.reason, "{}", problem.message);
             self.state().known.problem = Some(problem);
             match self.rest().await {}
@@ -331,24 +350,24 @@ impl Agent {
             match self.rest().await {}
         }
         if config.fence.is_none()
-            || config.sites.iter().any(|site| order::writers(config, &site.name).is_err())
+            || config.sites.iter().any(|site| engine_settings::writers(config, &site.name).is_err())
         {
             // Only the former file has root's credentials. If this fails, the records say so.
             self.leave_switch().await;
         }
-        for endpoint in order::unencrypted(config) {
+        for endpoint in engine_settings::unencrypted(config) {
             tracing::warn!(
                 "{endpoint} is not encrypted, so the certificates of its site are not used; write https://"
             );
         }
         match self.heed_records(config).await {
-            Heeded::Follow(config) | Heeded::NoFence(config) | Heeded::NotAsked(config) => {
+            NextAction::Follow(config) | NextAction::NoFence(config) | NextAction::NotAsked(config) => {
                 self.copy(&config).await
             }
-            Heeded::TakeBack { old, to } => self.take_back(&old, &to).await,
-            Heeded::Switch { old, to } => self.switch(&old, &to).await,
-            Heeded::Return { old, to, term } => self.bring_back(&old, &to, term).await,
-            Heeded::Reverse { old, to, term } => self.end_switch(&old, &to, term).await,
+            NextAction::TakeBack { old, to } => self.take_back(&old, &to).await,
+            NextAction::Switch { old, to } => self.switch(&old, &to).await,
+            NextAction::Return { old, to, term } => self.bring_back(&old, &to, term).await,
+            NextAction::Reverse { old, to, term } => self.end_switch(&old, &to, term).await,
         }
     }
 
@@ -359,7 +378,7 @@ impl Agent {
             of(&config.requests).is_some() && of(&done) != of(&config.requests)
         };
         // It was checked before.
-        let Ok(order) = order::order(config, is_new(|requests| &requests.resync)) else {
+        let Ok(order) = engine_settings::order(config, is_new(|requests| &requests.resync)) else {
             return std::future::pending().await;
         };
         let every = config.verify.map(|verify| Duration::from_secs(verify.every_seconds));
@@ -374,7 +393,7 @@ impl Agent {
         }
     }
 
-    pub(super) fn note(&self, verdict: &Verdict) {
+    pub(super) fn note(&self, verdict: &VerifyResult) {
         let counts = verdict.counts;
         tracing::info!(?counts, revision = verdict.revision, "both sides were compared");
         let mut state = self.state();
@@ -390,7 +409,7 @@ impl Agent {
         });
     }
 
-    pub(super) async fn mirror(&self, order: Order) -> Ended {
+    pub(super) async fn mirror(&self, order: RunRequest) -> Ended {
         match run(order, self.board.clone(), std::future::pending()).await {
             Ok(ended) => ended,
             // It was checked when the order was made.
@@ -433,7 +452,7 @@ impl Agent {
 /// first, but it may have failed in that, or its agent has ended. No other keys there have leases of this mirror.
 async fn let_expire(source: &Access, id: &MirrorId, keys: &Config) -> Infallible {
     loop {
-        if let Some(Record { site, .. }) = record(source, id, None).await {
+        if let Some(SiteKeys { site, .. }) = record(source, id, None).await {
             // A follower's keys have such leases as long as it follows.
             let has_followed = site.role == SiteRole::Active && site.term > FIRST_TERM;
             let expired = if has_followed { expire(source, id, keys).await } else { Ok(()) };
@@ -477,7 +496,7 @@ fn not_asked(config: &AgentConfig, old: &AgentConfig) -> Problem {
 }
 
 /// Closes a switch in the status that is over: another agent may have finished it, or it was cancelled.
-pub(super) fn settle(known: &mut Known, active: &str) {
+pub(super) fn settle(known: &mut AgentFacts, active: &str) {
     known.switching = false;
     if let Some(switch) = known.switch.as_mut().filter(|switch| switch.result.is_none()) {
         let done = switch.to == active;
@@ -495,8 +514,8 @@ pub(super) enum Turned {
 }
 
 /// The mirror's own keys at both sites, in the order of the file; `None` if a site has none or cannot be read.
-async fn records(config: &AgentConfig, attempt: Option<&Attempt>) -> [Option<Record>; 2] {
-    let Ok(order) = order::order(config, false) else { return [None, None] };
+async fn records(config: &AgentConfig, attempt: Option<&Attempt>) -> [Option<SiteKeys>; 2] {
+    let Ok(order) = engine_settings::order(config, false) else { return [None, None] };
     let id = &order.settings.id;
     let (source, target) =
         tokio::join!(record(&order.source, id, attempt), record(&order.target, id, attempt));
@@ -505,7 +524,7 @@ async fn records(config: &AgentConfig, attempt: Option<&Attempt>) -> [Option<Rec
 }
 
 /// Reads the mirror's own keys at one site, within a deadline. `attempt` is this agent's last one to switch.
-pub(super) async fn record(access: &Access, id: &MirrorId, attempt: Option<&Attempt>) -> Option<Record> {
+pub(super) async fn record(access: &Access, id: &MirrorId, attempt: Option<&Attempt>) -> Option<SiteKeys> {
     let read = async {
         let client = reach(access).await.ok()?;
         let keys = ["site", "fence", "switch", "unsent"].map(|name| TxnOp::get(id.key(name), None));
@@ -518,7 +537,7 @@ pub(super) async fn record(access: &Access, id: &MirrorId, attempt: Option<&Atte
         let [site, fence, switch, unsent] = values.try_into().ok()?;
         let unsent = unsent.zip(attempt).is_some_and(|(word, attempt)| attempt.is(&word));
         let (fenced, begun) = (fence.is_some(), switch.is_some());
-        Some(Record { site: Site::parse(&site?).ok()?, fenced, begun, unsent })
+        Some(SiteKeys { site: SiteRecord::parse(&site?).ok()?, fenced, begun, unsent })
     };
     tokio::time::timeout(RECORDS_DEADLINE, read).await.ok().flatten()
 }

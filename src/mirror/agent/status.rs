@@ -51,7 +51,7 @@ pub struct AgentStatus {
     pub initial_sync_done: bool,
     /// The current scan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub scan: Option<Scan>,
+    pub scan: Option<ScanProgress>,
     /// Number of mirrored keys at the last scan or comparison.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,
@@ -261,7 +261,7 @@ pub struct SiteSeen {
 
 /// Progress of a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Scan {
+pub struct ScanProgress {
     /// Keys scanned.
     pub done: u64,
     /// Estimated total number of keys.

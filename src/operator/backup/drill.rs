@@ -8,22 +8,22 @@
 //! | the same | says so | it is deleted |
 
 use jiff::{SignedDuration, Timestamp};
+use quorate_api::EtcdCluster;
+use quorate_api::backup::{BackupStatus, BackupStore, Drill, StartFrom};
+use quorate_plan::desired::Desired;
+use quorate_plan::installation::Installation;
+use quorate_plan::manifests::backup_store::{gather, mark};
+use quorate_plan::manifests::common::is_controlled_by;
+use quorate_plan::manifests::restore;
+use quorate_plan::manifests::trial::{trial, with_resources_of_member};
+use quorate_plan::names;
+use quorate_plan::observed::member_pod::STARTING;
+use quorate_plan::rules::trial::failure;
 use serde_json::Value;
 
 use super::manifests::{marks, metadata};
 use super::observed::{DrillPod, Observed};
 use super::task::Task;
-use crate::api::EtcdCluster;
-use crate::api::backup::{BackupStatus, BackupStore, Drill, StartFrom};
-use crate::operator::cluster::desired::Desired;
-use crate::operator::cluster::manifests::restore;
-use crate::operator::cluster::manifests::trial::{trial, with_resources_of_member};
-use crate::operator::cluster::member_pod::STARTING;
-use crate::operator::cluster::plan::trial::failure;
-use crate::operator::installation::Installation;
-use crate::operator::manifest::is_controlled_by;
-use crate::operator::names;
-use crate::operator::snapshots::{gather, mark};
 
 /// A test that has failed is repeated after this time, since there may be a newer backup.
 const AGAIN: SignedDuration = SignedDuration::from_hours(1);
@@ -32,7 +32,7 @@ const KEPT: SignedDuration = SignedDuration::from_secs(10);
 
 /// What to do next.
 #[derive(Debug, PartialEq)]
-pub enum Step {
+pub enum DrillStep {
     /// The Pod is created: with few requests, or with a member's where Kubernetes refuses less.
     Begin([Value; 2]),
     /// The Pod is deleted.
@@ -80,13 +80,13 @@ pub fn next(
     before: &BackupStatus,
     installation: &Installation,
     now: Timestamp,
-) -> Option<Step> {
+) -> Option<DrillStep> {
     let rhythm = task.rhythm.as_ref()?;
     let days = rhythm.drill_every_days.filter(|_| !rhythm.paused);
     if let Some(DrillPod { pod, .. }) = own(task, observed) {
         let is_told = before.drill.is_some() && before.drill == result(task, observed, now);
         let is_over = is_told || days.is_none() || observed.cluster.is_none();
-        return (!pod.deleting && is_over).then(|| Step::End { uid: pod.uid.clone() });
+        return (!pod.deleting && is_over).then(|| DrillStep::End { uid: pod.uid.clone() });
     }
     let (days, last) = (days?, before.last.as_ref()?);
     let pause = |drill: &Drill| match drill.problem {
@@ -109,7 +109,7 @@ pub fn next(
         let fetch = containers.iter_mut().find(|container| container["name"] == restore::CONTAINER)?;
         fetch.get_mut("args")?.as_array_mut()?.push("--from-changes".into());
     }
-    Some(Step::Begin(pods))
+    Some(DrillStep::Begin(pods))
 }
 
 /// A file in a store, or the newest one.
@@ -117,7 +117,7 @@ pub(super) fn backup(store: BackupStore, file: Option<String>) -> StartFrom {
     StartFrom { store: Some(store), file, ..StartFrom::default() }
 }
 
-/// The Pod in which etcd serves a backup, in the sizes of [`Step::Begin`]. `None` if the cluster has no member or no valid spec.
+/// The Pod in which etcd serves a backup, in the sizes of [`DrillStep::Begin`]. `None` if the cluster has no member or no valid spec.
 pub(super) fn pods(
     task: &Task,
     name: &str,
@@ -143,12 +143,12 @@ pub(super) fn pods(
 
 #[cfg(test)]
 mod tests {
+    use quorate_api::EtcdBackupSchedule;
+    use quorate_plan::manifests::pod as member;
     use serde_json::json;
 
     use super::*;
-    use crate::api::EtcdBackupSchedule;
-    use crate::operator::backup::task::Asks as _;
-    use crate::operator::cluster::manifests::pod as member;
+    use crate::backup::task::Asks as _;
 
     fn at(minute: i64) -> Timestamp {
         Timestamp::from_second(1_790_000_000 + minute * 60).unwrap()
@@ -189,12 +189,12 @@ mod tests {
             next(&task(days), seen, before, &installation, at(minute))
         };
         let last =
-            Some(crate::api::backup::BackupMade { file: "main-7.db".to_owned(), ..Default::default() });
+            Some(quorate_api::backup::BackupMade { file: "main-7.db".to_owned(), ..Default::default() });
         let (nothing, none) = (drilled(&Value::Null, 0), BackupStatus::default());
         assert_eq!(step(Some(7), &nothing, &none, 0), None, "there is no backup yet");
         let before = BackupStatus { last, ..none };
         assert_eq!(step(None, &nothing, &before, 0), None);
-        let Some(Step::Begin([pod, _])) = step(Some(7), &nothing, &before, 0) else { panic!("no Pod") };
+        let Some(DrillStep::Begin([pod, _])) = step(Some(7), &nothing, &before, 0) else { panic!("no Pod") };
         assert!(pod.to_string().contains("/backups/main-7.db") && pod["metadata"]["name"] == "main-drill");
         assert!(pod.to_string().contains("--from-changes"));
 
@@ -204,7 +204,7 @@ mod tests {
         assert_eq!((shown.seconds, &shown.problem), (Some(60), &None));
         assert_eq!(step(Some(7), &seen, &before, 2), None, "the status does not say so yet");
         let after = BackupStatus { drill: Some(shown), ..before };
-        assert_eq!(step(Some(7), &seen, &after, 2), Some(Step::End { uid: "p".to_owned() }));
+        assert_eq!(step(Some(7), &seen, &after, 2), Some(DrillStep::End { uid: "p".to_owned() }));
         assert_eq!(step(Some(7), &nothing, &after, 7 * 24 * 60), None);
         assert!(step(Some(7), &nothing, &after, 7 * 24 * 60 + 1).is_some());
     }
@@ -215,13 +215,13 @@ mod tests {
         let cluster = drilled(&Value::Null, 0).cluster.unwrap();
         let (desired, from) =
             (Desired::of(&cluster, &installation).unwrap(), backup(task.store.clone(), None));
-        let job = super::super::manifests::job(&task, &cluster, &installation, "first");
+        let job = crate::backup::manifests::job(&task, &cluster, &installation, "first");
         let saves = job["spec"]["template"].clone();
         let label = saves["metadata"]["labels"][names::STORE].as_str().unwrap().to_owned();
         let [check, _] = pods(&task, "check", &cluster, &installation, &from).unwrap();
         let first = member::pod(
             &desired,
-            &member::Member { starts_from: Some(&from), ..member::Member::any("main-3") },
+            &member::PodIdentity { starts_from: Some(&from), ..member::PodIdentity::any("main-3") },
         );
         for pod in [saves, check, trial(&desired, "main-0", Some(&from)), first] {
             assert_eq!(pod["metadata"]["labels"][names::STORE], label, "{pod}");
@@ -238,7 +238,8 @@ mod tests {
         let proven = |days, seconds, problem: Option<&str>| {
             let drill = Drill { time: at(0).to_string(), seconds, problem: problem.map(str::to_owned) };
             let before = BackupStatus { drill: Some(drill), ..BackupStatus::default() };
-            let after = super::super::status::status(&before, &task(days), &Observed::default(), None, at(1));
+            let after =
+                crate::backup::status::status(&before, &task(days), &Observed::default(), None, at(1));
             after.conditions.into_iter().find(|one| one.type_ == "BackupProven")
         };
         let good = proven(Some(7), Some(12), None).unwrap();
@@ -256,7 +257,7 @@ mod tests {
         }]});
         let shown = result(&task(Some(7)), &drilled(&ended, 91), at(91)).unwrap();
         assert_eq!(shown.problem.as_deref(), Some("its checksum is wrong"));
-        let last = Some(crate::api::backup::BackupMade::default());
+        let last = Some(quorate_api::backup::BackupMade::default());
         let after = BackupStatus { drill: Some(shown), last, ..BackupStatus::default() };
         let step = |minute| {
             next(

@@ -1,15 +1,17 @@
 //! The Jobs that make backups.
 
+use quorate_api::EtcdCluster;
+use quorate_api::cluster::TlsMode;
+use quorate_etcd::flags::CLIENT_PORT;
+use quorate_plan::installation::Installation;
+use quorate_plan::manifests::backup_store::{StoreAccess, access, gather};
+use quorate_plan::manifests::common::{
+    NO_LINKERD, NO_MESH, is_controlled_by, labels, run_as, sealed, secrets,
+};
+use quorate_plan::names;
 use serde_json::{Value, json};
 
 use super::task::{Rhythm, Task};
-use crate::api::EtcdCluster;
-use crate::api::cluster::TlsMode;
-use crate::etcd::flags::CLIENT_PORT;
-use crate::operator::installation::Installation;
-use crate::operator::manifest::{NO_LINKERD, NO_MESH, is_controlled_by, labels, run_as, sealed, secrets};
-use crate::operator::names;
-use crate::operator::snapshots::{Access, access, gather};
 
 /// Name of the container.
 pub const CONTAINER: &str = "backup";
@@ -170,7 +172,7 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
         Some(secrets) if cluster.spec.tls.mode == TlsMode::Secrets => secrets.operator.clone(),
         Some(_) | None => names::operator_certificate(&task.cluster),
     };
-    let Access { arguments, mut volumes, mut mounts } = access(&task.store, None, true);
+    let StoreAccess { arguments, mut volumes, mut mounts } = access(&task.store, None, true);
     let verb = match work {
         Work::Backup => "save",
         Work::Changes => "follow",

@@ -1,11 +1,11 @@
 //! The metrics of an EtcdBackupSchedule. An EtcdBackup is made once, and has none.
 
 use jiff::Timestamp;
+use quorate_api::backup::BackupStatus;
+use quorate_api::condition::{STALLED, is_true};
+use quorate_api::{EtcdBackup, EtcdBackupSchedule};
 
-use crate::api::backup::BackupStatus;
-use crate::api::condition::{STALLED, is_true};
-use crate::api::{EtcdBackup, EtcdBackupSchedule};
-use crate::operator::metrics::{Amount, ObjectGauge, Sample, one, truth};
+use crate::metrics::{Amount, ObjectGauge, Sample, one, truth};
 
 /// State of a schedule when it was last observed.
 #[derive(Clone, Debug, Default, PartialEq)]

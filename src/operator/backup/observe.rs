@@ -5,16 +5,17 @@ use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{ApiResource, DynamicObject, ListParams};
+use quorate_api::EtcdCluster;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::names;
 use serde_json::Value;
 
 use super::drill;
 use super::manifests::{changes, first};
 use super::observed::{DrillPod, Observed, Run, keeps_changes, makes_backup, refused, stuck};
 use super::task::Task;
-use crate::api::EtcdCluster;
-use crate::operator::context::Context;
-use crate::operator::names;
-use crate::operator::read::{ObserveError, child, read};
+use crate::context::Context;
+use crate::read::{ObserveError, child, read};
 
 /// Reads everything once.
 pub async fn observe(context: &Context, task: &Task) -> Result<Observed, ObserveError> {
@@ -40,12 +41,12 @@ async fn cluster(context: &Context, task: &Task) -> Result<Option<EtcdCluster>, 
 async fn jobs(context: &Context, task: &Task) -> Result<(Option<Value>, Option<Value>), ObserveError> {
     let namespace = &task.namespace;
     if task.rhythm.is_none() {
-        let job = child::<Job>(context, namespace, "Job", task.name.clone()).await?;
+        let job = child::<Job>(context, namespace, ObjectKind::Job, task.name.clone()).await?;
         return Ok((job.map(|(.., job)| job), None));
     }
     let (job, first) = tokio::try_join!(
-        child::<CronJob>(context, namespace, "CronJob", task.name.clone()),
-        child::<Job>(context, namespace, "Job", first(task)),
+        child::<CronJob>(context, namespace, ObjectKind::CronJob, task.name.clone()),
+        child::<Job>(context, namespace, ObjectKind::Job, first(task)),
     )?;
     Ok((job.map(|(.., job)| job), first.map(|(.., first)| first)))
 }
@@ -55,7 +56,7 @@ async fn deployment(context: &Context, task: &Task) -> Result<Option<Value>, Obs
     if task.rhythm.is_none() {
         return Ok(None);
     }
-    let found = child::<Deployment>(context, &task.namespace, "Deployment", changes(task)).await?;
+    let found = child::<Deployment>(context, &task.namespace, ObjectKind::Deployment, changes(task)).await?;
     Ok(found.map(|(.., found)| found))
 }
 
@@ -64,7 +65,7 @@ async fn drilled(context: &Context, task: &Task) -> Result<Option<DrillPod>, Obs
     if task.rhythm.is_none() {
         return Ok(None);
     }
-    let found = child::<Pod>(context, &task.namespace, "Pod", drill::name(task)).await?;
+    let found = child::<Pod>(context, &task.namespace, ObjectKind::Pod, drill::name(task)).await?;
     Ok(found.and_then(|(.., found)| DrillPod::of(found, context.now())))
 }
 

@@ -3,14 +3,14 @@
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt;
+use quorate_api::EtcdCluster;
+use quorate_api::backup::BackupMade;
+use quorate_backup::manifest::Manifest;
+use quorate_plan::manifests::backup_store::words;
+use quorate_plan::observed::member_pod::MemberPod;
 use serde_json::Value;
 
 use super::manifests::{CHANGES, CONTAINER};
-use crate::api::EtcdCluster;
-use crate::api::backup::BackupMade;
-use crate::backup::manifest::Manifest;
-use crate::operator::cluster::member_pod::MemberPod;
-use crate::operator::snapshots::words;
 
 /// A Pod may wait so long before it is called a failure.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(15);

@@ -7,27 +7,29 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::controller::{Action, Controller};
 use kube::{Client, ResourceExt};
+use quorate_api::backup::BackupStatus;
+use quorate_api::condition::{READY, STALLED};
+use quorate_api::reason::Reason;
+use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster};
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::manifests::common::{is_as_sealed, is_controlled_by, judged, name_of};
+use quorate_plan::names;
 use serde_json::{Value, json};
 
-use super::drill::{self, Step};
+use super::drill::DrillStep;
 use super::manifests::{cron_job, deployment, first, job};
 use super::metrics::Measured;
 use super::observe::observe;
 use super::observed::{DrillPod, Observed};
-use super::status::{self, Finding};
+use super::status::Finding;
 use super::task::{Asks, Task};
 use super::watch::watch;
-use crate::api::backup::BackupStatus;
-use crate::api::condition::{READY, STALLED};
-use crate::api::reason::Reason;
-use crate::api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster};
-use crate::operator::context::Context;
-use crate::operator::failure::ReconcileError;
-use crate::operator::manifest::{is_as_sealed, is_controlled_by, judged, name_of};
-use crate::operator::names;
-use crate::operator::reconcile::{Kind, Pass, write_status};
-use crate::operator::scope::{Scope, Seen};
-use crate::operator::write::{ApplyError, Notes, api, end_trial, put, refusal};
+use super::{drill, status};
+use crate::context::Context;
+use crate::failure::ReconcileError;
+use crate::reconcile::{Kind, Pass, write_status};
+use crate::scope::{Scope, Seen};
+use crate::write::{ApplyError, Notes, api, end_trial, put, refusal};
 
 /// Time until the next look. Events of its Jobs and Pods cause one at once.
 const PAUSE: Duration = Duration::from_secs(30);
@@ -102,7 +104,7 @@ where
     let (mut changed, mut finding) = (false, None);
     let step = drill::next(&task, &observed, &before, &context.installation, context.now());
     let mut done = Vec::new();
-    if let Some(Step::End { uid }) = &step {
+    if let Some(DrillStep::End { uid }) = &step {
         done.push(match end_trial(context, &task.namespace, &drill::name(&task), uid).await {
             Err(error) if !error.is_overtaken() => Err(refused(error)),
             Ok(()) | Err(_) => Ok(true),
@@ -124,7 +126,7 @@ where
             for (kind, manifest, found) in wanted(context, &task, &observed, cluster, &before) {
                 done.push(apply(context, &task, kind, manifest, found).await);
             }
-            if let Some(Step::Begin(pods)) = step {
+            if let Some(DrillStep::Begin(pods)) = step {
                 done.push(begin_drill(context, &task, observed.drill.as_ref(), pods).await);
             }
         }
@@ -151,8 +153,10 @@ pub(super) async fn begin_drill(
     [little, larger]: [Value; 2],
 ) -> Result<bool, Refused> {
     let found = found.map(|drill| &drill.found);
-    match apply(context, task, "Pod", little, found).await {
-        Err(Refused::Told((Reason::ReconcileError, _))) => apply(context, task, "Pod", larger, found).await,
+    match apply(context, task, ObjectKind::Pod, little, found).await {
+        Err(Refused::Told((Reason::ReconcileError, _))) => {
+            apply(context, task, ObjectKind::Pod, larger, found).await
+        }
         done => done,
     }
 }
@@ -168,21 +172,26 @@ fn wanted<'a>(
     observed: &'a Observed,
     cluster: &EtcdCluster,
     before: &BackupStatus,
-) -> Vec<(&'static str, Value, Option<&'a Value>)> {
+) -> Vec<(ObjectKind, Value, Option<&'a Value>)> {
     let installation = &context.installation;
     let has_ended = before.last.is_some() || observed.last_end().is_some();
     let one = |name: &str, found: &'a Option<Value>| {
         // A Job cannot be changed, and one that has ended is not made again.
         let missing = found.as_ref().is_none_or(|found| !is_controlled_by(&task.uid, found));
-        (missing && !has_ended).then(|| ("Job", job(task, cluster, installation, name), found.as_ref()))
+        (missing && !has_ended)
+            .then(|| (ObjectKind::Job, job(task, cluster, installation, name), found.as_ref()))
     };
     let Some(rhythm) = &task.rhythm else { return one(&task.name, &observed.job).into_iter().collect() };
     let regular = cron_job(task, rhythm, cluster, installation);
     let begins = if rhythm.paused { None } else { one(&first(task), &observed.first) };
     let follows = rhythm.continuous || observed.changes.is_some();
-    let changes = follows
-        .then(|| ("Deployment", deployment(task, rhythm, cluster, installation), observed.changes.as_ref()));
-    std::iter::once(("CronJob", regular, observed.job.as_ref())).chain(begins).chain(changes).collect()
+    let changes = follows.then(|| {
+        (ObjectKind::Deployment, deployment(task, rhythm, cluster, installation), observed.changes.as_ref())
+    });
+    std::iter::once((ObjectKind::CronJob, regular, observed.job.as_ref()))
+        .chain(begins)
+        .chain(changes)
+        .collect()
 }
 
 pub(super) enum Refused {
@@ -196,7 +205,7 @@ pub(super) enum Refused {
 async fn apply(
     context: &Context,
     task: &Task,
-    kind: &'static str,
+    kind: ObjectKind,
     manifest: Value,
     found: Option<&Value>,
 ) -> Result<bool, Refused> {

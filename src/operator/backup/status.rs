@@ -1,15 +1,16 @@
 //! The status of a backup. Pure: the time is an argument.
 
 use jiff::Timestamp;
+use quorate_api::backup::{BackupMade, BackupStatus, BackupWindow, Drill};
+use quorate_api::condition;
+use quorate_api::condition::{BACKUP_PROVEN, PAUSED, READY, RECONCILING, STALLED, Statement, headline};
+use quorate_api::quantity::format_bytes;
+use quorate_api::reason::Reason;
+use quorate_backup::recovery_chain::Window;
 
 use super::drill;
 use super::observed::{End, Observed};
 use super::task::Task;
-use crate::api::backup::{BackupMade, BackupStatus, BackupWindow, Drill};
-use crate::api::condition::{self, BACKUP_PROVEN, PAUSED, READY, RECONCILING, STALLED, Statement, headline};
-use crate::api::quantity::format_bytes;
-use crate::api::reason::Reason;
-use crate::backup::ways::Window;
 
 /// What stands in the way of the Jobs: a reason and a sentence.
 pub type Finding = (Reason, String);

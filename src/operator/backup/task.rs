@@ -2,11 +2,11 @@
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube::{Resource, ResourceExt};
+use quorate_api::backup::{BackupStore, EtcdBackupSpec};
+use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdRestore};
+use quorate_plan::manifests::common;
+use quorate_plan::names;
 use serde_json::Value;
-
-use crate::api::backup::{BackupStore, EtcdBackupSpec};
-use crate::api::{EtcdBackup, EtcdBackupSchedule, EtcdRestore};
-use crate::operator::{manifest, names};
 
 /// The common part of both kinds.
 #[derive(Clone, Debug, PartialEq)]
@@ -101,7 +101,7 @@ where
     let (name, uid) = (object.name_any(), object.uid().unwrap_or_default());
     Task {
         namespace: object.namespace().unwrap_or_default(),
-        owner: manifest::owner::<K>(&name, &uid),
+        owner: common::owner::<K>(&name, &uid),
         name,
         uid,
         generation: object.meta().generation.unwrap_or_default(),

@@ -6,9 +6,9 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use kube::runtime::controller::Controller;
 
-use crate::operator::reconcile::Kind;
-use crate::operator::scope::{Scope, Seen};
-use crate::operator::watch::{children, objects};
+use crate::reconcile::Kind;
+use crate::scope::{Scope, Seen};
+use crate::watch::{children, objects};
 
 /// Watches the objects of a kind, and what belongs to them.
 pub(super) fn watch<K: Kind>(scope: &Scope, client: &Client) -> Controller<Seen<K>> {

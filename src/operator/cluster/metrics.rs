@@ -2,18 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::credentials::LeafState;
-use super::desired::Desired;
-use super::observed::{Look, Observed};
-use super::quota::in_force;
-use crate::api::cluster::EtcdClusterStatus;
-use crate::api::condition::{READY, is_true};
-use crate::api::reason::Reason;
-use crate::etcd::quorum;
-use crate::operator::metrics::{
-    Amount, ConditionLabels, ObjectGauge, Sample, conditions, labels, one, truth,
-};
-use crate::operator::names;
+use quorate_api::cluster::EtcdClusterStatus;
+use quorate_api::condition::{READY, is_true};
+use quorate_api::reason::Reason;
+use quorate_etcd::quorum;
+use quorate_plan::desired::Desired;
+use quorate_plan::desired::quota::in_force;
+use quorate_plan::names;
+use quorate_plan::observed::{Inputs, Observed};
+use quorate_plan::tls::credentials::LeafState;
+
+use crate::metrics::{Amount, ConditionLabels, ObjectGauge, Sample, conditions, labels, one, truth};
 
 /// State of a cluster when it was last observed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -77,7 +76,7 @@ impl ClusterSample {
             conditions: labels(&status.conditions),
             db_size_bytes: status.members.iter().filter_map(|member| member.db_size).max(),
             db_quota_bytes: seen
-                .and_then(|(desired, observed)| i64::try_from(in_force(Look { desired, observed })).ok()),
+                .and_then(|(desired, observed)| i64::try_from(in_force(Inputs { desired, observed })).ok()),
             certificate_ends: seen
                 .map(|(desired, observed)| certificate_ends(desired, observed))
                 .unwrap_or_default(),

@@ -1,58 +1,10 @@
 //! EtcdCluster: the operator is the only writer of its members.
 //!
-//! `observe` reads Kubernetes and etcd, `plan` decides, `apply` writes, and `status` reports.
-//!
-//! # Three records protect the data
-//!
-//! A new cluster gets three records. Each is written before the first action that depends on it:
-//!
-//! 1. `status.bootstrap` (numbers of the members, token, incarnation), before the first object is created. Until the
-//!    third record it alone determines the first members; an edit of `replicas` in between changes nothing.
-//! 2. Cluster ID and member ID on each volume, as soon as its member has reported them. From then on a Pod on that
-//!    volume must find its data (`QUORATE_EXPECT_STAMP`), and etcd is never told to create the cluster again
-//!    (`--initial-cluster-state=new`).
-//! 3. Cluster ID and all members in `status`, once *every* volume of the first start has the same cluster ID. Only then
-//!    do Pods get the label `quorate.dev/role=voter`, so clients are served only by a recorded cluster.
-//!
-//! **Invariants** (numbers as in `docs/architecture.md`):
-//! - I-3: a volume with a cluster ID is deleted only after its member has left etcd's member list.
-//! - I-4: a Pod on a recorded volume always demands the volume's stamp, its IDs and its high-water mark.
-//! - I-5: `initial-cluster-state=new` is given only while neither the status nor any volume of the cluster has a
-//!   cluster ID. A first start is repeated only before the third record, with a new token and with volumes of new
-//!   names.
-//! - A volume with another EtcdCluster's UID is never mounted, changed or deleted.
+//! [`observe`] reads Kubernetes and etcd, `quorate-plan` decides and makes the status, and [`apply`] writes.
 
 pub mod apply;
-pub mod brought;
-pub mod choice;
-pub mod comparison;
-pub mod credentials;
-pub mod desired;
-pub mod difference;
-pub mod fleet;
-pub mod follow;
-pub mod inspect;
-pub mod issue;
-pub mod judge;
-pub mod manifests;
-pub mod marks;
-pub mod member_pod;
-pub mod member_volume;
 pub mod metrics;
 pub mod observe;
-pub mod observed;
-pub mod order;
-pub mod places;
-pub mod plan;
-pub mod quota;
 pub mod reconcile;
-pub mod record;
-pub mod replacement;
-pub mod rotation;
-pub mod settings;
-pub mod status;
-pub mod translation;
-pub mod verify;
-pub mod version;
+pub mod restore_order;
 pub mod watch;
-mod write;

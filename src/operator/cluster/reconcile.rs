@@ -7,33 +7,32 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::controller::{Action, Controller};
 use kube::{Client, ResourceExt};
+use quorate_api::cluster::{EtcdCluster, EtcdClusterStatus};
+use quorate_api::condition::{READY, STALLED};
+use quorate_api::reason::Reason;
+use quorate_plan::desired::Desired;
+use quorate_plan::desired::quota::fitting;
+use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
+use quorate_plan::observed::Observed;
+use quorate_plan::observed::member_pod::MemberPod;
+use quorate_plan::observed::record::Record;
+use quorate_plan::observed::replacement::Replacement;
+use quorate_plan::rules::replacement_status::without_cluster;
+use quorate_plan::rules::{Plan, StatusUpdate, restore};
+use quorate_plan::{names, status};
 use serde_json::{Value, json};
 
 use super::apply::apply;
-use super::desired::Desired;
-use super::follow::{has_orphan, put_order};
-use super::member_pod::MemberPod;
+use super::apply::objects::tell;
 use super::metrics::ClusterSample;
 use super::observe::{observe, replacements};
-use super::observed::Observed;
-use super::order::{Order, Stage};
-use super::plan::phases::without_cluster;
-use super::plan::{Plan, Told, restore};
-use super::quota::fitting;
-use super::record::Record;
-use super::replacement::Replacement;
-use super::status;
+use super::restore_order::{has_orphan, put_order};
 use super::watch::watch;
-use super::write::tell;
-use crate::api::cluster::{EtcdCluster, EtcdClusterStatus};
-use crate::api::condition::{READY, STALLED};
-use crate::api::reason::Reason;
-use crate::operator::context::Context;
-use crate::operator::failure::ReconcileError;
-use crate::operator::names;
-use crate::operator::reconcile::{Kind, Pass, tell_invalid, write_status};
-use crate::operator::scope::{Scope, Seen};
-use crate::operator::write::{ApplyError, Notes, end_trial, publish};
+use crate::context::Context;
+use crate::failure::ReconcileError;
+use crate::reconcile::{Kind, Pass, tell_invalid, write_status};
+use crate::scope::{Scope, Seen};
+use crate::write::{ApplyError, Notes, end_trial, publish};
 
 /// Interval of the observations of a healthy cluster.
 const QUIET: Duration = Duration::from_secs(5);
@@ -123,9 +122,9 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     let desired = fitting(desired, &observed);
     let mut plan = (context.planner)(&desired, &observed);
     if desired.restore.is_some()
-        && let Some((order, why)) = Order::on(object).zip(restore::failed(&observed, &plan))
+        && let Some((order, why)) = RestoreOrder::on(object).zip(restore::failed(&observed, &plan))
     {
-        put_order(context, object, Some(&Order { stage: Stage::Failed(why), ..order })).await?;
+        put_order(context, object, Some(&RestoreOrder { stage: RestoreStage::Failed(why), ..order })).await?;
         // The next EtcdRestore of the same backup would take this failure for its own.
         if let Some(trial) = &observed.trial {
             end_trial(context, &desired.namespace, &names::trial(&desired.name), &trial.uid).await?;
@@ -236,7 +235,7 @@ async fn reject_orphans(context: &Context, namespace: &str, cluster: &str) -> Re
         let replacement = Replacement::of(&object);
         let Some(status) = without_cluster(&replacement, context.now()) else { continue };
         let Replacement { name, resource_version, .. } = replacement;
-        tell(context, namespace, &Told { name, resource_version, status, note: None }).await?;
+        tell(context, namespace, &StatusUpdate { name, resource_version, status, note: None }).await?;
     }
     Ok(())
 }

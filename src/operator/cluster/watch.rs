@@ -6,10 +6,10 @@ use kube::runtime::controller::Controller;
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt};
+use quorate_api::{EtcdCluster, EtcdMemberReplacement};
 
-use crate::api::{EtcdCluster, EtcdMemberReplacement};
-use crate::operator::scope::{Scope, Seen};
-use crate::operator::watch::{children, objects};
+use crate::scope::{Scope, Seen};
+use crate::watch::{children, objects};
 
 /// Watches EtcdClusters, and what belongs to them.
 pub(super) fn watch(scope: &Scope, client: &Client) -> Controller<Seen<EtcdCluster>> {

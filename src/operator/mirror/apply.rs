@@ -1,15 +1,16 @@
 //! Carries out a plan. Every write first checks that this replica may still write.
 
 use kube::api::{Patch, PatchParams};
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::manifests::common::name_of;
+use quorate_plan::names;
 use serde_json::json;
 
 use super::desired::Desired;
 use super::observed::Observed;
-use super::plan::{Ensure, Plan};
-use crate::operator::context::Context;
-use crate::operator::manifest::name_of;
-use crate::operator::names;
-use crate::operator::write::{ApplyError, api, put, write};
+use super::plan::{MirrorWrite, Plan};
+use crate::context::Context;
+use crate::write::{ApplyError, api, put, write};
 
 /// Carries out the plan in its order. Returns whether anything has changed. A refused write does not stop the others;
 /// its error is returned at the end.
@@ -36,22 +37,23 @@ async fn carry_out(
     context: &Context,
     desired: &Desired,
     observed: &Observed,
-    ensure: &Ensure,
+    ensure: &MirrorWrite,
 ) -> Result<bool, ApplyError> {
     match ensure {
-        Ensure::Apply { kind, manifest } => {
+        MirrorWrite::Apply { kind, manifest } => {
             // If another application's object has taken the name since, the resourceVersion in the manifest is not that
             // of the object, and the write is refused.
             let seen = observed.children.get(&(*kind, name_of(manifest)));
             let version = seen.and_then(|seen| seen.pointer("/metadata/resourceVersion")?.as_str());
-            put(context, &api(context, &desired.namespace, kind), &desired.uid, kind, manifest, version).await
+            put(context, &api(context, &desired.namespace, *kind), &desired.uid, *kind, manifest, version)
+                .await
         }
-        Ensure::Touch { pod, uid, file } => {
+        MirrorWrite::Touch { pod, uid, file } => {
             let patch = json!({"metadata": {"uid": uid, "annotations": {names::CONFIG: file}}});
             let parameters =
                 PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
             let patch = Patch::Merge(&patch);
-            let request = api(context, &desired.namespace, "Pod");
+            let request = api(context, &desired.namespace, ObjectKind::Pod);
             let request = request.patch(pod, &parameters, &patch);
             write(context, "change", format!("Pod {pod}"), request).await.map(|_| true)
         }

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use kube::ResourceExt;
+use quorate_api::duration::parse_duration;
+use quorate_api::mirror::{EtcdMirror, EtcdMirrorSpec, MirrorSite, RequestsDone, VerifyMode};
+use quorate_mirror::agent::config::{Fence, Requests};
+use quorate_plan::installation::Installation;
+use quorate_plan::names;
 
-use super::observed::Pair;
+use super::observed::MirrorOutline;
 use super::writers::{is_left_over, stopped};
-use crate::api::duration::parse_duration;
-use crate::api::mirror::{EtcdMirror, EtcdMirrorSpec, MirrorSite, RequestsDone, VerifyMode};
-use crate::mirror::agent::config::{Fence, Requests};
-use crate::operator::installation::Installation;
-use crate::operator::names;
 
 /// An EtcdMirror with a valid spec.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ pub struct Desired {
     /// Generation of the EtcdMirror.
     pub generation: i64,
     /// The part that other EtcdMirrors need to know.
-    pub pair: Pair,
+    pub pair: MirrorOutline,
     /// The original spec.
     pub spec: EtcdMirrorSpec,
     /// Both sites, in the order of the spec.
@@ -82,7 +82,7 @@ impl Desired {
             name: object.name_any(),
             uid: object.uid().unwrap_or_default(),
             generation: object.metadata.generation.unwrap_or_default(),
-            pair: Pair::of(object),
+            pair: MirrorOutline::of(object),
             sites,
             verify_every: match spec.verify.mode {
                 VerifyMode::Scheduled => Some(interval),

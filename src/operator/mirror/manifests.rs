@@ -1,15 +1,16 @@
 //! Manifests of a mirror's Kubernetes objects. Each is a pure function of the desired state.
 
 use k8s_openapi::ByteString;
+use quorate_api::EtcdMirror;
+use quorate_api::mirror::AgentPodTemplate;
+use quorate_plan::manifests::common;
+use quorate_plan::manifests::common::{controller, run_as, sealed, secrets};
+use quorate_plan::names;
 use serde_json::{Map, Value, json};
 
 use super::desired::Desired;
 use super::observed::Fields;
-use crate::api::EtcdMirror;
-use crate::api::mirror::AgentPodTemplate;
-use crate::operator::listen::PORT;
-use crate::operator::manifest::{controller, run_as, sealed, secrets};
-use crate::operator::{manifest, names};
+use crate::listen::PORT;
 
 /// Port of an agent's `/status`, `/metrics`, `/livez` and `/readyz`.
 pub const AGENT_PORT: u16 = PORT;
@@ -167,7 +168,7 @@ pub fn secret_copy(desired: &Desired, name: &str, fields: &Fields) -> Value {
 
 /// Labels of all objects.
 fn labels(desired: &Desired) -> Map<String, Value> {
-    manifest::labels("quorate", (names::MIRROR, &desired.name), (names::MIRROR_UID, &desired.uid))
+    common::labels("quorate", (names::MIRROR, &desired.name), (names::MIRROR_UID, &desired.uid))
 }
 
 fn metadata(desired: &Desired, name: &str) -> Value {
@@ -175,13 +176,13 @@ fn metadata(desired: &Desired, name: &str) -> Value {
         "name": name,
         "namespace": desired.namespace,
         "labels": labels(desired),
-        "ownerReferences": manifest::owner::<EtcdMirror>(&desired.name, &desired.uid),
+        "ownerReferences": common::owner::<EtcdMirror>(&desired.name, &desired.uid),
     })
 }
 
 /// Whether an object belongs to this EtcdMirror.
 pub fn is_ours(desired: &Desired, object: &Value) -> bool {
-    manifest::is_controlled_by(&desired.uid, object)
+    common::is_controlled_by(&desired.uid, object)
 }
 
 /// Whether an object belongs to a deleted EtcdMirror of the same name. Kubernetes deletes the object with it.

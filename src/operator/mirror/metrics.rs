@@ -1,13 +1,12 @@
 //! The metrics of an EtcdMirror.
 
+use quorate_api::condition::{READY, is_true};
+use quorate_api::mirror::{EtcdMirror, EtcdMirrorStatus, MirrorState};
+use quorate_mirror::agent::status::AgentPhase;
+
 use super::desired::Desired;
 use super::observed::Observed;
-use crate::api::condition::{READY, is_true};
-use crate::api::mirror::{EtcdMirror, EtcdMirrorStatus, MirrorState};
-use crate::mirror::agent::status::AgentPhase;
-use crate::operator::metrics::{
-    Amount, ConditionLabels, ObjectGauge, Sample, conditions, labels, one, truth,
-};
+use crate::metrics::{Amount, ConditionLabels, ObjectGauge, Sample, conditions, labels, one, truth};
 
 /// State of a mirror when it was last observed.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -6,18 +6,19 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, ResourceExt};
+use quorate_api::EtcdCluster;
+use quorate_api::mirror::{EtcdMirror, MirrorSite};
+use quorate_api::reference::SecretRef;
+use quorate_mirror::agent::status::AgentStatus;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::names;
 use serde_json::Value;
 
 use super::desired::Desired;
-use super::observed::{AgentPod, Cluster, ClusterSeen, Fields, Observed, Pair, consents, is_agent};
+use super::observed::{AgentPod, Cluster, ClusterSeen, Fields, MirrorOutline, Observed, consents, is_agent};
 use super::probe::probe;
-use crate::api::EtcdCluster;
-use crate::api::mirror::{EtcdMirror, MirrorSite};
-use crate::api::reference::SecretRef;
-use crate::mirror::agent::status::AgentStatus;
-use crate::operator::context::Context;
-use crate::operator::names;
-use crate::operator::read::{Child, ObserveError, child, read};
+use crate::context::Context;
+use crate::read::{Child, ObserveError, child, read};
 
 /// Reads everything once. `scope` is the namespace that this operator watches; `None` for all.
 pub async fn observe(
@@ -107,20 +108,20 @@ async fn secrets(context: &Context, desired: &Desired) -> Result<BTreeMap<String
     Ok(found)
 }
 
-type Children = BTreeMap<(&'static str, String), Value>;
+type Children = BTreeMap<(ObjectKind, String), Value>;
 
 async fn children(context: &Context, desired: &Desired) -> Result<Children, ObserveError> {
     let (agent, active) = (names::agent(&desired.name), names::active(&desired.name));
     let namespace = &desired.namespace;
     let found = tokio::try_join!(
-        child::<Deployment>(context, namespace, "Deployment", agent.clone()),
-        child::<ConfigMap>(context, namespace, "ConfigMap", agent),
-        child::<ConfigMap>(context, namespace, "ConfigMap", active),
+        child::<Deployment>(context, namespace, ObjectKind::Deployment, agent.clone()),
+        child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, agent),
+        child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, active),
     )?;
     let mut found: Vec<Child> = [found.0, found.1, found.2].into_iter().flatten().collect();
     for site in desired.sites.iter().filter(|site| is_elsewhere(desired, site)) {
         let copy = names::site_secret(&desired.name, &site.name);
-        found.extend(child::<Secret>(context, namespace, "Secret", copy).await?);
+        found.extend(child::<Secret>(context, namespace, ObjectKind::Secret, copy).await?);
     }
     Ok(found.into_iter().map(|(key, _, object)| (key, object)).collect())
 }
@@ -144,11 +145,12 @@ async fn others(
     context: &Context,
     desired: &Desired,
     scope: Option<&str>,
-) -> Result<Vec<Pair>, ObserveError> {
+) -> Result<Vec<MirrorOutline>, ObserveError> {
     let all = mirrors(context, scope).await?;
-    let others =
-        all.iter().filter(|other| other.uid().as_deref() != Some(&desired.uid) && Pair::counts(other));
-    Ok(others.map(Pair::of).collect())
+    let others = all
+        .iter()
+        .filter(|other| other.uid().as_deref() != Some(&desired.uid) && MirrorOutline::counts(other));
+    Ok(others.map(MirrorOutline::of).collect())
 }
 
 /// Reads the EtcdMirrors of the namespace `scope`, or of all.

@@ -6,13 +6,13 @@ use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ContainerState, Pod, Secret};
 use kube::ResourceExt;
+use quorate_api::EtcdCluster;
+use quorate_api::cluster::TlsMode;
+use quorate_api::mirror::{EtcdMirror, MirrorSite, MirrorState};
+use quorate_mirror::agent::status::AgentStatus;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::names;
 use serde_json::Value;
-
-use crate::api::EtcdCluster;
-use crate::api::cluster::TlsMode;
-use crate::api::mirror::{EtcdMirror, MirrorSite, MirrorState};
-use crate::mirror::agent::status::AgentStatus;
-use crate::operator::names;
 
 /// The mirrors that have this EtcdCluster as a site, as a list for users.
 pub fn using(mirrors: &[EtcdMirror], namespace: &str, cluster: &str) -> String {
@@ -34,13 +34,13 @@ pub struct Observed {
     /// Secrets of this namespace that the spec names, if they exist.
     pub secrets: BTreeMap<String, Fields>,
     /// Objects with the names that this mirror needs, by kind and name. Some may belong to other applications.
-    pub children: BTreeMap<(&'static str, String), Value>,
+    pub children: BTreeMap<(ObjectKind, String), Value>,
     /// Pods of the agent.
     pub pods: BTreeMap<String, AgentPod>,
     /// The answer of the agent, or the reason why there is none; `None` if no agent runs.
     pub answer: Option<Result<AgentStatus, String>>,
     /// The other EtcdMirrors in the watched namespaces.
-    pub others: Vec<Pair>,
+    pub others: Vec<MirrorOutline>,
     /// The time of the observation.
     pub now: Timestamp,
 }
@@ -205,7 +205,7 @@ fn ended(state: &ContainerState) -> Option<String> {
 
 /// The part of an EtcdMirror that other ones need to know.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pair {
+pub struct MirrorOutline {
     /// Namespace of the EtcdMirror.
     pub namespace: String,
     /// Name of the EtcdMirror.
@@ -215,7 +215,7 @@ pub struct Pair {
     /// Name of the mirror inside etcd.
     pub id: String,
     /// Both sites.
-    pub sites: Vec<Place>,
+    pub sites: Vec<SiteEtcd>,
     /// Name of the active site.
     pub active: String,
     /// Prefixes by the names of the sites; empty for the whole keyspace.
@@ -224,7 +224,7 @@ pub struct Pair {
 
 /// A site and its etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct SiteEtcd {
     /// Name of the site.
     pub site: String,
     /// Namespace and name of its EtcdCluster, if it is one.
@@ -235,13 +235,13 @@ pub struct Place {
     pub cluster_id: Option<String>,
 }
 
-impl Pair {
+impl MirrorOutline {
     /// Reads `object`.
     pub fn of(object: &EtcdMirror) -> Self {
         let namespace = object.namespace().unwrap_or_default();
         let seen = object.status.clone().unwrap_or_default().sites;
         let id_of = |site: &str| seen.iter().find(|seen| seen.name == site)?.cluster_id.clone();
-        let place = |site: &MirrorSite| Place {
+        let place = |site: &MirrorSite| SiteEtcd {
             site: site.name.clone(),
             cluster: site.cluster_ref.as_ref().map(|cluster| {
                 (cluster.namespace.clone().unwrap_or_else(|| namespace.clone()), cluster.name.clone())

@@ -4,8 +4,9 @@
 //! that the engine stores in etcd. Of two mirrors in conflict the younger one is refused, so that a mirror that works
 //! continues.
 
-use super::observed::{Pair, Place};
-use crate::api::reason::Reason;
+use quorate_api::reason::Reason;
+
+use super::observed::{MirrorOutline, SiteEtcd};
 
 /// Why a mirror must not run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,20 +20,20 @@ pub struct Conflict {
 /// A key prefix in a cluster.
 #[derive(Clone, Debug, PartialEq)]
 struct Range<'a> {
-    place: &'a Place,
+    place: &'a SiteEtcd,
     prefix: String,
 }
 
 /// The reason why `pair` must not run together with `others`, if there is one.
-pub fn conflict(pair: &Pair, others: &[Pair]) -> Option<Conflict> {
-    let older: Vec<&Pair> = others.iter().filter(|other| is_older(other, pair)).collect();
+pub fn conflict(pair: &MirrorOutline, others: &[MirrorOutline]) -> Option<Conflict> {
+    let older: Vec<&MirrorOutline> = others.iter().filter(|other| is_older(other, pair)).collect();
     same_cluster(pair)
         .or_else(|| claimed(pair, &older))
         .or_else(|| same_id(pair, &older))
         .or_else(|| circle(pair, &older))
 }
 
-fn same_cluster(pair: &Pair) -> Option<Conflict> {
+fn same_cluster(pair: &MirrorOutline) -> Option<Conflict> {
     let [first, second] = pair.sites.as_slice() else { return None };
     is_same(first, second).then(|| Conflict {
         reason: Reason::SameCluster,
@@ -45,8 +46,8 @@ fn same_cluster(pair: &Pair) -> Option<Conflict> {
 }
 
 /// An older mirror writes to the same range.
-fn claimed(pair: &Pair, older: &[&Pair]) -> Option<Conflict> {
-    let at_odds = |other: &&&Pair| {
+fn claimed(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
+    let at_odds = |other: &&&MirrorOutline| {
         let theirs: Vec<(Range, Range)> = legs(other);
         legs(pair).iter().any(|(_, ours)| theirs.iter().any(|(_, theirs)| meet(ours, theirs)))
     };
@@ -62,11 +63,12 @@ fn claimed(pair: &Pair, older: &[&Pair]) -> Option<Conflict> {
 }
 
 /// An older mirror has the same ID and target: their agents would use one checkpoint, and stop each other without end.
-fn same_id(pair: &Pair, older: &[&Pair]) -> Option<Conflict> {
-    let target = |pair: &Pair| pair.sites.iter().find(|place| place.site != pair.active).cloned();
+fn same_id(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
+    let target = |pair: &MirrorOutline| pair.sites.iter().find(|place| place.site != pair.active).cloned();
     let ours = target(pair)?;
-    let shares =
-        |other: &&&Pair| other.id == pair.id && target(other).is_some_and(|theirs| is_same(&ours, &theirs));
+    let shares = |other: &&&MirrorOutline| {
+        other.id == pair.id && target(other).is_some_and(|theirs| is_same(&ours, &theirs))
+    };
     let other = older.iter().find(shares)?;
     Some(Conflict {
         reason: Reason::ClaimOverlaps,
@@ -80,9 +82,9 @@ fn same_id(pair: &Pair, older: &[&Pair]) -> Option<Conflict> {
 
 /// Older mirrors copy the keys that this one writes back to where this one reads. So the youngest mirror of a circle is
 /// refused, and no other one.
-fn circle(pair: &Pair, older: &[&Pair]) -> Option<Conflict> {
+fn circle(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
     for (source, target) in legs(pair) {
-        let mut path: Vec<&Pair> = Vec::new();
+        let mut path: Vec<&MirrorOutline> = Vec::new();
         if leads_back(&source, &target, older, &mut path) {
             let names: Vec<String> =
                 path.iter().map(|other| format!("{}/{}", other.namespace, other.name)).collect();
@@ -102,7 +104,12 @@ fn circle(pair: &Pair, older: &[&Pair]) -> Option<Conflict> {
 
 /// Whether keys in the range `at` reach `goal` through other mirrors, each of which is used once at most. `path` has
 /// these mirrors.
-fn leads_back<'a>(goal: &Range, at: &Range, others: &[&'a Pair], path: &mut Vec<&'a Pair>) -> bool {
+fn leads_back<'a>(
+    goal: &Range,
+    at: &Range,
+    others: &[&'a MirrorOutline],
+    path: &mut Vec<&'a MirrorOutline>,
+) -> bool {
     for other in others.iter().copied() {
         if path.iter().any(|used| std::ptr::eq(*used, other)) {
             continue;
@@ -120,7 +127,7 @@ fn leads_back<'a>(goal: &Range, at: &Range, others: &[&'a Pair], path: &mut Vec<
 }
 
 /// Source range and target range of each mapping.
-fn legs(pair: &Pair) -> Vec<(Range<'_>, Range<'_>)> {
+fn legs(pair: &MirrorOutline) -> Vec<(Range<'_>, Range<'_>)> {
     let source = pair.sites.iter().find(|place| place.site == pair.active);
     let target = pair.sites.iter().find(|place| place.site != pair.active);
     let (Some(source), Some(target)) = (source, target) else { return Vec::new() };
@@ -129,7 +136,7 @@ fn legs(pair: &Pair) -> Vec<(Range<'_>, Range<'_>)> {
         return vec![(whole(source), whole(target))];
     }
     let mappings = pair.mappings.iter().filter_map(|prefixes| {
-        let range = |place: &'_ Place| prefixes.get(&place.site).cloned();
+        let range = |place: &'_ SiteEtcd| prefixes.get(&place.site).cloned();
         Some((
             Range { place: source, prefix: range(source)? },
             Range { place: target, prefix: range(target)? },
@@ -156,7 +163,7 @@ fn meet(one: &Range, other: &Range) -> bool {
 
 /// Whether two sites are the same etcd. Equal cluster IDs prove it; without them the references or endpoints are
 /// compared.
-fn is_same(one: &Place, other: &Place) -> bool {
+fn is_same(one: &SiteEtcd, other: &SiteEtcd) -> bool {
     if let (Some(one), Some(other)) = (&one.cluster_id, &other.cluster_id) {
         return one == other;
     }
@@ -164,7 +171,7 @@ fn is_same(one: &Place, other: &Place) -> bool {
     named || one.endpoints.intersection(&other.endpoints).next().is_some()
 }
 
-fn is_older(one: &Pair, other: &Pair) -> bool {
+fn is_older(one: &MirrorOutline, other: &MirrorOutline) -> bool {
     (one.created, &one.namespace, &one.name) < (other.created, &other.namespace, &other.name)
 }
 
@@ -176,35 +183,35 @@ mod tests {
 
     use super::*;
 
-    fn place(cluster: &str) -> Place {
+    fn place(cluster: &str) -> SiteEtcd {
         let (cluster, endpoints) = match cluster.strip_prefix("http") {
             Some(_) => (None, BTreeSet::from([cluster.to_owned()])),
             None => (Some(("team".to_owned(), cluster.to_owned())), BTreeSet::new()),
         };
-        Place { site: String::new(), cluster, endpoints, cluster_id: None }
+        SiteEtcd { site: String::new(), cluster, endpoints, cluster_id: None }
     }
 
     /// A mirror created in second `age`, from one cluster to another, with mappings such as `/a/=/b/`.
-    fn pair(age: i64, from: &str, to: &str, mappings: &[&str]) -> Pair {
+    fn pair(age: i64, from: &str, to: &str, mappings: &[&str]) -> MirrorOutline {
         let mapping = |text: &&str| {
             let (source, target) = text.split_once('=').unwrap();
             BTreeMap::from([("a".to_owned(), source.to_owned()), ("b".to_owned(), target.to_owned())])
         };
-        Pair {
+        MirrorOutline {
             namespace: "team".to_owned(),
             name: format!("m{age}"),
             created: Timestamp::from_second(age).ok(),
             id: "default".to_owned(),
             sites: vec![
-                Place { site: "a".to_owned(), ..place(from) },
-                Place { site: "b".to_owned(), ..place(to) },
+                SiteEtcd { site: "a".to_owned(), ..place(from) },
+                SiteEtcd { site: "b".to_owned(), ..place(to) },
             ],
             active: "a".to_owned(),
             mappings: mappings.iter().map(mapping).collect(),
         }
     }
 
-    fn found(pair: &Pair, others: &[Pair]) -> Option<Reason> {
+    fn found(pair: &MirrorOutline, others: &[MirrorOutline]) -> Option<Reason> {
         conflict(pair, others).map(|conflict| conflict.reason)
     }
 
@@ -225,7 +232,7 @@ mod tests {
         let (old, new) = (pair(1, "x", "t", &["/a/=/a/"]), pair(2, "y", "t", &["/b/=/a/b/"]));
         assert_eq!(found(&new, std::slice::from_ref(&old)), Some(Reason::ClaimOverlaps));
         assert_eq!(found(&old, &[new]), None);
-        let beside = Pair { id: "other".to_owned(), ..pair(2, "y", "t", &["/b/=/b/"]) };
+        let beside = MirrorOutline { id: "other".to_owned(), ..pair(2, "y", "t", &["/b/=/b/"]) };
         assert_eq!(found(&beside, &[old]), None, "fan-in of disjoint ranges");
     }
 

@@ -10,24 +10,26 @@
 
 use std::collections::BTreeMap;
 
+use quorate_api::mirror::{
+    EtcdMirrorStatus, FenceMode, ForeignWrites, InitialSync, LeasePolicy, MirrorSite, MirrorState,
+};
+use quorate_api::reason::Reason;
+use quorate_api::reference::SecretRef;
+use quorate_etcd::flags::{CLIENT_PORT, url};
+use quorate_mirror::agent::config as agent_config;
+use quorate_mirror::agent::config::{
+    AgentConfig, CredentialFiles, Fence, RateLimits, RunState, Site, Verify,
+};
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::manifests::common::{is_as_sealed, judged, name_of};
+use quorate_plan::names;
 use serde_json::Value;
 
 use super::desired::Desired;
-use super::manifests::{
-    self, CONFIG_FILE, Mount, config_map, deployment, is_of_namesake, is_ours, secret_copy,
-};
+use super::manifests;
+use super::manifests::{CONFIG_FILE, Mount, config_map, deployment, is_of_namesake, is_ours, secret_copy};
 use super::observed::{Cluster, ClusterSeen, Fields, Observed};
 use super::overlap::conflict;
-use crate::api::mirror::{
-    EtcdMirrorStatus, FenceMode, ForeignWrites, InitialSync, LeasePolicy, MirrorSite, MirrorState,
-};
-use crate::api::reason::Reason;
-use crate::api::reference::SecretRef;
-use crate::etcd::flags::{CLIENT_PORT, url};
-use crate::mirror::agent::config as agent_config;
-use crate::mirror::agent::config::{AgentConfig, Credentials, Fence, Limits, RunState, Site, Verify};
-use crate::operator::manifest::{is_as_sealed, judged, name_of};
-use crate::operator::names;
 
 /// Interval at which the kubelet is notified again while the agent uses an older configuration file.
 const HAND_OVER_AGAIN_SECONDS: i64 = 10;
@@ -36,7 +38,7 @@ const HAND_OVER_AGAIN_SECONDS: i64 = 10;
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
     /// Objects to create or change, in this order.
-    pub ensure: Vec<Ensure>,
+    pub ensure: Vec<MirrorWrite>,
     /// Findings, the most serious first.
     pub findings: Vec<Finding>,
     /// Fingerprint of the configuration file that the agent should use; `None` if no agent should run, or if the file
@@ -46,11 +48,11 @@ pub struct Plan {
 
 /// A change to make.
 #[derive(PartialEq)]
-pub enum Ensure {
+pub enum MirrorWrite {
     /// Server-side apply of an object of this mirror.
     Apply {
         /// Kind of the object.
-        kind: &'static str,
+        kind: ObjectKind,
         manifest: Value,
     },
     /// Changes an annotation of a Pod, so that its kubelet updates the configuration file at once.
@@ -65,7 +67,7 @@ pub enum Ensure {
 }
 
 /// Manifests are not printed, because some contain private keys.
-impl std::fmt::Debug for Ensure {
+impl std::fmt::Debug for MirrorWrite {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Apply { kind, manifest } => write!(formatter, "apply {kind} {}", name_of(manifest)),
@@ -122,7 +124,7 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
     plan.findings.extend(conflict.map(|conflict| Finding::stalled(conflict.reason, conflict.message)));
     let active = active(desired, observed, before);
     if let Some(input) = inputs.iter().find(|input| input.site.name == active) {
-        want(desired, observed, &mut plan, "ConfigMap", active_map(desired, input));
+        want(desired, observed, &mut plan, ObjectKind::ConfigMap, active_map(desired, input));
     }
     for site in &desired.sites {
         if observed.clusters.get(&site.name) == Some(&ClusterSeen::NoConsent) {
@@ -320,7 +322,7 @@ fn incomplete(secret: &str, site: &str, problem: &str) -> Finding {
 }
 
 /// Paths of the credentials, and the Secrets to mount for them.
-fn mounted(use_: &str, site: &str, tls: Named, auth: Named) -> (Credentials, Vec<Mount>) {
+fn mounted(use_: &str, site: &str, tls: Named, auth: Named) -> (CredentialFiles, Vec<Mount>) {
     let mount = |kind: &str, secret: &str| Mount {
         volume: format!("{use_}-{site}-{kind}"),
         secret: secret.to_owned(),
@@ -331,7 +333,7 @@ fn mounted(use_: &str, site: &str, tls: Named, auth: Named) -> (Credentials, Vec
     let file =
         |mount: &Option<Mount>, name: &str| mount.as_ref().map(|mount| format!("{}/{name}", mount.folder));
     let pair = tls_mount.clone().filter(|_| tls.is_some_and(|(_, fields)| fields.has("tls.crt")));
-    let credentials = Credentials {
+    let credentials = CredentialFiles {
         authority_file: file(&tls_mount, "ca.crt"),
         certificate_file: file(&pair, "tls.crt"),
         key_file: file(&pair, "tls.key"),
@@ -368,19 +370,19 @@ fn run(
 ) {
     let mut free = true;
     for (name, fields) in inputs.iter().filter_map(|input| input.copy.as_ref()) {
-        free &= want(desired, observed, plan, "Secret", secret_copy(desired, name, fields));
+        free &= want(desired, observed, plan, ObjectKind::Secret, secret_copy(desired, name, fields));
     }
     let mounts: Vec<Mount> =
         inputs.iter().flat_map(|input| input.mounts.clone()).chain(root_mounts).collect();
     let config = config(desired, inputs.map(|input| as_root(desired, fence.as_ref(), input.site)), fence);
     let text = serde_saphyr::to_string(&config).unwrap_or_default();
     let file = config_map(desired, &names::agent(&desired.name), &[(CONFIG_FILE, text)]);
-    free &= want(desired, observed, plan, "ConfigMap", file);
+    free &= want(desired, observed, plan, ObjectKind::ConfigMap, file);
     if !free {
         // The agent would use a configuration file or a Secret of another application.
         return stop(desired, observed, plan);
     }
-    want(desired, observed, plan, "Deployment", deployment(desired, &mounts, 1));
+    want(desired, observed, plan, ObjectKind::Deployment, deployment(desired, &mounts, 1));
     hand_over(observed, plan, &config);
     plan.fingerprint = Some(config.fingerprint);
 }
@@ -398,7 +400,7 @@ fn hand_over(observed: &Observed, plan: &mut Plan, config: &AgentConfig) {
         false => digest,
     };
     if told != file {
-        plan.ensure.push(Ensure::Touch { pod: name.clone(), uid: pod.uid.clone(), file });
+        plan.ensure.push(MirrorWrite::Touch { pod: name.clone(), uid: pod.uid.clone(), file });
     }
 }
 
@@ -418,33 +420,27 @@ fn as_root(desired: &Desired, fence: Option<&Fence>, site: Site) -> Site {
 
 /// Stops the agent, if there is one.
 fn stop(desired: &Desired, observed: &Observed, plan: &mut Plan) {
-    let key = ("Deployment", names::agent(&desired.name));
+    let key = (ObjectKind::Deployment, names::agent(&desired.name));
     let Some(agent) = observed.children.get(&key).filter(|agent| is_ours(desired, agent)) else { return };
     if agent.pointer("/spec/replicas").and_then(Value::as_i64) == Some(0) {
         return;
     }
     // Without a Pod the Deployment needs no Secrets.
     let manifest = judged(deployment(desired, &[], 0), Some(agent));
-    plan.ensure.push(Ensure::Apply { kind: "Deployment", manifest });
+    plan.ensure.push(MirrorWrite::Apply { kind: ObjectKind::Deployment, manifest });
 }
 
 /// Empties the copy of a Secret whose EtcdCluster has withdrawn its consent.
 fn forget(desired: &Desired, observed: &Observed, plan: &mut Plan, site: &MirrorSite) {
     let copy = secret_copy(desired, &names::site_secret(&desired.name, &site.name), &Fields::default());
-    let found = observed.children.get(&("Secret", name_of(&copy)));
+    let found = observed.children.get(&(ObjectKind::Secret, name_of(&copy)));
     if found.is_some_and(|found| is_ours(desired, found)) {
-        want(desired, observed, plan, "Secret", copy);
+        want(desired, observed, plan, ObjectKind::Secret, copy);
     }
 }
 
 /// Plans to create or change an object if necessary. Returns `false` if its name is that of another owner's object.
-fn want(
-    desired: &Desired,
-    observed: &Observed,
-    plan: &mut Plan,
-    kind: &'static str,
-    manifest: Value,
-) -> bool {
+fn want(desired: &Desired, observed: &Observed, plan: &mut Plan, kind: ObjectKind, manifest: Value) -> bool {
     let name = name_of(&manifest);
     let found = observed.children.get(&(kind, name.clone()));
     if let Some(others) = found.filter(|found| !is_ours(desired, found)) {
@@ -452,12 +448,12 @@ fn want(
         return false;
     }
     if found.is_none_or(|found| !is_as_sealed(&manifest, found)) {
-        plan.ensure.push(Ensure::Apply { kind, manifest: judged(manifest, found) });
+        plan.ensure.push(MirrorWrite::Apply { kind, manifest: judged(manifest, found) });
     }
     true
 }
 
-fn taken(desired: &Desired, kind: &str, name: &str, found: &Value) -> Finding {
+fn taken(desired: &Desired, kind: ObjectKind, name: &str, found: &Value) -> Finding {
     if is_of_namesake(desired, found) {
         let message = format!(
             "The {kind} {name} belongs to a deleted EtcdMirror of the same name. Kubernetes is deleting it, and the \
@@ -517,7 +513,7 @@ fn config(desired: &Desired, sites: [Site; 2], fence: Option<Fence>) -> AgentCon
             ForeignWrites::Repair => agent_config::ForeignWrites::Repair,
         },
         verify: desired.verify_every.map(|every| Verify { every_seconds: every.as_secs() }),
-        limits: Limits {
+        limits: RateLimits {
             keys_per_second: positive(limits.keys_per_second),
             bytes_per_second: positive(limits.bytes_per_second),
         },
@@ -533,7 +529,7 @@ fn agent_findings(desired: &Desired, observed: &Observed, plan: &mut Plan) {
     if observed.answer.as_ref().is_some_and(Result::is_ok) {
         return;
     }
-    let agent = observed.children.get(&("Deployment", names::agent(&desired.name)));
+    let agent = observed.children.get(&(ObjectKind::Deployment, names::agent(&desired.name)));
     if let Some(why) = agent.filter(|agent| is_ours(desired, agent)).and_then(manifests::without_pod) {
         let message = format!(
             "The agent's Pod cannot be created: {why}. Kubernetes keeps retrying. Remove the cause, such as a quota or an \

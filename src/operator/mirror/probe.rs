@@ -1,8 +1,9 @@
 //! Asks an agent for its status.
 
+use quorate_client::http::read;
+use quorate_mirror::agent::status::AgentStatus;
+
 use super::manifests::AGENT_PORT;
-use crate::etcd::read::read;
-use crate::mirror::agent::status::AgentStatus;
 
 /// The status of the agent at `ip`, or why it cannot be read.
 pub async fn probe(ip: &str) -> Result<AgentStatus, String> {

@@ -7,6 +7,10 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::controller::{Action, Controller};
 use kube::{Client, ResourceExt};
+use quorate_api::condition::{INITIAL_SYNC_COMPLETE, READY, STALLED, VERIFIED};
+use quorate_api::mirror::{EtcdMirror, EtcdMirrorStatus};
+use quorate_api::reason::Reason;
+use quorate_plan::names;
 use serde_json::{Value, json};
 
 use super::apply::apply;
@@ -17,15 +21,11 @@ use super::observed::Observed;
 use super::plan::{Finding, plan};
 use super::status;
 use super::watch::watch;
-use crate::api::condition::{INITIAL_SYNC_COMPLETE, READY, STALLED, VERIFIED};
-use crate::api::mirror::{EtcdMirror, EtcdMirrorStatus};
-use crate::api::reason::Reason;
-use crate::operator::context::Context;
-use crate::operator::failure::ReconcileError;
-use crate::operator::names;
-use crate::operator::reconcile::{Kind, Pass, tell_invalid, write_status};
-use crate::operator::scope::{Scope, Seen};
-use crate::operator::write::{ApplyError, Notes, refusal};
+use crate::context::Context;
+use crate::failure::ReconcileError;
+use crate::reconcile::{Kind, Pass, tell_invalid, write_status};
+use crate::scope::{Scope, Seen};
+use crate::write::{ApplyError, Notes, refusal};
 
 /// Interval at which the agent is asked while nothing happens.
 const QUIET: Duration = Duration::from_secs(5);

@@ -1,22 +1,23 @@
 //! Desired + Observed + Plan → status. Pure: the time is an argument.
 
 use jiff::{SignedDuration, Timestamp};
+use quorate_api::condition;
+use quorate_api::condition::{
+    HISTORY_RISK, IN_SYNC, INITIAL_SYNC_COMPLETE, PAUSED, READY, RECONCILING, SOURCE_REACHABLE, STALLED,
+    Statement, TARGET_REACHABLE, VERIFIED,
+};
+use quorate_api::mirror::{
+    EtcdMirror, EtcdMirrorStatus, LagStatus, MirrorState, PlanStatus, RequestsDone, ResyncStatus, SiteStatus,
+    SwitchStatus, SwitchStepStatus, VerificationStatus,
+};
+use quorate_api::reason::Reason;
+use quorate_mirror::agent::status::{
+    AgentPhase, AgentStatus, ProblemReason, Switch, SwitchResult, Verification,
+};
 
 use super::desired::Desired;
 use super::observed::Observed;
 use super::plan::{Finding, Plan, active};
-use crate::api::condition::{
-    self, HISTORY_RISK, IN_SYNC, INITIAL_SYNC_COMPLETE, PAUSED, READY, RECONCILING, SOURCE_REACHABLE,
-    STALLED, Statement, TARGET_REACHABLE, VERIFIED,
-};
-use crate::api::mirror::{
-    EtcdMirror, EtcdMirrorStatus, LagStatus, MirrorState, PlanStatus, RequestsDone, ResyncStatus, SiteStatus,
-    SwitchStatus, SwitchStepStatus, VerificationStatus,
-};
-use crate::api::reason::Reason;
-use crate::mirror::agent::status::{
-    AgentPhase, AgentStatus, ProblemReason, Switch, SwitchResult, Verification,
-};
 
 /// Minimum interval between writes that only update numbers.
 const NUMBERS_PAUSE: SignedDuration = SignedDuration::from_secs(10);
@@ -149,7 +150,7 @@ fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
         status.switch = Some(switched(status.switch.take(), switch, agent.started_at));
     }
     if !agent.sites.is_empty() {
-        let site = |seen: &crate::mirror::agent::status::SiteSeen| SiteStatus {
+        let site = |seen: &quorate_mirror::agent::status::SiteSeen| SiteStatus {
             name: seen.name.clone(),
             cluster_id: seen.cluster_id.clone(),
             reachable: seen.reachable,
@@ -442,7 +443,7 @@ fn reachable(before: &EtcdMirrorStatus, picture: &Picture) -> Vec<Statement> {
             .collect();
     };
     let source = agent.active.as_ref().unwrap_or(&picture.desired.spec.active);
-    let side = |seen: &crate::mirror::agent::status::SiteSeen| {
+    let side = |seen: &quorate_mirror::agent::status::SiteSeen| {
         let (type_, bad) = if seen.name == *source {
             (SOURCE_REACHABLE, Reason::SourceUnreachable)
         } else {

@@ -4,10 +4,10 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::Client;
 use kube::runtime::controller::Controller;
+use quorate_api::EtcdMirror;
 
-use crate::api::EtcdMirror;
-use crate::operator::scope::{Scope, Seen};
-use crate::operator::watch::{children, objects};
+use crate::scope::{Scope, Seen};
+use crate::watch::{children, objects};
 
 /// Watches EtcdMirrors, and what belongs to them. Agents and EtcdClusters are polled every few seconds anyway. The watches
 /// are for changes that need an answer at once: an edit, and an agent that starts or ends.

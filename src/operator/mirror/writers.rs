@@ -9,10 +9,9 @@
 //! active for the first time.
 
 use kube::ResourceExt;
+use quorate_api::mirror::{EtcdMirror, FenceMode};
+use quorate_mirror::agent::config::Fence;
 use serde_json::Value;
-
-use crate::api::mirror::{EtcdMirror, FenceMode};
-use crate::mirror::agent::config::Fence;
 
 /// Annotation on an EtcdMirror: the switch for which the user has stopped the writers; see [`said`].
 pub const WRITERS_STOPPED: &str = "quorate.dev/writers-stopped";

@@ -2,11 +2,10 @@
 
 use anyhow::{Result, bail};
 
-use crate::control_plane;
 use crate::network::inside;
-use crate::node;
 use crate::process::{in_control_group, kill, run};
 use crate::state::Cluster;
+use crate::{control_plane, node};
 
 /// The comment that marks the rules for `heal`.
 const COMMENT: [&str; 4] = ["-m", "comment", "--comment", "quorate-fault"];

@@ -48,7 +48,6 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
-
 use images::Beside;
 use programs::Extent;
 use state::{Cluster, Kind};

@@ -13,8 +13,8 @@ use kube::{Api, ResourceExt};
 use quorate::api::cluster::{EtcdClusterStatus, MemberStatus};
 use quorate::api::replacement::Phase;
 use quorate::api::{EtcdCluster, EtcdMemberReplacement};
-use quorate::etcd::quorum::quorum;
-use quorate::etcd::survey::survey;
+use quorate_client::survey::survey;
+use quorate_etcd::quorum::quorum;
 use quorate_history::check::Verdict;
 use serde_json::json;
 
@@ -605,7 +605,7 @@ impl Scene<'_> {
         let said = status.summary.as_deref() == Some("Healthy") && status.members.len() == size;
         (said && status.ready == Some(format!("{size}/{size}"))).then_some(())?;
         let answers = survey(self.story.addresses().await, Some(&self.story.identity().await)).await;
-        let voters = |answer: &quorate::etcd::survey::Answer| {
+        let voters = |answer: &quorate_etcd::survey::Answer| {
             let quorum = answer.quorum.as_ref()?;
             (quorum.alarms.is_empty()).then(|| quorum.members.iter().filter(|member| !member.learner).count())
         };

@@ -15,7 +15,8 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use quorate::api::mirror::EtcdMirrorStatus;
 use quorate::api::replacement::Phase;
 use quorate::api::{EtcdCluster, EtcdMirror};
-use quorate::etcd::connect::{ClientIdentity, connect};
+use quorate_client::connect::connect;
+use quorate_etcd::address::ClientIdentity;
 use serde_json::{Value, json};
 
 use crate::replace;

@@ -13,8 +13,9 @@ use etcd_client::{Client, Compare, CompareOp, GetOptions, Txn, TxnOp, TxnOpRespo
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use quorate::etcd::connect::{Address, ClientIdentity, connect};
-use quorate::etcd::survey::chain;
+use quorate_client::connect::connect;
+use quorate_client::error::chain;
+use quorate_etcd::address::{Address, ClientIdentity};
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use crate::check::agreement;

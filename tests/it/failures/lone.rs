@@ -7,15 +7,14 @@ use quorate_guard::identity::Identity;
 use rustix::process::{Resource, Rlimit, prlimit};
 use tempfile::TempDir;
 
-use super::Reports;
 use super::cluster::{Cluster, Guard, Member, copy, replace};
-use super::http;
 use super::programs::wait_until;
 use super::provoke::{
     Disk, change, database, message, run, run_first_boot, run_unguarded, scribble, segment, snapshot_index,
     unresolved, used_pages,
 };
 use super::writer::{Writer, frames, hard};
+use super::{Reports, http};
 
 pub(super) fn provoke(reports: &Reports) {
     let cluster = Cluster::new(reports.minor, 1);

@@ -5,31 +5,30 @@
 //! like the fixture of that name. No fixture is written by hand.
 
 #[expect(dead_code, reason = "shared with the guard's own tests, which use the rest")]
-#[path = "../../../guard/tests/guard/cluster.rs"]
+#[path = "../../../src/guard/tests/guard/cluster.rs"]
 mod cluster;
-#[path = "../../../guard/tests/guard/http.rs"]
+#[path = "../../../src/guard/tests/guard/http.rs"]
 mod http;
 mod lone;
 #[expect(dead_code, reason = "shared with the guard's own tests, which use the rest")]
-#[path = "../../../guard/tests/guard/programs.rs"]
+#[path = "../../../src/guard/tests/guard/programs.rs"]
 mod programs;
 mod provoke;
 mod trio;
 #[expect(dead_code, reason = "shared with the guard's own tests, which use the rest")]
-#[path = "../../../guard/tests/guard/writer.rs"]
+#[path = "../../../src/guard/tests/guard/writer.rs"]
 mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::env;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
-use std::thread;
+use std::{env, fs, thread};
 
-use quorate::etcd::failure::{Exit, Failure, Remedy};
-use quorate::operator::cluster::member_pod::GuardReport;
+use quorate_etcd::failure::{Exit, Failure, Remedy};
+use quorate_plan::observed::member_pod::GuardReport;
+use quorate_support::size::MINORS;
 
-use self::programs::{MINORS, on_every_minor};
+use self::programs::on_every_minor;
 
 /// Failures without a fixture, with the reason.
 const UNPROVOKED: [(&str, &str); 1] =

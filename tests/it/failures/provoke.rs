@@ -1,13 +1,12 @@
 //! Ways to end an etcd, and to damage its data.
 
-use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{Arc, Mutex, mpsc};
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use quorate_guard::config::OwnName;
 use quorate_guard::lines::{Lines, pump};

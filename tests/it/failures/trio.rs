@@ -4,11 +4,10 @@ use std::fs;
 
 use tempfile::TempDir;
 
-use super::Reports;
 use super::cluster::{Cluster, Guard, Member, copy, replace};
-use super::http;
 use super::programs::wait_until;
 use super::provoke::{change, database, message, replace_value, run, run_first_boot};
+use super::{Reports, http};
 
 /// Attempts, because the leader may change at the wrong moment.
 const TRIES: usize = 5;

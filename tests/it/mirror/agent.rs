@@ -6,18 +6,19 @@ use std::process::Command;
 use std::time::Duration;
 
 use etcd_client::Permission;
-use quorate::mirror::agent::config::{AgentConfig, Fence, RunState};
-use quorate::mirror::agent::order::order;
-use quorate::mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
-use quorate::mirror::config::Config;
-use quorate::mirror::connect::{Access, Connection, UserName, reach};
-use quorate::mirror::inspect::discarded;
-use quorate::mirror::machine::Mode;
-use quorate::mirror::run::{Board, Ended, run};
-use quorate::mirror::stop::Stop;
+use quorate_mirror::agent::config::{AgentConfig, Fence, RunState};
+use quorate_mirror::agent::engine_settings::order;
+use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
+use quorate_mirror::client::compaction::discarded;
+use quorate_mirror::client::connect::{Access, Connection, UserName, reach};
+use quorate_mirror::config::Config;
+use quorate_mirror::engine::machine::Mode;
+use quorate_mirror::run::{Board, Ended, run};
+use quorate_mirror::stop::Stop;
 use quorate_pair::etcd::Settings;
 use quorate_pair::programs::until;
 use quorate_pair::{Pair, Side};
+use quorate_support::size::minors;
 use tempfile::TempDir;
 
 use super::{Mirror, alike, held, level};
@@ -462,7 +463,7 @@ async fn an_agent_that_is_told_the_other_direction_writes_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn how_much_history_is_gone_is_known_of_every_minor() {
-    for minor in ["3.5", "3.6", "3.7"] {
+    for minor in minors() {
         let source = Side::start(Settings::of(minor)).await;
         let access = Access { endpoints: vec![source.endpoints()], ..Access::default() };
         let keyspace = Config::whole().keyspace().unwrap();

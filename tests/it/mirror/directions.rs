@@ -3,7 +3,7 @@
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use quorate::mirror::config::claims_key;
+use quorate_mirror::config::claims_key;
 use quorate_pair::programs::until;
 use quorate_pair::{Etcd, Pair, Recorder, Settings, Side};
 

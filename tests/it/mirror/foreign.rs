@@ -6,6 +6,7 @@ use std::time::Duration;
 use etcd_client::{Compare, CompareOp, Txn, TxnOp, WatchOptions};
 use quorate_pair::programs::until;
 use quorate_pair::{Pair, Side};
+use quorate_support::size::minors;
 
 use super::{Ended, Mirror, alike, differences, ended, held, level};
 
@@ -24,7 +25,7 @@ async fn counts(mirror: &Mirror, writes: f64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_of_others_are_counted_and_what_is_not_mirrored_is_none() {
-    for version in ["3.5", "3.6", "3.7"] {
+    for version in minors() {
         let Pair { source, target } = Pair::of(version).await;
         source.etcd.fill("/a/", 300, 10).await;
         let flags = ["--prefix", "/a/", "--ignore", "/a/own(/.*)?"];
@@ -122,7 +123,7 @@ async fn met(version: &'static str, end: &str, flags: &[&str]) -> Ended {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_first_sync_overwrites_nothing_that_comes_while_it_runs() {
-    for version in ["3.5", "3.6", "3.7"] {
+    for version in minors() {
         let said = met(version, "", &["--once"]).await;
         assert!(said.code != Some(0) && said.said.contains("TargetDiffers"), "{}", said.said);
         let said = met(version, "-own", &["--once", "--ignore", "/a/.*-own"]).await;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use etcd_client::{Client, DeleteOptions, Txn, TxnOp};
 use quorate_pair::programs::{until, until_within};
 use quorate_pair::{Pair, Side};
+use quorate_support::size::minors;
 use tokio::task::JoinSet;
 
 use super::judge::judge;
@@ -105,7 +106,7 @@ async fn is_caught_up_with(minor: &'static str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_history_arrives_in_order_and_complete_from_every_release() {
-    for minor in ["3.5", "3.6", "3.7"] {
+    for minor in minors() {
         is_caught_up_with(minor).await;
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, EventType, WatchOptions};
-use quorate::mirror::checkpoint::Position;
+use quorate_mirror::store::checkpoint::Position;
 use quorate_pair::programs::until;
 use quorate_pair::{Settings, Side};
 use tokio::task::{JoinHandle, JoinSet};

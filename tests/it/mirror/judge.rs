@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::mirror::checkpoint::{Checkpoint, Position};
+use quorate_mirror::store::checkpoint::{Checkpoint, Position};
 use quorate_pair::Change;
 
 /// Keys of one side, under their target names.
@@ -139,9 +139,9 @@ fn shown(key: &[u8]) -> String {
 mod planted {
     use std::panic::catch_unwind;
 
-    use quorate::etcd::ClusterId;
-    use quorate::mirror::checkpoint::Identity;
-    use quorate::mirror::config::{Config, Policy};
+    use quorate_etcd::ClusterId;
+    use quorate_mirror::config::{Config, Policy};
+    use quorate_mirror::store::checkpoint::SourceIdentity;
 
     use super::*;
 
@@ -151,7 +151,7 @@ mod planted {
     }
 
     fn checkpoint(at: i64, revision: i64) -> Change {
-        let source = Identity { cluster: ClusterId(1), term: 2, applied: 3 };
+        let source = SourceIdentity { cluster: ClusterId(1), term: 2, applied: 3 };
         let position = Position::Stream { revision, offset: 0 };
         let policy = Policy::default();
         let config = Config::whole();

@@ -4,9 +4,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use etcd_client::{LeaseGrantOptions, Permission, PutOptions, Txn, TxnOp};
-use quorate::mirror::config::MirrorId;
+use quorate_mirror::config::MirrorId;
 use quorate_pair::programs::until;
 use quorate_pair::{Pair, Side};
+use quorate_support::size::minors;
 use tokio::task::JoinHandle;
 
 use super::access::{flags, user};
@@ -67,7 +68,7 @@ async fn has_lease(side: &Side, key: &str, lease: i64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_is_the_same_on_both_sides_and_takes_its_keys_along_on_both() {
-    for minor in ["3.5", "3.6", "3.7"] {
+    for minor in minors() {
         let pair = Pair::of(minor).await;
         let mut source = pair.source.client().await;
         let long = source.lease_grant(600, None).await.unwrap().id();

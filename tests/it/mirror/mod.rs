@@ -42,7 +42,6 @@ mod kills;
 mod leases;
 mod limits;
 mod links;
-mod model;
 mod releases;
 mod restored;
 mod scans;
@@ -55,10 +54,11 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use etcd_client::DeleteOptions;
-use quorate::mirror::checkpoint::{Checkpoint, Position};
-use quorate::mirror::config::MirrorId;
+use quorate_mirror::config::MirrorId;
+use quorate_mirror::store::checkpoint::{Checkpoint, Position};
 use quorate_pair::programs::{PATIENCE, own_addresses, until, until_within};
 use quorate_pair::{Held, Side};
+use quorate_support::size::full;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -66,11 +66,6 @@ use tokio::net::TcpStream;
 
 /// MiB that an agent may need, whatever it copies.
 const MEMORY: u64 = 128;
-
-/// Whether the cases run in their full length, as in `cargo verify --full`.
-pub(crate) fn full() -> bool {
-    std::env::var("QUORATE_FULL").is_ok_and(|full| full == "1")
-}
 
 /// A running `quorate mirror` that uses the proxies of both sides; killed with this value.
 struct Mirror {

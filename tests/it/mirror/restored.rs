@@ -1,7 +1,7 @@
 //! Sides that have changed: rolled back, restored, emptied, or upgraded; and edited keys of the mirror. The mirror must
 //! not delete or overwrite anything on a guess.
 
-use quorate::mirror::config::MirrorId;
+use quorate_mirror::config::MirrorId;
 use quorate_pair::programs::until;
 use quorate_pair::{Pair, Settings, Side};
 

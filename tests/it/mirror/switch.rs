@@ -5,20 +5,21 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, Error, Permission, PutOptions};
-use quorate::mirror::agent::config::{AgentConfig, Credentials, Fence, RunState};
-use quorate::mirror::agent::lost::Lost;
-use quorate::mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
-use quorate::mirror::agent::switch;
-use quorate::mirror::authorize::{FenceError, Writers, fence, give_back, holds};
-use quorate::mirror::checkpoint::Scan;
-use quorate::mirror::config::{Config, MirrorId};
-use quorate::mirror::connect::{Access, UserName};
-use quorate::mirror::fence::{Kind, Record, Taken};
-use quorate::mirror::keyspace::Span;
-use quorate::mirror::read::changes;
-use quorate::mirror::verify::{stand, verify, verify_changed};
-use quorate_pair::programs::{MINORS, until};
+use quorate_mirror::agent::config::{AgentConfig, CredentialFiles, Fence, RunState};
+use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
+use quorate_mirror::client::changes::changes;
+use quorate_mirror::client::connect::{Access, UserName};
+use quorate_mirror::config::{Config, MirrorId};
+use quorate_mirror::keyspace::Span;
+use quorate_mirror::store::checkpoint::Scan;
+use quorate_mirror::switchover::fence::{FenceRecord, PermissionKind, RevokedPermission};
+use quorate_mirror::switchover::lost_writes::Lost;
+use quorate_mirror::switchover::permissions::{FenceError, Writers, fence, give_back, holds};
+use quorate_mirror::switchover::steps;
+use quorate_mirror::verify::{stand, verify, verify_changed};
+use quorate_pair::programs::until;
 use quorate_pair::{Etcd, Pair, Settings, Side};
+use quorate_support::size::minors;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
@@ -52,10 +53,10 @@ async fn guarded() -> (Pair, File) {
     guard(&mut pair.source).await;
     guard(&mut pair.target).await;
     let mut file = File::of(&pair);
-    let user = |name: &str, password: &str| Credentials {
+    let user = |name: &str, password: &str| CredentialFiles {
         user_file: Some(file.secret(&format!("{name}.name"), name)),
         password_file: Some(file.secret(&format!("{name}.password"), password)),
-        ..Credentials::default()
+        ..CredentialFiles::default()
     };
     let (mirror, root) = (user("mirror", "mirror"), user("root", "secret"));
     file.change(|config| {
@@ -175,7 +176,7 @@ async fn sites_are_switched_under_load_and_no_acknowledged_write_is_lost() {
     has_all(&pair.target, &acknowledged).await;
     assert!(!may_write(&pair.source, "/k/denied").await, "the old side can be written to");
     assert!(may_write(&pair.target, "/k/at b").await, "the new side cannot be written to");
-    let fenced = Record::parse(&own(&pair.source, "fence").await.unwrap()).unwrap();
+    let fenced = FenceRecord::parse(&own(&pair.source, "fence").await.unwrap()).unwrap();
     assert_eq!(fenced.taken.len(), 1, "{fenced:?}");
     assert_eq!(own(&pair.target, "fence").await, None);
 
@@ -253,7 +254,7 @@ async fn a_follower_that_falls_silent_in_the_fence_does_not_keep_writers_out() {
     pair.target.hold(true);
     until("writers are let in", async || own(&pair.source, "fence").await.is_none()).await;
     println!("measured: let in after {:.1?}", begun.elapsed());
-    assert!(begun.elapsed() < switch::KEPT_OUT + MOST_KEPT_OUT, "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < steps::KEPT_OUT + MOST_KEPT_OUT, "{:?}", begun.elapsed());
     assert_eq!(pair.source.etcd.permissions(WRITERS).await, before);
     let refused = |status: &AgentStatus| problem(status) == Some(ProblemReason::SwitchRefused);
     let said = until_it_says(&agent, "why the switch has failed", refused).await;
@@ -360,11 +361,11 @@ async fn keys_that_had_a_lease_expire_also_if_the_switch_did_not_see_to_it() {
     level(&pair.source, &pair.target).await;
     agent.kill();
     let (old, new) = (access(&pair.source), access(&pair.target));
-    let sites = switch::Pair { id: MirrorId::new("default").unwrap(), old, new, back: Config::whole() };
+    let sites = steps::BothSides { id: MirrorId::new("default").unwrap(), old, new, back: Config::whole() };
     let compared = verify(&sites.old, &sites.new, &sites.id).await.unwrap();
-    let attempt = switch::attempt(&sites).await.unwrap();
-    let term = switch::promote(&sites, &attempt, &compared, "b").await.unwrap();
-    switch::reverse(&sites, term, "b", Scan::new(0)).await.unwrap();
+    let attempt = steps::attempt(&sites).await.unwrap();
+    let term = steps::promote(&sites, &attempt, &compared, "b").await.unwrap();
+    steps::reverse(&sites, term, "b", Scan::new(0)).await.unwrap();
     let seconds = async || {
         let lease = held(&pair.target, "/k/lock").await[&b"/k/lock".to_vec()].lease;
         pair.target.client().await.lease_time_to_live(lease, None).await.unwrap().ttl()
@@ -437,19 +438,19 @@ async fn a_promotion_after_its_cancellation_has_no_effect() {
     agent.kill();
     let id = MirrorId::new("default").unwrap();
     let (old, new) = (access(&pair.source), access(&pair.target));
-    let sites = switch::Pair { id, old, new, back: Config::whole() };
+    let sites = steps::BothSides { id, old, new, back: Config::whole() };
     let compared = verify(&sites.old, &sites.new, &sites.id).await.unwrap();
     let before = own(&pair.target, "site").await;
 
-    let taken_back = switch::attempt(&sites).await.unwrap();
-    assert!(switch::take_back(&sites).await.unwrap());
-    switch::promote(&sites, &taken_back, &compared, "b").await.unwrap_err();
-    let earlier = switch::attempt(&sites).await.unwrap();
-    let later = switch::attempt(&sites).await.unwrap();
-    switch::promote(&sites, &earlier, &compared, "b").await.unwrap_err();
+    let taken_back = steps::attempt(&sites).await.unwrap();
+    assert!(steps::take_back(&sites).await.unwrap());
+    steps::promote(&sites, &taken_back, &compared, "b").await.unwrap_err();
+    let earlier = steps::attempt(&sites).await.unwrap();
+    let later = steps::attempt(&sites).await.unwrap();
+    steps::promote(&sites, &earlier, &compared, "b").await.unwrap_err();
     assert_eq!(own(&pair.target, "site").await, before);
-    assert_eq!(switch::promote(&sites, &later, &compared, "b").await.unwrap(), 2);
-    assert!(!switch::take_back(&sites).await.unwrap(), "it was taken back after it was done");
+    assert_eq!(steps::promote(&sites, &later, &compared, "b").await.unwrap(), 2);
+    assert!(!steps::take_back(&sites).await.unwrap(), "it was taken back after it was done");
     assert_ne!(own(&pair.target, "site").await, before);
 }
 
@@ -661,7 +662,7 @@ fn writers(etcd: &Etcd, secrets: &TempDir) -> Writers {
 /// On every minor: all permissions are restored, wherever a crash happened.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn permissions_are_restored_exactly_after_every_crash() {
-    for minor in MINORS {
+    for minor in minors() {
         let mut etcd = Etcd::start(Settings::of(minor)).await;
         let secrets = TempDir::new().unwrap();
         let side = writers(&etcd, &secrets);
@@ -703,7 +704,7 @@ async fn permissions_are_restored_exactly_after_every_crash() {
         let client = etcd.client().await;
         let key = side.id.key("fence");
         let record = client.kv_client().get(key.clone(), None).await.unwrap().kvs()[0].value().to_vec();
-        assert_eq!(Record::parse(&record).unwrap().taken.len(), 4, "{minor}");
+        assert_eq!(FenceRecord::parse(&record).unwrap().taken.len(), 4, "{minor}");
 
         // The agent died after restoring half of them.
         let half = Permission::read_write("/k/");
@@ -713,9 +714,13 @@ async fn permissions_are_restored_exactly_after_every_crash() {
         assert!(!give_back(&side.root, &side.id).await.unwrap(), "{minor}: it was not forgotten");
 
         // Only the record exists, and nothing is removed yet. A role that no longer exists needs no permissions.
-        let gone =
-            Taken { role: "gone".to_owned(), kind: Kind::Write, key: "/k/".to_owned(), end: String::new() };
-        let record = Record::parse(&record).unwrap().with(vec![gone]);
+        let gone = RevokedPermission {
+            role: "gone".to_owned(),
+            kind: PermissionKind::Write,
+            key: "/k/".to_owned(),
+            end: String::new(),
+        };
+        let record = FenceRecord::parse(&record).unwrap().with(vec![gone]);
         client.kv_client().put(key.clone(), record.text(), None).await.unwrap();
         assert!(give_back(&side.root, &side.id).await.unwrap(), "{minor}");
         assert_eq!(sorted().await, before, "{minor}");

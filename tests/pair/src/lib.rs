@@ -19,6 +19,7 @@ pub mod pair;
 pub mod programs;
 pub mod proxy;
 pub mod record;
+#[cfg_attr(not(target_os = "linux"), path = "coarse_timer.rs")]
 mod timer;
 
 pub use certificates::Certificates;

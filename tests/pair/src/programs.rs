@@ -1,12 +1,12 @@
 //! Paths of the real etcd programs, folders, unused addresses, and waiting.
 
-use std::env;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+pub use quorate_support::programs::program;
 use rustix::fs::statvfs;
 use tempfile::TempDir;
 
@@ -16,21 +16,6 @@ pub const PATIENCE: Duration = Duration::from_mins(3);
 pub(crate) const LOOK: Duration = Duration::from_millis(10);
 /// Space in the memory's file system that tests and benches may use.
 const ROOM: u64 = 4 << 30;
-
-/// The minors that are supported.
-pub const MINORS: [&str; 3] = ["3.5", "3.6", "3.7"];
-
-/// The path of a program of one minor.
-pub fn program(minor: &str, name: &str) -> PathBuf {
-    let Some(folder) = env::var_os("QUORATE_BIN") else {
-        panic!(
-            "QUORATE_BIN is not set: run `export QUORATE_BIN=$(cargo cluster programs)`, then this test again"
-        );
-    };
-    let path = PathBuf::from(folder).join(format!("etcd-{minor}")).join(name);
-    assert!(path.exists(), "QUORATE_BIN has no {}; `cargo cluster programs` builds it", path.display());
-    path
-}
 
 /// A process that is killed with this value.
 pub struct Running(pub Child);

@@ -19,5 +19,6 @@ mod observe;
 mod plan;
 mod reconcile;
 mod status;
+
 #[cfg(test)]
 mod tests;

@@ -3,22 +3,23 @@
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{ListParams, LogParams};
 use kube::{Api, ResourceExt};
+use quorate_api::restore::RestorePhase;
+use quorate_api::{EtcdCluster, EtcdRestore};
+use quorate_client::error::chain;
+use quorate_plan::desired::restore_order::RestoreOrder;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::manifests::restore::CONTAINER;
+use quorate_plan::names;
 
-use super::super::observed::DrillPod;
-use super::super::task::Task;
 use super::plan::{Observed, pod_name};
-use crate::api::restore::RestorePhase;
-use crate::api::{EtcdCluster, EtcdRestore};
-use crate::etcd::survey::chain;
-use crate::operator::cluster::follow::has_orphan;
-use crate::operator::cluster::manifests::restore::CONTAINER;
-use crate::operator::cluster::order::Order;
-use crate::operator::context::Context;
-use crate::operator::mirror::observe::mirrors;
-use crate::operator::mirror::observed::using;
-use crate::operator::names;
-use crate::operator::read::{ObserveError, child, read};
-use crate::operator::reconcile::Kind;
+use crate::backup::observed::DrillPod;
+use crate::backup::task::Task;
+use crate::cluster::restore_order::has_orphan;
+use crate::context::Context;
+use crate::mirror::observe::mirrors;
+use crate::mirror::observed::using;
+use crate::read::{ObserveError, child, read};
+use crate::reconcile::Kind;
 
 /// Reads what the phase needs.
 pub(super) async fn observe(
@@ -28,7 +29,7 @@ pub(super) async fn observe(
     scope: Option<&str>,
 ) -> Result<Observed, ObserveError> {
     let (status, pod) = (restore.status.clone().unwrap_or_default(), pod_name(task));
-    let check = child::<Pod>(context, &task.namespace, "Pod", pod.clone()).await?;
+    let check = child::<Pod>(context, &task.namespace, ObjectKind::Pod, pod.clone()).await?;
     let check = check.and_then(|(.., found)| DrillPod::of(found, context.now()));
     let mut observed = Observed { check, ..Observed::default() };
     if status.phase.is_some_and(RestorePhase::is_over) {
@@ -38,7 +39,7 @@ pub(super) async fn observe(
     if let Some(cluster) = &observed.cluster
         && !has_orphan(context, cluster).await?
     {
-        observed.order = Order::on(cluster);
+        observed.order = RestoreOrder::on(cluster);
     }
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &task.namespace);
     let selector = ListParams::default().labels(&format!("{}={}", names::CLUSTER, task.cluster));

@@ -2,23 +2,23 @@
 
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
+use quorate_api::backup::{BackupStore, StartFrom};
+use quorate_api::cluster::ClusterState;
+use quorate_api::condition::{PAUSED, READY, STALLED, is_true};
+use quorate_api::reason::Reason;
+use quorate_api::restore::{CheckedBackup, RestoreFrom, RestorePhase as Phase};
+use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
+use quorate_backup::fetched::Fetched;
+use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
+use quorate_plan::installation::Installation;
+use quorate_plan::manifests::backup_store::mark;
+use quorate_plan::manifests::common::is_controlled_by;
+use quorate_plan::rules::trial::failure;
 use serde_json::Value;
 
-use super::super::drill;
-use super::super::observed::DrillPod;
-use super::super::task::{Asks as _, Task};
-use crate::api::backup::{BackupStore, StartFrom};
-use crate::api::cluster::ClusterState;
-use crate::api::condition::{PAUSED, READY, STALLED, is_true};
-use crate::api::reason::Reason;
-use crate::api::restore::{CheckedBackup, RestoreFrom, RestorePhase as Phase};
-use crate::api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
-use crate::backup::fetched::Fetched;
-use crate::operator::cluster::order::{Order, Stage};
-use crate::operator::cluster::plan::trial::failure;
-use crate::operator::installation::Installation;
-use crate::operator::manifest::is_controlled_by;
-use crate::operator::snapshots::mark;
+use crate::backup::drill;
+use crate::backup::observed::DrillPod;
+use crate::backup::task::{Asks as _, Task};
 
 /// The members may take so long to stop.
 const STOPPING: SignedDuration = SignedDuration::from_mins(10);
@@ -28,7 +28,7 @@ const STOPPING: SignedDuration = SignedDuration::from_mins(10);
 pub(super) struct Observed {
     pub(super) cluster: Option<EtcdCluster>,
     /// The order on the cluster, if its EtcdRestore runs.
-    pub(super) order: Option<Order>,
+    pub(super) order: Option<RestoreOrder>,
     /// The members that have a Pod.
     pub(super) members: Vec<String>,
     /// During the check: the volumes that go as soon as no Pod uses them.
@@ -52,7 +52,7 @@ pub(super) enum Next {
     EndCheck(String),
     /// Stores which backup has passed the check.
     Pin(CheckedBackup),
-    Order(Order),
+    Order(RestoreOrder),
     Tell(Phase, String),
     /// Tells what a user has to solve; then the restore goes on.
     Stall(Reason, String),
@@ -228,7 +228,7 @@ fn carry_out(
     let order = |stage| {
         let from = start_from(backup.store.clone(), backup.file.clone(), backup.revision);
         let from = StartFrom { gives_up: Some(given.clone()), ..from };
-        Next::Order(Order { name: restore.name_any(), uid: uid.clone(), stage, from })
+        Next::Order(RestoreOrder { name: restore.name_any(), uid: uid.clone(), stage, from })
     };
     let restoring =
         |cluster| progress(cluster, Phase::Restoring, format!("{name} begins anew from the backup."));
@@ -247,7 +247,7 @@ fn carry_out(
                 Phase::Complete,
                 format!("{name} is restored, and has the cluster ID {new}. {}. {mirrors}", backup.contents),
             ),
-            None if observed.order.is_none() => order(Stage::Start),
+            None if observed.order.is_none() => order(RestoreStage::Start),
             // Also if the order has failed: only the next ID shows which data the cluster has.
             Some(_) | None => stall(cluster).unwrap_or_else(|| restoring(cluster)),
         });
@@ -256,19 +256,19 @@ fn carry_out(
     let (runs, members) = (!observed.members.is_empty(), observed.members.join(", "));
     let is_late = backup.checked.parse::<Timestamp>().is_ok_and(|at| now.duration_since(at) > STOPPING);
     match (stage, runs) {
-        (Some(Stage::Failed(why)), _) => {
+        (Some(RestoreStage::Failed(why)), _) => {
             Err(format!("{}. {name} goes on with its former data", unusable(why)))
         }
         (_, true) if is_late => Err(format!(
             "The Pods {members} are still there ten minutes after the check. {name} goes on with its former data. Look at these Pods and their nodes"
         )),
         // A delayed pass may have started a member again.
-        (None, _) | (Some(Stage::Start), true) => Ok(order(Stage::Stop)),
-        (Some(Stage::Stop), true) => {
+        (None, _) | (Some(RestoreStage::Start), true) => Ok(order(RestoreStage::Stop)),
+        (Some(RestoreStage::Stop), true) => {
             Ok(progress(cluster, Phase::Stopping, format!("The members of {name} stop: {members}.")))
         }
-        (Some(Stage::Stop), false) => Ok(order(Stage::Start)),
-        (Some(Stage::Start), false) => Ok(restoring(cluster)),
+        (Some(RestoreStage::Stop), false) => Ok(order(RestoreStage::Start)),
+        (Some(RestoreStage::Start), false) => Ok(restoring(cluster)),
     }
 }
 

@@ -1,11 +1,10 @@
 //! The status of an EtcdRestore. Pure: the time is an argument.
 
 use jiff::Timestamp;
-
-use crate::api::EtcdRestore;
-use crate::api::condition::{self, READY, RECONCILING, STALLED, Statement, headline};
-use crate::api::reason::Reason;
-use crate::api::restore::{RestorePhase as Phase, RestoreStatus};
+use quorate_api::condition::{READY, RECONCILING, STALLED, Statement, headline};
+use quorate_api::reason::Reason;
+use quorate_api::restore::{RestorePhase as Phase, RestoreStatus};
+use quorate_api::{EtcdRestore, condition};
 
 /// The status in a phase.
 pub(super) fn in_phase(restore: &EtcdRestore, phase: Phase, message: &str, now: Timestamp) -> RestoreStatus {

@@ -1,14 +1,14 @@
-//! The decisions of an EtcdRestore. Whole restores are in `tests/it/world/restores.rs`.
+//! The decisions of an EtcdRestore. Whole restores are in `tests/world/restores.rs`.
 
 use jiff::Timestamp;
+use quorate_api::EtcdRestore;
+use quorate_api::restore::RestorePhase as Phase;
+use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
+use quorate_plan::installation::Installation;
 use serde_json::{Value, json};
 
-use super::super::observed::DrillPod;
 use super::plan::{Next, Observed, next};
-use crate::api::EtcdRestore;
-use crate::api::restore::RestorePhase as Phase;
-use crate::operator::cluster::order::{Order, Stage};
-use crate::operator::installation::Installation;
+use crate::backup::observed::DrillPod;
 
 fn at(minute: i64) -> Timestamp {
     Timestamp::from_second(1_790_000_000 + minute * 60).unwrap()
@@ -112,7 +112,8 @@ fn members_that_do_not_stop_and_a_restore_by_other_means_are_failures() {
     let backup = json!({"store": store(), "file": "a.db", "contents": "", "checked": at(0)});
     let checked = restore(&json!({"store": store()}), &json!({"phase": "Stopping", "backup": backup}));
     let Next::Order(stop) = step(&checked, &usual(), 0) else { panic!("no order") };
-    let woken = Observed { order: Some(Order { stage: Stage::Start, ..stop.clone() }), ..usual() };
+    let woken =
+        Observed { order: Some(RestoreOrder { stage: RestoreStage::Start, ..stop.clone() }), ..usual() };
     assert_eq!(step(&checked, &woken, 1), Next::Order(stop.clone()));
     let stuck = Observed { order: Some(stop), ..usual() };
     says(&step(&checked, &stuck, 10), Phase::Stopping, "main-0");

@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use quorate::etcd::connect::{Address, connect};
+use quorate_client::connect::connect;
+use quorate_etcd::address::Address;
 use tempfile::TempDir;
 
 use crate::check::{Violation, check};
@@ -146,12 +147,7 @@ fn new_address() -> SocketAddr {
 }
 
 fn program() -> PathBuf {
-    let Some(folder) = std::env::var_os("QUORATE_BIN") else {
-        panic!(
-            "QUORATE_BIN is not set: run `export QUORATE_BIN=$(cargo cluster programs)`, then this test again"
-        );
-    };
-    PathBuf::from(folder).join("etcd-3.6").join("etcd")
+    quorate_support::programs::program("3.6", "etcd")
 }
 
 /// The history without the events of one revision.

@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use etcd_client::{Permission, PutOptions, Txn, TxnOp};
+use quorate_support::size::minors;
 
 use crate::etcd::{Etcd, Settings};
 use crate::pair::{Pair, Side};
-use crate::programs::{MINORS, until};
+use crate::programs::until;
 
 /// A value of a key, if it is there.
 async fn value(etcd: &Etcd, key: &str) -> Option<String> {
@@ -20,7 +21,7 @@ async fn put(etcd: &Etcd, key: &str, value: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pair_of_every_minor_is_two_clusters_at_a_distance() {
-    for minor in MINORS {
+    for minor in minors() {
         let pair = Pair::of(minor).await;
         let mut identities = Vec::new();
         for side in [&pair.source, &pair.target] {
@@ -97,7 +98,7 @@ async fn with_auth_a_user_gets_what_its_role_permits() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_can_be_set_back_restored_and_emptied_under_the_same_identity() {
-    for minor in MINORS {
+    for minor in minors() {
         let mut etcd = Etcd::start(Settings::of(minor)).await;
         let identity = async |etcd: &Etcd| {
             let status = etcd.client().await.status().await.unwrap();

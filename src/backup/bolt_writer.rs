@@ -1,0 +1,233 @@
+//! Writes a database of bbolt (see [`bolt`](crate::bolt)) from entries that come in their order.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::FileExt as _;
+
+use crate::bolt::{BRANCH, HEADER, LEAF, MAGIC, ROW, sum};
+
+/// The usual size of a page.
+const PAGE: usize = 4096;
+const PAGE_BYTES: u32 = 4096;
+/// A page is full at this size, so that etcd has room for later changes.
+const FULL: usize = PAGE / 10 * 9;
+/// Two pages that describe the database, and one with the list of free pages, which is empty.
+const FIRST: u64 = 3;
+const DESCRIBES: u16 = 4;
+const FREE: u16 = 16;
+/// Marks an entry that is a bucket.
+const BUCKET: u32 = 1;
+/// The version of the format.
+const VERSION: u32 = 2;
+
+/// A database that is being written.
+pub struct Writer {
+    file: BufWriter<File>,
+    /// Number of the next page.
+    next: u64,
+    /// The buckets so far: name, and first page.
+    buckets: Vec<(Vec<u8>, u64)>,
+}
+
+/// A bucket that is being written.
+pub struct BucketWriter<'a> {
+    writer: &'a mut Writer,
+    name: Vec<u8>,
+    rows: Rows,
+    /// The pages so far: first key, and number.
+    pages: Vec<(Vec<u8>, u64)>,
+    last: Vec<u8>,
+}
+
+/// The rows of a page that is not full yet.
+#[derive(Default)]
+struct Rows {
+    /// Kind, key and value of each row; in a branch the value is the number of a page.
+    all: Vec<(u32, Vec<u8>, Vec<u8>)>,
+    bytes: usize,
+}
+
+impl Rows {
+    fn push(&mut self, kind: u32, key: &[u8], value: &[u8]) {
+        self.bytes += ROW + key.len() + value.len();
+        self.all.push((kind, key.to_vec(), value.to_vec()));
+    }
+
+    /// The page with these rows. A large one takes the place of several.
+    fn page(&self, number: u64, kind: u16) -> io::Result<Vec<u8>> {
+        let length = (HEADER + self.bytes).next_multiple_of(PAGE);
+        let mut page = header(number, kind, small(self.all.len())?, small(length / PAGE - 1)?);
+        // Where the data of a row begin, counted from the row.
+        let mut data = self.all.len() * ROW;
+        for (row, key, value) in &self.all {
+            let (begin, key_length) = (small::<u32>(data)?, small::<u32>(key.len())?);
+            if kind == LEAF {
+                let value_length = small::<u32>(value.len())?;
+                for number in [*row, begin, key_length, value_length] {
+                    page.extend(number.to_le_bytes());
+                }
+                data += value.len();
+            } else {
+                page.extend(begin.to_le_bytes());
+                page.extend(key_length.to_le_bytes());
+                page.extend(value);
+            }
+            data = data + key.len() - ROW;
+        }
+        for (_, key, value) in &self.all {
+            page.extend(key);
+            if kind == LEAF {
+                page.extend(value);
+            }
+        }
+        page.resize(length, 0);
+        Ok(page)
+    }
+}
+
+fn small<T: TryFrom<usize>>(number: usize) -> io::Result<T> {
+    T::try_from(number).map_err(|_| io::Error::other("an entry is too large for a database"))
+}
+
+fn header(number: u64, kind: u16, rows: u16, more: u32) -> Vec<u8> {
+    let mut page = number.to_le_bytes().to_vec();
+    page.extend(kind.to_le_bytes());
+    page.extend(rows.to_le_bytes());
+    page.extend(more.to_le_bytes());
+    page
+}
+
+impl Writer {
+    /// Begins in an empty file.
+    pub fn new(mut file: File) -> io::Result<Self> {
+        file.seek(SeekFrom::Start(FIRST * PAGE as u64))?;
+        Ok(Self { file: BufWriter::with_capacity(1 << 20, file), next: FIRST, buckets: Vec::new() })
+    }
+
+    /// Begins a bucket. Buckets come in the order of their names.
+    pub fn bucket(&mut self, name: &[u8]) -> BucketWriter<'_> {
+        let (name, rows) = (name.to_vec(), Rows::default());
+        BucketWriter { writer: self, name, rows, pages: Vec::new(), last: Vec::new() }
+    }
+
+    fn add(&mut self, rows: &Rows, kind: u16) -> io::Result<u64> {
+        let number = self.next;
+        let page = rows.page(number, kind)?;
+        self.file.write_all(&page)?;
+        self.next += (page.len() / PAGE) as u64;
+        Ok(number)
+    }
+
+    /// Writes what describes the database, and returns the file.
+    pub fn finish(mut self) -> io::Result<File> {
+        let mut rows = Rows::default();
+        for (name, root) in std::mem::take(&mut self.buckets) {
+            // The page, and the last number that the bucket has given out.
+            rows.push(BUCKET, &name, &[root.to_le_bytes(), [0; 8]].concat());
+        }
+        let root = self.add(&rows, LEAF)?;
+        let next = self.next;
+        let file = self.file.into_inner().map_err(io::IntoInnerError::into_error)?;
+        for number in 0..FIRST {
+            let free = FIRST - 1;
+            let mut page = header(number, if number == free { FREE } else { DESCRIBES }, 0, 0);
+            if number != free {
+                for number in [MAGIC, VERSION, PAGE_BYTES, 0] {
+                    page.extend(number.to_le_bytes());
+                }
+                // The newer one of the two counts.
+                for number in [root, 0, free, next, number] {
+                    page.extend(number.to_le_bytes());
+                }
+                let sum = sum(page.get(HEADER..).unwrap_or_default());
+                page.extend(sum.to_le_bytes());
+            }
+            page.resize(PAGE, 0);
+            file.write_all_at(&page, number * PAGE as u64)?;
+        }
+        Ok(file)
+    }
+}
+
+impl BucketWriter<'_> {
+    /// Adds an entry, whose key must come after the last one.
+    pub fn put(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
+        if !self.last.is_empty() && key <= self.last.as_slice() {
+            return Err(io::Error::other("the entries are not in order"));
+        }
+        if !self.rows.all.is_empty() && self.rows.bytes + ROW + key.len() + value.len() > FULL {
+            self.turn()?;
+        }
+        self.rows.push(0, key, value);
+        key.clone_into(&mut self.last);
+        Ok(())
+    }
+
+    /// Writes the page.
+    fn turn(&mut self) -> io::Result<()> {
+        let rows = std::mem::take(&mut self.rows);
+        let number = self.writer.add(&rows, LEAF)?;
+        let first = rows.all.into_iter().next().map(|(_, key, _)| key).unwrap_or_default();
+        self.pages.push((first, number));
+        Ok(())
+    }
+
+    /// Writes the rest of the bucket, and the pages that lead to its entries.
+    pub fn finish(mut self) -> io::Result<()> {
+        if !self.rows.all.is_empty() || self.pages.is_empty() {
+            self.turn()?;
+        }
+        let mut level = self.pages;
+        while level.len() > 1 {
+            let (mut above, mut rows) = (Vec::new(), Rows::default());
+            for (key, number) in level {
+                if !rows.all.is_empty() && rows.bytes + ROW + key.len() > FULL {
+                    above.push((
+                        rows.all.first().map(|(_, key, _)| key.clone()),
+                        self.writer.add(&rows, BRANCH)?,
+                    ));
+                    rows = Rows::default();
+                }
+                rows.push(0, &key, &number.to_le_bytes());
+            }
+            above.push((rows.all.first().map(|(_, key, _)| key.clone()), self.writer.add(&rows, BRANCH)?));
+            level = above.into_iter().map(|(key, number)| (key.unwrap_or_default(), number)).collect();
+        }
+        self.writer.buckets.extend(level.into_iter().map(|(_, number)| (self.name.clone(), number)));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bolt::Database;
+
+    #[test]
+    fn what_was_written_is_read_back() {
+        let mut writer = Writer::new(tempfile::tempfile().unwrap()).unwrap();
+        let value = |number: u32| vec![b'v'; usize::try_from(number * 7919 % 9000).unwrap()];
+        let mut many = writer.bucket(b"many");
+        for number in 0..20_000_u32 {
+            many.put(&number.to_be_bytes(), &value(number)).unwrap();
+        }
+        assert!(many.put(&5_u32.to_be_bytes(), b"").is_err(), "out of order");
+        many.finish().unwrap();
+        writer.bucket(b"none").finish().unwrap();
+        let file = writer.finish().unwrap();
+        let length = file.metadata().unwrap().len();
+        assert_eq!(length % PAGE as u64, 0);
+        let database = Database::open(file, length).unwrap();
+        assert_eq!(database.buckets().unwrap(), [b"many".to_vec(), b"none".to_vec()]);
+        let (many, mut next) = (database.bucket(b"many").unwrap().unwrap(), 0_u32);
+        many.for_each(&mut |key, found| {
+            assert_eq!((key, found), (&next.to_be_bytes()[..], value(next).as_slice()));
+            next += 1;
+            Ok(())
+        })
+        .unwrap();
+        assert_eq!(next, 20_000);
+        assert_eq!(many.get(&777_u32.to_be_bytes()).unwrap(), Some(value(777)));
+        assert_eq!(database.bucket(b"none").unwrap().unwrap().get(b"x").unwrap(), None);
+    }
+}

@@ -1,0 +1,156 @@
+//! The changes of a cluster since a snapshot, in files that follow each other.
+//!
+//! A file begins and ends with a whole revision; both are in its name, and the time of the first. It ends with a checksum.
+//! Two agents may write the same revisions, and the first file of a watch repeats the revision before it: of a revision that
+//! is known already, the changes are skipped.
+
+use std::ops::RangeInclusive;
+
+use sha2::{Digest as _, Sha256};
+
+use crate::series::{Series, moment, stamp};
+
+/// Ends the name of such a file.
+const END: &str = ".log";
+/// Begins the file.
+const MAGIC: &[u8] = b"quorate log 1\n";
+/// Length of the checksum at the end.
+const SUM: usize = 32;
+/// Digits of a revision in a name, so that names are in order.
+const DIGITS: usize = 19;
+
+/// An entry of a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LogEntry {
+    /// What follows was seen at the first time, in milliseconds since 1970. The second one is 0, or an earlier time, since
+    /// which it may have happened: when etcd was not watched in between.
+    Time(i64, i64),
+    /// A lease that is used from here on: its ID, and its time to live in seconds.
+    Lease(i64, i64),
+    /// A key was put in this revision: etcd's record of it (`mvccpb.KeyValue`).
+    Put(i64, Vec<u8>),
+    /// A key was deleted in this revision: the same with the key's name only.
+    Delete(i64, Vec<u8>),
+    /// The name under which the file was written, and so its cluster and its revisions.
+    Name(String),
+}
+
+/// The file is damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("it was damaged or cut")]
+pub struct Damaged;
+
+/// A file by its name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Piece {
+    /// Its name.
+    pub name: String,
+    /// The revisions whose changes it has.
+    pub revisions: RangeInclusive<i64>,
+    /// When its first change was seen, in milliseconds since 1970. In the name it is a whole second.
+    pub begins: i64,
+}
+
+impl Piece {
+    /// The name of a file with these revisions.
+    pub fn new(series: &Series, revisions: RangeInclusive<i64>, begins: i64) -> Self {
+        let (first, last, time) = (revisions.start(), revisions.end(), stamp(begins));
+        let name = format!("{}-{first:0DIGITS$}-{last:0DIGITS$}-{time}{END}", series.begin());
+        Self { name, revisions, begins }
+    }
+
+    /// Reads a name. `cluster` is that of a snapshot's name.
+    pub fn parse(name: &str, cluster: &str) -> Option<Self> {
+        let rest = name.strip_suffix(END)?.strip_prefix(cluster)?.strip_prefix('-')?;
+        let (first, rest) = rest.split_once('-')?;
+        let (last, time) = rest.split_once('-')?;
+        let (revisions, begins) = (first.parse().ok()?..=last.parse().ok()?, moment(time)?);
+        let fits = first.len() == DIGITS && last.len() == DIGITS;
+        fits.then(|| Self { name: name.to_owned(), revisions, begins })
+    }
+}
+
+/// The content of a file.
+pub fn text(entries: &[LogEntry]) -> Vec<u8> {
+    let mut bytes = MAGIC.to_vec();
+    for entry in entries {
+        let (kind, first, second, record): (u8, i64, i64, &[u8]) = match entry {
+            LogEntry::Time(at, since) => (0, *at, *since, &[]),
+            LogEntry::Lease(id, seconds) => (1, *id, *seconds, &[]),
+            LogEntry::Put(revision, record) => (2, *revision, 0, record),
+            LogEntry::Delete(revision, record) => (3, *revision, 0, record),
+            LogEntry::Name(name) => (4, 0, 0, name.as_bytes()),
+        };
+        bytes.push(kind);
+        bytes.extend(first.to_be_bytes());
+        bytes.extend(second.to_be_bytes());
+        // etcd takes no record of 4 GiB.
+        bytes.extend(u32::try_from(record.len()).unwrap_or(u32::MAX).to_be_bytes());
+        bytes.extend(record);
+    }
+    let sum = Sha256::digest(&bytes);
+    bytes.extend(sum.as_slice());
+    bytes
+}
+
+/// Reads the content of a file.
+pub fn parse(bytes: &[u8]) -> Result<Vec<LogEntry>, Damaged> {
+    let (body, sum) = bytes.split_at_checked(bytes.len().saturating_sub(SUM)).ok_or(Damaged)?;
+    if Sha256::digest(body).as_slice() != sum {
+        return Err(Damaged);
+    }
+    let mut rest = body.strip_prefix(MAGIC).ok_or(Damaged)?;
+    let mut entries = Vec::new();
+    while let Some((kind, after)) = rest.split_first() {
+        let number = |from: usize| Some(i64::from_be_bytes(after.get(from..from + 8)?.try_into().ok()?));
+        let length = || Some(u32::from_be_bytes(after.get(16..20)?.try_into().ok()?));
+        let (first, second) = (number(0).ok_or(Damaged)?, number(8).ok_or(Damaged)?);
+        let end = length().and_then(|length| usize::try_from(length).ok()?.checked_add(20)).ok_or(Damaged)?;
+        let record = after.get(20..end).ok_or(Damaged)?.to_vec();
+        entries.push(match kind {
+            0 => LogEntry::Time(first, second),
+            1 => LogEntry::Lease(first, second),
+            2 => LogEntry::Put(first, record),
+            3 => LogEntry::Delete(first, record),
+            4 => LogEntry::Name(String::from_utf8(record).map_err(|_| Damaged)?),
+            _ => return Err(Damaged),
+        });
+        rest = after.get(end..).unwrap_or_default();
+    }
+    Ok(entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_etcd::ClusterId;
+
+    use super::*;
+
+    #[test]
+    fn entries_come_back_and_damage_is_found_wherever_it_is() {
+        let entries = vec![
+            LogEntry::Name("main.log".to_owned()),
+            LogEntry::Time(1_790_000_000_000, 1_780_000_000_000),
+            LogEntry::Lease(-7, 60),
+            LogEntry::Put(12, b"record".to_vec()),
+            LogEntry::Delete(13, Vec::new()),
+        ];
+        let bytes = text(&entries);
+        assert_eq!(parse(&bytes), Ok(entries));
+        for at in 0..bytes.len() {
+            let mut damaged = bytes.clone();
+            damaged[at] ^= 1;
+            assert_eq!(parse(&damaged), Err(Damaged), "{at}");
+            assert_eq!(parse(&bytes[..at]), Err(Damaged), "{at}");
+        }
+    }
+
+    #[test]
+    fn a_name_says_what_is_in_the_file() {
+        let piece = Piece::new(&Series::new("main", ClusterId(7)), 2..=9, 1_790_000_000_123);
+        assert_eq!(piece.name, "main-7-0000000000000000002-0000000000000000009-20260921T141320Z.log");
+        let found = Piece::parse(&piece.name, "main-7").unwrap();
+        assert_eq!((found.revisions, found.begins), (2..=9, 1_790_000_000_000));
+        assert_eq!(Piece::parse(&piece.name, "main-8"), None);
+    }
+}

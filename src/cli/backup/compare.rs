@@ -1,0 +1,168 @@
+//! Compares a snapshot with the data of other members, by etcd's own hash.
+
+use std::time::{Duration, Instant};
+
+use etcd_client::Client;
+use quorate_backup::bolt::Damage;
+use quorate_backup::inspect::Snapshot;
+use quorate_client::survey::{PATIENCE as HASHING, hash, survey};
+use quorate_etcd::MemberId;
+use quorate_etcd::address::Address;
+
+use super::PATIENCE;
+use crate::reach::{Members, addresses};
+
+/// A member answers no client while it reads its database for the comparison, so a larger one is not compared.
+const COMPARED: u64 = 2 << 30;
+/// A write or a compaction in the wrong moment prevents a comparison.
+const TRIES: u32 = 3;
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// What is known of a snapshot that is whole, in words.
+pub(super) enum Proof {
+    /// Another member has the same data, or there is none to ask.
+    Good(String),
+    /// No other member could compare it.
+    Unknown(String),
+    /// All others have other data.
+    Bad(String),
+}
+
+/// What one member says.
+enum MemberResult {
+    /// It has the same data, with this hash.
+    Same(u32),
+    /// It has other data, with this hash.
+    Other(u32),
+    /// It is not known.
+    Unclear(String),
+}
+
+/// Asks one member after the other, the leader last, until one has the same data.
+pub(super) async fn prove(
+    members: &Members,
+    client: &mut Client,
+    source: &str,
+    snapshot: &Snapshot,
+) -> Result<Proof, Damage> {
+    if snapshot.bytes > COMPARED {
+        let words = "It was not compared with another member, which would not serve while it reads so much.";
+        return Ok(Proof::Good(words.to_owned()));
+    }
+    let others = match others(members, client, source).await {
+        Some(others) if !others.is_empty() => others,
+        Some(_) => return Ok(Proof::Good("There is no other member to compare it with.".to_owned())),
+        None => {
+            return Ok(Proof::Unknown("No other member can be reached to compare it with.".to_owned()));
+        }
+    };
+    let mut unclear = Vec::new();
+    for attempt in 0..TRIES {
+        if attempt > 0 {
+            tokio::time::sleep(PAUSE).await;
+        }
+        unclear.clear();
+        let mut different = Vec::new();
+        for Other { id, name, address } in &others {
+            let begun = Instant::now();
+            match ask(members, (*id, address), snapshot).await? {
+                MemberResult::Same(hash) => {
+                    let mut words = format!("{name} has the same data (HashKV {hash:08x}).");
+                    if !different.is_empty() {
+                        let others = different.join(", ");
+                        words = format!("{words} But {others}: `quorate health` compares all members.");
+                    }
+                    return Ok(Proof::Good(words));
+                }
+                MemberResult::Other(hash) => {
+                    different.push(format!("{name} has other data (HashKV {hash:08x})"));
+                }
+                // It still computes and serves no client meanwhile, so no further member is asked to.
+                MemberResult::Unclear(why) if begun.elapsed() >= HASHING => {
+                    return Ok(Proof::Unknown(format!("It was not compared: {name}: {why}.")));
+                }
+                MemberResult::Unclear(why) => unclear.push(format!("{name}: {why}")),
+            }
+        }
+        if unclear.is_empty() {
+            return Ok(Proof::Bad(different.join(", ")));
+        }
+        unclear.extend(different);
+    }
+    Ok(Proof::Unknown(format!("It was not compared: {}.", unclear.join("; "))))
+}
+
+async fn ask(
+    members: &Members,
+    (id, address): (MemberId, &Address),
+    snapshot: &Snapshot,
+) -> Result<MemberResult, Damage> {
+    let contents = &snapshot.contents;
+    let theirs = hash(address, members.identity.as_ref(), contents.revision, Some(id), HASHING).await;
+    let theirs = match theirs {
+        Ok(theirs) => theirs,
+        Err(silence) => return Ok(MemberResult::Unclear(silence)),
+    };
+    let ours = contents.hash(&snapshot.database, theirs.compact_revision)?;
+    if ours == theirs.hash {
+        return Ok(MemberResult::Same(ours));
+    }
+    // The snapshot may lack history that the other member still has. And of the revision of its last compaction a member may give a
+    // hash that it has computed before that.
+    let is_comparable = contents.compacted <= theirs.compact_revision
+        && theirs.compact_revision < contents.revision
+        && contents.keys() > 0;
+    Ok(if is_comparable {
+        MemberResult::Other(theirs.hash)
+    } else {
+        MemberResult::Unclear("its history was compacted in that moment".to_owned())
+    })
+}
+
+/// Another voter, and how to reach it.
+struct Other {
+    id: MemberId,
+    name: String,
+    address: Address,
+}
+
+/// The other voters, by their IDs: an endpoint may be a Service with all of them behind it. `None` if there are some, but none can
+/// be reached, or the member does not tell.
+async fn others(members: &Members, client: &mut Client, source: &str) -> Option<Vec<Other>> {
+    let ask = async {
+        let status = client.status().await.ok()?;
+        let list = client.member_list().await.ok()?;
+        Some((status.header()?.member_id(), status.leader(), list))
+    };
+    let (own, leader, list) = tokio::time::timeout(PATIENCE, ask).await.ok().flatten()?;
+    let mut listed: Vec<_> =
+        list.members().iter().filter(|member| member.id() != own && !member.is_learner()).collect();
+    listed.sort_by_key(|member| member.id() == leader);
+    let (mut others, has_listed) = (Vec::new(), !listed.is_empty());
+    // With fewer, some are Services, and the next connection may lead to another member.
+    let each_has_one = members.addresses.len() >= list.members().len();
+    for member in listed {
+        let id = MemberId(member.id());
+        let given =
+            members.reading().into_iter().find(|(name, answer)| *name != source && answer.member_id == id);
+        let given =
+            given.filter(|_| each_has_one).and_then(|(name, _)| members.addresses.get_key_value(name));
+        if let Some((name, address)) = given {
+            others.push(Other { id, name: name.clone(), address: address.clone() });
+            continue;
+        }
+        let Some((url, address)) = member
+            .client_urls()
+            .first()
+            .and_then(|url| addresses(std::slice::from_ref(url)).ok()?.pop_first())
+        else {
+            continue;
+        };
+        // A member may advertise an address that leads elsewhere from here, such as localhost.
+        let found = survey([(url.clone(), address.clone())].into(), members.identity.as_ref()).await;
+        if found.values().flatten().any(|answer| answer.member_id == id) {
+            others.push(Other { id, name: url, address });
+        }
+    }
+    (!has_listed || !others.is_empty()).then_some(others)
+}

@@ -1,0 +1,65 @@
+//! Draws from when to when every moment can come back, and the gaps in between. Pure.
+
+use jiff::Timestamp;
+use quorate_backup::recovery_chain::Window;
+
+use crate::style::{Ink, Style};
+
+/// Width of the bar.
+const CELLS: i64 = 38;
+
+/// A time in UTC, from milliseconds since 1970.
+pub(super) fn time(at: i64) -> String {
+    Timestamp::from_millisecond(at).unwrap_or_default().strftime("%F %T").to_string()
+}
+
+/// The revisions and their times.
+pub(super) fn words(&Window { first, last, since, at }: &Window) -> String {
+    if first == last {
+        format!("{first} ({})", time(since))
+    } else {
+        format!("{first} to {last} ({} to {})", time(since), time(at))
+    }
+}
+
+/// A bar from the first moment to the last one, and a line for each of its parts.
+pub(super) fn draw(windows: &[Window], style: &Style) -> String {
+    let (Some(first), Some(last)) = (windows.first(), windows.last()) else { return String::new() };
+    let kept = style.paint(style.symbol("█", "#"), Ink::Good);
+    let lost = style.paint(style.symbol("░", "-"), Ink::Warning);
+    let gaps = || windows.iter().zip(windows.iter().skip(1));
+    let cell = |at: i64| ((at - first.since) * CELLS / (last.at - first.since).max(1)).min(CELLS - 1);
+    // Also the shortest gap gets a cell.
+    let has_gap =
+        |number| gaps().any(|(before, after)| (cell(before.at)..=cell(after.since)).contains(&number));
+    let bar: String = (0..CELLS).map(|number| if has_gap(number) { lost.as_str() } else { &kept }).collect();
+    let mut text = format!("{} {bar} {}\n  {kept} {}\n", time(first.since), time(last.at), words(first));
+    for (before, after) in gaps() {
+        text.push_str(&format!("  {lost} none between {} and {}\n", before.last, after.first));
+        text.push_str(&format!("  {kept} {}\n", words(after)));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_is_seen_however_short_it_is() {
+        let at = |second: i64| (1_790_000_000 + second) * 1000;
+        let windows = [(1, 500, 0, 9_000), (520, 900, 9_005, 20_000), (2000, 2400, 27_000, 38_000)]
+            .map(|(first, last, since, until)| Window { first, last, since: at(since), at: at(until) });
+        let style = Style { color: false, ascii: true, width: None, now: Timestamp::UNIX_EPOCH };
+        assert_eq!(
+            draw(&windows, &style),
+            "2026-09-21 14:13:20 #########-##########--------########## 2026-09-22 00:46:40
+  # 1 to 500 (2026-09-21 14:13:20 to 2026-09-21 16:43:20)
+  - none between 500 and 520
+  # 520 to 900 (2026-09-21 16:43:25 to 2026-09-21 19:46:40)
+  - none between 900 and 2000
+  # 2000 to 2400 (2026-09-21 21:43:20 to 2026-09-22 00:46:40)
+"
+        );
+    }
+}

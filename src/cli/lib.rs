@@ -1,0 +1,282 @@
+//! The command line: the only code that reads arguments and environment variables.
+//!
+//! All other folders take their settings as values, so that tests can run them without a process. **Invariant:**
+//! nothing here makes decisions about an etcd cluster; what the commands show comes from its status.
+
+mod backup;
+mod connect;
+mod crds;
+mod ctl;
+mod diff;
+mod etcdmirror;
+mod explain;
+mod health;
+mod logging;
+mod mirror;
+mod operator;
+mod problem;
+mod reach;
+mod recover;
+mod replace;
+mod restart;
+mod restore;
+mod restore_keys;
+mod status;
+mod style;
+mod terminal;
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use problem::Problem;
+
+/// Exit codes, for the help texts of the subcommands.
+const EXIT_CODES: &str = "\
+Exit codes: 0 healthy or done, 1 degraded, 2 unavailable or failed, 3 wrong usage, 4 forbidden, 5 timed out.";
+
+/// Quorate runs etcd clusters on Kubernetes.
+#[derive(Parser, Debug)]
+#[command(name = "quorate", version, after_help = EXIT_CODES)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+/// The subcommands.
+#[derive(Subcommand, Debug)]
+enum Command {
+    /// Show the state of etcd clusters, and what to do about problems.
+    #[command(after_help = EXIT_CODES)]
+    Status(status::Arguments),
+    /// Run etcdctl with the cluster's client certificate, through a forwarded port.
+    #[command(after_help = "The exit code is etcdctl's own once etcdctl runs. ".to_owned() + EXIT_CODES)]
+    Ctl(ctl::Arguments),
+    /// Show in one line whether a cluster is healthy; also for an etcd that Quorate does not run.
+    #[command(after_help = EXIT_CODES)]
+    Health(health::Arguments),
+    /// Replace a member, to move it to another disk, node or zone, or because its data are bad.
+    #[command(after_help = EXIT_CODES)]
+    Replace(replace::Arguments),
+    /// Restart members one at a time, while all are healthy.
+    #[command(after_help = EXIT_CODES)]
+    Restart(restart::Arguments),
+    /// Save a snapshot of an etcd in a file and prove it, or check such a file.
+    #[command(after_help = EXIT_CODES)]
+    Backup(backup::Arguments),
+    /// List the backups of an EtcdCluster, and draw which moments can come back.
+    #[command(after_help = EXIT_CODES)]
+    Backups(backup::schedule::ClusterName),
+    /// Show which keys were deleted, changed or added since a snapshot, or since a moment.
+    #[command(
+        after_help = "Exit codes: 0 no key differs, 1 some differ, 2 failed, 3 wrong usage, 4 forbidden, 5 timed out."
+    )]
+    Diff(restore_keys::Sides),
+    /// Put a backup in the place of an EtcdCluster's data, also when its quorum is lost.
+    #[command(after_help = EXIT_CODES)]
+    Restore(restore::Arguments),
+    /// Go on from the data of one member, when an EtcdCluster's quorum is lost for good.
+    #[command(after_help = EXIT_CODES)]
+    Recover(recover::Arguments),
+    /// Bring keys back from a snapshot, such as a prefix that was deleted.
+    #[command(after_help = EXIT_CODES)]
+    RestoreKeys(restore_keys::Arguments),
+    /// Print the custom resource definitions, for `kubectl apply --server-side -f -`.
+    Crds(crds::Arguments),
+    /// Copy a keyspace of one etcd exactly to another, on any host; or manage an EtcdMirror.
+    #[command(after_help = mirror::EXIT_CODES)]
+    Mirror(Box<mirror::Arguments>),
+    /// Explain a reason that a condition, an event or `status` shows.
+    Explain(explain::Arguments),
+    /// Run the operator (inside Kubernetes).
+    Operator(operator::Arguments),
+}
+
+/// Result of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Exit {
+    /// Healthy, or done.
+    Done,
+    /// The cluster serves, but something is wrong.
+    Degraded,
+    /// The cluster does not serve, or the command has failed.
+    Unavailable,
+    /// The command line or the input is invalid.
+    Usage,
+    /// Kubernetes has refused the request.
+    Forbidden,
+    /// There was no answer in time.
+    Timeout,
+    /// Exit code of the program that the command has run.
+    Program(u8),
+}
+
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> Self {
+        Self::from(match exit {
+            Exit::Done => 0,
+            Exit::Degraded => 1,
+            Exit::Unavailable => 2,
+            Exit::Usage => 3,
+            Exit::Forbidden => 4,
+            Exit::Timeout => 5,
+            Exit::Program(code) => code,
+        })
+    }
+}
+
+/// Runs the program with the arguments of this process; the first one is the program's name.
+pub fn main(arguments: Vec<OsString>) -> ExitCode {
+    let arguments = match parse(arguments) {
+        Ok(arguments) => arguments,
+        Err(error) => {
+            // If this message cannot be printed either, there is no other way to report the error.
+            let printed = error.print();
+            drop(printed);
+            return usage(&error).into();
+        }
+    };
+    match run(arguments) {
+        Ok(exit) => exit.into(),
+        // The program that reads our output has ended, as with `| head`. That is no failure, and there is nothing to
+        // print.
+        Err(error) if terminal::reader_left(&error) => Exit::Done.into(),
+        Err(error) => {
+            terminal::complain(&problem::sentences(&error));
+            problem::exit(&error).into()
+        }
+    }
+}
+
+/// Flags for the Kubernetes cluster and the namespace, which users of kubectl also write before the subcommand.
+const PLACE: [&str; 4] = ["-n", "--namespace", "--context", "--kubeconfig"];
+
+/// Subcommands that have subcommands of their own.
+const FAMILIES: [&str; 2] = ["mirror", "backup"];
+
+/// Moves such flags behind the subcommand.
+fn verb_first(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    let mut verb = 1;
+    while let Some(flag) = arguments.get(verb).and_then(|argument| argument.to_str()) {
+        verb += match flag.split_once('=') {
+            Some((name, _)) if PLACE.contains(&name) => 1,
+            None if PLACE.contains(&flag) => 2,
+            _ => break,
+        };
+    }
+    let is_verb = |argument: &OsString| !argument.to_string_lossy().starts_with('-');
+    let begins = |argument: &OsString| FAMILIES.iter().any(|family| argument == family);
+    let verbs = if arguments.get(verb).is_some_and(begins) {
+        1 + usize::from(arguments.get(verb + 1).is_some_and(is_verb))
+    } else {
+        1
+    };
+    if let Some(moved) = arguments.get_mut(1..verb + verbs) {
+        moved.rotate_right(verbs);
+    }
+    arguments
+}
+
+fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
+    let arguments = verb_first(arguments);
+    let called = arguments.first().and_then(|program| Path::new(program).file_name());
+    let shown =
+        if called.is_some_and(|name| name == "kubectl-quorate") { "kubectl quorate" } else { "quorate" };
+    let matches = Arguments::command().bin_name(shown).try_get_matches_from(arguments)?;
+    Arguments::from_arg_matches(&matches)
+}
+
+/// Help and version texts are what the user requested; all other messages of clap mean wrong usage.
+fn usage(error: &clap::Error) -> Exit {
+    if error.use_stderr() { Exit::Usage } else { Exit::Done }
+}
+
+fn run(arguments: Arguments) -> anyhow::Result<Exit> {
+    // If the program had two TLS providers, rustls would panic at the first handshake. This selects one.
+    if rustls::crypto::ring::default_provider().install_default().is_err() {
+        return Err(Problem::Other("a TLS provider was installed before ring".into()).into());
+    }
+    let runtime = tokio::runtime::Runtime::new().context("could not start the asynchronous runtime")?;
+    runtime.block_on(async {
+        match arguments.command {
+            Command::Status(arguments) => status::execute(arguments).await,
+            Command::Ctl(arguments) => ctl::execute(arguments).await,
+            Command::Health(arguments) => health::execute(arguments).await,
+            Command::Replace(arguments) => replace::execute(arguments).await,
+            Command::Restart(arguments) => restart::execute(arguments).await,
+            Command::Backup(arguments) => backup::execute(arguments).await,
+            Command::Backups(cluster) => cluster.list().await,
+            Command::Diff(sides) => diff::execute(sides).await,
+            Command::Restore(arguments) => restore::execute(arguments).await,
+            Command::Recover(arguments) => recover::execute(arguments).await,
+            Command::RestoreKeys(arguments) => restore_keys::execute(arguments).await,
+            Command::Crds(arguments) => crds::execute(&arguments),
+            Command::Mirror(arguments) => mirror::execute(*arguments).await,
+            Command::Explain(arguments) => explain::execute(&arguments),
+            Command::Operator(arguments) => operator::execute(arguments).await,
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(line: &str) -> Result<Arguments, clap::Error> {
+        parse(line.split(' ').map(OsString::from).collect())
+    }
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Arguments::command().debug_assert();
+    }
+
+    #[test]
+    fn as_a_plugin_the_usage_names_kubectl() {
+        let plugin = parsed("/usr/local/bin/kubectl-quorate status --nonsense").unwrap_err().to_string();
+        assert!(plugin.contains("Usage: kubectl quorate status"), "{plugin}");
+        let plain = parsed("quorate status --nonsense").unwrap_err().to_string();
+        assert!(plain.contains("Usage: quorate status"), "{plain}");
+    }
+
+    #[test]
+    fn everything_after_two_dashes_is_etcdctls() {
+        let arguments = parsed("quorate ctl main -n prod -- get --prefix / -w json").unwrap();
+        let Command::Ctl(ctl) = arguments.command else { panic!("another command") };
+        assert_eq!(ctl.rest, ["get", "--prefix", "/", "-w", "json"]);
+    }
+
+    #[test]
+    fn the_namespace_may_stand_before_the_verb() {
+        for line in ["quorate -n prod status main", "quorate --context=a --namespace prod status main"] {
+            let Command::Status(_) = parsed(line).unwrap().command else { panic!("{line}") };
+        }
+        for line in ["quorate -n prod backup save main main.db", "quorate backup save main -n prod main.db"] {
+            let Command::Backup(backup) = parsed(line).unwrap().command else { panic!("{line}") };
+            assert!(format!("{backup:?}").contains(r#"["main", "main.db"]"#), "{backup:?}");
+        }
+        let Command::Mirror(mirror) = parsed("quorate -n prod mirror status dc").unwrap().command else {
+            panic!()
+        };
+        assert!(format!("{mirror:?}").contains("prod"), "{mirror:?}");
+        for line in ["quorate", "quorate -n", "quorate -n prod", "quorate --help"] {
+            assert!(parsed(line).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_name_and_all_namespaces_exclude_each_other() {
+        assert!(parsed("quorate status main -A").is_err());
+        assert!(parsed("quorate status -n prod -A").is_err());
+        assert!(parsed("quorate status -A").is_ok());
+    }
+
+    #[test]
+    fn wrong_usage_is_not_mistaken_for_unavailable() {
+        assert_eq!(usage(&parsed("quorate statsu").unwrap_err()), Exit::Usage);
+        assert_eq!(usage(&parsed("quorate --help").unwrap_err()), Exit::Done);
+        assert_eq!(usage(&parsed("quorate status --timeout soon").unwrap_err()), Exit::Usage);
+    }
+}

@@ -1,0 +1,387 @@
+//! Clusters as text: details of one, an overview of many, and a line for a change. Pure.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::ResourceExt as _;
+use quorate_api::cluster::MemberStatus;
+use quorate_api::quantity::format_bytes;
+use quorate_api::reason::Reason;
+use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
+use quorate_etcd::version::Version;
+
+use super::summary::{HEALTHY, State, Summary, Voters, find, judge, votes};
+use crate::style::{Cell, Ink, Style, bytes, grouped, harmless, table};
+
+/// Width of the labels.
+const LABEL: usize = 10;
+
+/// Details of one cluster, with a line about its backups. Lines without data are left out.
+pub(super) fn picture(cluster: &EtcdCluster, backups: Option<&str>, style: &Style) -> String {
+    let verdict = judge(cluster);
+    let mut text = header(cluster, &verdict, style);
+    text.push('\n');
+    let unknown = EtcdClusterStatus::default();
+    let status = cluster.status.as_ref().unwrap_or(&unknown);
+    let lines = [
+        ("Quorum", quorum(status, style)),
+        ("Leader", leader(status)),
+        ("DB", db(status, style)),
+        ("Backup", backups.map(str::to_owned)),
+        ("Alarms", alarms(status, style)),
+        ("Spec", spec(cluster, status)),
+    ];
+    for (label, line) in lines {
+        if let Some(line) = line {
+            text.push_str(&labelled(label, &line));
+        }
+    }
+    if !status.members.is_empty() {
+        text.push('\n');
+        text.push_str(&members(status, style));
+    }
+    text.push('\n');
+    text.push_str(&advice(cluster, status, &verdict, style));
+    text
+}
+
+/// One row per cluster, the worst first.
+pub(super) fn overview(clusters: &[EtcdCluster], with_namespace: bool, style: &Style) -> String {
+    let mut judged: Vec<(Summary, &EtcdCluster)> =
+        clusters.iter().map(|cluster| (judge(cluster), cluster)).collect();
+    judged.sort_by_key(|(verdict, cluster)| (verdict.state, cluster.namespace(), cluster.name_any()));
+    let mut titles = vec!["NAMESPACE", "NAME", "STATE", "MEMBERS", "LEADER", "VERSION", "DB", "AGE", "WHAT"];
+    if !with_namespace {
+        titles.remove(0);
+    }
+    let mut rows: Vec<Vec<Cell>> = vec![headings(&titles, style)];
+    for (verdict, cluster) in judged {
+        let mut row = overview_row(cluster, &verdict, style);
+        if with_namespace {
+            row.insert(0, (cluster.namespace().unwrap_or_default(), Ink::Plain));
+        }
+        rows.push(row);
+    }
+    table(&rows, style)
+}
+
+/// One line about a changed cluster. It has no time, so that repeated lines can be recognised.
+pub(super) fn line(cluster: &EtcdCluster) -> String {
+    let verdict = judge(cluster);
+    let text = format!(
+        "{}/{} {} - {}",
+        cluster.namespace().unwrap_or_default(),
+        cluster.name_any(),
+        verdict.state.word(),
+        verdict.phrase
+    );
+    match cluster.status.as_ref().and_then(|status| abnormal(status).into_iter().next()) {
+        Some(worst) => format!("{text}. {}", sentence(worst)),
+        None => text,
+    }
+}
+
+fn ink(state: State) -> Ink {
+    match state {
+        State::Stalled | State::Unavailable => Ink::Bad,
+        State::Deleting
+        | State::Starting
+        | State::Pending
+        | State::Degraded
+        | State::Scaling
+        | State::Asleep
+        | State::Paused
+        | State::Undecided => Ink::Warning,
+        State::Healthy => Ink::Good,
+    }
+}
+
+fn headings(titles: &[&str], style: &Style) -> Vec<Cell> {
+    let ink = if style.color { Ink::Faint } else { Ink::Plain };
+    titles.iter().map(|title| ((*title).to_owned(), ink)).collect()
+}
+
+fn labelled(label: &str, line: &str) -> String {
+    format!("{label:LABEL$}{line}\n")
+}
+
+fn version(cluster: &EtcdCluster) -> String {
+    let resolved = cluster.status.as_ref().and_then(|status| status.version.as_ref());
+    resolved.map_or_else(
+        || cluster.spec.version.clone(),
+        |version| version.running.as_ref().unwrap_or(&version.resolved).clone(),
+    )
+}
+
+fn age(cluster: &EtcdCluster, style: &Style) -> Option<String> {
+    cluster.metadata.creation_timestamp.as_ref().map(|created| style.since(created.0))
+}
+
+fn header(cluster: &EtcdCluster, verdict: &Summary, style: &Style) -> String {
+    let name = style.paint(&cluster.name_any(), Ink::Heading);
+    let mut parts = vec![format!("{name} ({})", cluster.namespace().unwrap_or_default()), version(cluster)];
+    if let Some(id) = cluster.cluster_id() {
+        parts.push(format!("cluster {id}"));
+    }
+    parts.extend(age(cluster, style));
+    let state = format!("{} {}", style.symbol("●", "*"), verdict.state.word());
+    parts.push(format!("{} - {}", style.paint(&state, ink(verdict.state)), verdict.phrase));
+    parts.join("  ")
+}
+
+fn quorum(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
+    let voters = Voters::of(status)?;
+    let boxes: Vec<String> = status.members.iter().map(|member| member_box(member, style)).collect();
+    let can_lose = match voters.tolerance() {
+        Some(count) => format!("can lose {count}"),
+        None => format!("{} short", voters.quorum() - voters.healthy),
+    };
+    let learners = match status.members.iter().filter(|member| !votes(member)).count() {
+        0 => String::new(),
+        1 => ", 1 learner".to_owned(),
+        count => format!(", {count} learners"),
+    };
+    let Voters { total, healthy } = voters;
+    let boxes = boxes.join(" ");
+    Some(format!(
+        "{boxes}  {healthy}/{total} voters healthy, quorum {}, {can_lose}{learners}",
+        voters.quorum()
+    ))
+}
+
+fn member_box(member: &MemberStatus, style: &Style) -> String {
+    let healthy = member.health == HEALTHY;
+    let ink = if is_on_its_way(member) { Ink::Warning } else { Ink::Bad };
+    match (!votes(member), healthy) {
+        (true, _) => style.paint(style.symbol("◇", "+"), Ink::Warning),
+        (false, true) => style.paint(style.symbol("■", "#"), Ink::Good),
+        (false, false) => style.paint(style.symbol("□", "."), ink),
+    }
+}
+
+fn leader(status: &EtcdClusterStatus) -> Option<String> {
+    let EtcdClusterStatus { leader, raft_term, revision, .. } = status;
+    let mut parts = Vec::new();
+    match (leader, raft_term) {
+        (Some(leader), Some(term)) => parts.push(format!("{leader} (term {term})")),
+        (Some(leader), None) => parts.push(leader.clone()),
+        (None, Some(term)) => parts.push(format!("none (term {term})")),
+        (None, None) => {}
+    }
+    if let Some(revision) = revision {
+        parts.push(format!("Revision {}", grouped(*revision)));
+    }
+    (!parts.is_empty()).then(|| parts.join("      "))
+}
+
+fn db(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
+    let text = status.db.as_ref()?;
+    let Some((used, quota, percent)) = text.split_once('/').and_then(|(used, quota)| {
+        let (used_bytes, quota_bytes) = (bytes(used)?, bytes(quota).filter(|quota| *quota > 0.0)?);
+        #[expect(
+            clippy::cast_possible_truncation,
+            clippy::cast_sign_loss,
+            reason = "a float to int cast saturates"
+        )]
+        let percent = (used_bytes * 100.0 / quota_bytes).round() as u64;
+        Some((used, quota, percent))
+    }) else {
+        return Some(harmless(text));
+    };
+    let ink = match percent {
+        0..80 => Ink::Good,
+        80..95 => Ink::Warning,
+        95.. => Ink::Bad,
+    };
+    Some(format!("{}  {used} of {quota} quota ({percent} %)", style.bar(percent, ink)))
+}
+
+fn alarms(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
+    let text = harmless(&status.alarms.join(", "));
+    (!text.is_empty()).then(|| style.paint(&text, Ink::Bad))
+}
+
+fn spec(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
+    // During the first start there is no older spec that members could run.
+    status.cluster_id.as_ref()?;
+    let observed = status.observed_generation.filter(|generation| *generation >= 0)?;
+    let mut parts = Vec::new();
+    let newest = cluster.metadata.generation.unwrap_or(observed);
+    match find(status, condition::UP_TO_DATE) {
+        _ if observed < newest => parts.push("changed, not seen by the operator yet".to_owned()),
+        Some(condition) if condition.status == "True" => parts.push("up to date".to_owned()),
+        Some(condition) => parts.push(format!("not everywhere yet ({})", harmless(&condition.reason))),
+        None => {}
+    }
+    match find(status, condition::CERTIFICATES_VALID) {
+        Some(condition) if condition.status == "True" => parts.push("Certificates ok".to_owned()),
+        Some(condition) => parts.push(format!("Certificates: {}", harmless(&condition.reason))),
+        None => {}
+    }
+    parts.extend(newer_patch(status).map(|newer| format!("etcd {newer} is out: set spec.version to it")));
+    (!parts.is_empty()).then(|| parts.join("      "))
+}
+
+/// The newest patch of the cluster's minor version that this release of Quorate knows, if the cluster has an older one. The
+/// operator keeps the patch that it has chosen until a user edits `spec.version`.
+fn newer_patch(status: &EtcdClusterStatus) -> Option<Version> {
+    let has: Version = status.version.as_ref()?.resolved.parse().ok()?;
+    Some(has.minor.newest()).filter(|newest| *newest > has)
+}
+
+fn members(status: &EtcdClusterStatus, style: &Style) -> String {
+    let mut rows = vec![headings(&["MEMBER", "ROLE", "HEALTH", "NODE", "VERSION", "DB"], style)];
+    let told = status.members.iter().any(|member| member.message.is_some());
+    for member in &status.members {
+        let mut row = member_row(member);
+        if told {
+            row.push((member.message.as_deref().map(harmless).unwrap_or_default(), Ink::Plain));
+        }
+        rows.push(row);
+    }
+    table(&rows, style)
+}
+
+fn member_row(member: &MemberStatus) -> Vec<Cell> {
+    let or_dash = |text: Option<&str>| match text.map(harmless).filter(|text| !text.is_empty()) {
+        Some(text) => (text, Ink::Plain),
+        None => ("-".to_owned(), Ink::Faint),
+    };
+    let health = match member.health.as_str() {
+        HEALTHY => ("ok".to_owned(), Ink::Good),
+        "" => ("-".to_owned(), Ink::Faint),
+        reason => (harmless(reason), if is_on_its_way(member) { Ink::Warning } else { Ink::Bad }),
+    };
+    let db = member.db_size.and_then(|bytes| u64::try_from(bytes).ok()).map(format_bytes);
+    vec![
+        (member.name.clone(), Ink::Plain),
+        or_dash(Some(member.role.as_str()).filter(|role| *role != "unknown")),
+        health,
+        or_dash(member.node.as_deref()),
+        or_dash(member.version.as_deref()),
+        or_dash(db.as_deref()),
+    ]
+}
+
+/// Whether a member is starting or joining, which is no failure.
+fn is_on_its_way(member: &MemberStatus) -> bool {
+    let starting =
+        [Reason::Bootstrapping, Reason::Recovering].iter().any(|reason| reason.to_string() == member.health);
+    starting || !votes(member)
+}
+
+/// Conditions that report a problem or current work, the worst first.
+fn abnormal(status: &EtcdClusterStatus) -> Vec<&Condition> {
+    /// Types in the order of their importance, each with its normal status.
+    const WEIGHT: [(&str, &str); 9] = [
+        (condition::STALLED, "False"),
+        // It comes early, because a paused operator does not do what the other conditions announce.
+        (condition::PAUSED, "False"),
+        (condition::READY, "True"),
+        (condition::ALL_MEMBERS_HEALTHY, "True"),
+        (condition::QUORUM_SAFE, "True"),
+        (condition::CERTIFICATES_VALID, "True"),
+        (condition::FOREIGN_VOLUMES, "False"),
+        (condition::UP_TO_DATE, "True"),
+        (condition::RECONCILING, "False"),
+    ];
+    let known = WEIGHT
+        .iter()
+        .filter_map(|(type_, normal)| find(status, type_).filter(|condition| condition.status != *normal));
+    // A newer operator may have more conditions. Only "False" can be taken for a problem there.
+    let unknown = status.conditions.iter().filter(|condition| {
+        condition.status == "False" && WEIGHT.iter().all(|(type_, _)| *type_ != condition.type_)
+    });
+    let mut found: Vec<&Condition> = Vec::new();
+    for condition in known.chain(unknown) {
+        // Several conditions often have the same message, which is shown once.
+        let told = found.iter().any(|earlier| {
+            earlier.message == condition.message
+                || (earlier.reason == condition.reason && condition.message.is_empty())
+        });
+        if !told && !goes_without_saying(status, condition) {
+            found.push(condition);
+        }
+    }
+    found
+}
+
+/// Whether a condition only repeats what another one, or the spec, already says.
+fn goes_without_saying(status: &EtcdClusterStatus, condition: &Condition) -> bool {
+    let down = find(status, condition::READY).is_some_and(|ready| ready.status != "True");
+    let single = Voters::of(status).is_some_and(|voters| voters.total == 1);
+    match condition.type_.as_str() {
+        condition::QUORUM_SAFE => down || single,
+        // The table of members shows which ones are down.
+        condition::ALL_MEMBERS_HEALTHY | condition::RECONCILING => down,
+        // During the first start everything is still being created.
+        condition::UP_TO_DATE | condition::CERTIFICATES_VALID => down && status.cluster_id.is_none(),
+        _ => false,
+    }
+}
+
+fn sentence(condition: &Condition) -> String {
+    let message = harmless(&condition.message);
+    let stop = if message.is_empty() || message.ends_with(['.', '!', '?']) { "" } else { "." };
+    match message.as_str() {
+        "" => format!("{}: {} is {}.", harmless(&condition.reason), condition.type_, condition.status),
+        message => format!("{}: {message}{stop}", harmless(&condition.reason)),
+    }
+}
+
+/// All other problems, and what to do about the worst one.
+fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, verdict: &Summary, style: &Style) -> String {
+    let found = abnormal(status);
+    let Some((worst, others)) = found.split_first() else {
+        return labelled("What now", &style.wrap(nothing_wrong(cluster, verdict), LABEL));
+    };
+    let mut text = String::new();
+    for (place, condition) in others.iter().enumerate() {
+        let label = if place == 0 { "Also" } else { "" };
+        let told = format!("{} ({})", sentence(condition), style.since(condition.last_transition_time.0));
+        text.push_str(&labelled(label, &style.wrap(&told, LABEL)));
+    }
+    let told = format!("{} ({})", sentence(worst), style.since(worst.last_transition_time.0));
+    text.push_str(&labelled("What now", &style.wrap(&told, LABEL)));
+    let more = format!("More: kubectl quorate explain {}", harmless(&worst.reason));
+    text.push_str(&labelled("", &style.paint(&more, Ink::Faint)));
+    text
+}
+
+fn nothing_wrong(cluster: &EtcdCluster, verdict: &Summary) -> &'static str {
+    match verdict.state {
+        State::Pending if cluster.status.as_ref().is_none_or(|status| status.conditions.is_empty()) => {
+            "Wait a few seconds. If it stays like this, the operator is not running: \
+             kubectl get deployments -A -l app.kubernetes.io/name=quorate"
+        }
+        State::Deleting => "Nothing: it is being deleted.",
+        State::Degraded => {
+            "Nothing yet: the operator has not said what it will do. Look again in a few seconds."
+        }
+        State::Stalled | State::Unavailable | State::Starting | State::Pending | State::Scaling => {
+            "Look again in a few seconds."
+        }
+        State::Healthy | State::Undecided | State::Paused | State::Asleep => "Nothing to do.",
+    }
+}
+
+fn overview_row(cluster: &EtcdCluster, verdict: &Summary, style: &Style) -> Vec<Cell> {
+    let status = cluster.status.as_ref();
+    let or_dash = |text: Option<String>| match text {
+        Some(text) => (harmless(&text), Ink::Plain),
+        None => ("-".to_owned(), Ink::Faint),
+    };
+    vec![
+        (cluster.name_any(), Ink::Plain),
+        (verdict.state.word().to_owned(), ink(verdict.state)),
+        or_dash(status.and_then(|status| status.ready.clone())),
+        or_dash(status.and_then(|status| status.leader.clone())),
+        (version(cluster), Ink::Plain),
+        or_dash(status.and_then(|status| status.db.clone())),
+        or_dash(age(cluster, style)),
+        (verdict.phrase.clone(), Ink::Plain),
+    ]
+}
+
+#[cfg(test)]
+mod samples;
+#[cfg(test)]
+mod tests;

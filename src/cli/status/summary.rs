@@ -1,0 +1,263 @@
+//! The state of a cluster in one word and a short phrase, from its conditions.
+//!
+//! Pure: an EtcdCluster in, a value out.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use quorate_api::cluster::MemberStatus;
+use quorate_api::reason::Reason;
+use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
+
+use crate::Exit;
+use crate::style::harmless;
+
+/// State of a cluster, the worst first, which is the order of the overview.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum State {
+    /// Not serving until the user acts.
+    Stalled,
+    /// Not serving.
+    Unavailable,
+    /// Being deleted.
+    Deleting,
+    /// Not serving yet.
+    Starting,
+    /// The operator has not reported anything yet.
+    Pending,
+    /// Serving, with something wrong.
+    Degraded,
+    /// Serving with healthy voters, while members join or leave.
+    Scaling,
+    /// All members are stopped, as the spec says.
+    Asleep,
+    /// The operator changes nothing.
+    Paused,
+    /// Serving, but volumes of an earlier cluster of this name exist, which may have the data that the user wants.
+    Undecided,
+    /// Everything is as it should be.
+    Healthy,
+}
+
+impl State {
+    /// The word that is printed.
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::Stalled => "STALLED",
+            Self::Unavailable => "UNAVAILABLE",
+            Self::Deleting => "DELETING",
+            Self::Starting => "STARTING",
+            Self::Pending => "PENDING",
+            Self::Degraded => "DEGRADED",
+            Self::Scaling => "SCALING",
+            Self::Asleep => "ASLEEP",
+            Self::Paused => "PAUSED",
+            Self::Undecided => "UNDECIDED",
+            Self::Healthy => "HEALTHY",
+        }
+    }
+}
+
+/// State of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Summary {
+    /// The state in one word.
+    pub(super) state: State,
+    /// Whether it serves reads and writes.
+    pub(super) serving: bool,
+    /// The state in a few words.
+    pub(super) phrase: String,
+}
+
+impl Summary {
+    /// The exit code of a command that shows this cluster.
+    pub(super) fn exit(&self) -> Exit {
+        match (self.state, self.serving) {
+            // If the cluster cannot go on without the user's decision, the operator reports Stalled.
+            (State::Healthy | State::Undecided | State::Paused, true) => Exit::Done,
+            (_, true) => Exit::Degraded,
+            (_, false) => Exit::Unavailable,
+        }
+    }
+}
+
+/// Number of voters by the cluster's status, for the calculation of quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Voters {
+    pub(super) total: usize,
+    pub(super) healthy: usize,
+}
+
+impl Voters {
+    /// `None` while no member is known.
+    pub(super) fn of(status: &EtcdClusterStatus) -> Option<Self> {
+        let voters = status.members.iter().filter(|member| votes(member));
+        let healthy = voters.clone().filter(|member| member.health == HEALTHY).count();
+        let total = voters.count();
+        (total > 0).then_some(Self { total, healthy })
+    }
+
+    pub(super) fn quorum(self) -> usize {
+        self.total / 2 + 1
+    }
+
+    /// How many more voters may fail; `None` if quorum is already lost.
+    pub(super) fn tolerance(self) -> Option<usize> {
+        self.healthy.checked_sub(self.quorum())
+    }
+}
+
+/// `members[].health` of a healthy member.
+pub(super) const HEALTHY: &str = "Healthy";
+
+/// Whether a member votes. A joining member that has not answered yet has no role.
+pub(super) fn votes(member: &MemberStatus) -> bool {
+    member.role != "learner" && !member.joining
+}
+
+/// Finds a condition.
+pub(super) fn find<'a>(status: &'a EtcdClusterStatus, type_: &str) -> Option<&'a Condition> {
+    status.conditions.iter().find(|condition| condition.type_ == type_)
+}
+
+fn is(status: &EtcdClusterStatus, type_: &str, value: &str) -> bool {
+    find(status, type_).is_some_and(|condition| condition.status == value)
+}
+
+/// Phrase for a cluster that serves beside volumes of an earlier one.
+const KEPT_VOLUMES: &str = "volumes of an earlier cluster of this name exist: adopt, keep or delete them";
+
+const PAUSED_EARLY: &str = "not started yet, the operator changes nothing";
+
+/// Determines the state of a cluster.
+pub(super) fn judge(cluster: &EtcdCluster) -> Summary {
+    let unknown = EtcdClusterStatus::default();
+    let status = cluster.status.as_ref().unwrap_or(&unknown);
+    let serving = is(status, condition::READY, "True");
+    let verdict = |state, phrase: &str| Summary { state, serving, phrase: phrase.to_owned() };
+
+    if cluster.metadata.deletion_timestamp.is_some() {
+        return verdict(State::Deleting, "being deleted");
+    }
+    if serving {
+        return running(status);
+    }
+    let ready = find(status, condition::READY);
+    if let Some(stalled) = find(status, condition::STALLED).filter(|condition| condition.status == "True") {
+        // The reason of Ready comes first: what is lost tells more than the obstacle to the recovery.
+        let mut reasons = ready.iter().chain([&stalled]).map(|condition| condition.reason.as_str());
+        let what = reasons.find_map(in_words).map_or_else(|| unknown_reason(&stalled.reason), str::to_owned);
+        return verdict(State::Stalled, &format!("{what}; you have to act"));
+    }
+    // A cluster that sleeps has no condition Ready, and may also be paused.
+    let members = find(status, condition::ALL_MEMBERS_HEALTHY);
+    if members.is_some_and(|members| members.reason == Reason::Hibernated.to_string()) {
+        return verdict(State::Asleep, "all members are stopped, their data are kept");
+    }
+    match ready {
+        None if is(status, condition::PAUSED, "True") => verdict(State::Paused, PAUSED_EARLY),
+        // The operator records what it will create before it reports any condition.
+        None if status.observed_generation.is_some_and(|generation| generation >= 0) => {
+            verdict(State::Starting, "first start")
+        }
+        None => verdict(State::Pending, "the operator has not looked at it yet"),
+        // A cluster that has never formed has no data to lose, whatever the obstacle is.
+        Some(_) if status.cluster_id.is_none() && is(status, condition::PAUSED, "True") => {
+            verdict(State::Paused, PAUSED_EARLY)
+        }
+        Some(_) if status.cluster_id.is_none() => {
+            verdict(State::Starting, &format!("first start, {}", progress(cluster, status)))
+        }
+        Some(ready) if ready.reason == Reason::Recovering.to_string() => {
+            verdict(State::Starting, &format!("starting again, {}", progress(cluster, status)))
+        }
+        Some(ready) => {
+            let what = in_words(&ready.reason).map_or_else(|| unknown_reason(&ready.reason), str::to_owned);
+            verdict(State::Unavailable, &what)
+        }
+    }
+}
+
+/// The state of a cluster that serves.
+fn running(status: &EtcdClusterStatus) -> Summary {
+    let voters = Voters::of(status);
+    let single = voters.is_some_and(|voters| voters.total == 1);
+    // A cluster of one member never tolerates a failure. The user has chosen that, so it is not reported.
+    let unsafe_quorum = is(status, condition::QUORUM_SAFE, "False") && !single
+        || voters.is_some_and(|voters| voters.total > 1 && voters.tolerance() == Some(0));
+    let member_down = is(status, condition::ALL_MEMBERS_HEALTHY, "False")
+        || voters.is_some_and(|voters| voters.healthy < voters.total);
+
+    let kept_volumes = is(status, condition::FOREIGN_VOLUMES, "True");
+    let (state, what) =
+        if let Some(stalled) = find(status, condition::STALLED).filter(|one| one.status == "True") {
+            let undecided = kept_volumes && stalled.reason == Reason::ForeignVolume.to_string();
+            (State::Degraded, if undecided { KEPT_VOLUMES } else { "you have to act" }.to_owned())
+        } else if let Some(alarm) = status.alarms.first() {
+            (State::Degraded, format!("alarm {alarm}"))
+        } else if unsafe_quorum {
+            (State::Degraded, "one failure from outage".to_owned())
+        } else if is(status, condition::CERTIFICATES_VALID, "False") {
+            (State::Degraded, "certificates need renewal".to_owned())
+        } else if is_scaling(status) {
+            (State::Scaling, capacity(voters))
+        } else if member_down {
+            (State::Degraded, capacity(voters))
+        } else if is(status, condition::PAUSED, "True") {
+            (State::Paused, "the operator changes nothing".to_owned())
+        } else if kept_volumes {
+            (State::Undecided, KEPT_VOLUMES.to_owned())
+        } else {
+            (State::Healthy, capacity(voters))
+        };
+    let phrase = if what.is_empty() { "serving".to_owned() } else { format!("serving, {what}") };
+    Summary { state, serving: true, phrase }
+}
+
+/// Whether members join or leave as planned: all voters are healthy, and no joining member has failed.
+fn is_scaling(status: &EtcdClusterStatus) -> bool {
+    let failed = [Reason::EtcdFailed.to_string(), Reason::MemberDown.to_string()];
+    let members = find(status, condition::ALL_MEMBERS_HEALTHY);
+    members.is_some_and(|members| members.reason == Reason::Scaling.to_string())
+        && Voters::of(status).is_some_and(|voters| voters.healthy == voters.total)
+        && !status.members.iter().any(|member| failed.contains(&member.health))
+        && !is(status, condition::PAUSED, "True")
+}
+
+fn capacity(voters: Option<Voters>) -> String {
+    match voters {
+        None => String::new(),
+        Some(Voters { total: 1, .. }) => "a single member".to_owned(),
+        Some(voters) => match voters.tolerance().unwrap_or(0) {
+            1 => "can lose 1 member".to_owned(),
+            count => format!("can lose {count} members"),
+        },
+    }
+}
+
+fn progress(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> String {
+    let total = Voters::of(status)
+        .map_or_else(|| cluster.spec.replicas.to_string(), |voters| voters.total.to_string());
+    format!("{} of {total} members healthy", status.ready_replicas)
+}
+
+/// Why a cluster does not serve, for the most frequent reasons.
+fn in_words(reason: &str) -> Option<&'static str> {
+    const WORDS: [(Reason, &str); 11] = [
+        (Reason::QuorumLost, "quorum lost"),
+        (Reason::NoLeader, "no leader"),
+        (Reason::Unreachable, "no member answers the operator"),
+        (Reason::AllMembersLost, "all volumes are gone"),
+        (Reason::DataLost, "a member has lost its data"),
+        (Reason::ForeignVolume, "volumes belong to another cluster"),
+        (Reason::NoSpaceAlarm, "database full, writes are refused"),
+        (Reason::CorruptAlarm, "data differ between members"),
+        (Reason::InvalidSpec, "the spec is invalid"),
+        (Reason::CertificateExpired, "certificates have expired"),
+        (Reason::ProgressDeadlineExceeded, "no progress"),
+    ];
+    WORDS.iter().find(|(known, _)| known.to_string() == reason).map(|(_, words)| *words)
+}
+
+/// Other reasons, such as those of a newer operator, are shown as they are.
+fn unknown_reason(reason: &str) -> String {
+    format!("not serving ({})", harmless(reason))
+}

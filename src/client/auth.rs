@@ -1,0 +1,130 @@
+//! Turns etcd's auth on and off.
+//!
+//! Users are the common names of client certificates. `AuthEnable` comes last: until then etcd asks no client for
+//! credentials, so a crash in between does no harm, and every call can be repeated. Roles and users that already exist
+//! with permissions are left unchanged.
+
+use std::time::Duration;
+
+use etcd_client::{Client, Permission, UserAddOptions};
+use quorate_etcd::address::{Address, ClientIdentity};
+
+use crate::connect::{ConnectError, connect};
+
+/// How long all calls may take together.
+const DEADLINE: Duration = Duration::from_secs(5);
+/// The superuser, and the role with all permissions.
+const ROOT: &str = "root";
+/// A user that is never created; see [`is_enabled`].
+const STRANGER: &str = "quorate-asks-whether-auth-is-on";
+/// etcd's answer while auth is off (`api/v3rpc/rpctypes/error.go`, `ErrGRPCAuthNotEnabled`).
+const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
+/// etcd's answer about a user that does not exist (`ErrGRPCUserNotFound`).
+const NO_SUCH_USER: &str = "etcdserver: user name not found";
+/// etcd's answer to a login of an unknown user while auth is on (`ErrGRPCAuthFailed`).
+const UNKNOWN_USER: &str = "etcdserver: authentication failed, invalid user ID or password";
+
+/// Auth could not be queried, enabled or disabled. Whether the change took effect is unknown.
+#[derive(Debug, thiserror::Error)]
+pub enum AuthError {
+    #[error("no member was reached")]
+    Connect(#[from] ConnectError),
+    /// etcd refused.
+    #[error("etcd refused to {what}")]
+    Refused {
+        /// What was tried.
+        what: &'static str,
+        source: etcd_client::Error,
+    },
+    /// No answer.
+    #[error("no answer within {}s", DEADLINE.as_secs())]
+    Deadline,
+}
+
+/// Whether auth is on. etcd's `AuthStatus` goes through the raft log, and our client does not offer it. Instead a user
+/// that does not exist asks for a token: the error says whether auth is on. While it is, the member logs a warning with
+/// the user's name, so the name says what the request is for.
+pub async fn is_enabled(address: &Address, identity: &ClientIdentity) -> Result<bool, AuthError> {
+    let asked = async {
+        let client = connect(address, Some(identity)).await?;
+        is_on(&client).await.map_err(refused("tell whether auth is on"))
+    };
+    tokio::time::timeout(DEADLINE, asked).await.map_err(|_| AuthError::Deadline)?
+}
+
+/// Like [`is_enabled`], on an existing connection.
+pub async fn is_on(client: &Client) -> Result<bool, etcd_client::Error> {
+    match client.auth_client().authenticate(STRANGER.to_owned(), String::new()).await {
+        Ok(_) => Ok(true),
+        Err(etcd_client::Error::GRpcStatus(status)) if status.message() == NOT_ENABLED => Ok(false),
+        Err(etcd_client::Error::GRpcStatus(status)) if status.message() == UNKNOWN_USER => Ok(true),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether the user exists and has a role.
+pub async fn has_role(address: &Address, identity: &ClientIdentity, user: &str) -> Result<bool, AuthError> {
+    let asked = async {
+        let client = connect(address, Some(identity)).await?;
+        match client.auth_client().user_get(user).await {
+            Ok(known) => Ok(!known.roles().is_empty()),
+            Err(etcd_client::Error::GRpcStatus(status)) if status.message() == NO_SUCH_USER => Ok(false),
+            Err(error) => Err(refused("show a user")(error)),
+        }
+    };
+    tokio::time::timeout(DEADLINE, asked).await.map_err(|_| AuthError::Deadline)?
+}
+
+/// Turns auth on. `user` gets read and write access to every key, unless it or its role already has permissions.
+pub async fn turn_on(address: &Address, identity: &ClientIdentity, user: &str) -> Result<(), AuthError> {
+    let done = async {
+        let mut client = connect(address, Some(identity)).await?;
+        ensure_user(&mut client, ROOT, ROOT).await?;
+        ensure_role(&mut client, user).await?;
+        ensure_user(&mut client, user, user).await?;
+        client.auth_enable().await.map(|_| ()).map_err(refused("turn auth on"))
+    };
+    tokio::time::timeout(DEADLINE, done).await.map_err(|_| AuthError::Deadline)?
+}
+
+/// Turns auth off. Users and roles stay.
+pub async fn turn_off(address: &Address, identity: &ClientIdentity) -> Result<(), AuthError> {
+    let done = async {
+        let mut client = connect(address, Some(identity)).await?;
+        client.auth_disable().await.map(|_| ()).map_err(refused("turn auth off"))
+    };
+    tokio::time::timeout(DEADLINE, done).await.map_err(|_| AuthError::Deadline)?
+}
+
+/// Creates a role for every key, unless a role of that name already has permissions.
+async fn ensure_role(client: &mut Client, role: &str) -> Result<(), AuthError> {
+    let roles = client.role_list().await.map_err(refused("list roles"))?;
+    if !roles.roles().iter().any(|known| known == role) {
+        client.role_add(role).await.map_err(refused("make a role"))?;
+    }
+    let known = client.role_get(role).await.map_err(refused("show a role"))?;
+    if known.permissions().is_empty() {
+        let everything = Permission::read_write(vec![0]).with_all_keys();
+        client.role_grant_permission(role, everything).await.map_err(refused("grant a permission"))?;
+    }
+    Ok(())
+}
+
+/// Creates a user without a password, who can log in with a certificate only. `root` always gets its role.
+async fn ensure_user(client: &mut Client, user: &str, role: &str) -> Result<(), AuthError> {
+    let users = client.user_list().await.map_err(refused("list users"))?;
+    if !users.users().iter().any(|known| known == user) {
+        let options = UserAddOptions::new().with_no_pwd();
+        client.user_add(user, "", Some(options)).await.map_err(refused("make a user"))?;
+    }
+    let known = client.user_get(user).await.map_err(refused("show a user"))?;
+    let roles = known.roles();
+    if roles.is_empty() || (role == ROOT && !roles.iter().any(|known| known == ROOT)) {
+        client.user_grant_role(user, role).await.map_err(refused("grant a role"))?;
+    }
+    Ok(())
+}
+
+fn refused(what: &'static str) -> impl Fn(etcd_client::Error) -> AuthError {
+    move |source| AuthError::Refused { what, source }
+}

@@ -1,0 +1,71 @@
+//! Connections to single members.
+//!
+//! The operator dials a member at its Pod's IP and expects the member's DNS name in the certificate. So neither broken
+//! DNS nor a failing readiness probe cuts the operator off.
+
+use std::time::Duration;
+
+use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
+use quorate_etcd::address::{Address, ClientIdentity};
+
+/// How long the TCP and TLS handshakes may take together.
+const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
+
+/// Keep-alive interval and timeout for long requests: without pings a lost node would go unnoticed. etcd accepts a ping
+/// every 5 s (`--grpc-keepalive-min-time`).
+const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(20));
+
+/// A member could not be reached.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    /// No answer in time.
+    #[error("no connection to {0} within 2s")]
+    Deadline(String),
+    /// Refused, or the handshake failed.
+    #[error("cannot connect to {dial}")]
+    Refused {
+        /// What was dialled.
+        dial: String,
+        source: etcd_client::Error,
+    },
+}
+
+/// Connects to the member at `address`.
+pub async fn connect(address: &Address, identity: Option<&ClientIdentity>) -> Result<Client, ConnectError> {
+    connect_with(address, identity, ConnectOptions::new()).await
+}
+
+/// The same, for a long watch: a member that has lost its leader ends it. Otherwise it would be silent for ever.
+pub async fn connect_to_watch(
+    address: &Address,
+    identity: Option<&ClientIdentity>,
+) -> Result<Client, ConnectError> {
+    connect_with(address, identity, ConnectOptions::new().with_require_leader(true)).await
+}
+
+async fn connect_with(
+    address: &Address,
+    identity: Option<&ClientIdentity>,
+    options: ConnectOptions,
+) -> Result<Client, ConnectError> {
+    let mut options = options
+        .with_connect_timeout(CONNECT_DEADLINE)
+        .with_keep_alive(KEEP_ALIVE.0, KEEP_ALIVE.1)
+        .with_keep_alive_while_idle(false);
+    let scheme = if identity.is_some() { "https" } else { "http" };
+    if let Some(identity) = identity {
+        let mut tls = TlsOptions::new()
+            .domain_name(&address.name)
+            .ca_certificate(Certificate::from_pem(&identity.authority));
+        if !identity.certificate.is_empty() {
+            tls = tls.identity(Identity::from_pem(&identity.certificate, &identity.key));
+        }
+        options = options.with_tls(tls);
+    }
+    let url = format!("{scheme}://{}", address.dial);
+    match tokio::time::timeout(CONNECT_DEADLINE, Client::connect([url], Some(options))).await {
+        Err(_) => Err(ConnectError::Deadline(address.dial.clone())),
+        Ok(Err(source)) => Err(ConnectError::Refused { dial: address.dial.clone(), source }),
+        Ok(Ok(client)) => Ok(client),
+    }
+}

@@ -1,0 +1,26 @@
+//! Errors as text.
+
+/// etcd's message, or the transport's. The `Display` of a gRPC status would add its code and nested causes.
+pub fn words(error: &etcd_client::Error) -> String {
+    if let etcd_client::Error::GRpcStatus(status) = error {
+        return with_causes(status.message().to_owned(), status);
+    }
+    chain(error)
+}
+
+/// An error and its causes in one line.
+pub fn chain(error: &dyn std::error::Error) -> String {
+    with_causes(error.to_string(), error)
+}
+
+fn with_causes(mut text: String, error: &dyn std::error::Error) -> String {
+    let mut cause = error.source();
+    while let Some(source) = cause {
+        let source_text = source.to_string();
+        if !text.contains(&source_text) {
+            text = format!("{text}: {source_text}");
+        }
+        cause = source.source();
+    }
+    text
+}

@@ -1,0 +1,9 @@
+//! Requests to the members of an etcd. Each has a deadline.
+
+pub mod auth;
+pub mod connect;
+pub mod error;
+pub mod handshake;
+pub mod http;
+pub mod members;
+pub mod survey;

@@ -1,0 +1,142 @@
+//! Requests to members over gRPC, as the operator sends them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use etcd_client::{AlarmAction, AlarmType, Client, DowngradeOptions, Error, GetOptions, MemberAddOptions};
+use futures::{StreamExt, TryStreamExt};
+use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::hash::KeyHash;
+use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
+use quorate_etcd::survey::{Alarm, Peers, Silence, Survey};
+use quorate_etcd::{ClusterId, MemberId};
+
+use crate::connect::connect;
+use crate::error::{chain, words};
+use crate::survey::{HASH_DEADLINE, hash, is_cut_off, is_ready, listed, peers, survey};
+
+/// Deadline of one change. etcd itself gives up after 5 s plus two election timeouts (`ReqTimeout`), so a change
+/// without an answer by then has an unknown outcome.
+const DEADLINE: Duration = Duration::from_secs(8);
+
+/// How many such requests run at the same time. etcd writes them to its log together.
+const AT_ONCE: usize = 64;
+
+/// gRPC to the members' client ports.
+pub struct Dialled;
+
+impl Members for Dialled {
+    fn survey(
+        &self,
+        members: BTreeMap<String, Address>,
+        identity: Option<ClientIdentity>,
+    ) -> Asked<'_, Survey> {
+        Box::pin(async move { survey(members, identity.as_ref()).await })
+    }
+
+    fn roll(
+        &self,
+        member: Address,
+        identity: Option<ClientIdentity>,
+    ) -> Asked<'_, Result<Roll, ChangeError>> {
+        Box::pin(within(async move {
+            let mut client = client(&member, identity.as_ref()).await?;
+            ask_roll(&mut client).await.map_err(|error| sorted(&error))
+        }))
+    }
+
+    fn hash(
+        &self,
+        member: Address,
+        identity: Option<ClientIdentity>,
+        revision: i64,
+    ) -> Asked<'_, Result<KeyHash, Silence>> {
+        Box::pin(async move { hash(&member, identity.as_ref(), revision, None, HASH_DEADLINE).await })
+    }
+
+    fn peers(&self, members: BTreeMap<String, Address>) -> Asked<'_, Peers> {
+        Box::pin(peers(members))
+    }
+
+    fn is_ready(&self, member: Address) -> Asked<'_, bool> {
+        Box::pin(async move { is_ready(&member).await })
+    }
+
+    fn is_cut_off(&self, member: Address) -> Asked<'_, bool> {
+        Box::pin(async move { is_cut_off(&member).await })
+    }
+
+    fn change(
+        &self,
+        member: Address,
+        identity: Option<ClientIdentity>,
+        call: Call,
+    ) -> Asked<'_, Result<(), ChangeError>> {
+        Box::pin(within(async move {
+            let mut client = client(&member, identity.as_ref()).await?;
+            ask_for(&mut client, call).await.map_err(|error| sorted(&error))
+        }))
+    }
+}
+
+async fn within<T>(request: impl Future<Output = Result<T, ChangeError>>) -> Result<T, ChangeError> {
+    match tokio::time::timeout(DEADLINE, request).await {
+        Ok(answer) => answer,
+        Err(_) => Err(ChangeError::Unknown(format!("none within {}s", DEADLINE.as_secs()))),
+    }
+}
+
+async fn client(member: &Address, identity: Option<&ClientIdentity>) -> Result<Client, ChangeError> {
+    connect(member, identity).await.map_err(|error| ChangeError::Wait(chain(&error)))
+}
+
+/// Reads the member list after a linearizable read, as in a survey.
+async fn ask_roll(client: &mut Client) -> Result<Roll, Error> {
+    client.get("\0", Some(GetOptions::new().with_count_only())).await?;
+    let status = client.status().await?;
+    let list = client.member_list().await?;
+    Ok(Roll {
+        cluster_id: ClusterId(list.header().map_or(0, etcd_client::ResponseHeader::cluster_id)),
+        leader: Some(status.leader()).filter(|leader| *leader != 0).map(MemberId),
+        members: listed(&list),
+    })
+}
+
+async fn ask_for(client: &mut Client, call: Call) -> Result<(), Error> {
+    match call {
+        Call::AddLearner(url) => {
+            let options = MemberAddOptions::new().with_is_learner();
+            client.cluster_client().member_add(vec![url], Some(options)).await.map(drop)
+        }
+        Call::Promote(id) => client.member_promote(id.0).await.map(drop),
+        Call::Remove(id) => client.cluster_client().member_remove(id.0).await.map(drop),
+        Call::MoveLeader(id) => client.move_leader(id.0).await.map(drop),
+        Call::Disarm(id, Alarm::NoSpace) => disarm(client, id, AlarmType::Nospace).await,
+        Call::Disarm(id, Alarm::Corrupt) => disarm(client, id, AlarmType::Corrupt).await,
+        Call::Nudge(count) => {
+            // etcd puts a request for alarms through its raft log.
+            let ask = |_| {
+                let mut client = client.clone();
+                async move { client.alarm(AlarmAction::Get, AlarmType::None, None).await.map(drop) }
+            };
+            let asked = futures::stream::iter(0..count).map(ask).buffer_unordered(AT_ONCE);
+            asked.try_collect().await
+        }
+        Call::Downgrade(to) => {
+            let option = to.map_or(DowngradeOptions::Cancel, |minor| {
+                DowngradeOptions::Enable(format!("{}.0", minor.text()))
+            });
+            client.maintenance_client().downgrade(option).await.map(drop)
+        }
+    }
+}
+
+async fn disarm(client: &mut Client, member: MemberId, alarm: AlarmType) -> Result<(), Error> {
+    let mut options = etcd_client::AlarmOptions::new();
+    options.with_member(member.0);
+    client.alarm(AlarmAction::Deactivate, alarm, Some(options)).await.map(drop)
+}
+
+fn sorted(error: &Error) -> ChangeError {
+    ChangeError::of(words(error))
+}

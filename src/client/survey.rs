@@ -1,0 +1,218 @@
+//! Asks every member for its status and its view of the cluster.
+//!
+//! **Invariant:** a survey never fails as a whole.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use etcd_client::{AlarmAction, AlarmType, Client, GetOptions};
+use futures::future::join_all;
+use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::flags::METRICS_PORT;
+use quorate_etcd::hash::KeyHash;
+use quorate_etcd::survey::{Alarm, Answer, ListedMember, Peers, QuorumAnswer, Silence, Survey};
+use quorate_etcd::version::Minor;
+use quorate_etcd::{ClusterId, MemberId};
+
+use crate::connect::connect;
+use crate::error::{chain, words};
+use crate::http::{fails, read};
+
+/// How long one member may take for all requests: far above a healthy answer (milliseconds), and below the five seconds
+/// between two surveys.
+const DEADLINE: Duration = Duration::from_secs(3);
+
+/// How long one member may take for its hash: enough to read a database of 8 GiB from a disk of 15 MB/s. Giving up
+/// earlier would save etcd no work, because it computes the hash anyway, and the operator would not learn when the
+/// member serves again.
+pub const HASH_DEADLINE: Duration = Duration::from_mins(10);
+
+/// The same deadline where a user waits at a terminal.
+pub const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Asks all members at the same time.
+pub async fn survey(members: BTreeMap<String, Address>, identity: Option<&ClientIdentity>) -> Survey {
+    let questions = members.into_iter().map(async |(name, address)| {
+        let answer = match tokio::time::timeout(DEADLINE, ask(&address, identity)).await {
+            Err(_) => Err(format!("no answer within {}s", DEADLINE.as_secs())),
+            Ok(answer) => answer,
+        };
+        (name, answer)
+    });
+    join_all(questions).await.into_iter().collect()
+}
+
+async fn ask(address: &Address, identity: Option<&ClientIdentity>) -> Result<Answer, Silence> {
+    let mut client = connect(address, identity).await.map_err(|error| chain(&error))?;
+    let status = client.status().await.map_err(|error| words(&error))?;
+    let header = status.header().ok_or("a status without a header")?;
+    Ok(Answer {
+        cluster_id: ClusterId(header.cluster_id()),
+        member_id: MemberId(header.member_id()),
+        leader: Some(status.leader()).filter(|leader| *leader != 0).map(MemberId),
+        learner: status.is_learner(),
+        raft_term: status.raft_term(),
+        applied_index: status.raft_applied_index(),
+        revision: header.revision(),
+        db_size_bytes: status.db_size(),
+        db_used_bytes: status.raft_used_db_size(),
+        version: status.version().to_owned(),
+        format: Minor::of(status.storage_version()),
+        downgrade: status
+            .downgrade_info()
+            .filter(|downgrade| downgrade.enabled())
+            .and_then(|downgrade| Minor::of(downgrade.target_version())),
+        errors: status.errors().to_vec(),
+        quorum: if status.is_learner() { None } else { ask_quorum(&mut client).await.ok() },
+    })
+}
+
+/// Asks the members for their hashes at a revision that all of them have: one after another, the leader last. After a
+/// timeout no further member is asked, because the slow one is still computing and serves no client.
+pub async fn hashes(
+    members: BTreeMap<String, Address>,
+    identity: Option<&ClientIdentity>,
+    revision: i64,
+) -> BTreeMap<String, Result<KeyHash, Silence>> {
+    let answers = survey(members.clone(), identity).await;
+    let leads = |answer: &Answer| answer.leader == Some(answer.member_id);
+    let mut members: Vec<(String, Address)> = members.into_iter().collect();
+    members.sort_by_key(|(name, _)| answers.get(name).is_some_and(|answer| answer.as_ref().is_ok_and(leads)));
+    let mut found = BTreeMap::new();
+    let mut late = false;
+    for (name, address) in members {
+        let begun = Instant::now();
+        let answer = if late {
+            Err("not asked, because another member is still computing its hash".to_owned())
+        } else {
+            hash(&address, identity, revision, None, PATIENCE).await
+        };
+        late |= begun.elapsed() >= PATIENCE;
+        found.insert(name, answer);
+    }
+    found
+}
+
+/// Asks one member for its hash at a revision. An address may be a Service, which leads to any of them: with `member` only this
+/// one is asked.
+pub async fn hash(
+    address: &Address,
+    identity: Option<&ClientIdentity>,
+    revision: i64,
+    member: Option<MemberId>,
+    deadline: Duration,
+) -> Result<KeyHash, Silence> {
+    let answer = tokio::time::timeout(deadline, ask_hash(address, identity, revision, member)).await;
+    answer.unwrap_or_else(|_| Err(format!("no hash within {}s", deadline.as_secs())))
+}
+
+/// The current revision is requested as 0, because etcd always computes that hash. For the revision of its last
+/// compaction etcd would instead return the hash stored by the compaction, unless the process was restarted since. That
+/// hash covers another history than a computed one, and misses later damage (`HashByRev` in
+/// server/storage/mvcc/hash.go). In a cluster without writes the two revisions are the same.
+async fn ask_hash(
+    address: &Address,
+    identity: Option<&ClientIdentity>,
+    revision: i64,
+    member: Option<MemberId>,
+) -> Result<KeyHash, Silence> {
+    let mut client = connect(address, identity).await.map_err(|error| chain(&error))?;
+    let status = client.status().await.map_err(|error| words(&error))?;
+    if member.is_some_and(|member| status.header().is_none_or(|header| header.member_id() != member.0)) {
+        return Err("its address leads to another member".to_owned());
+    }
+    let is_current = status.header().is_some_and(|header| header.revision() == revision);
+    let asked = if is_current { 0 } else { revision };
+    let answer = client.hash_kv(asked).await.map_err(|error| words(&error))?;
+    if is_current && answer.header().is_none_or(|header| header.revision() != revision) {
+        return Err("the revision changed just before the member computed its hash".to_owned());
+    }
+    Ok(KeyHash { hash: answer.hash(), compact_revision: answer.compact_version() })
+}
+
+/// Asks every member for its peer connections. etcd tells them in its metrics only.
+pub(crate) async fn peers(members: BTreeMap<String, Address>) -> Peers {
+    let questions = members.into_iter().map(|(name, address)| async move {
+        let metrics = read(&metrics_address(&address), "/metrics").await;
+        (name, metrics.and_then(|metrics| active_peers(&String::from_utf8_lossy(&metrics))))
+    });
+    join_all(questions).await.into_iter().collect()
+}
+
+pub(crate) async fn is_ready(address: &Address) -> bool {
+    read(&metrics_address(address), "/readyz").await.is_ok()
+}
+
+/// A learner refuses linearizable reads of clients, but makes one for this check.
+pub(crate) async fn is_cut_off(address: &Address) -> bool {
+    fails(&metrics_address(address), "/readyz/linearizable_read").await
+}
+
+fn metrics_address(address: &Address) -> String {
+    let host = address.dial.rsplit_once(':').map_or(address.dial.as_str(), |(host, _)| host);
+    format!("{host}:{METRICS_PORT}")
+}
+
+/// Parses lines such as `etcd_network_active_peers{Local="8211f1d0f64f3269",Remote="91bc3c398fb3c146"} 1`
+/// (server/etcdserver/api/rafthttp/metrics.go).
+fn active_peers(metrics: &str) -> Result<BTreeSet<MemberId>, Silence> {
+    let lines = metrics.lines().filter_map(|line| line.strip_prefix("etcd_network_active_peers{"));
+    let peer = |line: &str| {
+        let (labels, count) = line.split_once("} ")?;
+        let (_, id) = labels.split_once("Remote=\"")?;
+        Some((id.trim_end_matches('"').parse().ok()?, count != "0"))
+    };
+    let peers = lines.map(peer).collect::<Option<Vec<(MemberId, bool)>>>().filter(|peers| !peers.is_empty());
+    let peers = peers.ok_or("its metrics do not list its peer connections")?;
+    Ok(peers.into_iter().filter(|(_, active)| *active).map(|(id, _)| id).collect())
+}
+
+/// Begins with a linearizable read: etcd-client requests a serializable member list, which on the same connection is at
+/// least as new as the read before it (the linearizable list of etcd 3.5+ takes the same two steps).
+async fn ask_quorum(client: &mut Client) -> Result<QuorumAnswer, etcd_client::Error> {
+    client.get("\0", Some(GetOptions::new().with_count_only())).await?;
+    let list = client.member_list().await?;
+    let members = listed(&list);
+    // etcd puts every request for alarms through its raft log, so each survey would grow the log of a quiet cluster.
+    // The status lists alarms too, and after the read above it is just as current.
+    if !client.status().await?.errors().iter().any(|error| error.contains("alarm:")) {
+        return Ok(QuorumAnswer { members, alarms: Vec::new() });
+    }
+    let alarms = client.alarm(AlarmAction::Get, AlarmType::None, None).await?;
+    let alarms = alarms
+        .alarms()
+        .iter()
+        .filter_map(|alarm| match alarm.alarm() {
+            AlarmType::None => None,
+            AlarmType::Nospace => Some((MemberId(alarm.member_id()), Alarm::NoSpace)),
+            AlarmType::Corrupt => Some((MemberId(alarm.member_id()), Alarm::Corrupt)),
+        })
+        .collect();
+    Ok(QuorumAnswer { members, alarms })
+}
+
+/// Converts a member list.
+pub(crate) fn listed(list: &etcd_client::MemberListResponse) -> Vec<ListedMember> {
+    let row = |member: &etcd_client::Member| ListedMember {
+        id: MemberId(member.id()),
+        name: member.name().to_owned(),
+        peer_urls: member.peer_urls().to_vec(),
+        learner: member.is_learner(),
+    };
+    list.members().iter().map(row).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn peer_connections_are_read_from_the_metrics() {
+        let metrics = "# TYPE etcd_network_active_peers gauge\n\
+            etcd_network_active_peers{Local=\"8211f1d0f64f3269\",Remote=\"91bc3c398fb3c146\"} 0\n\
+            etcd_network_active_peers{Local=\"8211f1d0f64f3269\",Remote=\"fd422379fda50e48\"} 1\n\
+            etcd_network_client_grpc_received_bytes_total 0\n";
+        assert_eq!(active_peers(metrics), Ok(BTreeSet::from([MemberId(0xfd42_2379_fda5_0e48)])));
+        assert!(active_peers("etcd_server_has_leader 1\n").is_err(), "not to know is not to have none");
+    }
+}

@@ -1,0 +1,13 @@
+//! etcd's rules as plain data: quorum, versions, flags, IDs, and what members answer. `quorate-client` makes the requests.
+
+pub mod address;
+pub mod failure;
+pub mod flags;
+pub mod hash;
+pub mod identity;
+pub mod membership;
+pub mod quorum;
+pub mod survey;
+pub mod version;
+
+pub use identity::{ClusterId, MemberId};

@@ -1,0 +1,137 @@
+//! Fills an empty volume from a backup, before etcd runs on it for the first time.
+//!
+//! `QUORATE_RESTORE` names a snapshot on the volume. etcd's own program `etcdutl` turns it into the data of a new cluster with one
+//! member, which has the IDs that a first start with the same flags would give it. With `QUORATE_SURVIVOR` the snapshot is first
+//! made from the volume of a former member ([`salvage`]).
+//!
+//! **Invariants:**
+//! - Only a volume whose member has never had a log is filled ([`decide`]). The data get their place by one rename, after the stamp
+//!   says `starting`. So a crash leaves either nothing, and the next start repeats the restore, or all.
+//! - Without the snapshot such a member does not start, because it would be empty.
+
+use std::path::Path;
+use std::process::Command;
+use std::{fs, io};
+
+use crate::config::{Config, DATA, Source};
+use crate::decide::{Decision, decide};
+use crate::log;
+use crate::refusal::{Cause, Refusal};
+use crate::salvage::salvage;
+use crate::stamp::{Phase, Stamp};
+use crate::steps::{Step, discard, perform, stamping, steps};
+use crate::volume::Volume;
+
+/// Folder on the volume where the data are made.
+const DRAFT: &str = "restoring";
+/// Folder on the volume for the copy of a survivor's data.
+const SCRATCH: &str = "salvaging";
+/// etcd's flags that name the new member and cluster. `etcdutl` has the same ones.
+const IDENTITY: [&str; 4] =
+    ["name", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls"];
+/// Clients that have seen later revisions than the backup's must not take the new ones for old. So many revisions are left out; at
+/// 1,500 writes a second they last for a week. All before them count as compacted, so that every watch begins anew.
+const LEAP: [&str; 2] = ["--bump-revision=1000000000", "--mark-compacted"];
+
+/// Restores `source` if etcd has never run on the volume. Returns whether the volume was changed.
+pub fn restore(config: &Config, volume: &Volume, source: &Source) -> Result<bool, Refusal> {
+    let decision = decide(config, volume);
+    let stamp = match &decision {
+        Decision::Start(stamp) | Decision::StartAfterCleaning(stamp) if stamp.phase != Phase::Started => {
+            stamp
+        }
+        Decision::Start(_) => {
+            remove(config, source)?;
+            return Ok(false);
+        }
+        Decision::StartAfterCleaning(_) | Decision::Wipe(_) | Decision::Refuse(_) => return Ok(false),
+    };
+    for step in steps(&decision, config, volume) {
+        perform(&step, config)?;
+    }
+    let draft = config.volume.join(DRAFT);
+    if fs::exists(&draft).map_err(|error| unusable(&draft, &error))? {
+        for step in discard(DRAFT) {
+            perform(&step, config)?;
+        }
+    }
+    match source {
+        Source::Snapshot(snapshot) => {
+            if !fs::exists(snapshot).map_err(|error| unusable(snapshot, &error))? {
+                return Err(failed("the member starts from a backup, which is not on its volume"));
+            }
+            log::info("the volume is filled from a backup");
+            etcdutl(config, snapshot, &draft, &[])?;
+        }
+        Source::Survivor(survivor) => {
+            remove(config, source)?;
+            log::info("the volume is filled from that of a survivor");
+            let database =
+                salvage(config, survivor, &config.volume.join(SCRATCH)).map_err(|why| failed(&why))?;
+            // Only a snapshot that etcd has sent ends with a checksum.
+            etcdutl(config, &database, &draft, &["--skip-hash-check"])?;
+        }
+    }
+    let starting = Stamp { phase: Phase::Starting, ..stamp.clone() };
+    let moved = Step::Move { from: DRAFT.to_owned(), to: DATA.to_owned() };
+    for step in stamping(&starting).into_iter().chain([moved, Step::SyncVolume]) {
+        perform(&step, config)?;
+    }
+    remove(config, source)?;
+    Ok(true)
+}
+
+fn etcdutl(config: &Config, snapshot: &Path, into: &Path, flags: &[&str]) -> Result<(), Refusal> {
+    let etcd = config.command.first().map_or(Path::new(""), Path::new);
+    let program = etcd.with_file_name("etcdutl");
+    let output = Command::new(&program)
+        .args(["snapshot", "restore"])
+        .arg(snapshot)
+        .arg(format!("--data-dir={}", into.display()))
+        .args(config.flags(&IDENTITY))
+        .args(flags)
+        .args(LEAP)
+        .output()
+        .map_err(|error| failed(&format!("could not start {}: {error}", program.display())))?;
+    if output.status.success() {
+        // etcdutl syncs files, but not all of their names.
+        let volume = fs::File::open(&config.volume).map_err(|error| unusable(&config.volume, &error))?;
+        return sync_file_system(&volume).map_err(|error| unusable(&config.volume, &error));
+    }
+    let words = String::from_utf8_lossy(&output.stderr);
+    let last = words.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it does not say why");
+    Err(failed(&format!("the backup could not be restored: {last}")))
+}
+
+/// Deletes what the source takes of the member's own volume.
+fn remove(config: &Config, source: &Source) -> Result<(), Refusal> {
+    let scratch = config.volume.join(SCRATCH);
+    let (path, removed) = match source {
+        Source::Snapshot(snapshot) => (snapshot, fs::remove_file(snapshot)),
+        Source::Survivor(_) => (&scratch, fs::remove_dir_all(&scratch)),
+    };
+    match removed {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unusable(path, &error)),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+fn failed(sentence: &str) -> Refusal {
+    Refusal::new(Cause::RestoreFailed, sentence)
+}
+
+fn unusable(path: &Path, error: &io::Error) -> Refusal {
+    Refusal::new(Cause::VolumeUnwritable, format!("could not use {}: {error}", path.display()))
+}
+
+#[cfg(target_os = "linux")]
+fn sync_file_system(volume: &fs::File) -> std::io::Result<()> {
+    Ok(rustix::fs::syncfs(volume)?)
+}
+
+/// Members run on Linux only; elsewhere the guard is built for its tests.
+#[cfg(not(target_os = "linux"))]
+fn sync_file_system(volume: &fs::File) -> std::io::Result<()> {
+    rustix::fs::sync();
+    volume.sync_all()
+}

@@ -1,0 +1,69 @@
+//! Paths of the real etcd programs, and waiting.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+pub(crate) use quorate_support::programs::program;
+use quorate_support::size::minors;
+use rustix::fs::statvfs;
+use serde_json::Value;
+use tempfile::TempDir;
+
+/// Longer than anything takes on a busy machine with two cores.
+pub(crate) const PATIENCE: Duration = Duration::from_mins(1);
+
+/// The guard's program. cargo provides its path only to tests of its own package. Other tests get it from `cargo verify`, or build
+/// it.
+pub(crate) fn guard() -> &'static Path {
+    static GUARD: OnceLock<PathBuf> = OnceLock::new();
+    let named = || option_env!("CARGO_BIN_EXE_quorate-guard").map(PathBuf::from);
+    GUARD.get_or_init(|| {
+        named().or_else(|| env::var_os("QUORATE_GUARD").map(PathBuf::from)).unwrap_or_else(build_guard)
+    })
+}
+
+fn build_guard() -> PathBuf {
+    let built = Command::new(env!("CARGO"))
+        .args(["build", "--quiet", "--locked", "--workspace", "--bin=quorate-guard", "--message-format=json"])
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .stderr(Stdio::inherit())
+        .output()
+        .unwrap();
+    assert!(built.status.success(), "the guard could not be built");
+    let messages = String::from_utf8(built.stdout).unwrap();
+    let program = messages.lines().find_map(|message| {
+        let message: Value = serde_json::from_str(message).ok()?;
+        message["executable"].as_str().map(PathBuf::from)
+    });
+    program.unwrap()
+}
+
+/// A folder in memory if there is room, for tests that sync thousands of times.
+pub(crate) fn quick_folder() -> TempDir {
+    let memory = Path::new("/dev/shm");
+    let roomy = statvfs(memory).is_ok_and(|numbers| numbers.f_bavail * numbers.f_frsize > 1 << 30);
+    if roomy { TempDir::new_in(memory).unwrap() } else { TempDir::new().unwrap() }
+}
+
+/// Runs a test on each of the [`minors`] at the same time.
+pub(crate) fn on_every_minor(test: impl Fn(&'static str) + Sync) {
+    thread::scope(|scope| {
+        let test = &test;
+        let runs: Vec<_> = minors().map(|minor| (minor, scope.spawn(move || test(minor)))).collect();
+        for (minor, run) in runs {
+            assert!(run.join().is_ok(), "failed on etcd {minor}; its panic is above");
+        }
+    });
+}
+
+/// Waits for a condition, with a deadline.
+pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let end = Instant::now() + PATIENCE;
+    while !condition() {
+        assert!(Instant::now() < end, "waited in vain: {what}");
+        thread::sleep(Duration::from_millis(10));
+    }
+}

@@ -1,0 +1,391 @@
+//! Decides what an agent does next, from the sites' records in etcd and from its file. Pure: both were read before.
+//!
+//! **Invariant:** the records say which site is active; the file only says which one should be. If the records do not
+//! fit any state of a switch, the agent changes nothing.
+//!
+//! **Invariant:** only a change of `active` in the file requests a switch. A file that has named the same site since
+//! before the other one became active is outdated, or another Kubernetes cluster has switched the sites. If it were
+//! obeyed, two files that differ would switch the sites back and forth for ever. A change is recognised by the last
+//! term in which the file and the records agreed, or by a switch that has already begun.
+
+use super::config::{AgentConfig, Fence};
+use super::status::{Problem, ProblemReason, Switch};
+use crate::store::checkpoint::{SiteRecord, SiteRole};
+
+/// The mirror's own keys at one site.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SiteKeys {
+    /// Value of the key `site`.
+    pub site: SiteRecord,
+    /// Whether the key `fence` exists: writers there may have lost permissions.
+    pub fenced: bool,
+    /// Whether the key `switch` exists: an agent has begun to make this site active.
+    pub begun: bool,
+    /// Whether the key `unsent` is that of this agent's attempt: it has not sent the promotion of the other site.
+    pub unsent: bool,
+}
+
+/// What the agent does next.
+#[derive(Clone, Debug, PartialEq)]
+pub enum NextAction {
+    /// Copy with this configuration.
+    Follow(Box<AgentConfig>),
+    /// Copy in the old direction: the file requests a switch, but names no fence.
+    NoFence(Box<AgentConfig>),
+    /// Copy in the old direction: the file names the other site, but has done so since before the current one became
+    /// active.
+    NotAsked(Box<AgentConfig>),
+    /// Cancel a switch that is no longer wanted, and let the writers of the active site in.
+    TakeBack {
+        /// The configuration of the current direction.
+        old: Box<AgentConfig>,
+        /// The site that remains the follower.
+        to: String,
+    },
+    /// Switch to the other site.
+    Switch {
+        /// The configuration of the current direction.
+        old: Box<AgentConfig>,
+        /// The site that becomes active.
+        to: String,
+    },
+    /// Finish a switch whose promotion is done.
+    Reverse {
+        /// The configuration of the old direction.
+        old: Box<AgentConfig>,
+        /// The active site.
+        to: String,
+        term: u64,
+    },
+    /// Handle a site that returned after a user promoted the other one: list the changes that only it has, and let it
+    /// follow once a user has approved that.
+    Return {
+        /// The configuration of the old direction.
+        old: Box<AgentConfig>,
+        /// The active site.
+        to: String,
+        term: u64,
+    },
+}
+
+/// `records` are those of the sites, in the order of the file; `None` if a record is missing or cannot be read.
+/// `agreed` is the last term in which the records and the file named the same site.
+pub fn heeded(config: &AgentConfig, records: &[Option<SiteKeys>; 2], agreed: Option<u64>) -> NextAction {
+    let by = |active: &str| Box::new(AgentConfig { active: active.to_owned(), ..config.clone() });
+    let ([first, second], [Some(here), Some(there)]) = (&config.sites, records) else {
+        // Writers do not wait for a follower that is silent, and cannot have become active.
+        let closed =
+            |record: &SiteKeys| record.site.role == SiteRole::Active && record.fenced && record.unsent;
+        let opens = matches!(config.fence, Some(Fence::Roles { .. }));
+        return match alone(config, records).filter(|(.., record)| opens && closed(record)) {
+            Some((active, other, _)) => NextAction::TakeBack { old: by(active), to: other.clone() },
+            None => NextAction::Follow(Box::new(config.clone())),
+        };
+    };
+    let Some([(active, from), (other, to)]) = direction(config, records) else {
+        return match (here.site.role, there.site.role) {
+            (SiteRole::Active, SiteRole::Active) if here.site.term < there.site.term => {
+                promoted(config, by(&first.name), &here.site, (&second.name, &there.site))
+            }
+            (SiteRole::Active, SiteRole::Active) if there.site.term < here.site.term => {
+                promoted(config, by(&second.name), &there.site, (&first.name, &here.site))
+            }
+            (SiteRole::Active | SiteRole::Follower, SiteRole::Active | SiteRole::Follower) => {
+                NextAction::Follow(Box::new(config.clone()))
+            }
+        };
+    };
+    let wants = config.active == *other;
+    let asked = to.begun || agreed == Some(from.site.term);
+    if wants && asked && has_fence(config, from.site.term) {
+        return NextAction::Switch { old: by(active), to: other.clone() };
+    }
+    // This also covers a switch whose confirmation of stopped writers no longer applies.
+    if from.fenced || to.begun {
+        return NextAction::TakeBack { old: by(active), to: other.clone() };
+    }
+    match (wants, asked) {
+        (true, true) => NextAction::NoFence(by(active)),
+        (true, false) => NextAction::NotAsked(by(active)),
+        (false, _) => NextAction::Follow(by(active)),
+    }
+}
+
+/// Whether the file has a fence for the switch that ends this term.
+fn has_fence(config: &AgentConfig, term: u64) -> bool {
+    config.fence.as_ref().is_some_and(|fence| fence.counts_in(term))
+}
+
+/// The active site and its follower, with their records; `None` if the records contradict each other.
+fn direction<'a>(
+    config: &'a AgentConfig,
+    records: &'a [Option<SiteKeys>; 2],
+) -> Option<[(&'a String, &'a SiteKeys); 2]> {
+    let ([first, second], [Some(here), Some(there)]) = (&config.sites, records) else { return None };
+    let sides = [(&first.name, here), (&second.name, there)];
+    match (here.site.role, there.site.role) {
+        (SiteRole::Active, SiteRole::Follower) if here.site.term == there.site.term => Some(sides),
+        (SiteRole::Follower, SiteRole::Active) if here.site.term == there.site.term => {
+            let [first, second] = sides;
+            Some([second, first])
+        }
+        (SiteRole::Active | SiteRole::Follower, SiteRole::Active | SiteRole::Follower) => None,
+    }
+}
+
+/// The only site that answers, the other one, and the record of the first.
+fn alone<'a>(
+    config: &'a AgentConfig,
+    records: &'a [Option<SiteKeys>; 2],
+) -> Option<(&'a String, &'a String, &'a SiteKeys)> {
+    let [first, second] = &config.sites;
+    match records {
+        [Some(record), None] => Some((&first.name, &second.name, record)),
+        [None, Some(record)] => Some((&second.name, &first.name, record)),
+        [Some(_), Some(_)] | [None, None] => None,
+    }
+}
+
+/// The term of the records, if they name the same active site as the file.
+pub fn agreed_term(config: &AgentConfig, records: &[Option<SiteKeys>; 2]) -> Option<u64> {
+    let [(active, record), _] = direction(config, records)?;
+    (config.active == *active).then_some(record.site.term)
+}
+
+/// Both sites are active, `to` in the later term: either a switch has not ended, or a user promoted `to` by hand. A
+/// manual promotion leaves `handled_active` as it was; then the old site may have changes of its own, which must not be
+/// overwritten without approval.
+fn promoted(
+    config: &AgentConfig,
+    old: Box<AgentConfig>,
+    before: &SiteRecord,
+    (to, now): (&str, &SiteRecord),
+) -> NextAction {
+    if now.handled_active == to && before.term + 1 == now.term {
+        return NextAction::Reverse { old, to: to.to_owned(), term: now.term };
+    }
+    if config.active == to && [before.term, now.term].into_iter().any(|term| has_fence(config, term)) {
+        return NextAction::Return { old, to: to.to_owned(), term: now.term };
+    }
+    NextAction::Follow(Box::new(config.clone()))
+}
+
+/// What a user must know while the records of one site cannot be read, since no switch can be finished then. `switch`
+/// is the last switch that the agent knows of.
+pub fn unknown(
+    config: &AgentConfig,
+    records: &[Option<SiteKeys>; 2],
+    switch: Option<&Switch>,
+) -> Option<Problem> {
+    let (active, other, record) = alone(config, records)?;
+    if record.site.role != SiteRole::Active {
+        return None;
+    }
+    if record.fenced {
+        let why = format!(
+            "a switch removed their permissions, and {other} does not answer, which may have become active since"
+        );
+        return Some(kept_out(active, &why));
+    }
+    let promoted = switch.is_some_and(|switch| switch.is_promoted() && switch.to == *active);
+    promoted.then(|| unfinished(active, other, "it does not answer"))
+}
+
+/// Writers of the active site are still fenced.
+pub(super) fn kept_out(active: &str, why: &str) -> Problem {
+    let message = format!(
+        "Writers of {active} are still kept out: {why}. The agent keeps retrying. Solve the problem; or grant by hand \
+         the permissions that the key fence of {active} lists, and delete that key."
+    );
+    Problem { reason: ProblemReason::WritersKeptOut, message }
+}
+
+/// The new site is active, but the old one does not follow it yet.
+pub(super) fn unfinished(active: &str, old: &str, why: &str) -> Problem {
+    let message = format!(
+        "{active} is active, and {old} does not follow it yet: {why}. Until then new writes exist only at {active}. \
+         The agent keeps retrying. Solve the problem."
+    );
+    Problem { reason: ProblemReason::SwitchUnfinished, message }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agent::config::Fence;
+    use crate::agent::status::{SwitchResult, SwitchStep};
+
+    fn config(active: &str, fence: Option<Fence>) -> AgentConfig {
+        let text = r#"{"fingerprint": "f", "id": "default", "active": "", "sites": [
+            {"name": "a", "endpoints": ["http://a:1"]}, {"name": "b", "endpoints": ["http://b:1"]}]}"#;
+        let config: AgentConfig = serde_json::from_str(text).unwrap();
+        AgentConfig { active: active.to_owned(), fence, ..config }
+    }
+
+    fn record(role: SiteRole, term: u64, handled: &str) -> SiteKeys {
+        let site = SiteRecord { term, role, peer: String::new(), handled_active: handled.to_owned() };
+        SiteKeys { site, fenced: false, begun: false, unsent: false }
+    }
+
+    const MANUAL: Option<Fence> = Some(Fence::Manual);
+
+    #[test]
+    fn the_records_decide_the_direction_and_the_file_requests_a_switch() {
+        let old = || Box::new(config("a", MANUAL));
+        let (active, follower) = (record(SiteRole::Active, 1, "a"), record(SiteRole::Follower, 1, "a"));
+        let records = [Some(active.clone()), Some(follower)];
+        assert_eq!(heeded(&config("a", MANUAL), &records, Some(1)), NextAction::Follow(old()));
+        assert_eq!(
+            heeded(&config("b", None), &records, Some(1)),
+            NextAction::NoFence(Box::new(config("a", None)))
+        );
+        let switch = NextAction::Switch { old: old(), to: "b".to_owned() };
+        assert_eq!(heeded(&config("b", MANUAL), &records, Some(1)), switch);
+        // A promotion by a switch is always followed by the reversal, whatever the file says by then.
+        let promoted = [Some(active), Some(record(SiteRole::Active, 2, "b"))];
+        for wished in ["a", "b"] {
+            let reverse = NextAction::Reverse { old: old(), to: "b".to_owned(), term: 2 };
+            assert_eq!(heeded(&config(wished, MANUAL), &promoted, None), reverse);
+        }
+    }
+
+    #[test]
+    fn an_unchanged_file_requests_no_switch() {
+        let (active, follower) = (record(SiteRole::Active, 2, "b"), record(SiteRole::Follower, 2, "b"));
+        let records = [Some(follower.clone()), Some(active.clone())];
+        let as_before = |fence| NextAction::NotAsked(Box::new(config("b", fence)));
+        for agreed in [None, Some(1)] {
+            for fence in [None, MANUAL] {
+                assert_eq!(heeded(&config("a", fence.clone()), &records, agreed), as_before(fence));
+            }
+        }
+        let switch = NextAction::Switch { old: Box::new(config("b", MANUAL)), to: "a".to_owned() };
+        assert_eq!(heeded(&config("a", MANUAL), &records, Some(2)), switch);
+        // The agent that began the switch is gone, and its memory with it.
+        let begun = [Some(SiteKeys { begun: true, ..follower }), Some(active)];
+        assert_eq!(heeded(&config("a", MANUAL), &begun, None), switch);
+        let back = NextAction::TakeBack { old: Box::new(config("b", MANUAL)), to: "a".to_owned() };
+        assert_eq!(heeded(&config("b", MANUAL), &begun, Some(2)), back);
+    }
+
+    #[test]
+    fn stopped_writers_are_confirmed_for_one_switch_only() {
+        let stopped = |term| Some(Fence::Stopped { term });
+        let records = |term, begun| {
+            let follower = SiteKeys { begun, ..record(SiteRole::Follower, term, "a") };
+            [Some(record(SiteRole::Active, term, "a")), Some(follower)]
+        };
+        let wished = |fence, records, agreed| heeded(&config("b", fence), &records, Some(agreed));
+        let old = |fence| Box::new(config("a", fence));
+        let switch = NextAction::Switch { old: old(stopped(3)), to: "b".to_owned() };
+        assert_eq!(wished(stopped(3), records(3, false), 3), switch);
+        assert_eq!(wished(stopped(3), records(3, true), 3), switch, "an agent died in the middle of it");
+        for other in [stopped(1), stopped(2), stopped(4), None] {
+            assert_eq!(wished(other.clone(), records(3, false), 3), NextAction::NoFence(old(other.clone())));
+            let back = NextAction::TakeBack { old: old(other.clone()), to: "b".to_owned() };
+            assert_eq!(wished(other, records(3, true), 3), back, "it was begun, and may not go on");
+        }
+        // A site returns after the other one was promoted.
+        let forced = [Some(record(SiteRole::Active, 1, "a")), Some(record(SiteRole::Active, 2, "a"))];
+        for (term, returns) in [(1, true), (2, true), (3, false)] {
+            let heeded = heeded(&config("b", stopped(term)), &forced, None);
+            assert_eq!(matches!(heeded, NextAction::Return { .. }), returns, "{term}");
+        }
+    }
+
+    #[test]
+    fn a_term_is_agreed_on_where_both_records_and_the_file_say_the_same() {
+        let of = |active: SiteRole, other: SiteRole, term| {
+            let records = [Some(record(active, 2, "a")), Some(record(other, term, "a"))];
+            ["a", "b"].map(|wished| agreed_term(&config(wished, None), &records))
+        };
+        assert_eq!(of(SiteRole::Active, SiteRole::Follower, 2), [Some(2), None]);
+        assert_eq!(of(SiteRole::Active, SiteRole::Follower, 1), [None, None]);
+        assert_eq!(of(SiteRole::Active, SiteRole::Active, 3), [None, None]);
+        assert_eq!(agreed_term(&config("a", None), &[Some(record(SiteRole::Active, 2, "a")), None]), None);
+    }
+
+    #[test]
+    fn permissions_are_restored_when_a_switch_is_cancelled() {
+        let fenced = SiteKeys { fenced: true, ..record(SiteRole::Active, 3, "a") };
+        let follower = record(SiteRole::Follower, 3, "a");
+        let records = [Some(fenced.clone()), Some(follower.clone())];
+        let back = |fence| NextAction::TakeBack { old: Box::new(config("a", fence)), to: "b".to_owned() };
+        assert_eq!(heeded(&config("a", MANUAL), &records, Some(1)), back(MANUAL));
+        assert_eq!(heeded(&config("b", None), &records, Some(1)), back(None));
+        assert!(matches!(heeded(&config("b", MANUAL), &records, Some(3)), NextAction::Switch { .. }));
+        assert_eq!(heeded(&config("b", MANUAL), &records, Some(2)), back(MANUAL));
+        // The fence of the follower stays.
+        let follows =
+            [Some(SiteKeys { fenced: false, ..fenced }), Some(SiteKeys { fenced: true, ..follower })];
+        assert!(matches!(heeded(&config("a", MANUAL), &follows, None), NextAction::Follow(_)));
+    }
+
+    /// A promotion that was sent may have come, and then writers of the old site must stay out.
+    #[test]
+    fn writers_are_let_in_without_a_silent_follower_if_it_cannot_have_become_active() {
+        let roles = Some(Fence::Roles { roles: Vec::new(), root: std::collections::BTreeMap::new() });
+        let wished = |active: &str, fence: &Option<Fence>, (fenced, unsent)| {
+            let file = config(active, fence.clone());
+            let active = SiteKeys { fenced, unsent, ..record(SiteRole::Active, 3, "a") };
+            (heeded(&file, &[Some(active), None], Some(3)), NextAction::Follow(Box::new(file)))
+        };
+        let back = NextAction::TakeBack { old: Box::new(config("a", roles.clone())), to: "b".to_owned() };
+        for active in ["a", "b"] {
+            assert_eq!(wished(active, &roles, (true, true)).0, back, "{active}");
+            for (fence, keys) in [(&roles, (true, false)), (&roles, (false, true)), (&MANUAL, (true, true))] {
+                let (heeded, follow) = wished(active, fence, keys);
+                assert_eq!(heeded, follow, "{active} {keys:?}");
+            }
+        }
+        let follower = SiteKeys { fenced: true, unsent: true, ..record(SiteRole::Follower, 3, "a") };
+        let file = config("a", roles);
+        assert_eq!(
+            heeded(&file, &[None, Some(follower)], Some(3)),
+            NextAction::Follow(Box::new(file.clone()))
+        );
+    }
+
+    #[test]
+    fn a_manual_promotion_starts_no_reverse_mirror() {
+        for term in [2, 4] {
+            let forced = [Some(record(SiteRole::Active, 1, "a")), Some(record(SiteRole::Active, term, "a"))];
+            for (wished, fence) in [("a", MANUAL), ("b", None)] {
+                let file = config(wished, fence);
+                let follow = NextAction::Follow(Box::new(file.clone()));
+                assert_eq!(heeded(&file, &forced, None), follow, "the engine refuses it");
+            }
+            let back = NextAction::Return { old: Box::new(config("a", MANUAL)), to: "b".to_owned(), term };
+            assert_eq!(heeded(&config("b", MANUAL), &forced, None), back);
+        }
+    }
+
+    #[test]
+    fn without_records_the_file_counts() {
+        for records in [[None, None], [Some(record(SiteRole::Active, 1, "a")), None]] {
+            let file = config("b", MANUAL);
+            assert_eq!(heeded(&file, &records, Some(1)), NextAction::Follow(Box::new(file.clone())));
+        }
+    }
+
+    #[test]
+    fn a_switch_that_waits_for_a_silent_site_is_reported() {
+        let known = |role, fenced| Some(SiteKeys { fenced, ..record(role, 2, "b") });
+        let step = SwitchStep { name: "Reverse".to_owned(), ..SwitchStep::default() };
+        let switch = Switch { to: "b".to_owned(), steps: vec![step], ..Switch::default() };
+        let done = Switch { result: Some(SwitchResult::Done), ..switch.clone() };
+        let other = Switch { to: "a".to_owned(), ..switch.clone() };
+        let reason = |records: [Option<SiteKeys>; 2], switch| {
+            unknown(&config("b", MANUAL), &records, switch).map(|problem| problem.reason)
+        };
+        let active = |fenced| [None, known(SiteRole::Active, fenced)];
+        assert_eq!(reason(active(false), Some(&switch)), Some(ProblemReason::SwitchUnfinished));
+        assert_eq!(reason(active(true), Some(&switch)), Some(ProblemReason::WritersKeptOut));
+        assert_eq!(reason([known(SiteRole::Active, true), None], None), Some(ProblemReason::WritersKeptOut));
+        for switch in [None, Some(&done), Some(&other)] {
+            assert_eq!(reason(active(false), switch), None, "a follower that is silent, and nothing else");
+        }
+        assert_eq!(reason([None, known(SiteRole::Follower, true)], Some(&switch)), None);
+        assert_eq!(reason([None, None], Some(&switch)), None);
+    }
+}

@@ -1,0 +1,488 @@
+//! Converts the engine's report to an [`AgentStatus`]. Pure: the time is an argument.
+
+use std::time::{Duration, Instant};
+
+use jiff::Timestamp;
+
+use super::config::{AgentConfig, ForeignWrites, Requests, RunState};
+use super::engine_settings::sites;
+use super::status::{
+    AgentPhase, AgentStatus, Counters, Problem, ProblemReason, Resync, ScanProgress, SiteSeen, Switch,
+    Verification, WaitingPlan,
+};
+use crate::client::denial::Denial;
+use crate::engine::machine::{Resynced, View};
+use crate::engine::resync::Counts;
+use crate::run::{Report, Trouble};
+use crate::stop::Stop;
+use crate::store::checkpoint::SiteRole;
+use crate::text::shown;
+
+/// How long a side may be silent before it is reported: a leader election or a member's restart takes this long.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How long etcd may refuse writes before it is reported, since permissions may be changing just then. It is short so
+/// that an operator that polls every five seconds learns of it within ten.
+const REFUSAL_PATIENCE: Duration = Duration::from_secs(2);
+
+/// What the agent knows in addition to the engine's report.
+#[derive(Clone, Debug, Default)]
+pub struct AgentFacts {
+    /// When the agent was started.
+    pub started_at: Option<Timestamp>,
+    /// Why the file cannot be used.
+    pub problem: Option<Problem>,
+    /// Why a part of the file is not applied while the mirror copies.
+    pub notice: Option<Problem>,
+    /// The source according to etcd's records, if the file names another site.
+    pub recorded: Option<String>,
+    /// The last comparison of both sides.
+    pub verification: Option<Verification>,
+    /// The last resync, as the engine reported it and as the status shows it.
+    pub resync: Option<(Resynced, Resync)>,
+    /// Whether the target has ever been equal to the source.
+    pub synced: bool,
+    /// Whether a switch is under way.
+    pub switching: bool,
+    /// The current switch, or the last one.
+    pub switch: Option<Switch>,
+    /// What a resync would write to a returned site.
+    pub plan: Option<WaitingPlan>,
+    /// Requests that are done.
+    pub done: Requests,
+}
+
+impl AgentFacts {
+    /// Takes over the engine's last resync. The engine reports the same one repeatedly.
+    pub fn resynced(&mut self, resynced: Option<Resynced>, now: Timestamp) {
+        let Some(resynced) = resynced else { return };
+        if self.resync.as_ref().is_none_or(|(known, _)| *known != resynced) {
+            let Resynced { why, operations, deletes, .. } = resynced;
+            let puts = operations.saturating_sub(deletes);
+            self.resync = Some((resynced, Resync { reason: why.to_owned(), puts, deletes, time: now }));
+        }
+    }
+
+    /// The configuration in effect: its source is the site that etcd's records call active.
+    pub fn carried_out(&self, config: &AgentConfig) -> AgentConfig {
+        let active = self.recorded.clone().unwrap_or_else(|| config.active.clone());
+        AgentConfig { active, ..config.clone() }
+    }
+}
+
+/// The complete status.
+pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: Instant) -> AgentStatus {
+    let config = &known.carried_out(config);
+    let problem = known.problem.clone().or_else(|| standing(config, report, now));
+    // The source's keys are the target's only after the first sync.
+    let copied = report.source_keys.filter(|_| known.synced);
+    let mut status = AgentStatus {
+        fingerprint: config.fingerprint.clone(),
+        started_at: known.started_at,
+        // A switch that is stuck is not reported as switching, because alerts are silent in that phase.
+        phase: phase(config, report, known.switching && known.problem.is_none(), problem.is_some()),
+        problem: problem.or_else(|| known.notice.clone()).or_else(|| foreign(config, report)),
+        active: known.recorded.clone(),
+        switch: known.switch.clone(),
+        done: known.done.clone(),
+        initial_sync_done: known.synced,
+        verification: known.verification.clone(),
+        last_resync: known.resync.as_ref().map(|(_, resync)| resync.clone()),
+        plan: known.plan.clone().or_else(|| report.stopped.as_ref().and_then(plan)),
+        // While a returned site waits for approval, neither site is polled.
+        sites: if known.plan.is_some() { Vec::new() } else { seen(config, report) },
+        keys: known.verification.as_ref().map(|verification| verification.keys).or(copied),
+        ..AgentStatus::default()
+    };
+    if let Some(view) = &report.view {
+        numbers(&mut status, config, report, view);
+    }
+    status
+}
+
+fn phase(config: &AgentConfig, report: &Report, switching: bool, problem: bool) -> AgentPhase {
+    if config.state == RunState::Paused {
+        return AgentPhase::Paused;
+    }
+    if switching {
+        return AgentPhase::Switching;
+    }
+    if problem {
+        return AgentPhase::Stopped;
+    }
+    match report.view.as_ref().map_or("", |view| view.phase) {
+        "first" => AgentPhase::InitialSync,
+        "resync" => AgentPhase::Resyncing,
+        "stream" => AgentPhase::Streaming,
+        _ => AgentPhase::Starting,
+    }
+}
+
+fn numbers(status: &mut AgentStatus, config: &AgentConfig, report: &Report, view: &View) {
+    let some = |revision: i64| (revision > 0).then_some(revision);
+    status.checkpoint_revision = some(view.revision);
+    status.source_revision = some(view.head);
+    status.lag_revisions = some(view.revision).map(|revision| (view.head - revision).max(0));
+    status.lag_seconds = Some(report.lag_seconds);
+    status.history_margin = report.history_margin();
+    let Counts { equal, missing, differing, .. } = view.counts;
+    let done = equal + missing + differing;
+    if matches!(view.phase, "first" | "resync") {
+        status.scan = report.source_keys.map(|total| ScanProgress { done, total: total.max(done) });
+    }
+    status.counters = Counters {
+        puts: view.stats.operations.saturating_sub(view.stats.deletes),
+        deletes: view.stats.deletes,
+        ignored: view.stats.ignored,
+        bytes: view.stats.bytes,
+        resyncs: view.stats.scans,
+        foreign_writes: view.stats.foreign,
+    };
+    if let (Some(site), Ok((source, target))) = (&view.site, sites(config)) {
+        status.term = Some(site.term);
+        let active = if site.role == SiteRole::Active { target } else { source };
+        status.active.get_or_insert_with(|| active.name.clone());
+    }
+}
+
+/// Both sites, in the order of the file; empty while paused, because then neither is polled.
+fn seen(config: &AgentConfig, report: &Report) -> Vec<SiteSeen> {
+    if config.state == RunState::Paused {
+        return Vec::new();
+    }
+    let (here, there) = report.view.as_ref().map_or((None, None), |view| view.clusters);
+    let refusal = report.target_refusal.as_ref();
+    // A write without any answer is not a refusal.
+    let silent =
+        report.target_problem.as_ref().or(refusal.filter(|trouble| refused(&trouble.text).is_none()));
+    let site = |name: &String| {
+        let is_source = *name == config.active;
+        let (cluster, trouble) =
+            if is_source { (here, report.source_problem.as_ref()) } else { (there, silent) };
+        let message = trouble.or(refusal.filter(|_| !is_source));
+        SiteSeen {
+            name: name.clone(),
+            cluster_id: cluster.map(|id| id.to_string()),
+            reachable: cluster.is_some() && trouble.is_none(),
+            message: message.map(|trouble| trouble.text.clone()),
+        }
+    };
+    config.sites.iter().map(|each| site(&each.name)).collect()
+}
+
+/// The problem that keeps the mirror from copying.
+fn standing(config: &AgentConfig, report: &Report, now: Instant) -> Option<Problem> {
+    if config.state == RunState::Paused {
+        return None;
+    }
+    if let Some(stop) = &report.stopped {
+        return Some(Problem { reason: reason(stop), message: sentence(config, stop) });
+    }
+    let lasting = |trouble: &Option<Trouble>, unreachable| {
+        let trouble = trouble.as_ref().filter(|trouble| now.duration_since(trouble.since) >= PATIENCE)?;
+        Some(Problem { reason: refused(&trouble.text).unwrap_or(unreachable), message: trouble.text.clone() })
+    };
+    lasting(&report.source_problem, ProblemReason::SourceUnreachable)
+        .or_else(|| lasting(&report.target_problem, ProblemReason::TargetUnreachable))
+        .or_else(|| unwritable(config, report.target_refusal.as_ref()?, now))
+}
+
+/// The target answers, but refuses writes.
+fn unwritable(config: &AgentConfig, trouble: &Trouble, now: Instant) -> Option<Problem> {
+    let reason = refused(&trouble.text);
+    let patience = if reason.is_some() { REFUSAL_PATIENCE } else { PATIENCE };
+    if now.duration_since(trouble.since) < patience {
+        return None;
+    }
+    let reason = reason.unwrap_or(ProblemReason::TargetUnreachable);
+    let cure = if reason == ProblemReason::TargetNoSpace {
+        "Its database is full: compact and defragment it, or raise its quota; then disarm its alarm"
+    } else if reason == ProblemReason::PermissionDenied {
+        "Grant the mirror's user READWRITE there, on the mapped prefixes and on /__quorate/"
+    } else {
+        "Check its members"
+    };
+    let target = follower(config);
+    let message = format!(
+        "{target} takes no writes: {}. Nothing is copied; the agent retries every few seconds. {cure}.",
+        trouble.text
+    );
+    Some(Problem { reason, message })
+}
+
+/// Name of the target site.
+fn follower(config: &AgentConfig) -> &str {
+    config.sites.iter().find(|site| site.name != config.active).map_or("", |site| site.name.as_str())
+}
+
+/// Another client writes keys that only the mirror may write. The mirror continues.
+fn foreign(config: &AgentConfig, report: &Report) -> Option<Problem> {
+    let standing = &report.view.as_ref()?.foreign;
+    if standing.writes == 0 {
+        return None;
+    }
+    let (_, target) = sites(config).ok()?;
+    let keys: Vec<String> = standing.keys.iter().map(|key| shown(key)).collect();
+    let next = match config.foreign_writes {
+        ForeignWrites::Report => {
+            "They stay until the source changes the same keys. Find the writer, then request a resync, or set \
+             foreignWrites: Repair"
+        }
+        ForeignWrites::Repair => {
+            "A scan restores the source's values, at most once a minute. Find the writer"
+        }
+    };
+    Some(Problem {
+        reason: ProblemReason::ForeignWrites,
+        message: format!(
+            "Another client has written to mirrored keys of {}, which only this mirror may write, among them {}. {next}.",
+            target.name,
+            keys.join(", ")
+        ),
+    })
+}
+
+/// What a server denies that is reachable.
+fn refused(text: &str) -> Option<ProblemReason> {
+    Some(match Denial::of(text)? {
+        Denial::Space => ProblemReason::TargetNoSpace,
+        Denial::Permission => ProblemReason::PermissionDenied,
+        Denial::Credentials => ProblemReason::CredentialsRefused,
+        Denial::Certificate => ProblemReason::CertificateRefused,
+        Denial::Protocol | Denial::File => return None,
+    })
+}
+
+/// The API's reason for an engine's stop.
+pub fn reason(stop: &Stop) -> ProblemReason {
+    match stop {
+        Stop::Fenced | Stop::Done | Stop::Counted { .. } => ProblemReason::AnotherAgent,
+        Stop::Promoted | Stop::Site(_) => ProblemReason::ActiveMismatch,
+        Stop::SameCluster(_) => ProblemReason::SameCluster,
+        Stop::Claimed { .. } => ProblemReason::ClaimOverlaps,
+        Stop::Circle(_) => ProblemReason::MirrorLoop,
+        Stop::Unreadable { .. } | Stop::CheckpointLost | Stop::CheckpointChanged => {
+            ProblemReason::CheckpointDamaged
+        }
+        Stop::TargetDiffers(_) => ProblemReason::TargetDiffers,
+        Stop::SourceChanged { .. } => ProblemReason::SourceChanged,
+        Stop::SourceRewound { .. } => ProblemReason::SourceRewound,
+        Stop::PruneGuard { .. } => ProblemReason::PruneRefused,
+        Stop::ValueTooLarge { .. } => ProblemReason::ValueTooLarge,
+        Stop::Nameless(_) => ProblemReason::MappingInvalid,
+        Stop::TooFewOperations => ProblemReason::TooFewOperations,
+        Stop::TooManyLeases(_) => ProblemReason::TooManyLeases,
+        Stop::Denied(problem) => refused(problem).unwrap_or(ProblemReason::SourceUnreachable),
+        Stop::Apart(_) => ProblemReason::PermissionDenied,
+        Stop::Agent(problem) => problem.reason,
+    }
+}
+
+/// How a user approves the plan that waits.
+pub(super) fn approval(config: &AgentConfig) -> String {
+    if config.is_in_kubernetes() {
+        let name = &config.name;
+        return format!("kubectl quorate mirror resync {name} --approve, with the hash of status.plan");
+    }
+    "write requests: {resync: HASH} into the agent's file, with the hash of plan in /status".to_owned()
+}
+
+/// Message for a stop, in terms of the file: the engine's own messages speak of flags.
+fn sentence(config: &AgentConfig, stop: &Stop) -> String {
+    let follows = follower(config);
+    match stop {
+        Stop::TargetDiffers(Counts { missing, differing, extra, .. }) => format!(
+            "{follows} differs from {} (keys with other values: {differing}, only in {follows}: {extra}, missing there: \
+             {missing}). Nothing was changed. Check that active names the right site; then allow it with {} (other \
+             values) and prune: true (keys that only {follows} has).",
+            config.active,
+            if config.is_in_kubernetes() { "initialSync: Overwrite" } else { "overwrite: true" }
+        ),
+        Stop::Site(why) => format!(
+            "{}. The file says that {} is active, but etcd's own records decide. Nothing is copied.",
+            // The rest is about flags.
+            why.split(". To mirror the other way").next().unwrap_or_default(),
+            config.active
+        ),
+        Stop::Promoted => format!(
+            "{follows} was promoted: clients write to it, and nothing is copied into it. The file says that {} is \
+             active.",
+            config.active
+        ),
+        Stop::SourceChanged { .. } | Stop::SourceRewound { .. } | Stop::PruneGuard { .. } => {
+            let text = stop.to_string();
+            let text =
+                text.split("; if that is meant").next().and_then(|text| text.split("; then permit").next());
+            format!("{}. If that is meant: {}.", text.unwrap_or_default(), approval(config))
+        }
+        Stop::Done
+        | Stop::Counted { .. }
+        | Stop::Fenced
+        | Stop::SameCluster(_)
+        | Stop::Claimed { .. }
+        | Stop::Circle(_)
+        | Stop::Unreadable { .. }
+        | Stop::CheckpointLost
+        | Stop::CheckpointChanged
+        | Stop::ValueTooLarge { .. }
+        | Stop::Nameless(_)
+        | Stop::TooFewOperations
+        | Stop::TooManyLeases(_)
+        | Stop::Denied(_)
+        | Stop::Apart(_)
+        | Stop::Agent(_) => stop.to_string(),
+    }
+}
+
+fn plan(stop: &Stop) -> Option<WaitingPlan> {
+    match stop {
+        Stop::SourceChanged { counts, plan, .. }
+        | Stop::SourceRewound { counts, plan, .. }
+        | Stop::PruneGuard { counts, plan, .. } => Some(WaitingPlan {
+            hash: plan.clone(),
+            adds: counts.missing,
+            overwrites: counts.differing,
+            deletes: counts.extra,
+        }),
+        Stop::Done
+        | Stop::Counted { .. }
+        | Stop::Fenced
+        | Stop::Promoted
+        | Stop::Site(_)
+        | Stop::SameCluster(_)
+        | Stop::Claimed { .. }
+        | Stop::Circle(_)
+        | Stop::Unreadable { .. }
+        | Stop::CheckpointLost
+        | Stop::CheckpointChanged
+        | Stop::TargetDiffers(_)
+        | Stop::ValueTooLarge { .. }
+        | Stop::Nameless(_)
+        | Stop::TooFewOperations
+        | Stop::TooManyLeases(_)
+        | Stop::Denied(_)
+        | Stop::Apart(_)
+        | Stop::Agent(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_etcd::ClusterId;
+
+    use super::*;
+
+    fn config() -> AgentConfig {
+        let text = r#"{"fingerprint": "f", "id": "default", "active": "a", "sites": [
+            {"name": "a", "endpoints": ["http://a:1"]}, {"name": "b", "endpoints": ["http://b:1"]}]}"#;
+        serde_json::from_str(text).unwrap()
+    }
+
+    fn said(report: &Report, now: Instant) -> (AgentPhase, Option<ProblemReason>) {
+        let status = status(&config(), report, &AgentFacts::default(), now);
+        (status.phase, status.problem.map(|problem| problem.reason))
+    }
+
+    #[test]
+    fn a_side_that_is_silent_for_a_moment_is_no_problem() {
+        let since = Instant::now();
+        let silent = |text: &str| Some(Trouble { text: text.to_owned(), since });
+        let report = Report { source_problem: silent("a:1: connection refused"), ..Report::default() };
+        assert_eq!(said(&report, since), (AgentPhase::Starting, None));
+        let later = since + PATIENCE;
+        assert_eq!(said(&report, later), (AgentPhase::Stopped, Some(ProblemReason::SourceUnreachable)));
+        for (text, reason) in [
+            ("b:1: etcdserver: permission denied", ProblemReason::PermissionDenied),
+            ("b:1: etcdserver: mvcc: database space exceeded", ProblemReason::TargetNoSpace),
+            ("b:1: invalid peer certificate: UnknownIssuer", ProblemReason::CertificateRefused),
+            ("b:1: no answer within 5s", ProblemReason::TargetUnreachable),
+        ] {
+            let report = Report { target_problem: silent(text), ..Report::default() };
+            assert_eq!(said(&report, later), (AgentPhase::Stopped, Some(reason)), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_target_that_answers_and_takes_no_writes_is_a_problem() {
+        let since = Instant::now();
+        let view = View { phase: "stream", clusters: (None, Some(ClusterId(1))), ..View::default() };
+        let refusing = |text: &str| Report {
+            target_refusal: Some(Trouble { text: text.to_owned(), since }),
+            view: Some(view.clone()),
+            ..Report::default()
+        };
+        let (full, late) = ("b:1: etcdserver: mvcc: database space exceeded", "b:1: no answer within 12s");
+        let told = |text: &str, patience| said(&refusing(text), since + patience);
+        assert_eq!(told(full, Duration::ZERO), (AgentPhase::Streaming, None));
+        let problem = Some(ProblemReason::TargetNoSpace);
+        assert_eq!(told(full, REFUSAL_PATIENCE), (AgentPhase::Stopped, problem));
+        assert_eq!(told(late, REFUSAL_PATIENCE), (AgentPhase::Streaming, None));
+        let problem = Some(ProblemReason::TargetUnreachable);
+        assert_eq!(told(late, PATIENCE), (AgentPhase::Stopped, problem));
+        let reachable =
+            |text: &str| status(&config(), &refusing(text), &AgentFacts::default(), since).sites[1].reachable;
+        assert!(reachable(full) && !reachable(late));
+    }
+
+    /// Users on hosts have no kubectl, and their file has other fields than an EtcdMirror.
+    #[test]
+    fn messages_name_what_the_user_has() {
+        let said = |name: &str, stop: Stop| {
+            let config = AgentConfig { name: name.to_owned(), ..config() };
+            let report = Report { stopped: Some(stop), ..Report::default() };
+            status(&config, &report, &AgentFacts::default(), Instant::now()).problem.unwrap().message
+        };
+        let counts = Counts::default();
+        for (stop, of_host, of_kubernetes) in [
+            (Stop::TargetDiffers(counts), "overwrite: true", "initialSync: Overwrite"),
+            (
+                Stop::PruneGuard { counts, deleted: 0, plan: String::new() },
+                "requests: {resync: HASH}",
+                "kubectl quorate mirror resync dc --approve",
+            ),
+        ] {
+            let (host, kubernetes) = (said("", stop.clone()), said("dc", stop));
+            assert!(host.contains(of_host) && !host.contains(of_kubernetes), "{host}");
+            assert!(kubernetes.contains(of_kubernetes) && !kubernetes.contains(of_host), "{kubernetes}");
+        }
+    }
+
+    #[test]
+    fn a_problem_that_needs_approval_has_a_plan_and_names_no_flags() {
+        let counts = Counts { equal: 1, missing: 2, differing: 3, extra: 4 };
+        let stop = Stop::SourceChanged {
+            stored: ClusterId(1),
+            seen: ClusterId(2),
+            counts,
+            plan: "0123456789ab".to_owned(),
+        };
+        let report = Report { stopped: Some(stop), ..Report::default() };
+        let status = status(&config(), &report, &AgentFacts::default(), Instant::now());
+        let plan = WaitingPlan { hash: "0123456789ab".to_owned(), adds: 2, overwrites: 3, deletes: 4 };
+        assert_eq!(status.plan, Some(plan));
+        let problem = status.problem.unwrap();
+        assert_eq!(problem.reason, ProblemReason::SourceChanged);
+        assert!(
+            !problem.message.contains("--resync") && problem.message.contains("If that is meant: "),
+            "{}",
+            problem.message
+        );
+    }
+
+    #[test]
+    fn a_switch_in_which_something_is_in_the_way_is_told_as_stopped() {
+        let switching = AgentFacts { switching: true, ..AgentFacts::default() };
+        let problem =
+            Problem { reason: ProblemReason::SwitchUnfinished, message: "a does not answer".to_owned() };
+        let waits = AgentFacts { problem: Some(problem), ..switching.clone() };
+        let phase = |known: &AgentFacts| status(&config(), &Report::default(), known, Instant::now()).phase;
+        assert_eq!((phase(&switching), phase(&waits)), (AgentPhase::Switching, AgentPhase::Stopped));
+    }
+
+    #[test]
+    fn a_paused_agent_is_no_problem() {
+        let paused = AgentConfig { state: RunState::Paused, ..config() };
+        let status = status(&paused, &Report::default(), &AgentFacts::default(), Instant::now());
+        assert_eq!((status.phase, status.problem), (AgentPhase::Paused, None));
+        assert!(status.sites.is_empty(), "no site was polled");
+    }
+}

@@ -1,0 +1,92 @@
+//! Reads which mirrored keys of a side were changed after a revision, up to now.
+//!
+//! First a key of the mirror's own is written, and the watch ends with it: etcd sends the events of a watch in order, so
+//! none is missing then. Progress answers would not prove that in every release (see `quirks.rs`).
+
+use std::time::Duration;
+
+use etcd_client::{Client, Error, ResponseHeader, WatchOptions};
+use quorate_client::error::words;
+
+use super::connect::{Access, reach, told_of};
+use super::target::within;
+use super::watch::response_of;
+use super::wire::WATCH_BYTES;
+use crate::config::MirrorId;
+use crate::engine::assembler::WatchEvent;
+use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
+
+/// How long the changes may take to arrive.
+const DEADLINE: Duration = Duration::from_secs(30);
+/// More than this is not kept.
+const MOST_BYTES: usize = 64 << 20;
+
+/// Changes of mirrored keys, in order.
+#[derive(Clone, Debug)]
+pub struct Changes {
+    /// The changes.
+    pub events: Vec<WatchEvent>,
+    /// None up to this revision is missing.
+    pub through: i64,
+}
+
+/// The changes after `since`. `None` if they are not known: the history is gone, there are too many, or the user
+/// may not watch all keys between the mirror's own and the mapped ones.
+pub async fn changes(
+    side: &Access,
+    id: &MirrorId,
+    keyspace: &Keyspace,
+    since: i64,
+) -> Result<Option<Changes>, String> {
+    let client = reach(side).await.map_err(|error| error.to_string())?;
+    match tokio::time::timeout(DEADLINE, read(&client, id, keyspace, since)).await {
+        Err(_) => Ok(None),
+        Ok(Err(error)) if words(&error).contains("permission denied") => Ok(None),
+        Ok(changes) => changes.map_err(|error| told_of(side, &error)),
+    }
+}
+
+async fn read(
+    client: &Client,
+    id: &MirrorId,
+    keyspace: &Keyspace,
+    since: i64,
+) -> Result<Option<Changes>, Error> {
+    let mark = id.key("mark");
+    let written = within(client.kv_client().put(mark.clone(), "", None)).await?;
+    let last = written.header().map_or(0, ResponseHeader::revision);
+    let span = both(keyspace.hull(Side::Source), &mark);
+    // Begins one revision early, like the watch of the source: see `machine/source.rs`.
+    let options =
+        WatchOptions::new().with_range(span.range_end()).with_start_revision(since.max(1)).with_fragment();
+    let mut watches = client.watch_client().max_decoding_message_size(WATCH_BYTES);
+    let mut stream = watches.watch(span.start, Some(options)).await?;
+    let (mut events, mut bytes) = (Vec::new(), 0);
+    while let Some(message) = stream.message().await? {
+        let response = response_of(message);
+        if let Some(canceled) = response.canceled {
+            let denied = canceled.compacted == 0 && !canceled.reason.contains("compacted");
+            return if denied { Err(Error::WatchError(canceled.reason)) } else { Ok(None) };
+        }
+        for event in response.events {
+            if event.revision >= last {
+                return Ok(Some(Changes { events, through: last - 1 }));
+            }
+            let is_mirrored = matches!(keyspace.of_source(&event.change.key), Fate::Mirrored(_));
+            if event.revision > since && is_mirrored {
+                bytes += event.change.bytes();
+                events.push(event);
+            }
+        }
+        if bytes > MOST_BYTES {
+            return Ok(None);
+        }
+    }
+    Err(Error::WatchError("the watch has ended".to_owned()))
+}
+
+/// The smallest span that has all of `span` and the key.
+fn both(span: Span, key: &[u8]) -> Span {
+    let (start, end) = (span.start.min(key.to_vec()), span.end.map(|end| end.max(next_key(key))));
+    Span { start, end }
+}

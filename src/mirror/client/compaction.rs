@@ -1,0 +1,116 @@
+//! Finds the compacted revision of the source. etcd's status does not tell it, but a watch of compacted history ends
+//! with it (`compact_revision` of etcd's WatchResponse).
+//! Also finds out, without reading their keys, whether the sides have changed.
+
+use std::time::Duration;
+
+use etcd_client::{Client, Error, GetOptions, WatchOptions};
+
+use super::connect::{Access, Connection, reach, told};
+use super::target::{read_own, within};
+use crate::config::MirrorId;
+use crate::keyspace::{Keyspace, Side};
+use crate::store::checkpoint::Owner;
+
+/// How long all requests may take together.
+const DEADLINE: Duration = Duration::from_secs(8);
+/// The first revision that a client can create.
+const FIRST: i64 = 2;
+
+/// The compacted revision could not be found out.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct InspectError(String);
+
+/// The compacted revision of the source; 0 if nothing was compacted. `turn` selects the endpoint.
+pub async fn discarded(
+    source: &Access,
+    (connection, turn): (&Connection, usize),
+    keyspace: &Keyspace,
+) -> Result<i64, InspectError> {
+    let asked = async {
+        let client =
+            connection.client(source, turn).await.map_err(|error| InspectError(error.to_string()))?;
+        // A single key that the mirror's role may read.
+        let key = keyspace.hull(Side::Source).start;
+        ask(&client, key).await.map_err(|error| InspectError(told(source, turn, &error)))
+    };
+    let late = || InspectError(format!("no answer within {} s", DEADLINE.as_secs()));
+    tokio::time::timeout(DEADLINE, asked).await.map_err(|_| late())?
+}
+
+async fn ask(client: &Client, key: Vec<u8>) -> Result<i64, Error> {
+    let old = client.kv_client().get(key.clone(), Some(GetOptions::new().with_revision(FIRST))).await;
+    match old {
+        Ok(_) => return Ok(0),
+        Err(error) if says(&error, "future revision") => return Ok(0),
+        Err(error) if says(&error, "compacted") => {}
+        Err(error) => return Err(error),
+    }
+    let options = WatchOptions::new().with_start_revision(FIRST);
+    let mut watch = client.watch_client().watch(key, Some(options)).await?;
+    while let Some(answer) = watch.message().await? {
+        if answer.compact_revision() > 0 {
+            return Ok(answer.compact_revision());
+        }
+    }
+    Err(Error::WatchError("the watch ended without a word of the compaction".to_owned()))
+}
+
+fn says(error: &Error, words: &str) -> bool {
+    matches!(error, Error::GRpcStatus(status) if status.message().contains(words))
+}
+
+/// Cluster ID and revision of both sides.
+#[derive(Clone, Copy)]
+pub(crate) struct Heads {
+    source: (u64, i64),
+    target: (u64, i64),
+    /// Whether this run made the newest revision of the target.
+    wrote_last: bool,
+}
+
+impl Heads {
+    /// The mirror's own writes do not count: each turn makes one when it takes the target over.
+    pub(crate) fn changed_since(self, before: Self) -> bool {
+        self.source != before.source || (self.target != before.target && !self.wrote_last)
+    }
+}
+
+/// Where both sides are, for the run with this epoch; `None` if one does not answer.
+pub(crate) async fn heads(
+    source: &Access,
+    target: &Access,
+    keyspace: &Keyspace,
+    id: &MirrorId,
+    epoch: &str,
+) -> Option<Heads> {
+    let (source, target) = tokio::try_join!(reach(source), reach(target)).ok()?;
+    let (key, options) = (keyspace.hull(Side::Source).start, GetOptions::new().with_keys_only());
+    let read = within(source.kv_client().get(key, Some(options))).await.ok()?;
+    let own = within(read_own(&target, id)).await.ok()?;
+    let owner = own.owner.as_ref().and_then(|stored| Owner::parse(&stored.value).ok());
+    let is_newest = own.owner.iter().chain(&own.checkpoint).any(|stored| stored.modified == own.revision);
+    let header = read.header()?;
+    Some(Heads {
+        source: (header.cluster_id(), header.revision()),
+        target: (own.cluster, own.revision),
+        wrote_last: is_newest && owner.is_some_and(|owner| owner.epoch == epoch),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_changes_by_others_are_worth_another_full_read() {
+        let before = Heads { source: (1, 10), target: (2, 20), wrote_last: false };
+        let changed = |source, target, wrote_last| Heads { source, target, wrote_last }.changed_since(before);
+        assert!(!changed((1, 10), (2, 20), false));
+        assert!(!changed((1, 10), (2, 21), true));
+        assert!(changed((1, 10), (2, 21), false));
+        assert!(changed((1, 11), (2, 21), true));
+        assert!(changed((3, 10), (2, 20), false));
+    }
+}

@@ -1,0 +1,280 @@
+//! Connections to one side: one client per endpoint, and only to the configured endpoints.
+//!
+//! Credential files are read for every connection, so renewed certificates and passwords are used without a restart.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use etcd_client::{
+    Certificate, Client, ConnectOptions, Error, GetOptions, Identity, StatusResponse, TlsOptions,
+};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use quorate_client::error::words;
+use tokio::sync::OnceCell;
+
+use super::credential_files::InvalidCredentialFile;
+use super::wire::LATE;
+use super::{credential_files, discover};
+use crate::keyspace::OWN_KEYS;
+
+/// How long the TCP and TLS handshakes and the login may take together.
+const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+/// Keep-alive interval. etcd closes connections with pings more often than every 5 s, or without a running request.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// How long the answer to a ping may take.
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// etcd's answer to a login while auth is off.
+pub(crate) const NOT_ENABLED: &str = "authentication is not enabled";
+
+/// How to reach one side.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Access {
+    /// URLs to dial, or domains whose SRV records name them; URLs that members advertise are never used.
+    pub endpoints: Vec<String>,
+    /// CA certificates of the servers, in PEM.
+    pub authority: Option<PathBuf>,
+    /// Client certificate and private key, in PEM.
+    pub certificate: Option<(PathBuf, PathBuf)>,
+    /// The DNS name in the servers' certificates, if it is not that of the URL.
+    pub server_name: Option<String>,
+    /// User name, and the file with the password.
+    pub user: Option<(UserName, PathBuf)>,
+}
+
+/// Where the user name comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum UserName {
+    /// Given directly.
+    Said(String),
+    /// The content of this file.
+    File(PathBuf),
+}
+
+/// A member to dial.
+struct Member {
+    url: String,
+    /// The DNS name that its certificate must have; default: the host of the URL.
+    name: Option<String>,
+}
+
+/// No connection could be made.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{0}")]
+pub struct SideConnectError(pub String);
+
+/// A connection that is made by the first request that needs it.
+#[derive(Clone, Default)]
+pub struct Connection(Arc<OnceCell<Client>>);
+
+impl Connection {
+    /// The client, connected if necessary.
+    pub async fn client(&self, access: &Access, turn: usize) -> Result<Client, SideConnectError> {
+        self.0.get_or_try_init(async || connect(access, turn).await).await.cloned()
+    }
+}
+
+/// Everything that a request needs, as a copy of its own.
+#[derive(Clone)]
+pub(crate) struct Line {
+    pub(crate) access: Access,
+    pub(crate) connection: Connection,
+    pub(crate) turn: usize,
+    pub(crate) wait: Duration,
+}
+
+impl Line {
+    pub(crate) async fn client(&self) -> Result<Client, String> {
+        pass(self.wait).await;
+        self.connection.client(&self.access, self.turn).await.map_err(|error| error.to_string())
+    }
+
+    pub(crate) fn told(&self, error: &Error) -> String {
+        told(&self.access, self.turn, error)
+    }
+
+    pub(crate) async fn within<T>(
+        &self,
+        deadline: Duration,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, String> {
+        let Ok(answer) = tokio::time::timeout(deadline, request).await else {
+            let late = Error::Internal(format!("{LATE} {}s", deadline.as_secs()));
+            return Err(self.told(&late));
+        };
+        answer.map_err(|error| self.told(&error))
+    }
+}
+
+/// Sleeps. A timer of zero would still wait for its next tick, which costs a millisecond or two in every transaction.
+pub(crate) async fn pass(wait: Duration) {
+    if !wait.is_zero() {
+        tokio::time::sleep(wait).await;
+    }
+}
+
+/// A client of the first endpoint that answers with quorum. One-time actions such as a promotion use it, so that a
+/// member that is down does not block them.
+pub async fn reach(access: &Access) -> Result<Client, SideConnectError> {
+    let dials: FuturesUnordered<_> =
+        access.endpoints.iter().map(|endpoint| reach_at(access, endpoint)).collect();
+    first(dials).await
+}
+
+/// The same for the members behind one endpoint. Other endpoints do not wait for its SRV records.
+async fn reach_at(access: &Access, endpoint: &str) -> Result<Client, SideConnectError> {
+    let members = members(access, endpoint).await?;
+    let dials: FuturesUnordered<_> = members.iter().map(|member| answering(access, member)).collect();
+    first(dials).await
+}
+
+/// The first client, or all errors.
+async fn first(
+    mut dials: FuturesUnordered<impl Future<Output = Result<Client, SideConnectError>>>,
+) -> Result<Client, SideConnectError> {
+    let mut problems = Vec::new();
+    while let Some(dialled) = dials.next().await {
+        match dialled {
+            Ok(client) => return Ok(client),
+            Err(SideConnectError(problem)) => problems.push(problem),
+        }
+    }
+    Err(SideConnectError(problems.join("; ")))
+}
+
+/// A client of an endpoint that has a leader and a quorum.
+async fn answering(access: &Access, member: &Member) -> Result<Client, SideConnectError> {
+    let told = |error: &Error| SideConnectError(format!("{}: {}", member.url, words(error)));
+    let client = log_in(access, member).await?;
+    let mut kv = client.kv_client();
+    let read = kv.get(OWN_KEYS, Some(GetOptions::new().with_keys_only()));
+    match tokio::time::timeout(CONNECT_DEADLINE, read).await {
+        Ok(Ok(_)) => Ok(client),
+        // etcd checks permissions after the quorum read, so this error proves the quorum.
+        Ok(Err(Error::GRpcStatus(status))) if status.message().contains("permission denied") => Ok(client),
+        Ok(Err(error)) => Err(told(&error)),
+        Err(_) => Err(told(&Error::Internal(format!("{LATE} {}s", CONNECT_DEADLINE.as_secs())))),
+    }
+}
+
+/// The status of the member that answers. `None` if etcd tells it to root only: see [`quirks`](super::quirks).
+pub(crate) async fn status(client: &Client) -> Result<Option<StatusResponse>, Error> {
+    match client.maintenance_client().status().await {
+        Err(Error::GRpcStatus(status)) if status.message().contains("permission denied") => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// The members behind an endpoint.
+async fn members(access: &Access, endpoint: &str) -> Result<Vec<Member>, SideConnectError> {
+    let name = access.server_name.clone();
+    let Some(domain) = discover::domain(endpoint) else {
+        return Ok(vec![Member { url: endpoint.to_owned(), name }]);
+    };
+    let found = tokio::time::timeout(CONNECT_DEADLINE, discover::members(endpoint, domain)).await;
+    let found = found.unwrap_or_else(|_| Err(format!("DNS was silent for {}s", CONNECT_DEADLINE.as_secs())));
+    let urls = found.map_err(|problem| SideConnectError(format!("{endpoint}: {problem}")))?;
+    let name = name.unwrap_or_else(|| domain.to_owned());
+    Ok(urls.into_iter().map(|url| Member { url, name: Some(name.clone()) }).collect())
+}
+
+/// Each turn takes the next endpoint, which is the one that [`told`] names. Each round through all endpoints takes the
+/// next member behind them.
+async fn connect(access: &Access, turn: usize) -> Result<Client, SideConnectError> {
+    let none = || SideConnectError("no endpoint was given".to_owned());
+    let count = access.endpoints.len().max(1);
+    let endpoint = access.endpoints.get(turn % count).ok_or_else(none)?;
+    let members = members(access, endpoint).await?;
+    let member = members.get((turn / count) % members.len().max(1)).ok_or_else(none)?;
+    log_in(access, member).await
+}
+
+/// Checks that the files have certificates and a key, without a connection.
+pub async fn check_certificates(access: &Access) -> Result<(), SideConnectError> {
+    tls(access, None).await.map(drop)
+}
+
+async fn log_in(access: &Access, member: &Member) -> Result<Client, SideConnectError> {
+    let endpoint = &member.url;
+    let mut options = ConnectOptions::new()
+        .with_connect_timeout(CONNECT_DEADLINE)
+        .with_keep_alive(KEEP_ALIVE, KEEP_ALIVE_TIMEOUT)
+        .with_keep_alive_while_idle(false)
+        .with_require_leader(true);
+    if endpoint.starts_with("https://") {
+        let tls = tls(access, member.name.as_deref()).await?;
+        options = options.with_tls(tls);
+    }
+    let Some((user, file)) = &access.user else { return dial(endpoint, options).await };
+    let name = match user {
+        UserName::Said(name) => name.clone(),
+        UserName::File(file) => line(file).await?,
+    };
+    let known = options.clone().with_user(name, line(file).await?).with_auto_token_refresh(true);
+    match dial(endpoint, known).await {
+        // Like etcdctl: auth may be switched off in an emergency.
+        Err(SideConnectError(problem)) if problem.contains(NOT_ENABLED) => {
+            tracing::info!("{endpoint}: auth is off, so no user is needed");
+            dial(endpoint, options).await
+        }
+        dialled => dialled,
+    }
+}
+
+async fn dial(endpoint: &str, options: ConnectOptions) -> Result<Client, SideConnectError> {
+    match tokio::time::timeout(CONNECT_DEADLINE, Client::connect([endpoint], Some(options))).await {
+        Err(_) => {
+            Err(SideConnectError(format!("{endpoint}: no connection within {}s", CONNECT_DEADLINE.as_secs())))
+        }
+        Ok(Err(error)) => Err(SideConnectError(format!("{endpoint}: {}", words(&error)))),
+        Ok(Ok(client)) => Ok(client),
+    }
+}
+
+async fn tls(access: &Access, name: Option<&str>) -> Result<TlsOptions, SideConnectError> {
+    let mut tls = TlsOptions::new();
+    if let Some(name) = name {
+        tls = tls.domain_name(name);
+    }
+    if let Some(file) = &access.authority {
+        tls = tls.ca_certificate(Certificate::from_pem(read(file, credential_files::certificates).await?));
+    }
+    if let Some((certificate, key)) = &access.certificate {
+        tls = tls.identity(Identity::from_pem(
+            read(certificate, credential_files::certificates).await?,
+            read(key, credential_files::key).await?,
+        ));
+    }
+    Ok(tls)
+}
+
+/// Content of a file without the newline at its end.
+pub(crate) async fn line(file: &Path) -> Result<String, SideConnectError> {
+    Ok(read(file, credential_files::text).await?.trim_end().to_owned())
+}
+
+pub(crate) async fn read(
+    file: &Path,
+    parse: fn(&[u8]) -> Result<String, InvalidCredentialFile>,
+) -> Result<String, SideConnectError> {
+    let shown = file.display().to_string();
+    let file = file.to_owned();
+    let read = tokio::task::spawn_blocking(move || std::fs::read(file)).await;
+    match read {
+        Ok(Ok(bytes)) => parse(&bytes).map_err(|problem| SideConnectError(format!("{shown}: {problem}"))),
+        Ok(Err(error)) => Err(SideConnectError(format!("{shown}: {error}"))),
+        Err(error) => Err(SideConnectError(format!("{shown}: {error}"))),
+    }
+}
+
+/// The error in one line, with the endpoint.
+pub(crate) fn told(access: &Access, turn: usize, error: &Error) -> String {
+    let endpoint = access.endpoints.get(turn % access.endpoints.len().max(1));
+    format!("{}: {}", endpoint.map_or("", String::as_str), words(error))
+}
+
+/// The error of a client from [`reach`], in one line.
+pub(crate) fn told_of(access: &Access, error: &Error) -> String {
+    format!("{}: {}", access.endpoints.join(","), words(error))
+}

@@ -1,0 +1,90 @@
+//! Certificates and passwords in files as editors save them.
+
+/// What is wrong with a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidCredentialFile {
+    /// Neither UTF-8 nor UTF-16.
+    #[error("it is not a text file")]
+    NoText,
+    /// A binary certificate or key.
+    #[error("it is binary (DER), not PEM; convert the certificate with `openssl x509 -inform der`")]
+    Binary,
+    /// No certificate.
+    #[error("it has no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----")]
+    NoCertificate,
+    /// No key.
+    #[error(
+        "it has no private key in PEM for the certificate, which begins with -----BEGIN PRIVATE KEY-----"
+    )]
+    NoKey,
+    /// A key with a passphrase.
+    #[error("the key of the certificate has a passphrase; remove it with `openssl pkey`")]
+    Encrypted,
+}
+
+/// The text of a file in UTF-8, or in UTF-16 with a byte-order mark, without the mark.
+pub fn text(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
+    let wide = |bytes: &[u8], read: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = bytes.chunks(2).filter_map(|pair| pair.try_into().ok()).map(read).collect();
+        String::from_utf16(&units).map_err(|_| InvalidCredentialFile::NoText)
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
+            String::from_utf8(rest.to_vec()).map_err(|_| InvalidCredentialFile::NoText)
+        }
+    }
+}
+
+/// Certificates in PEM.
+pub fn certificates(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
+    let text = pem(bytes)?;
+    if text.contains("-----BEGIN CERTIFICATE-----") {
+        Ok(text)
+    } else {
+        Err(InvalidCredentialFile::NoCertificate)
+    }
+}
+
+/// A private key in PEM.
+pub fn key(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
+    let text = pem(bytes)?;
+    if text.contains("ENCRYPTED") {
+        return Err(InvalidCredentialFile::Encrypted);
+    }
+    if text.contains("PRIVATE KEY-----") { Ok(text) } else { Err(InvalidCredentialFile::NoKey) }
+}
+
+fn pem(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
+    // DER begins with a sequence whose length takes one or two bytes.
+    if matches!(bytes, [0x30, 0x81 | 0x82, ..]) { Err(InvalidCredentialFile::Binary) } else { text(bytes) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_is_the_same_however_an_editor_has_saved_it() {
+        let wide = |read: fn(u16) -> [u8; 2]| "\u{feff}gehäuse".encode_utf16().flat_map(read).collect();
+        let files: [Vec<u8>; 4] =
+            ["gehäuse".into(), "\u{feff}gehäuse".into(), wide(u16::to_le_bytes), wide(u16::to_be_bytes)];
+        assert_eq!(files.map(|file| text(&file)), [const { "gehäuse" }; 4].map(|text| Ok(text.to_owned())));
+        assert_eq!(text(b"geh\xe4use"), Err(InvalidCredentialFile::NoText), "Latin-1 is not guessed");
+    }
+
+    #[test]
+    fn what_is_no_certificate_or_key_is_named() {
+        let pem = |name: &str| format!("\u{feff}text before\r\n-----BEGIN {name}-----\r\n").into_bytes();
+        assert!(certificates(&pem("CERTIFICATE")).is_ok());
+        for name in ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"] {
+            assert!(key(&pem(name)).is_ok(), "{name}");
+        }
+        assert_eq!(certificates(&pem("PRIVATE KEY")), Err(InvalidCredentialFile::NoCertificate));
+        assert_eq!(certificates(&[0x30, 0x82, 1, 2]), Err(InvalidCredentialFile::Binary));
+        assert_eq!(key(&pem("CERTIFICATE")), Err(InvalidCredentialFile::NoKey));
+        assert_eq!(key(&pem("ENCRYPTED PRIVATE KEY")), Err(InvalidCredentialFile::Encrypted));
+        assert_eq!(key(b""), Err(InvalidCredentialFile::NoKey));
+    }
+}

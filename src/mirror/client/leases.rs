@@ -1,0 +1,232 @@
+//! Carries out the machine's requests about leases, on connections of their own. So keep-alives do not wait for pages
+//! or transactions, and a side that does not answer here is not treated as down there.
+//!
+//! A request returns what was answered before its deadline; the machine asks for the rest again.
+
+use std::time::Duration;
+
+use etcd_client::{Client, Error, GetOptions, LeaseClient, LeaseGrantOptions};
+use futures::StreamExt;
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+
+use super::connect::{Access, Connection, told};
+use super::wire::Came;
+use crate::engine::machine::{Event, LeaseAnswer, LeaseRequest};
+use crate::keyspace::{Keyspace, Side};
+
+/// How long all leases of a request may take on one side: a lease lives at least 2 s, and usually far longer.
+const DEADLINE: Duration = Duration::from_secs(5);
+/// Number of concurrent lease requests.
+const TOGETHER: usize = 16;
+/// TTL of a target lease that the source no longer has. The deletes of its keys will arrive soon.
+const PASSING_SECONDS: i64 = 60;
+
+/// Access to the leases of both sides.
+pub(crate) struct Lessor {
+    source: Way,
+    target: Way,
+    /// A source key that the mirror may read.
+    key: Vec<u8>,
+    running: Vec<AbortHandle>,
+    came: mpsc::Sender<Came>,
+}
+
+/// Connection to one side.
+#[derive(Clone)]
+struct Way {
+    side: Side,
+    access: Access,
+    connection: Connection,
+    turn: usize,
+}
+
+/// The side that did not answer, and the error.
+type Failure = (Side, String);
+
+/// The answers, and the failure if some are missing.
+type Round<T> = (Vec<T>, Option<Failure>);
+
+impl Lessor {
+    pub(crate) fn new(source: Access, target: Access, keyspace: &Keyspace, came: mpsc::Sender<Came>) -> Self {
+        let way = |side, access| Way { side, access, connection: Connection::default(), turn: 0 };
+        Self {
+            source: way(Side::Source, source),
+            target: way(Side::Target, target),
+            key: keyspace.hull(Side::Source).start,
+            running: Vec::new(),
+            came,
+        }
+    }
+
+    pub(crate) fn ask(&mut self, request: LeaseRequest) {
+        let (source, target, key) = (self.source.clone(), self.target.clone(), self.key.clone());
+        let came = self.came.clone();
+        let task = tokio::spawn(async move {
+            let (answer, failure) = match request {
+                LeaseRequest::Grant(ids) => {
+                    let (granted, failure) = grant(&source, &target, ids).await;
+                    (LeaseAnswer::Granted(granted), failure)
+                }
+                LeaseRequest::Keep(ids) => {
+                    let (kept, failure) = keep(&target, ids).await;
+                    (LeaseAnswer::Kept(kept), failure)
+                }
+                LeaseRequest::Look(ids) => {
+                    let (gone, revision, failure) = look(&source, key, ids).await;
+                    (LeaseAnswer::Looked(gone, revision), failure)
+                }
+            };
+            let (silent, problem) = failure.unzip();
+            // Sending fails only when the mirror has ended.
+            drop(came.send((Event::Lease(answer, silent), problem)).await);
+        });
+        self.running.retain(|task| !task.is_finished());
+        self.running.push(task.abort_handle());
+    }
+
+    /// Makes the next request to this side use another endpoint and a new connection.
+    pub(crate) fn go_elsewhere(&mut self, side: Side) {
+        let way = match side {
+            Side::Source => &mut self.source,
+            Side::Target => &mut self.target,
+        };
+        way.turn += 1;
+        way.connection = Connection::default();
+    }
+
+    pub(crate) fn hang_up(&mut self) {
+        for task in self.running.drain(..) {
+            task.abort();
+        }
+    }
+}
+
+impl Way {
+    async fn client(&self) -> Result<Client, Failure> {
+        let client = self.connection.client(&self.access, self.turn).await;
+        client.map_err(|error| (self.side, error.to_string()))
+    }
+
+    fn failed(&self, error: &Error) -> Failure {
+        (self.side, told(&self.access, self.turn, error))
+    }
+
+    /// Sends a request for each item, several at a time, until the deadline.
+    async fn each<I, T, F>(&self, items: Vec<I>, ask: impl Fn(LeaseClient, I) -> F) -> Round<T>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let client = match self.client().await {
+            Ok(client) => client,
+            Err(failure) => return (Vec::new(), Some(failure)),
+        };
+        let (mut answers, mut failure) = (Vec::new(), None);
+        let asked = futures::stream::iter(items).map(|item| ask(client.lease_client(), item));
+        let mut asked = asked.buffer_unordered(TOGETHER);
+        let all = async {
+            while let Some(answer) = asked.next().await {
+                match answer {
+                    Ok(answer) => answers.push(answer),
+                    Err(error) => failure = Some(self.failed(&error)),
+                }
+            }
+        };
+        if tokio::time::timeout(DEADLINE, all).await.is_err() {
+            failure = Some(self.failed(&late()));
+        }
+        (answers, failure)
+    }
+
+    /// A linearizable read: later answers on this connection are at least as current. Returns the revision.
+    async fn read(&self, key: Vec<u8>) -> Result<i64, Failure> {
+        let client = self.client().await?;
+        let mut kv = client.kv_client();
+        let read = kv.get(key, Some(GetOptions::new().with_keys_only()));
+        match tokio::time::timeout(DEADLINE, read).await {
+            Err(_) => Err(self.failed(&late())),
+            Ok(Err(error)) => Err(self.failed(&error)),
+            Ok(Ok(answer)) => Ok(answer.header().map_or(0, etcd_client::ResponseHeader::revision)),
+        }
+    }
+}
+
+fn late() -> Error {
+    Error::Internal(format!("leases: no answer within {}s", DEADLINE.as_secs()))
+}
+
+/// Creates leases in the target with the TTLs of the source's. A lease that already exists is renewed.
+async fn grant(source: &Way, target: &Way, ids: Vec<i64>) -> Round<(i64, i64)> {
+    let lives = |mut leases: LeaseClient, id| async move {
+        let seconds = life(&mut leases, id).await?;
+        Ok((id, if seconds > 0 { seconds } else { PASSING_SECONDS }))
+    };
+    let (lives, unknown) = source.each(ids, lives).await;
+    let grant = |mut leases: LeaseClient, (id, seconds)| async move {
+        match leases.grant(seconds, Some(LeaseGrantOptions::new().with_id(id))).await {
+            Ok(granted) => Ok((id, granted.ttl())),
+            Err(error) if says(&error, "lease already exists") && renew(&mut leases, id).await? => {
+                Ok((id, life(&mut leases, id).await?))
+            }
+            Err(error) => Err(error),
+        }
+    };
+    let (granted, failure) = target.each(lives, grant).await;
+    (granted, failure.or(unknown))
+}
+
+/// Keeps leases of the target alive.
+async fn keep(target: &Way, ids: Vec<(i64, i64)>) -> Round<(i64, i64)> {
+    let keep = |mut leases: LeaseClient, (id, seconds)| async move {
+        let seconds = match (renew(&mut leases, id).await?, seconds) {
+            (false, _) => 0,
+            (true, 0) => life(&mut leases, id).await?,
+            (true, seconds) => seconds,
+        };
+        Ok((id, seconds))
+    };
+    let (kept, failure) = target.each(ids, keep).await;
+    let ended = kept.iter().filter(|(_, seconds)| *seconds == 0).count();
+    if ended > 0 {
+        tracing::info!("{ended} leases have expired in the target although they were kept alive");
+    }
+    (kept, failure)
+}
+
+/// Finds out which of these leases the source no longer has, and a revision at which that was already so. A lease that
+/// the leader does not know has expired, and its keys were deleted at or before the revision of a later read. The
+/// answer comes from the current leader, because a member that answers a linearizable read knows which one that is.
+async fn look(source: &Way, key: Vec<u8>, ids: Vec<i64>) -> (Vec<i64>, i64, Option<Failure>) {
+    if let Err(failure) = source.read(key.clone()).await {
+        return (Vec::new(), 0, Some(failure));
+    }
+    let look = |mut leases: LeaseClient, id| async move { Ok((id, life(&mut leases, id).await?)) };
+    let (lives, failure) = source.each(ids, look).await;
+    match source.read(key).await {
+        Ok(revision) => {
+            let gone = lives.iter().filter(|(_, seconds)| *seconds == 0).map(|(id, _)| *id);
+            (gone.collect(), revision, failure)
+        }
+        Err(failure) => (Vec::new(), 0, Some(failure)),
+    }
+}
+
+/// Renews a lease; `false` if it does not exist.
+async fn renew(leases: &mut LeaseClient, id: i64) -> Result<bool, Error> {
+    match leases.keep_alive(id).await {
+        Ok(_) => Ok(true),
+        Err(error) if says(&error, "lease not found") => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// TTL of a lease; 0 if it does not exist. An expired lease whose keys are not deleted yet still exists.
+async fn life(leases: &mut LeaseClient, id: i64) -> Result<i64, Error> {
+    Ok(leases.time_to_live(id, None).await?.granted_ttl().max(0))
+}
+
+/// Whether the error of etcd, or of its client, contains these words.
+fn says(error: &Error, words: &str) -> bool {
+    matches!(error, Error::GRpcStatus(status) if status.message().contains(words))
+        || matches!(error, Error::LeaseKeepAliveError(message) if message.contains(words))
+}

@@ -1,0 +1,15 @@
+//! Connections to both sides, and the requests that carry out the engine's commands.
+
+pub mod changes;
+pub mod compaction;
+pub mod connect;
+pub mod credential_files;
+pub mod denial;
+pub mod discover;
+pub(crate) mod foreign_writes;
+pub(crate) mod leases;
+pub(crate) mod quirks;
+pub(crate) mod source;
+pub mod target;
+pub(crate) mod watch;
+pub(crate) mod wire;

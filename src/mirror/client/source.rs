@@ -1,0 +1,257 @@
+//! Sends the machine's requests to the source, each with a deadline, and returns the results as events.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use etcd_client::{Compare, CompareOp, GetOptions, GetResponse, KvClient, StatusResponse, Txn, TxnOp};
+use quorate_etcd::ClusterId;
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+
+use super::connect::{Access, Connection, Line, status};
+use super::target::counted;
+use super::watch::{ANSWERS, Listener, Watch};
+use super::wire::{Came, PAGE_BYTES, answer_of, page_of, range, too_much};
+use crate::config::{MirrorId, claims_key};
+use crate::engine::machine::{Event, SeenSite, SourceSample, Watchers};
+use crate::engine::resync::Page;
+use crate::engine::transaction::OwnKey;
+use crate::keyspace::{Keyspace, Side, Span};
+use crate::store::checkpoint::{Claims, Owner, Role, SourceIdentity, parse_claims};
+
+/// Deadline of a linearizable read and a status: etcd itself gives up after 5 s plus two election timeouts.
+const PROBE_DEADLINE: Duration = Duration::from_secs(8);
+/// How long a sample waits behind unread watches before the spare connection is asked, too.
+const SPARE_AFTER: Duration = Duration::from_secs(1);
+/// Deadline of a page, long enough for a slow network.
+pub(crate) const PAGE_DEADLINE: Duration = Duration::from_secs(30);
+/// Owners that are read in one transaction: fewer than etcd's limit of operations.
+const OWNERS: usize = 64;
+
+/// Access to the source.
+pub(crate) struct Source {
+    access: Access,
+    keyspace: Keyspace,
+    site: Vec<u8>,
+    connection: Connection,
+    /// For samples while watches are not read. Three of them fill the HTTP/2 window that all answers on a connection
+    /// share, and a larger window would cost memory.
+    spare: Connection,
+    /// Whether watches are not read.
+    held_up: Arc<AtomicBool>,
+    turn: usize,
+    /// Tasks that use the current connection.
+    running: Vec<AbortHandle>,
+    watch: Option<Listener>,
+    came: mpsc::Sender<Came>,
+    heard: mpsc::Sender<Came>,
+}
+
+impl Source {
+    /// Also returns the channel with the answers of watches. It is read only while the machine wants more.
+    pub(crate) fn new(
+        access: Access,
+        keyspace: Keyspace,
+        id: &MirrorId,
+        came: mpsc::Sender<Came>,
+    ) -> (Self, mpsc::Receiver<Came>) {
+        let (heard, hears) = mpsc::channel(ANSWERS);
+        let source = Self {
+            access,
+            keyspace,
+            site: id.key("site"),
+            connection: Connection::default(),
+            spare: Connection::default(),
+            held_up: Arc::default(),
+            turn: 0,
+            running: Vec::new(),
+            watch: None,
+            came,
+            heard,
+        };
+        (source, hears)
+    }
+
+    fn line(&self, wait: Duration) -> Line {
+        Line { access: self.access.clone(), connection: self.connection.clone(), turn: self.turn, wait }
+    }
+
+    fn spawn(&mut self, request: impl Future<Output = Came> + Send + 'static) {
+        let came = self.came.clone();
+        let task = tokio::spawn(async move {
+            // Sending fails only when the mirror has ended.
+            drop(came.send(request.await).await);
+        });
+        self.running.retain(|task| !task.is_finished());
+        self.running.push(task.abort_handle());
+    }
+
+    pub(crate) fn probe(&mut self, elsewhere: bool, wait: Duration) {
+        if elsewhere {
+            self.hang_up();
+            self.turn += 1;
+            self.connection = Connection::default();
+            self.spare = Connection::default();
+        }
+        let (line, key, site) = (self.line(wait), self.keyspace.hull(Side::Source).start, self.site.clone());
+        let spare = Line { connection: self.spare.clone(), ..self.line(Duration::ZERO) };
+        let held_up = Arc::clone(&self.held_up);
+        self.spawn(async move {
+            // The sample that precedes a watch never goes this way: only a running watch is held up.
+            let beside = async {
+                loop {
+                    tokio::time::sleep(SPARE_AFTER).await;
+                    if held_up.load(Ordering::Relaxed) {
+                        return Box::pin(spare.sample(key.clone(), site.clone())).await;
+                    }
+                }
+            };
+            tokio::select! {
+                sample = line.sample(key.clone(), site.clone()) => came(sample),
+                sample = beside => came(sample),
+            }
+        });
+    }
+
+    pub(crate) fn set_held_up(&self, held_up: bool) {
+        self.held_up.store(held_up, Ordering::Relaxed);
+    }
+
+    pub(crate) fn read(&mut self, number: u64, span: Span, keys: usize) {
+        let line = self.line(Duration::ZERO);
+        self.spawn(async move {
+            match line.page(span, keys).await {
+                Ok(page) => (Event::SourcePage(number, page), None),
+                Err(problem) if too_much(&problem) => (Event::SourcePageTooLarge(number), None),
+                Err(problem) => (Event::SourceSilent, Some(problem)),
+            }
+        });
+    }
+
+    pub(crate) fn write_site(&mut self, value: Vec<u8>) {
+        let (line, key) = (self.line(Duration::ZERO), self.site.clone());
+        self.spawn(async move {
+            match line.write_site(key, value).await {
+                Ok(()) => (Event::Sited, None),
+                Err(problem) => (Event::SourceSilent, Some(problem)),
+            }
+        });
+    }
+
+    /// Counts the keys of the mapped part; `None` if the source did not answer.
+    pub(crate) fn count(&self) -> impl Future<Output = Option<u64>> + use<> {
+        let (line, spans) = (self.line(Duration::ZERO), self.keyspace.spans(Side::Source));
+        async move {
+            let client = line.client().await.ok()?;
+            let mut count = 0;
+            for span in spans {
+                count += counted(&client, span).await.ok()?;
+            }
+            Some(count)
+        }
+    }
+
+    pub(crate) fn watch(&mut self, number: u64, from: i64, watchers: Watchers) {
+        let spans = match watchers {
+            Watchers::Ranges => self.keyspace.spans(Side::Source),
+            Watchers::One | Watchers::Windows => vec![self.keyspace.hull(Side::Source)],
+        };
+        let watch = Watch { number, from, spans, windows: watchers == Watchers::Windows };
+        self.watch = Some(Listener::start(self.line(Duration::ZERO), watch, self.heard.clone()));
+    }
+
+    pub(crate) fn ask_for_progress(&self) {
+        self.watch.iter().for_each(Listener::ask_for_progress);
+    }
+
+    pub(crate) fn hang_up(&mut self) {
+        self.watch = None;
+        for task in self.running.drain(..) {
+            task.abort();
+        }
+    }
+}
+
+fn came(sample: Result<SourceSample, String>) -> Came {
+    match sample {
+        Ok(sample) => (Event::Sample(sample), None),
+        Err(problem) => (Event::SourceSilent, Some(problem)),
+    }
+}
+
+impl Line {
+    /// Begins with a linearizable read, so that the status after it on the same connection is just as current. It reads
+    /// a single key: of a range, etcd would count all keys each time.
+    async fn sample(&self, key: Vec<u8>, site: Vec<u8>) -> Result<SourceSample, String> {
+        let client = self.client().await?;
+        let mut kv = client.kv_client();
+        let read = self.within(PROBE_DEADLINE, kv.get(key, Some(GetOptions::new().with_keys_only()))).await?;
+        let (site, claims) = tokio::join!(self.site(kv.clone(), site), self.claims(kv));
+        let (site, claims) = (site?, claims?);
+        let status = self.within(PROBE_DEADLINE, status(&client)).await?;
+        let header = read.header().ok_or("an answer without a header")?;
+        let identity = SourceIdentity {
+            cluster: ClusterId(header.cluster_id()),
+            term: status.as_ref().map_or(header.raft_term(), StatusResponse::raft_term),
+            applied: status.as_ref().map_or(0, StatusResponse::raft_applied_index),
+        };
+        let version = status.map_or(String::new(), |status| status.version().to_owned());
+        Ok(SourceSample { identity, head: header.revision(), site, claims, version })
+    }
+
+    async fn site(&self, mut kv: KvClient, key: Vec<u8>) -> Result<SeenSite, String> {
+        let read = permitted(self.within(PROBE_DEADLINE, kv.get(key, None)).await)?;
+        let value = |read: GetResponse| read.kvs().first().map(|kv| kv.value().to_vec());
+        Ok(read.map_or(SeenSite::Unreadable, |read| value(read).map_or(SeenSite::Absent, SeenSite::Value)))
+    }
+
+    /// Claims of the mirrors that copy into the source, except promoted ones, which copy nothing any more. `None` if
+    /// they cannot be read or come from a newer release.
+    async fn claims(&self, mut kv: KvClient) -> Result<Option<Claims>, String> {
+        let read = permitted(self.within(PROBE_DEADLINE, kv.get(claims_key(), None)).await)?;
+        let Some(read) = read else { return Ok(None) };
+        let Some(stored) = read.kvs().first() else { return Ok(Some(Claims::new())) };
+        let Ok(mut claims) = parse_claims(stored.value()) else { return Ok(None) };
+        let ids: Vec<MirrorId> = claims.keys().filter_map(|id| MirrorId::new(id).ok()).collect();
+        for ids in ids.chunks(OWNERS) {
+            let owners = ids.iter().map(|id| TxnOp::get(id.key("owner"), None));
+            let owners = Txn::new().and_then(owners.collect::<Vec<_>>());
+            let Some(owners) = permitted(self.within(PROBE_DEADLINE, kv.txn(owners)).await)? else {
+                return Ok(None);
+            };
+            let owners = answer_of(&owners).read();
+            for (id, _) in ids.iter().zip(owners).filter(|(_, owner)| owner.as_ref().is_some_and(promoted)) {
+                claims.remove(id.as_str());
+            }
+        }
+        Ok(Some(claims))
+    }
+
+    /// Written only if the key does not exist: the first writer decides.
+    async fn write_site(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), String> {
+        let client = self.client().await?;
+        let absent = Compare::create_revision(key.clone(), CompareOp::Equal, 0);
+        let transaction = Txn::new().when([absent]).and_then([TxnOp::put(key, value, None)]);
+        self.within(PROBE_DEADLINE, client.kv_client().txn(transaction)).await.map(drop)
+    }
+
+    async fn page(&self, span: Span, keys: usize) -> Result<Page, String> {
+        let client = self.client().await?;
+        let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
+        self.within(PAGE_DEADLINE, kv.get(span.start.clone(), Some(range(&span, keys)))).await.map(page_of)
+    }
+}
+
+/// An answer; `None` if the user's role lacks the permission.
+fn permitted<T>(answer: Result<T, String>) -> Result<Option<T>, String> {
+    match answer {
+        Ok(answer) => Ok(Some(answer)),
+        Err(problem) if problem.contains("permission denied") => Ok(None),
+        Err(problem) => Err(problem),
+    }
+}
+
+fn promoted(owner: &OwnKey) -> bool {
+    Owner::parse(&owner.value).is_ok_and(|owner| owner.role == Role::Promoted)
+}

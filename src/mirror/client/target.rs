@@ -1,0 +1,274 @@
+//! Sends the machine's requests to the target, one at a time, each with a deadline.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use etcd_client::{
+    Client, Compare, CompareOp, Error, GetOptions, LeaseGrantOptions, LeaseStatus, PutOptions, Txn, TxnOp,
+};
+use futures::{StreamExt, TryStreamExt};
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+
+use super::connect::{Access, Connection, Line};
+use super::foreign_writes::look;
+use super::wire::{Came, LATE, PAGE_BYTES, answer_of, page_of, range, too_much};
+use crate::config::{MirrorId, claims_key};
+use crate::engine::machine::{Command, Event, Own, Refusal};
+use crate::engine::transaction::{Guard, Lease, Node, Transaction};
+use crate::keyspace::{Keyspace, Side, Span};
+use crate::store::holding_leases::Parking;
+
+/// Longer than etcd's own timeout (5 s plus two election timeouts), so that most outcomes are known.
+const DEADLINE: Duration = Duration::from_secs(12);
+/// Deadline of a page.
+const PAGE_DEADLINE: Duration = Duration::from_secs(30);
+/// The slowest line that is expected, in bytes a second: a transaction may take so much longer. A connection that is dead
+/// ends sooner, by its keep-alives.
+const SLOWEST: u64 = 16 << 10;
+/// Parking leases that are granted at the same time.
+const TOGETHER: usize = 32;
+/// The longest TTL that etcd grants: 285 years.
+const PARKING_SECONDS: i64 = 9_000_000_000;
+
+/// Access to the target.
+pub(crate) struct Target {
+    access: Access,
+    id: MirrorId,
+    keyspace: Keyspace,
+    connection: Connection,
+    turn: usize,
+    running: Vec<AbortHandle>,
+    came: mpsc::Sender<Came>,
+}
+
+impl Target {
+    pub(crate) fn new(access: Access, keyspace: Keyspace, id: MirrorId, came: mpsc::Sender<Came>) -> Self {
+        Self { access, id, keyspace, connection: Connection::default(), turn: 0, running: Vec::new(), came }
+    }
+
+    /// Makes the next request use another endpoint and a new connection.
+    pub(crate) fn go_elsewhere(&mut self) {
+        self.turn += 1;
+        self.connection = Connection::default();
+    }
+
+    pub(crate) fn ask(&mut self, command: Command, wait: Duration) {
+        let (access, connection, turn) = (self.access.clone(), self.connection.clone(), self.turn);
+        let line = Line { access, connection, turn, wait };
+        let (id, keyspace, came) = (self.id.clone(), self.keyspace.clone(), self.came.clone());
+        let (lost, deadline) = (lost(&command), deadline(&command));
+        let task = tokio::spawn(async move {
+            let answer = match line.client().await {
+                Ok(client) => {
+                    let asked = ask(client, &id, &keyspace, command, deadline);
+                    line.within(PAGE_DEADLINE.max(deadline), asked).await
+                }
+                Err(problem) => Err(problem),
+            };
+            let event = match answer {
+                Ok(event) => (event, None),
+                Err(problem) => (failure(lost, &problem), Some(problem)),
+            };
+            // Sending fails only when the mirror has ended.
+            drop(came.send(event).await);
+        });
+        self.running.retain(|task| !task.is_finished());
+        self.running.push(task.abort_handle());
+    }
+
+    pub(crate) fn hang_up(&mut self) {
+        for task in self.running.drain(..) {
+            task.abort();
+        }
+    }
+}
+
+async fn ask(
+    client: Client,
+    id: &MirrorId,
+    keyspace: &Keyspace,
+    command: Command,
+    deadline: Duration,
+) -> Result<Event, Error> {
+    let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
+    match command {
+        Command::ReadOwn => within(read_own(&client, id)).await.map(Event::Own),
+        Command::Commit(transaction) => {
+            let answer = within_time(deadline, kv.txn(txn(transaction, id.parking()))).await?;
+            Ok(Event::Committed(answer_of(&answer)))
+        }
+        Command::ReadTarget(number, span, keys) => {
+            let answer = kv.get(span.start.clone(), Some(range(&span, keys))).await?;
+            Ok(Event::TargetPage(number, page_of(answer)))
+        }
+        Command::CountTarget => {
+            let mut count = 0;
+            for span in keyspace.spans(Side::Target) {
+                count += counted(&client, span).await?;
+            }
+            Ok(Event::TargetCount(count))
+        }
+        Command::Look { number, from, through } => {
+            let look = look(&client, id, keyspace, (from, through)).await?;
+            Ok(Event::Looked(number, look))
+        }
+        Command::Park => park(&client, id.parking()).await.map(|()| Event::Parked),
+        Command::Probe { .. }
+        | Command::ReadSource(..)
+        | Command::Watch { .. }
+        | Command::Progress
+        | Command::WriteSite(_)
+        | Command::Lease(_)
+        | Command::Stop(_) => Err(Error::InvalidArgs("not a request to the target".to_owned())),
+    }
+}
+
+/// Grants the parking leases that do not exist yet.
+async fn park(client: &Client, parking: Parking) -> Result<(), Error> {
+    // If they may not be listed, all are granted.
+    let known = within(client.lease_client().leases()).await;
+    let known: BTreeSet<i64> =
+        known.map(|known| known.leases().iter().map(LeaseStatus::id).collect()).unwrap_or_default();
+    let missing = parking.ids().filter(|id| !known.contains(id)).map(|id| {
+        let mut leases = client.lease_client();
+        async move {
+            let options = LeaseGrantOptions::new().with_id(id);
+            match within(leases.grant(PARKING_SECONDS, Some(options))).await {
+                Err(Error::GRpcStatus(status)) if status.message().contains("lease already exists") => Ok(()),
+                granted => granted.map(drop),
+            }
+        }
+    });
+    futures::stream::iter(missing).buffer_unordered(TOGETHER).try_collect().await
+}
+
+/// How long a request may take. That of a transaction grows with its size, because a large value or revision
+/// cannot be halved.
+fn deadline(command: &Command) -> Duration {
+    let Command::Commit(transaction) = command else { return DEADLINE };
+    DEADLINE + Duration::from_secs(transaction.size().1 / SLOWEST)
+}
+
+/// Runs a request with the usual deadline.
+pub(crate) async fn within<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    within_time(DEADLINE, request).await
+}
+
+async fn within_time<T>(
+    deadline: Duration,
+    request: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    match tokio::time::timeout(deadline, request).await {
+        Ok(answer) => answer,
+        Err(_) => Err(Error::Internal(format!("{LATE} {}s", deadline.as_secs()))),
+    }
+}
+
+/// Counts the keys in a range of one side.
+pub(crate) async fn counted(client: &Client, span: Span) -> Result<u64, Error> {
+    let options = GetOptions::new().with_range(span.range_end()).with_count_only();
+    let answer = within(client.kv_client().get(span.start, Some(options))).await?;
+    Ok(u64::try_from(answer.count()).unwrap_or(0))
+}
+
+/// Reads the mirror's own keys at one revision.
+pub async fn read_own(client: &Client, id: &MirrorId) -> Result<Own, Error> {
+    let keys = [id.key("owner"), id.key("checkpoint"), id.key("site"), claims_key()];
+    let read = keys.map(|key| TxnOp::get(key, None));
+    let answer = client.kv_client().txn(Txn::new().and_then(read)).await?;
+    let cluster = answer.header().map_or(0, etcd_client::ResponseHeader::cluster_id);
+    let mut read = answer_of(&answer).read().into_iter();
+    let mut next = || read.next().flatten();
+    let revision = answer.header().map_or(0, etcd_client::ResponseHeader::revision);
+    Ok(Own { cluster, revision, owner: next(), checkpoint: next(), site: next(), claims: next() })
+}
+
+/// The event for a request without an answer.
+fn lost(command: &Command) -> Event {
+    if let Command::ReadTarget(number, ..) = command {
+        Event::TargetPageLost(*number)
+    } else if let Command::Look { number, .. } = command {
+        Event::LookLost(*number)
+    } else {
+        Event::TargetSilent
+    }
+}
+
+/// The event for a failed request.
+fn failure(lost: Event, problem: &str) -> Event {
+    match (lost, refusal(problem)) {
+        (Event::TargetPageLost(number), _) if too_much(problem) => Event::TargetPageTooLarge(number),
+        (Event::TargetSilent, Some(refusal)) => Event::Refused(refusal),
+        (lost, _) => lost,
+    }
+}
+
+fn refusal(problem: &str) -> Option<Refusal> {
+    const TABLE: [(&str, Refusal); 5] = [
+        ("too many operations in txn request", Refusal::TooManyOperations),
+        ("request is too large", Refusal::TooLarge),
+        ("received message larger than max", Refusal::TooLarge),
+        // Of a proxy such as nginx, which takes 1 MB by default.
+        ("HTTP status code 413", Refusal::TooLarge),
+        ("requested lease not found", Refusal::NoLease),
+    ];
+    TABLE.iter().find(|(words, _)| problem.contains(words)).map(|(_, refusal)| *refusal)
+}
+
+fn txn(transaction: Transaction, parking: Parking) -> Txn {
+    let Transaction { when, then, otherwise } = transaction;
+    let ops = |nodes: Vec<Node>| nodes.into_iter().map(|node| op(node, parking)).collect::<Vec<_>>();
+    let mut txn = Txn::new();
+    if !when.is_empty() {
+        txn = txn.when(when.into_iter().map(compare).collect::<Vec<_>>());
+    }
+    txn = txn.and_then(ops(then));
+    if otherwise.is_empty() { txn } else { txn.or_else(ops(otherwise)) }
+}
+
+fn compare(guard: Guard) -> Compare {
+    match guard {
+        Guard::Value(key, value) => Compare::value(key, CompareOp::Equal, value),
+        Guard::Created(key, revision) => Compare::create_revision(key, CompareOp::Equal, revision),
+        Guard::Modified(key, revision) => Compare::mod_revision(key, CompareOp::Equal, revision),
+        Guard::Vacant(start, end) => Compare::create_revision(start, CompareOp::Equal, 0).with_range(end),
+    }
+}
+
+fn op(node: Node, parking: Parking) -> TxnOp {
+    match node {
+        Node::Put { key, value, lease } => {
+            let id = match lease {
+                Lease::None => None,
+                Lease::Parking => Some(parking.of(&key)),
+                Lease::Same(id) => Some(id),
+            };
+            TxnOp::put(key, value, id.map(|id| PutOptions::new().with_lease(id)))
+        }
+        Node::Delete(key) => TxnOp::delete(key, None),
+        Node::Get(key) => TxnOp::get(key, None),
+        Node::Nested(nested) => TxnOp::txn(txn(nested, parking)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_line_gets_smaller_pages_and_more_time_for_transactions() {
+        let late = format!("{LATE} 30s");
+        assert_eq!(failure(Event::TargetPageLost(1), &late), Event::TargetPageTooLarge(1));
+        assert_eq!(failure(Event::TargetSilent, &late), Event::TargetSilent, "it may still take effect");
+        let put = Node::Put { key: b"k".to_vec(), value: vec![0; 1 << 20], lease: Lease::None };
+        let commit = Command::Commit(Transaction { then: vec![put], ..Transaction::default() });
+        assert!(deadline(&commit) > Duration::from_secs(52), "1 MiB at 20 kB a second");
+    }
+
+    #[test]
+    fn a_proxy_that_refuses_the_size_gets_a_smaller_transaction() {
+        let said = "grpc-status header missing, mapped from HTTP status code 413";
+        assert_eq!(failure(Event::TargetSilent, said), Event::Refused(Refusal::TooLarge));
+    }
+}

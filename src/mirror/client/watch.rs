@@ -1,0 +1,225 @@
+//! Watches the source and passes the answers on in order. It reads no faster than the machine can write.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
+
+use etcd_client::{WatchOptions, WatchResponse};
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+
+use super::connect::Line;
+use super::wire::{Came, WATCH_BYTES};
+use crate::engine::assembler::{Canceled, Response, WatchEvent};
+use crate::engine::batch::KeyChange;
+use crate::engine::machine::Event;
+use crate::engine::ranges::Ranges;
+use crate::engine::windows::{Sizes, Taken, Windows};
+use crate::keyspace::Span;
+
+/// How long etcd may take for the first answer of a watch.
+const WATCH_DEADLINE: Duration = Duration::from_secs(10);
+/// Answers of a watch that are buffered here. Further ones wait in the connection's window and in the source.
+pub(crate) const ANSWERS: usize = 4;
+
+/// What to watch.
+pub(crate) struct Watch {
+    /// Number of the watch, which tells its answers from those of an older one.
+    pub number: u64,
+    /// First revision.
+    pub from: i64,
+    /// Ranges, with one watch each.
+    pub spans: Vec<Span>,
+    /// Whether history that lies far behind may be read through several windows.
+    pub windows: bool,
+}
+
+/// A watch that runs until it ends or this value is dropped. Its last event says that it has ended, and why if that is
+/// known.
+pub(crate) struct Listener {
+    task: AbortHandle,
+    ask: mpsc::Sender<()>,
+}
+
+impl Listener {
+    pub(crate) fn start(line: Line, watch: Watch, heard: mpsc::Sender<Came>) -> Self {
+        let (ask, asked) = mpsc::channel(1);
+        let task = tokio::spawn(async move {
+            let ended = match watch.spans.as_slice() {
+                [span] if watch.windows => line.catch_up(&watch, span, asked, &heard).await,
+                [span] => line.listen(&watch, span, asked, &heard).await,
+                spans => line.join(&watch, spans, asked, &heard).await,
+            };
+            let denied = ended.as_ref().is_err_and(|problem| problem.contains("permission denied"));
+            let ending = if denied { Event::WatchDenied } else { Event::WatchEnded };
+            drop(heard.send((ending(watch.number), ended.err())).await);
+        });
+        Self { task: task.abort_handle(), ask }
+    }
+
+    /// Asks etcd for the progress of the watch, unless such a request is already waiting.
+    pub(crate) fn ask_for_progress(&self) {
+        let waits = self.ask.try_send(()).is_err();
+        tracing::trace!(waits, "progress is asked for");
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Line {
+    /// Watches each range by a listener of its own, until one of them ends or the receiver is gone.
+    async fn join(
+        &self,
+        watch: &Watch,
+        spans: &[Span],
+        mut asked: mpsc::Receiver<()>,
+        heard: &mpsc::Sender<Came>,
+    ) -> Result<(), String> {
+        let start = |span: &Span| {
+            let (say, said) = mpsc::channel(ANSWERS);
+            let one = Watch { spans: vec![span.clone()], ..*watch };
+            (Listener::start(self.clone(), one, say), said)
+        };
+        let (listeners, mut said): (Vec<_>, Vec<_>) = spans.iter().map(start).unzip();
+        let mut ranges = Ranges::new(spans.len(), watch.from);
+        loop {
+            let next = poll_fn(|context| {
+                let mut read = said.iter_mut().enumerate().filter(|(range, _)| ranges.wants(*range));
+                let ready = read.find_map(|(range, said)| match said.poll_recv(context) {
+                    Poll::Ready(came) => Some((range, came)),
+                    Poll::Pending => None,
+                });
+                ready.map_or(Poll::Pending, Poll::Ready)
+            });
+            let (range, came) = tokio::select! {
+                next = next => next,
+                Some(()) = asked.recv() => {
+                    listeners.iter().for_each(Listener::ask_for_progress);
+                    continue;
+                }
+            };
+            let Some((Event::Watched(_, response), _)) = came else {
+                return came.and_then(|(_, problem)| problem).map_or(Ok(()), Err);
+            };
+            for response in ranges.take(range, response) {
+                if heard.send((Event::Watched(watch.number, response), None)).await.is_err() {
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    /// Runs a single stream until it ends or the receiver is gone.
+    async fn listen(
+        &self,
+        watch: &Watch,
+        span: &Span,
+        mut asked: mpsc::Receiver<()>,
+        heard: &mpsc::Sender<Came>,
+    ) -> Result<(), String> {
+        let client = self.client().await?;
+        let mut watches = client.watch_client().max_decoding_message_size(WATCH_BYTES);
+        let opened = watches.watch(span.start.clone(), Some(options(span, watch.from)));
+        let mut stream = self.within(WATCH_DEADLINE, opened).await?;
+        loop {
+            let Ok(room) = heard.reserve().await else { return Ok(()) };
+            let message = tokio::select! {
+                message = stream.message() => message,
+                Some(()) = asked.recv() => {
+                    stream.request_progress().await.map_err(|error| self.told(&error))?;
+                    continue;
+                }
+            };
+            let Some(message) = message.map_err(|error| self.told(&error))? else { return Ok(()) };
+            let response = response_of(message);
+            if let Some(Canceled { compacted: 0, reason }) = &response.canceled
+                && !reason.contains("compacted")
+            {
+                return Err(format!("the source ended the watch: {reason}"));
+            }
+            room.send((Event::Watched(watch.number, response), None));
+        }
+    }
+
+    /// Runs several streams while much history lies ahead, until one of them ends or the receiver is gone.
+    async fn catch_up(
+        &self,
+        watch: &Watch,
+        span: &Span,
+        mut asked: mpsc::Receiver<()>,
+        heard: &mpsc::Sender<Came>,
+    ) -> Result<(), String> {
+        let (say, mut said) = mpsc::channel(ANSWERS);
+        let start = |(number, from)| {
+            let window = Watch { number, from, spans: vec![span.clone()], windows: false };
+            (number, Listener::start(self.clone(), window, say.clone()))
+        };
+        let mut windows = Windows::new(watch.from, Sizes::default());
+        let mut listeners = BTreeMap::from([start((0, watch.from))]);
+        loop {
+            let (event, problem) = tokio::select! {
+                Some(said) = said.recv() => said,
+                Some(()) = asked.recv() => {
+                    let created = windows.created().filter_map(|number| listeners.get(&number));
+                    created.for_each(Listener::ask_for_progress);
+                    continue;
+                }
+            };
+            let Event::Watched(number, response) = event else {
+                // The stream may have been closed before it ended.
+                if let Event::WatchEnded(number) | Event::WatchDenied(number) = event
+                    && !listeners.contains_key(&number)
+                {
+                    continue;
+                }
+                return problem.map_or(Ok(()), Err);
+            };
+            let Taken { ready, open, close } = windows.take(number, response);
+            listeners.retain(|number, _| !close.contains(number));
+            if !open.is_empty() {
+                tracing::debug!(opened = open.len(), "history is read through further windows");
+            }
+            listeners.extend(open.into_iter().map(start));
+            for response in ready {
+                if heard.send((Event::Watched(watch.number, response), None)).await.is_err() {
+                    return Ok(());
+                }
+            }
+        }
+    }
+}
+
+fn options(span: &Span, from: i64) -> WatchOptions {
+    let options = WatchOptions::new().with_range(span.range_end()).with_start_revision(from);
+    options.with_progress_notify().with_fragment()
+}
+
+/// etcd-client's answer has no accessor for `fragment`.
+pub(crate) fn response_of(answer: WatchResponse) -> Response {
+    let answer = answer.0;
+    let canceled = answer
+        .canceled
+        .then(|| Canceled { compacted: answer.compact_revision, reason: answer.cancel_reason.clone() });
+    let events = answer.events.into_iter().filter_map(|event| {
+        let kv = event.kv?;
+        // 1 means DELETE; any unknown type is treated as a put.
+        let value = (event.r#type != 1).then_some(kv.value);
+        let change = KeyChange { key: kv.key, value, lease: kv.lease };
+        Some(WatchEvent { revision: kv.mod_revision, change })
+    });
+    let header = answer.header.unwrap_or_default();
+    Response {
+        watcher: answer.watch_id,
+        head: header.revision,
+        cluster: header.cluster_id,
+        created: answer.created,
+        canceled,
+        fragment: answer.fragment,
+        events: events.collect(),
+    }
+}

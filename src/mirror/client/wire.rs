@@ -1,0 +1,59 @@
+//! Requests and answers of etcd, and what the machine makes of them.
+
+use etcd_client::{GetOptions, GetResponse, KeyValue, TxnOpResponse, TxnResponse};
+
+use crate::engine::machine::Event;
+use crate::engine::resync::{Page, PageEntry};
+use crate::engine::transaction::{Outcome, OwnKey, TxnAnswer};
+use crate::keyspace::Span;
+
+/// Largest accepted page in bytes; usual pages have a sixteenth of it.
+pub(crate) const PAGE_BYTES: usize = 64 << 20;
+/// Largest accepted answer of a watch in bytes. etcd sends everything from before `created` in one piece, however
+/// large.
+pub(crate) const WATCH_BYTES: usize = 1 << 30;
+
+/// The event for the machine, and the error text if the request failed.
+pub(crate) type Came = (Event, Option<String>);
+
+/// Options for a linearizable read of a key range.
+pub(crate) fn range(span: &Span, keys: usize) -> GetOptions {
+    GetOptions::new().with_range(span.range_end()).with_limit(i64::try_from(keys).unwrap_or(i64::MAX))
+}
+
+pub(crate) fn page_of(mut answer: GetResponse) -> Page {
+    let revision = answer.header().map_or(0, etcd_client::ResponseHeader::revision);
+    let more = answer.more();
+    let entries = answer.take_kvs().into_iter().map(|kv| {
+        let (lease, modified) = (kv.lease(), kv.mod_revision());
+        let (key, value) = kv.into_key_value();
+        PageEntry { key, value, lease, modified }
+    });
+    Page { entries: entries.collect(), revision, more }
+}
+
+/// Whether fewer keys should be asked for: the answer was above the limit, which is tonic's message (its gRPC code is the
+/// same as that of a compaction), or it took too long.
+pub(crate) fn too_much(problem: &str) -> bool {
+    problem.contains("message length too large") || problem.contains(LATE)
+}
+
+/// The beginning of the error for a request without an answer.
+pub(crate) const LATE: &str = "no answer within";
+
+pub(crate) fn answer_of(answer: &TxnResponse) -> TxnAnswer {
+    let results = answer.op_responses().into_iter().map(|result| match result {
+        TxnOpResponse::Put(_) | TxnOpResponse::Delete(_) => Outcome::Written,
+        TxnOpResponse::Get(read) => Outcome::Read(read.kvs().first().map(stored)),
+        TxnOpResponse::Txn(nested) => Outcome::Nested(answer_of(&nested)),
+    });
+    TxnAnswer {
+        revision: answer.header().map_or(0, etcd_client::ResponseHeader::revision),
+        succeeded: answer.succeeded(),
+        results: results.collect(),
+    }
+}
+
+fn stored(kv: &KeyValue) -> OwnKey {
+    OwnKey { value: kv.value().to_vec(), modified: kv.mod_revision() }
+}

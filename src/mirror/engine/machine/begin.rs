@@ -1,0 +1,392 @@
+//! The start: checks what both sides say about themselves, and takes over the target in one transaction.
+
+use quorate_etcd::ClusterId;
+
+use super::source::{floor, undercut};
+use super::{Asked, Command, Link, Machine, Mode, Own, SeenSite, SourceSample, Stage, Stop, Why};
+use crate::config::{Config, claims_key};
+use crate::engine::assembler::Assembler;
+use crate::engine::resync::owned_after;
+use crate::engine::transaction::{Guard, Lease, Node, OwnKey, Transaction, TxnAnswer};
+use crate::store::checkpoint::{
+    Area, Checkpoint, FIRST_TERM, Owner, Position, Role, Scan, SiteRecord, SiteRole, SourceIdentity,
+    Unreadable, digest,
+};
+use crate::text::shown;
+
+/// Hex digits of a plan's hash: enough that no other plan is approved by chance, few enough to type.
+const PLAN_DIGITS: usize = 12;
+
+impl Machine {
+    /// Handles the mirror's own keys in the target, which are read first.
+    pub(super) fn look(&mut self, own: Own) {
+        match self.judged(&own) {
+            Ok(checkpoint) => {
+                self.stored = checkpoint;
+                self.own = own;
+            }
+            Err(stop) => self.stop(*stop),
+        }
+    }
+
+    fn judged(&self, own: &Own) -> Result<Option<(Checkpoint, Vec<u8>)>, Box<Stop>> {
+        let owner = self.parsed("owner", own.owner.as_ref(), Owner::parse)?;
+        if owner.as_ref().is_some_and(|owner| owner.role == Role::Promoted) {
+            return Err(Box::new(Stop::Promoted));
+        }
+        let checkpoint = self.parsed("checkpoint", own.checkpoint.as_ref(), Checkpoint::parse)?;
+        // Owner and checkpoint are created in one transaction, so an owner without a checkpoint means that the
+        // checkpoint was lost.
+        let asked = self.settings.resync;
+        if (owner.is_some() || (self.settings.ran && !asked)) && checkpoint.is_none() {
+            return Err(Box::new(Stop::CheckpointLost));
+        }
+        self.parsed("site", own.site.as_ref(), SiteRecord::parse)?;
+        let value = own.checkpoint.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
+        Ok(checkpoint.map(|checkpoint| (checkpoint, value)))
+    }
+
+    fn parsed<T>(
+        &self,
+        name: &str,
+        stored: Option<&OwnKey>,
+        parse: impl Fn(&[u8]) -> Result<T, Unreadable>,
+    ) -> Result<Option<T>, Box<Stop>> {
+        let read = stored.map(|stored| parse(&stored.value)).transpose();
+        read.map_err(|problem| {
+            Box::new(Stop::Unreadable {
+                key: shown(&self.settings.id.key(name)),
+                problem: problem.to_string(),
+            })
+        })
+    }
+
+    /// Decides how to start, once both sides are known.
+    pub(super) fn begin(&mut self, sample: SourceSample) {
+        let stored = self.stored.as_ref().map(|(checkpoint, _)| checkpoint);
+        let seen = sample.identity.cluster;
+        if seen.0 == self.own.cluster {
+            return self.stop(Stop::SameCluster(seen));
+        }
+        if let Some(problem) = self.site_problem(&sample) {
+            return self.stop(Stop::Site(problem));
+        }
+        if let Some(stop) = self.circle(&sample) {
+            return self.stop(stop);
+        }
+        if let Some(active) = self.settings.active.clone()
+            && sample.site == SeenSite::Absent
+            && self.own.site.is_none()
+        {
+            let site = first_site(SiteRole::Active, FIRST_TERM, ClusterId(self.own.cluster), active);
+            // Nothing else is requested from the source until this is answered.
+            self.link = Link::Up;
+            return self.commands.push(Command::WriteSite(site.text()));
+        }
+        let other = stored.and_then(|stored| undercut(floor(stored), &sample));
+        self.sample = Some(sample);
+        self.link = Link::Up;
+        if self.settings.mode == Mode::DryRun {
+            return self.count(Why::DryRun);
+        }
+        match other {
+            Some(why) if !self.approved() => self.count(why),
+            Some(_) => self.take_over(seen),
+            None => {
+                self.take_over(seen);
+                self.watch_meanwhile();
+            }
+        }
+    }
+
+    /// Why the keys `site` of both sides do not allow this direction. If neither side has one, this is a mirror without
+    /// sites.
+    pub(super) fn site_problem(&self, sample: &SourceSample) -> Option<String> {
+        let target = self.own.site.as_ref().and_then(|stored| SiteRecord::parse(&stored.value).ok());
+        let source = match &sample.site {
+            SeenSite::Value(value) => match SiteRecord::parse(value) {
+                Ok(site) => Some(site),
+                Err(problem) => {
+                    return Some(format!("the source's key `site` is not as it was written: {problem}"));
+                }
+            },
+            SeenSite::Absent | SeenSite::Unreadable => None,
+        };
+        // The source's key is written first, and the target's together with the first checkpoint. A target that has
+        // nothing of this mirror is a new follower, in the place of one that was lost.
+        let begun = self.settings.active.is_some()
+            && target.is_none()
+            && source.as_ref().is_some_and(|source| self.is_begun(source) || self.is_new_for(source));
+        let source = source.filter(|_| !begun);
+        site_problem(source.as_ref(), target.as_ref(), sample.site == SeenSite::Unreadable)
+    }
+
+    /// Term of the source.
+    fn term(&self) -> u64 {
+        let site = self.sample.as_ref().and_then(|sample| match &sample.site {
+            SeenSite::Value(value) => SiteRecord::parse(value).ok(),
+            SeenSite::Absent | SeenSite::Unreadable => None,
+        });
+        site.map_or(FIRST_TERM, |site| site.term)
+    }
+
+    /// Whether the source's `site` belongs to a pair with this target that was never switched.
+    fn is_begun(&self, source: &SiteRecord) -> bool {
+        source.role == SiteRole::Active
+            && source.term == FIRST_TERM
+            && source.peer == ClusterId(self.own.cluster).to_string()
+    }
+
+    /// Whether the source is active, and no agent of this mirror has ever written to the target.
+    fn is_new_for(&self, source: &SiteRecord) -> bool {
+        source.role == SiteRole::Active && self.own.owner.is_none() && self.own.checkpoint.is_none()
+    }
+
+    /// Both sides have a key `site` now, so both are read again.
+    pub(super) fn on_sited(&mut self) {
+        if self.stage == Stage::Looking {
+            self.link = Link::Down;
+        }
+    }
+
+    fn approved(&self) -> bool {
+        self.settings.approved.as_ref() == Some(&self.plan())
+    }
+
+    /// The plan's hash. An approval applies to a scan from this source, with this configuration, onto this state of the
+    /// target.
+    pub(super) fn plan(&self) -> String {
+        let source = self.sample.as_ref().map_or(ClusterId(0), |sample| sample.identity.cluster);
+        let began = |stored: &Checkpoint| stored.position.scan().map_or(stored.counter, |scan| scan.began);
+        let began = self.stored.as_ref().map_or(0, |(stored, _)| began(stored));
+        let config = serde_json::to_string(&self.settings.config).unwrap_or_default();
+        digest(&format!("{source} {began} {config}"), PLAN_DIGITS)
+    }
+
+    /// Takes over the target in one transaction, unless another agent has become the owner meanwhile, or another mirror
+    /// has changed the claims.
+    fn take_over(&mut self, source: ClusterId) {
+        let claims = match self.claims() {
+            Ok(claims) => claims,
+            Err(stop) => return self.stop(*stop),
+        };
+        let modified = |stored: &Option<OwnKey>| stored.as_ref().map_or(0, |stored| stored.modified);
+        let (owner, checkpoint) = (self.settings.id.key("owner"), self.settings.id.key("checkpoint"));
+        let put = |key: &[u8], value: Vec<u8>| Node::Put { key: key.to_vec(), value, lease: Lease::None };
+        let mut then = vec![put(&owner, self.owner.clone())];
+        let mut when = vec![
+            Guard::Modified(owner, modified(&self.own.owner)),
+            Guard::Modified(claims_key(), modified(&self.own.claims)),
+        ];
+        if let Some(claims) = claims {
+            then.push(put(&claims_key(), claims.clone()));
+            // If the transaction fails, the keys are read again; if it succeeds, its answer tells the revision.
+            self.own.claims = Some(OwnKey { value: claims, modified: 0 });
+        }
+        if self.stored.is_none() {
+            when.push(Guard::Created(checkpoint.clone(), 0));
+            then.push(put(&checkpoint, self.first_checkpoint().text()));
+        }
+        if let (Some(active), None) = (self.settings.active.clone(), &self.own.site) {
+            let key = self.settings.id.key("site");
+            let site = first_site(SiteRole::Follower, self.term(), source, active).text();
+            when.push(Guard::Created(key.clone(), 0));
+            then.push(put(&key, site.clone()));
+            // If the transaction fails, the keys are read again.
+            self.own.site = Some(OwnKey { value: site, modified: 0 });
+        }
+        then.push(Node::Get(checkpoint));
+        self.stage = Stage::Taking;
+        self.ask(Asked::Take, Command::Commit(Transaction { when, then, otherwise: Vec::new() }));
+    }
+
+    /// Starts the watch before a distant target has answered, if the mirror continues from its checkpoint. The events
+    /// are kept. [`Self::run_from`] drops them if the target turns out to have another position.
+    fn watch_meanwhile(&mut self) {
+        let Some((stored, _)) = self.stored.as_ref().filter(|_| self.stage == Stage::Taking) else { return };
+        let goes_on = stored.config == self.settings.config && !self.settings.resync;
+        if goes_on && matches!(stored.position, Position::Stream { .. }) {
+            self.position = stored.position.clone();
+            self.assembler = Assembler::new(self.position.known());
+            self.open();
+        }
+    }
+
+    /// Drops the events of a watch that was started too early.
+    fn forget_watch(&mut self) {
+        self.watch += 1;
+        self.link = Link::Down;
+        self.compacted = false;
+        self.drop_waiting();
+    }
+
+    /// The target was not taken over: read its keys again.
+    pub(super) fn look_again(&mut self) {
+        self.stage = Stage::Looking;
+        self.forget_watch();
+    }
+
+    fn first_checkpoint(&self) -> Checkpoint {
+        let source = self.sample.as_ref().map(|sample| sample.identity);
+        Checkpoint {
+            counter: 1,
+            position: Position::First(Scan::new(1)),
+            source: source.unwrap_or(SourceIdentity { cluster: ClusterId(0), term: 0, applied: 0 }),
+            config: self.settings.config.clone(),
+            policy: self.policy,
+            looked: 0,
+        }
+    }
+
+    pub(super) fn on_taken(&mut self, answer: &TxnAnswer) {
+        let read = answer.read().into_iter().next().flatten();
+        let Some(stored) = read.filter(|_| answer.succeeded) else {
+            // Another agent or mirror was faster.
+            self.look_again();
+            self.own.cluster = 0;
+            return self.ask(Asked::Own, Command::ReadOwn);
+        };
+        if let Some(claims) = self.own.claims.as_mut().filter(|claims| claims.modified == 0) {
+            claims.modified = answer.revision;
+        }
+        match Checkpoint::parse(&stored.value) {
+            Ok(checkpoint) => self.run_from(checkpoint, stored, answer.revision),
+            Err(problem) => {
+                let key = shown(&self.settings.id.key("checkpoint"));
+                self.stop(Stop::Unreadable { key, problem: problem.to_string() });
+            }
+        }
+    }
+
+    /// Continues from a checkpoint, at a revision of the target.
+    pub(super) fn run_from(&mut self, checkpoint: Checkpoint, stored: OwnKey, revision: i64) {
+        // A checkpoint without `looked` means that earlier revisions were never checked.
+        self.foreign.begin(if checkpoint.looked > 0 { checkpoint.looked } else { revision }, revision);
+        let other = self.sample.as_ref().and_then(|sample| undercut(floor(&checkpoint), sample));
+        self.policy = self.settings.policy.unwrap_or(checkpoint.policy);
+        let changed = checkpoint.config != self.settings.config;
+        let (old, position) = (checkpoint.config.clone(), checkpoint.position.clone());
+        let counter = checkpoint.counter;
+        let is_as_seen = self.stored.as_ref().is_some_and(|(_, value)| *value == stored.value);
+        let goes_on = self.link == Link::Watching && is_as_seen;
+        if !goes_on {
+            // The first sample may be outdated by now.
+            self.forget_watch();
+        }
+        self.stored = Some((checkpoint, stored.value));
+        self.position = position;
+        // Evaluated before the position changes: a plan's hash contains the checkpoint that the user has seen.
+        let approved = self.approved();
+        if let Some(why) = other.clone().filter(|_| !approved) {
+            return self.count(why);
+        }
+        self.stage = Stage::Running;
+        // The last transaction of the earlier run may have added keys that the cursor does not cover yet.
+        if let Position::First(scan) | Position::Resync(scan) = &mut self.position
+            && !scan.written.contains(&stored.modified)
+        {
+            scan.written.push(stored.modified);
+        }
+        if changed || other.is_some() || self.settings.resync {
+            let why = match (&other, changed) {
+                (Some(_), _) => "another source, or an older one, was approved",
+                (None, true) => "mappings, patterns or leases were changed",
+                (None, false) => "it was asked for",
+            };
+            self.scan_anew(&old, counter + 1, why);
+        }
+        self.begin_with_leases();
+        if approved && let Position::First(scan) | Position::Resync(scan) = &mut self.position {
+            scan.approved = true;
+        }
+        if self.settings.mode == Mode::Once {
+            self.goal = self.sample.as_ref().map(|sample| sample.head);
+        }
+        if !goes_on {
+            let known = self.position.known();
+            self.assembler = Assembler::new(known);
+            // After an approved rewind, the revisions that the source has lost are no lower limit any more.
+            self.base = if other.is_some() { 0 } else { known };
+            self.elsewhere = false;
+        }
+    }
+
+    /// Starts a scan with the current configuration; `old` is the configuration of the position.
+    pub(super) fn scan_anew(&mut self, old: &Config, began: u64, why: &'static str) {
+        self.stats.scans += 1;
+        self.scanning = (why, self.stats);
+        self.scan.forget();
+        self.foreign.scan_begins();
+        self.drop_waiting();
+        self.position = match &self.position {
+            Position::Stream { .. } => {
+                let owned = vec![Area { config: old.clone(), below: None }];
+                Position::Resync(Scan { owned, ..Scan::new(began) })
+            }
+            Position::First(scan) => Position::First(again(scan, old)),
+            Position::Resync(scan) => Position::Resync(again(scan, old)),
+        };
+    }
+
+    /// Reads both sides without writing, and then stops with the number of differences.
+    pub(super) fn count(&mut self, why: Why) {
+        // If a page of a scan is the reason, the differences are counted from that page on; otherwise from the start.
+        if !matches!(why, Why::TargetDiffers | Why::PruneGuard) {
+            self.counts = super::Counts::default();
+            self.scan.forget();
+            self.position = match &self.position {
+                Position::Stream { .. } => Position::Resync(Scan::new(0)),
+                Position::First(_) | Position::Resync(_) => Position::First(Scan::new(0)),
+            };
+        }
+        self.stage = Stage::Counting(why);
+    }
+}
+
+/// The key `site` of one side before the first switch.
+fn first_site(role: SiteRole, term: u64, peer: ClusterId, handled_active: String) -> SiteRecord {
+    SiteRecord { term, role, peer: peer.to_string(), handled_active }
+}
+
+/// The same scan from the beginning.
+fn again(scan: &Scan, config: &Config) -> Scan {
+    Scan { owned: owned_after(scan, config), cursor: None, revision: 0, ..scan.clone() }
+}
+
+fn site_problem(
+    source: Option<&SiteRecord>,
+    target: Option<&SiteRecord>,
+    unreadable: bool,
+) -> Option<String> {
+    match (source, target) {
+        (Some(source), Some(target)) if source.term != target.term => Some(format!(
+            "the source's key `site` is of term {} and the target's of term {}: a switch has not ended, or one side was \
+             restored. Nothing is copied until both agree",
+            source.term, target.term
+        )),
+        (_, Some(SiteRecord { role: SiteRole::Active, term, .. })) => Some(format!(
+            "the target is the active site since term {term}: it is written to directly. To mirror the other way, exchange \
+             --source and --target"
+        )),
+        (Some(SiteRecord { role: SiteRole::Follower, term, .. }), _) => Some(format!(
+            "the source is a follower since term {term}: writes go to the other site. To mirror the other way, exchange \
+             --source and --target"
+        )),
+        (None, Some(target)) if unreadable => Some(format!(
+            "the target follows in term {}, and the user's role may not read the source's key `site`; grant it to read \
+             /__quorate/mirror/",
+            target.term
+        )),
+        (None, Some(target)) => Some(format!(
+            "the target follows in term {}, and the source has no key `site`: it is another cluster than the one of the \
+             switch, or was restored",
+            target.term
+        )),
+        (Some(source), None) => Some(format!(
+            "the source is the active site of term {}, and the target has no key `site`: it is another cluster than the \
+             follower, or was restored. If this is another mirror, give it an --id of its own",
+            source.term
+        )),
+        (None, None) | (Some(_), Some(_)) => None,
+    }
+}

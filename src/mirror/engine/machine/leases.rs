@@ -1,0 +1,437 @@
+//! Leases of the target with [`Leases::Recreate`]: which ones it needs, and how long they are kept alive.
+//!
+//! ```text
+//!          a key is to be written with it: Grant ──────────┐
+//! unknown ─┤                                               ├─► kept ─► gone in the source, as of revision P
+//!    ▲     └ a scan finds a key alike on both sides ───────┘    │                                │
+//!    ├───────── the target has it no more: a scan follows ◄─────┘                                │
+//!    └───────────────────────────── the target is at P: no key has it any more ◄─────────────────┘
+//! ```
+//!
+//! - **Invariant (E1), known leases only:** a transaction uses only leases that were granted, or found at a key of the
+//!   target, in this run.
+//! - **Invariant (E2), kept as long as needed:** a known lease is kept alive, whether the source answers or not, until
+//!   the target has reached a source revision at which the source no longer had the lease. So keys are removed by the
+//!   source's own deletes, in their order, and not because a lease expires in the target.
+//! - **Invariant (E3), a loss is repaired:** a lease that expires in the target deletes its keys there, and after it is
+//!   granted again nothing shows the loss. So both sides are compared from the beginning. No agent kept the leases
+//!   alive before a run began, so each run does this comparison once, and nothing about leases needs to be stored. It
+//!   starts after the mirror has caught up: then only lost keys differ, and the deletes seen by the watch do not look
+//!   like differences.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Command, Flight, Link, Machine, Stage, Stop};
+use crate::config::Leases;
+use crate::engine::transaction::{Lease, Node, Op};
+use crate::keyspace::Side;
+use crate::store::checkpoint::Position;
+
+/// Leases per request. With 0.1 s between two requests this is more than etcd can renew.
+const AT_ONCE: usize = 256;
+/// Limit of leases per mirror: with a TTL of one minute they need 500 requests a second to the target.
+const MOST: usize = 10_000;
+/// Ticks per second.
+const SECOND: u64 = 10;
+/// Ticks between two checks whether the source still has a lease. This is not urgent: an expired lease without keys is
+/// only kept alive a little longer.
+const LOOK_TICKS: u64 = 30 * SECOND;
+/// Ticks before the next request after one that was not answered completely.
+const AGAIN_TICKS: u64 = SECOND;
+/// Number of keep-alives within a lease's TTL.
+const TRIES: u64 = 3;
+/// Largest TTL that is taken into account: one hour, in seconds.
+const LONGEST: u64 = 3600;
+
+/// A request about leases. `Keep` requests have a lane of their own; in each lane one request runs at a time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LeaseRequest {
+    /// Make sure that the target has these leases, with the TTLs of the source's: [`LeaseAnswer::Granted`].
+    Grant(Vec<i64>),
+    /// Renew these leases in the target. Each comes with its TTL in seconds, or 0 if that is unknown:
+    /// [`LeaseAnswer::Kept`].
+    Keep(Vec<(i64, i64)>),
+    /// Find out which of these leases the source no longer has: [`LeaseAnswer::Looked`].
+    Look(Vec<i64>),
+}
+
+/// Results of a request. Leases that are missing in them were not answered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LeaseAnswer {
+    /// The target has these leases, with their TTLs in seconds.
+    Granted(Vec<(i64, i64)>),
+    /// New TTLs in seconds; 0 if the target no longer has the lease.
+    Kept(Vec<(i64, i64)>),
+    /// The source no longer had these leases at this revision or earlier.
+    Looked(Vec<i64>, i64),
+}
+
+/// All known leases and the running requests.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Ledger {
+    known: BTreeMap<i64, Known>,
+    /// Leases that must be granted before anything else can be written.
+    wanted: BTreeSet<i64>,
+    ticks: u64,
+    /// Keep-alives have their own lane, because they must not wait for a source that does not answer.
+    keeping: Lane,
+    asking: Lane,
+    /// Both sides are compared once the target has reached this source revision, because a lost lease may have deleted
+    /// keys.
+    compare_at: Option<i64>,
+}
+
+/// A lease of the target.
+#[derive(Clone, Copy, Debug)]
+struct Known {
+    /// Its TTL in seconds; 0 while unknown.
+    seconds: i64,
+    /// Tick of the next keep-alive.
+    due: u64,
+    /// Tick of the next check whether the source still has it.
+    look: u64,
+    /// A source revision at which the source no longer had the lease.
+    gone: Option<i64>,
+    /// Whether a key was written with it since the last check in the source.
+    used: bool,
+}
+
+/// A lane of requests that run one at a time.
+#[derive(Clone, Copy, Debug, Default)]
+struct Lane {
+    busy: bool,
+    /// Tick of the last request.
+    asked: u64,
+    /// The earliest tick of the next request.
+    again: u64,
+}
+
+impl Lane {
+    fn is_free(&self, now: u64) -> bool {
+        !self.busy && now >= self.again
+    }
+
+    fn begin(&mut self, now: u64) {
+        (self.busy, self.asked) = (true, now);
+    }
+
+    fn end(&mut self, now: u64, whole: bool) {
+        (self.busy, self.again) = (false, if whole { now } else { now + AGAIN_TICKS });
+    }
+}
+
+impl Ledger {
+    /// Number of leases that are kept alive.
+    pub(super) fn count(&self) -> usize {
+        self.known.len()
+    }
+
+    /// Whether changes wait for a lease.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.asking.busy && !self.wanted.is_empty()
+    }
+
+    fn learn(&mut self, id: i64, seconds: i64, due: u64) {
+        let look = self.ticks + LOOK_TICKS;
+        self.known.insert(id, Known { seconds, due, look, gone: None, used: true });
+    }
+
+    /// Records that a key is written with this lease; `false` if the lease is unknown.
+    fn uses(&mut self, id: i64) -> bool {
+        self.known.get_mut(&id).is_some_and(|known| {
+            (known.used, known.gone) = (true, None);
+            true
+        })
+    }
+
+    /// The leases to renew next.
+    fn due_to_keep(&mut self) -> Vec<(i64, i64)> {
+        if !self.keeping.is_free(self.ticks) {
+            return Vec::new();
+        }
+        let due = self.known.iter().filter(|(_, known)| known.due <= self.ticks);
+        let due: Vec<(i64, i64)> = due.map(|(id, known)| (*id, known.seconds)).take(AT_ONCE).collect();
+        if !due.is_empty() {
+            self.keeping.begin(self.ticks);
+        }
+        due
+    }
+
+    /// The leases to check in the source next.
+    fn due_to_look(&mut self) -> Vec<i64> {
+        if !self.asking.is_free(self.ticks) || !self.wanted.is_empty() {
+            return Vec::new();
+        }
+        let (now, mut ids) = (self.ticks, Vec::new());
+        for (id, known) in self.known.iter_mut().filter(|(_, known)| known.look <= now).take(AT_ONCE) {
+            (known.look, known.used) = (now + LOOK_TICKS, false);
+            ids.push(*id);
+        }
+        if !ids.is_empty() {
+            self.asking.begin(now);
+        }
+        ids
+    }
+
+    /// Takes the results of keep-alives. Returns `true` if a lease was lost whose keys may be deleted now.
+    fn kept(&mut self, answered: Vec<(i64, i64)>) -> bool {
+        let mut lost = false;
+        for (id, seconds) in answered {
+            if seconds > 0 {
+                if let Some(known) = self.known.get_mut(&id) {
+                    (known.seconds, known.due) = (seconds, self.keeping.asked + interval(seconds));
+                }
+            } else if let Some(known) = self.known.remove(&id) {
+                // If the source no longer has the lease either, the deletes of its keys will arrive anyway.
+                lost |= known.gone.is_none();
+            }
+        }
+        lost
+    }
+
+    /// Marks leases that the source no longer has, except those with which a key was written meanwhile: they were
+    /// granted again.
+    fn looked(&mut self, gone: &[i64], revision: i64) {
+        for id in gone {
+            if let Some(known) = self.known.get_mut(id).filter(|known| !known.used) {
+                known.gone.get_or_insert(revision);
+            }
+        }
+    }
+
+    /// Forgets leases that no key uses any more once the target has reached this source revision.
+    fn forget(&mut self, reached: i64) {
+        self.known.retain(|_, known| known.gone.is_none_or(|gone| gone > reached));
+    }
+}
+
+/// Ticks until the next keep-alive of a lease.
+fn interval(seconds: i64) -> u64 {
+    let seconds = u64::try_from(seconds).unwrap_or(0).min(LONGEST);
+    (seconds * SECOND / TRIES).max(1)
+}
+
+impl Machine {
+    fn recreates(&self) -> bool {
+        self.settings.config.leases == Leases::Recreate
+    }
+
+    /// Starts a run. Leases may have expired before it, because no agent kept them alive. A scan at its beginning will
+    /// find the lost keys anyway.
+    pub(super) fn begin_with_leases(&mut self) {
+        let fresh = self.position.scan().is_some_and(|scan| scan.cursor.is_none());
+        if self.recreates() && !fresh {
+            self.lost_keys();
+        }
+    }
+
+    /// Starts the comparison after lost leases, if it is due.
+    pub(super) fn compare_if_due(&mut self) -> bool {
+        let Some(revision) = self.leases.compare_at else { return false };
+        let due = match &self.position {
+            // If the source's progress answers are unreliable, waiting for this revision could take until the next
+            // change.
+            Position::Stream { revision: reached, offset: 0 } => {
+                *reached >= revision || !self.believes_progress()
+            }
+            Position::Stream { .. } => false,
+            Position::First(_) | Position::Resync(_) => true,
+        };
+        if due || self.compacted {
+            self.leases.compare_at = None;
+            self.compacted = true;
+            self.link = Link::Down;
+        }
+        due
+    }
+
+    /// Whether these changes can be sent now. Requests the leases that are still unknown.
+    pub(super) fn has_leases(&mut self, ops: &[Op]) -> bool {
+        let mut wanted = BTreeSet::new();
+        for op in ops {
+            if let Lease::Same(id) = op.lease()
+                && !self.leases.uses(id)
+            {
+                wanted.insert(id);
+            }
+        }
+        self.leases.wanted = wanted;
+        let count = self.leases.known.len() + self.leases.wanted.len();
+        if count > MOST {
+            self.leases.wanted.clear();
+            self.stop(Stop::TooManyLeases(count));
+            return false;
+        }
+        self.leases.wanted.is_empty()
+    }
+
+    /// Takes over leases that keys of the target already have, like in the source. From now on they are kept alive.
+    pub(super) fn learn_leases(&mut self, ids: impl IntoIterator<Item = i64>) {
+        for id in ids {
+            if !self.leases.uses(id) {
+                self.leases.learn(id, 0, self.leases.ticks);
+            }
+        }
+        if self.leases.known.len() > MOST {
+            self.stop(Stop::TooManyLeases(self.leases.known.len()));
+        }
+    }
+
+    /// Requests the leases that changes are waiting for.
+    pub(super) fn go_on_with_leases(&mut self) {
+        let now = self.leases.ticks;
+        if !self.leases.wanted.is_empty() && self.leases.asking.is_free(now) {
+            self.leases.asking.begin(now);
+            let ids = self.leases.wanted.iter().copied().take(AT_ONCE).collect();
+            self.commands.push(Command::Lease(LeaseRequest::Grant(ids)));
+        }
+    }
+
+    /// Runs at every tick and renews the leases that are due.
+    pub(super) fn keep_leases(&mut self) {
+        self.leases.ticks += 1;
+        if self.stage == Stage::Running {
+            self.leases.forget(self.position.whole());
+        }
+        let due = self.leases.due_to_keep();
+        if !due.is_empty() {
+            self.commands.push(Command::Lease(LeaseRequest::Keep(due)));
+        }
+        let ids = self.leases.due_to_look();
+        if !ids.is_empty() {
+            self.commands.push(Command::Lease(LeaseRequest::Look(ids)));
+        }
+    }
+
+    pub(super) fn on_leases(&mut self, answer: LeaseAnswer, silent: Option<Side>) {
+        let (now, whole) = (self.leases.ticks, silent.is_none());
+        match answer {
+            LeaseAnswer::Kept(answered) => {
+                self.leases.keeping.end(now, whole);
+                if self.leases.kept(answered) {
+                    self.lost_keys();
+                }
+            }
+            LeaseAnswer::Granted(granted) => {
+                let asked = self.leases.asking.asked;
+                self.leases.asking.end(now, whole);
+                // Changes that still wait for leases request them again.
+                self.leases.wanted.clear();
+                for (id, seconds) in granted {
+                    self.leases.learn(id, seconds, asked + interval(seconds));
+                }
+            }
+            LeaseAnswer::Looked(gone, revision) => {
+                self.leases.asking.end(now, whole);
+                self.leases.looked(&gone, revision);
+            }
+        }
+    }
+
+    /// The target refused a transaction because a lease does not exist. etcd does not say which one.
+    pub(super) fn on_no_lease(&mut self, flight: Option<&Flight>) {
+        self.parked = false;
+        let mut ids = BTreeSet::new();
+        if let Some(flight) = flight {
+            leases_of(&flight.transaction.then, &mut ids);
+        }
+        if !ids.is_empty() {
+            self.leases.known.retain(|id, _| !ids.contains(id));
+            self.lost_keys();
+        }
+    }
+
+    /// An expired lease in the target may have deleted keys. As after a compaction, only a comparison of both sides
+    /// finds them.
+    fn lost_keys(&mut self) {
+        if self.stage == Stage::Running {
+            let head = self.sample.as_ref().map_or(0, |sample| sample.head);
+            self.leases.compare_at = Some(head.max(self.assembler.known()));
+        }
+    }
+}
+
+fn leases_of(nodes: &[Node], ids: &mut BTreeSet<i64>) {
+    for node in nodes {
+        match node {
+            Node::Put { lease: Lease::Same(id), .. } => {
+                ids.insert(*id);
+            }
+            Node::Nested(nested) => leases_of(&nested.then, ids),
+            Node::Put { .. } | Node::Delete(_) | Node::Get(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A lease with a TTL of 60 s that was granted at the first tick.
+    fn ledger() -> Ledger {
+        let mut ledger = Ledger::default();
+        ledger.learn(7, 60, interval(60));
+        ledger
+    }
+
+    fn pass(ledger: &mut Ledger, ticks: u64) {
+        ledger.ticks += ticks;
+    }
+
+    #[test]
+    fn a_lease_is_kept_alive_three_times_before_it_ends() {
+        assert_eq!((interval(60), interval(2), interval(0), interval(i64::MAX)), (200, 6, 1, 12_000));
+        let mut ledger = ledger();
+        pass(&mut ledger, 199);
+        assert_eq!(ledger.due_to_keep(), []);
+        pass(&mut ledger, 1);
+        assert_eq!(ledger.due_to_keep(), [(7, 60)]);
+        pass(&mut ledger, 50);
+        assert_eq!(ledger.due_to_keep(), [], "one request at a time");
+        ledger.keeping.end(ledger.ticks, true);
+        assert!(!ledger.kept(vec![(7, 30)]), "it lives shorter than was thought");
+        pass(&mut ledger, 49);
+        assert_eq!(ledger.due_to_keep(), [], "counted from when it was asked");
+        pass(&mut ledger, 1);
+        assert_eq!(ledger.due_to_keep(), [(7, 30)]);
+        ledger.keeping.end(ledger.ticks, false);
+        assert_eq!(ledger.due_to_keep(), [], "not at once after a failure");
+        pass(&mut ledger, AGAIN_TICKS);
+        assert_eq!(ledger.due_to_keep(), [(7, 30)]);
+    }
+
+    #[test]
+    fn a_lease_is_kept_until_the_target_is_where_the_source_had_it_no_more() {
+        let mut ledger = ledger();
+        pass(&mut ledger, LOOK_TICKS);
+        assert_eq!(ledger.due_to_look(), [7]);
+        ledger.looked(&[7], 40);
+        ledger.forget(39);
+        assert!(ledger.known.contains_key(&7));
+        ledger.forget(40);
+        assert!(ledger.known.is_empty());
+    }
+
+    #[test]
+    fn a_lease_with_which_a_key_was_written_meanwhile_is_not_gone() {
+        let mut ledger = ledger();
+        pass(&mut ledger, LOOK_TICKS);
+        assert_eq!(ledger.due_to_look(), [7]);
+        assert!(ledger.uses(7) && !ledger.uses(8));
+        ledger.looked(&[7, 8], 40);
+        ledger.forget(50);
+        assert!(ledger.known.contains_key(&7));
+    }
+
+    #[test]
+    fn a_lease_that_the_target_lost_matters_unless_the_source_has_it_no_more() {
+        assert!(ledger().kept(vec![(7, 0)]));
+        let mut ledger = ledger();
+        pass(&mut ledger, LOOK_TICKS);
+        ledger.due_to_look();
+        ledger.looked(&[7], 40);
+        assert!(!ledger.kept(vec![(7, 0)]));
+        assert!(ledger.known.is_empty());
+        assert!(!ledger.kept(vec![(7, 0)]), "nor if it was forgotten");
+    }
+}

@@ -1,0 +1,294 @@
+//! The source: samples, the watch and its events.
+//!
+//! Before each watch the machine takes a sample of the source on the connection that the watch will use. Only a
+//! linearizable read followed by the applied index tells a restored source from a member that lags behind.
+
+use super::{
+    Asked, Assembler, Canceled, Command, Event, Floor, Link, Machine, Response, Revision, SourceSample,
+    Stage, Stop, Watchers, Why,
+};
+use crate::client::quirks::progress_is_exact;
+use crate::engine::batch::KeyChange;
+use crate::keyspace::{Fate, Side};
+use crate::store::checkpoint::Checkpoint;
+
+/// Ticks between two samples: one second.
+const SAMPLE_TICKS: u32 = 10;
+/// Ticks between two reads of the mirror's own keys in the target while nothing is written there: ten seconds.
+const CONFIRM_TICKS: u32 = 100;
+/// The revision of an empty etcd. A watch from 0 would begin at the current revision.
+const FIRST: i64 = 1;
+/// Ticks without an answer after which a watch that should have events is given up: 15 seconds, three times the worst
+/// leader election.
+const SILENT_TICKS: u32 = 150;
+
+impl Machine {
+    pub(super) fn go_on_at_source(&mut self) {
+        if self.link == Link::Down && self.probing.is_none() && self.has_looked() {
+            let elsewhere = std::mem::take(&mut self.elsewhere);
+            self.probe(elsewhere);
+        }
+        if self.link == Link::Up && self.stage == Stage::Running && !self.compacted {
+            self.open();
+        }
+        let scans = matches!(self.stage, Stage::Counting(_)) || self.position.scan().is_some();
+        if self.link != Link::Down && scans && matches!(self.stage, Stage::Running | Stage::Counting(_)) {
+            self.ask_source_page();
+        }
+    }
+
+    /// Whether the mirror's own keys in the target have been read.
+    fn has_looked(&self) -> bool {
+        self.stage != Stage::Looking || self.own.cluster != 0
+    }
+
+    fn probe(&mut self, elsewhere: bool) {
+        // The limit at the time of the request: the watch may deliver newer revisions before the sample arrives.
+        self.base =
+            self.base.max(self.assembler.known()).max(self.sample.as_ref().map_or(0, |sample| sample.head));
+        let identity = self.sample.as_ref().map(|sample| sample.identity);
+        self.probing = Some(Floor { head: self.base, identity });
+        self.commands.push(Command::Probe { elsewhere });
+    }
+
+    pub(super) fn on_sample(&mut self, sample: SourceSample) {
+        let Some(floor) = self.probing.take() else { return };
+        if self.stage == Stage::Looking {
+            // The sample may have been requested before the target was read again.
+            if self.has_looked() {
+                self.begin(sample);
+            }
+            return;
+        }
+        if self.stage == Stage::Running {
+            if let Some(why) = undercut(floor, &sample) {
+                self.count(why);
+            } else if let Some(problem) = self.site_problem(&sample) {
+                return self.stop(Stop::Site(problem));
+            }
+            let known = self.sample.as_ref().and_then(|sample| sample.claims.as_ref());
+            if known != sample.claims.as_ref() {
+                self.claim_due = true;
+                if let Some(stop) = self.circle(&sample) {
+                    return self.stop(stop);
+                }
+            }
+        }
+        self.sample = Some(sample);
+        match self.link {
+            Link::Down => self.link = Link::Up,
+            Link::Up => {}
+            Link::Watching => {
+                if self.assembler.ready() && self.believes_progress() {
+                    self.commands.push(Command::Progress);
+                }
+                self.tell_quiet = self.others;
+            }
+        }
+    }
+
+    pub(super) fn open(&mut self) {
+        let fresh = self.position.scan().is_some_and(|scan| scan.cursor.is_none());
+        let mut known = self.assembler.known();
+        if fresh && self.flight.is_some() {
+            // Running requests belong to the pages in memory.
+            return;
+        }
+        if fresh {
+            // A page that was read before this watch began would miss the changes in between.
+            self.scan.forget();
+            known = self.sample.as_ref().map_or(0, |sample| sample.head);
+            self.drop_waiting();
+        }
+        let stale = self.assembler.stale;
+        self.assembler = Assembler::new(known);
+        self.assembler.stale = stale;
+        self.watch += 1;
+        self.silent_ticks = 0;
+        self.link = Link::Watching;
+        self.stats.watches += 1;
+        let watchers = self.watchers();
+        // The watch does not begin at the next revision, because history may be compacted up to that one, and some
+        // releases (`quirks.rs`) lose the deletes of the compacted revision. Of the last known revision nothing can
+        // be missed; its events are dropped when they come again.
+        self.commands.push(Command::Watch { number: self.watch, from: known.max(FIRST), watchers });
+    }
+
+    /// Several windows need exact progress answers, because a window without changes of mirrored keys ends only by
+    /// them. During a scan the watch is close to the current revision, and needs no windows.
+    fn watchers(&self) -> Watchers {
+        match (self.ranges, self.position.scan().is_none() && self.believes_progress()) {
+            (true, _) => Watchers::Ranges,
+            (false, true) => Watchers::Windows,
+            (false, false) => Watchers::One,
+        }
+    }
+
+    /// Whether the checkpoint may move because of the source's progress answers.
+    pub(super) fn believes_progress(&self) -> bool {
+        self.position.scan().is_some()
+            || self.sample.as_ref().is_some_and(|sample| progress_is_exact(&sample.version))
+    }
+
+    pub(super) fn drop_waiting(&mut self) {
+        self.waiting.clear();
+        self.waiting_bytes = 0;
+    }
+
+    pub(super) fn on_source_silent(&mut self) {
+        self.link = Link::Down;
+        self.elsewhere = true;
+        self.probing = None;
+        // Answers of the old watch no longer count, including an incomplete revision.
+        self.watch += 1;
+        self.scan.asked = None;
+    }
+
+    /// The user's role may not read the keys between the mapped ranges.
+    pub(super) fn on_watch_denied(&mut self) {
+        let several = self.keyspace.spans(Side::Source).len() > 1;
+        let version = self.sample.as_ref().map(|sample| sample.version.as_str()).unwrap_or_default();
+        if several && !progress_is_exact(version) {
+            let release = if version.is_empty() { "which tells its status to root only" } else { version };
+            return self.stop(Stop::Apart(format!("etcd {release}")));
+        }
+        if several && !self.ranges {
+            self.ranges = true;
+            self.watch += 1;
+            self.link = Link::Up;
+        } else {
+            self.on_source_silent();
+        }
+    }
+
+    pub(super) fn on_watched(&mut self, response: Response) {
+        self.silent_ticks = 0;
+        let known = self.sample.as_ref().map_or(0, |sample| sample.identity.cluster.0);
+        if response.cluster != known {
+            // `etcd grpc-proxy` gives no ID where it has joined watches of several clients.
+            self.unanswered |= response.cluster == 0;
+            return self.on_source_silent();
+        }
+        self.unanswered &= response.created;
+        if let Some(Canceled { compacted, reason }) = &response.canceled {
+            let gone = *compacted > 0 || reason.contains("compacted");
+            self.on_source_silent();
+            if gone {
+                self.compacted = true;
+                self.elsewhere = false;
+            }
+            return;
+        }
+        let was_ready = self.assembler.ready();
+        for revision in self.assembler.take(response) {
+            self.keep(revision);
+        }
+        if !was_ready && self.assembler.ready() && self.believes_progress() {
+            self.commands.push(Command::Progress);
+        }
+    }
+
+    /// Keeps the mirrored changes of a revision.
+    fn keep(&mut self, revision: Revision) {
+        if revision.revision <= self.position.known() {
+            return;
+        }
+        let mut changes = Vec::with_capacity(revision.changes.len());
+        for change in revision.changes {
+            match self.keyspace.of_source(&change.key) {
+                Fate::Mirrored(_) => changes.push(change),
+                Fate::Ignored => {
+                    self.stats.ignored += 1;
+                    self.others = true;
+                }
+                Fate::Outside => self.others = true,
+                Fate::Nameless if change.value.is_some() => return self.stop(Stop::Nameless(change.key)),
+                Fate::Own | Fate::Nameless => {}
+            }
+        }
+        if !changes.is_empty() {
+            self.waiting_bytes += changes.iter().map(KeyChange::bytes).sum::<usize>();
+            self.waiting.push_back(Revision { revision: revision.revision, changes });
+        }
+    }
+
+    /// Removes the oldest waiting revision.
+    pub(super) fn done_with_first(&mut self) -> Option<Revision> {
+        let first = self.waiting.pop_front()?;
+        self.waiting_bytes -= first.changes.iter().map(KeyChange::bytes).sum::<usize>();
+        Some(first)
+    }
+
+    pub(super) fn on_tick(&mut self) {
+        self.ticks = self.ticks.wrapping_add(1);
+        self.keep_leases();
+        let idle = self.stage == Stage::Running && self.asked.is_none() && self.flight.is_none();
+        if idle && self.ticks.is_multiple_of(CONFIRM_TICKS) {
+            self.ask(Asked::Own, Command::ReadOwn);
+        }
+        if self.link == Link::Down {
+            return;
+        }
+        if self.link == Link::Watching {
+            // A watch that is not read is not silent.
+            self.silent_ticks += u32::from(!self.is_held_up());
+            let behind = self.sample.as_ref().is_some_and(|sample| sample.head > self.assembler.known());
+            if self.silent_ticks > SILENT_TICKS && behind {
+                self.unanswered = self.believes_progress();
+                return self.on_source_silent();
+            }
+            // etcd does not answer progress requests while watchers catch up, which happens ten times a second.
+            let hurries = self.goal.is_some() && self.believes_progress();
+            if (self.scan.waits_for_progress || hurries) && self.assembler.ready() {
+                self.commands.push(Command::Progress);
+            }
+        }
+        if self.ticks.is_multiple_of(SAMPLE_TICKS) && self.probing.is_none() && self.stage == Stage::Running {
+            self.probe(false);
+        }
+    }
+}
+
+/// Whether the source is a different cluster than before, or its history is shorter.
+pub(super) fn undercut(floor: Floor, sample: &SourceSample) -> Option<Why> {
+    let seen = sample.identity;
+    let stored = floor.identity?;
+    if stored.cluster != seen.cluster {
+        return Some(Why::SourceChanged(stored.cluster, seen.cluster));
+    }
+    let fallen = [
+        ("its revision", floor.head, sample.head),
+        ("its applied index", signed(stored.applied), signed(seen.applied)),
+        ("its term", signed(stored.term), signed(seen.term)),
+    ];
+    // An applied index that is not told says nothing.
+    let told = |what: &str, now: i64| now > 0 || what != "its applied index";
+    let fallen = fallen.into_iter().find(|(what, before, now)| now < before && told(what, *now));
+    fallen.map(|(what, before, now)| Why::SourceRewound(format!("{what} was {before} and is {now}")))
+}
+
+/// The lower limits from a checkpoint.
+pub(super) fn floor(checkpoint: &Checkpoint) -> Floor {
+    Floor { head: checkpoint.position.revision(), identity: Some(checkpoint.source) }
+}
+
+fn signed(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+impl Event {
+    /// Whether the source is the reason.
+    pub fn is_of_source(&self) -> bool {
+        matches!(
+            self,
+            Self::Sample(_)
+                | Self::Sited
+                | Self::SourcePage(..)
+                | Self::SourcePageTooLarge(_)
+                | Self::SourceSilent
+                | Self::Watched(..)
+                | Self::WatchEnded(_)
+                | Self::WatchDenied(_)
+        )
+    }
+}

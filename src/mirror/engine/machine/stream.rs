@@ -1,0 +1,63 @@
+//! Streams changes: batches of whole revisions, and a checkpoint that moves even if no mirrored key changes.
+//!
+//! Otherwise the mirror could lose its place: if no mirrored key changes while clients write other keys, the stored
+//! revision is compacted in the source at some point.
+
+use super::{Effect, Link, Machine, Mode, Stop};
+use crate::config::QUIET_REVISIONS;
+use crate::engine::batch::gather;
+use crate::store::checkpoint::Position;
+
+/// Ticks without a change after which a scan is made to end a run: one second.
+const QUIET_TICKS: u32 = 10;
+
+impl Machine {
+    pub(super) fn go_on_streaming(&mut self) {
+        let Position::Stream { revision, offset } = self.position else { return };
+        let Some(first) = self.waiting.front() else { return self.go_on_quietly(revision, offset) };
+        if offset > 0 && first.revision != revision {
+            // The rest of a partly written revision will not come any more.
+            self.compacted = true;
+            self.link = Link::Down;
+            return self.go_on_at_target();
+        }
+        let leases = self.settings.config.leases;
+        let batch = gather(&self.waiting, offset, &self.keyspace, leases, &self.limits);
+        // If nothing else is waiting, everything up to the known revision is done.
+        let all = batch.done == self.waiting.len();
+        let revision = if all { batch.revision.max(self.assembler.known()) } else { batch.revision };
+        let position = Position::Stream { revision, offset: batch.offset };
+        self.commit(batch.ops, position, Effect::Stream(batch.done));
+    }
+
+    /// With [`Mode::Once`], whether only a scan can tell that the target has everything: the progress answers of this
+    /// source are not believed, and the newest revisions change no mirrored key.
+    pub(super) fn needs_proof(&self) -> bool {
+        let Position::Stream { revision, offset: 0 } = self.position else { return false };
+        let known = self.assembler.known().max(revision);
+        let is_quiet = self.waiting.is_empty() && self.silent_ticks >= QUIET_TICKS;
+        is_quiet
+            && self.link == Link::Watching
+            && !self.believes_progress()
+            && self.goal.is_some_and(|goal| known < goal)
+    }
+
+    /// No mirrored key has changed.
+    fn go_on_quietly(&mut self, revision: i64, offset: usize) {
+        let known = self.assembler.known();
+        if offset > 0 || self.link == Link::Down {
+            return;
+        }
+        let reached = self.goal.is_some_and(|goal| known.max(revision) >= goal);
+        let stored = self.stored.as_ref().map_or(revision, |(stored, _)| stored.position.revision());
+        let far = known - stored >= QUIET_REVISIONS;
+        if known > stored && (far || self.tell_quiet || reached) {
+            return self.commit(Vec::new(), Position::Stream { revision: known, offset: 0 }, Effect::Moved);
+        }
+        // Not worth a write: after a crash the mirror learns it again.
+        self.position = Position::Stream { revision: known.max(revision), offset: 0 };
+        if reached && self.settings.mode == Mode::Once {
+            self.stop(Stop::Done);
+        }
+    }
+}

@@ -1,0 +1,355 @@
+//! The mirror's own keys in etcd: `checkpoint`, `owner` and `site` under `/__quorate/mirror/<id>/`, and the key
+//! `claims` beside these folders, which all mirrors share. Each value is one line of JSON.
+//!
+//! The checkpoint is written in the transaction that writes the data, so a target that is restored from a backup has
+//! the checkpoint of its data. It ends with a checksum: the mirror does not continue from an edited checkpoint.
+
+use std::collections::BTreeMap;
+
+use quorate_etcd::ClusterId;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::hex;
+use super::origin::Origin;
+use crate::config::{Config, Policy};
+use crate::text;
+
+/// Identifies the source and its history. A restored etcd keeps its cluster ID, and can even have the same raft term;
+/// only its applied index is lower. So all three are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SourceIdentity {
+    /// Cluster ID.
+    #[serde(with = "hex")]
+    pub cluster: ClusterId,
+    /// Raft term at the last status.
+    pub term: u64,
+    /// Applied raft index at the last status; 0 if etcd tells it to root only.
+    pub applied: u64,
+}
+
+/// Progress of a mirror.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Checkpoint {
+    /// Increases with every write, so that no two checkpoints are equal.
+    pub counter: u64,
+    /// What the target has.
+    pub position: Position,
+    /// The source that the revisions belong to.
+    pub source: SourceIdentity,
+    /// Mapping of the keys.
+    pub config: Config,
+    /// What the first sync may change; kept until it has ended.
+    pub policy: Policy,
+    /// Revision of the target up to which no other client's write is left to repair; 0 if that was never checked.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub looked: i64,
+}
+
+/// What the target has of the mirrored keys.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "phase", rename_all = "lowercase")]
+pub enum Position {
+    /// The target equals the source at `revision`. With an `offset` it equals the revision before, plus the first
+    /// `offset` changes of `revision` in the order of their target keys.
+    Stream {
+        /// Revision of the source.
+        revision: i64,
+        /// Not 0 only within a revision that is too large for one transaction.
+        #[serde(default)]
+        offset: usize,
+    },
+    /// The first scan has not ended yet.
+    First(Scan),
+    /// A later scan.
+    Resync(Scan),
+}
+
+/// A scan of both sides, page by page. Before `cursor`, the target's keys equal the source at `revision`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Scan {
+    /// The first source key that is not done; absent at the beginning.
+    #[serde(with = "text::key")]
+    pub cursor: Option<Vec<u8>>,
+    /// Revision of the source; 0 at the beginning.
+    pub revision: i64,
+    /// Parts of the target that the mirror has written before. Elsewhere the rules of a first sync apply.
+    pub owned: Vec<Area>,
+    /// Target revisions in which this scan added keys after its cursor.
+    pub written: Vec<i64>,
+    /// The checkpoint's counter when the scan began: an approval applies to this scan only.
+    pub began: u64,
+    /// Number of keys that it has deleted.
+    pub deleted: u64,
+    /// Whether a user has approved its deletes.
+    pub approved: bool,
+}
+
+/// Keys that the mirror has made equal to the source before.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Area {
+    /// Mapping of the keys.
+    pub config: Config,
+    /// End of the area, as a source key; absent: all keys.
+    #[serde(with = "text::key")]
+    pub below: Option<Vec<u8>>,
+}
+
+/// The agent that may write to the target.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Owner {
+    /// Unique name of one run of one process.
+    pub epoch: String,
+    /// What the owner does.
+    pub role: Role,
+}
+
+/// What the owner of a target does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// It copies into the target.
+    Agent,
+    /// The target was promoted, and no agent copies into it.
+    Promoted,
+}
+
+/// Term of a pair before its first switch.
+pub const FIRST_TERM: u64 = 1;
+
+/// A site's part in a pair.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SiteRecord {
+    /// Increases with every switch.
+    pub term: u64,
+    /// Whether it is active or follows.
+    pub role: SiteRole,
+    /// Cluster ID of the other site.
+    #[serde(default)]
+    pub peer: String,
+    /// The `active` of the configuration when this was written.
+    #[serde(default)]
+    pub handled_active: String,
+}
+
+/// Role of a site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SiteRole {
+    /// Clients write to this site.
+    Active,
+    /// It follows the active site.
+    Follower,
+}
+
+/// Claims of all mirrors into a target, by mirror ID.
+pub type Claims = BTreeMap<String, Claim>;
+
+/// The part of the target that one mirror writes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Claim {
+    /// Prefixes in the target.
+    pub prefixes: Vec<String>,
+    /// Cluster ID of its source.
+    #[serde(with = "hex")]
+    pub source: ClusterId,
+    /// Where its keys originally come from.
+    #[serde(default)]
+    pub origins: Vec<Origin>,
+}
+
+/// A stored value is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unreadable {
+    /// Not JSON, or not of the expected form.
+    #[error("it cannot be read: {0}")]
+    Form(String),
+    /// The checksum does not match.
+    #[error("the checksum does not match: the value was edited by hand")]
+    Sum,
+}
+
+/// Separates the value from its checksum.
+const SUM: &str = ",\"sum\":\"";
+/// Hex digits of the checksum: four bytes are enough to detect edits by hand.
+const SUM_DIGITS: usize = 8;
+
+impl Checkpoint {
+    /// The stored value.
+    pub fn text(&self) -> Vec<u8> {
+        let json = written(self);
+        let body = json.strip_suffix('}').unwrap_or(&json);
+        format!("{body}{SUM}{}\"}}", digest(body, SUM_DIGITS)).into_bytes()
+    }
+
+    /// Parses a stored value.
+    pub fn parse(value: &[u8]) -> Result<Self, Unreadable> {
+        let text = std::str::from_utf8(value).map_err(|_| Unreadable::Form("it is not UTF-8".to_owned()))?;
+        let (body, sum) = text.rsplit_once(SUM).ok_or(Unreadable::Sum)?;
+        if sum.strip_suffix("\"}") != Some(&digest(body, SUM_DIGITS)) {
+            return Err(Unreadable::Sum);
+        }
+        serde_json::from_str(&format!("{body}}}")).map_err(|error| Unreadable::Form(error.to_string()))
+    }
+}
+
+impl Scan {
+    /// A scan at its beginning.
+    pub fn new(began: u64) -> Self {
+        Self {
+            cursor: None,
+            revision: 0,
+            owned: Vec::new(),
+            written: Vec::new(),
+            began,
+            deleted: 0,
+            approved: false,
+        }
+    }
+}
+
+impl Position {
+    /// The current scan, if any.
+    pub fn scan(&self) -> Option<&Scan> {
+        match self {
+            Self::First(scan) | Self::Resync(scan) => Some(scan),
+            Self::Stream { .. } => None,
+        }
+    }
+
+    /// The revision of the position.
+    pub fn revision(&self) -> i64 {
+        match self {
+            Self::Stream { revision, .. } => *revision,
+            Self::First(scan) | Self::Resync(scan) => scan.revision,
+        }
+    }
+
+    /// The last revision that the target has completely; 0 during a scan, because then the target equals no revision.
+    pub fn whole(&self) -> i64 {
+        match self {
+            Self::Stream { revision, offset: 0 } => *revision,
+            Self::Stream { revision, .. } => *revision - 1,
+            Self::First(_) | Self::Resync(_) => 0,
+        }
+    }
+
+    /// The last revision whose changes are no longer needed.
+    pub fn known(&self) -> i64 {
+        self.scan().map_or_else(|| self.whole(), |scan| scan.revision)
+    }
+
+    /// Name of the phase.
+    pub fn phase(&self) -> &'static str {
+        match self {
+            Self::Stream { .. } => "stream",
+            Self::First(_) => "first",
+            Self::Resync(_) => "resync",
+        }
+    }
+}
+
+macro_rules! one_line {
+    ($type:ty) => {
+        impl $type {
+            /// The stored value.
+            pub fn text(&self) -> Vec<u8> {
+                written(self).into_bytes()
+            }
+
+            /// Parses a stored value.
+            pub fn parse(value: &[u8]) -> Result<Self, Unreadable> {
+                serde_json::from_slice(value).map_err(|error| Unreadable::Form(error.to_string()))
+            }
+        }
+    };
+}
+one_line!(Owner);
+one_line!(SiteRecord);
+
+/// The stored value of the key `claims`.
+pub fn claims_text(claims: &Claims) -> Vec<u8> {
+    written(claims).into_bytes()
+}
+
+/// Parses the key `claims`.
+pub fn parse_claims(value: &[u8]) -> Result<Claims, Unreadable> {
+    serde_json::from_slice(value).map_err(|error| Unreadable::Form(error.to_string()))
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives a reference")]
+fn is_zero(revision: &i64) -> bool {
+    *revision == 0
+}
+
+fn written(value: &impl Serialize) -> String {
+    // serde_json fails only for maps whose keys are not strings; there are none.
+    serde_json::to_string(value).unwrap_or_default()
+}
+
+/// The first hex digits of SHA-256.
+pub(crate) fn digest(text: &str, digits: usize) -> String {
+    let hash = Sha256::digest(text.as_bytes());
+    let bytes = hash.iter().take(digits / 2);
+    bytes.fold(String::new(), |text, byte| text + &format!("{byte:02x}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    fn checkpoint(position: Position) -> Checkpoint {
+        let source = SourceIdentity { cluster: ClusterId(0x6ff7_ad02_6669_1698), term: 3, applied: 156 };
+        let config = Config::whole();
+        Checkpoint { counter: 7, position, source, config, policy: Policy::default(), looked: 0 }
+    }
+
+    #[test]
+    fn a_checkpoint_is_a_line_that_a_person_can_read() {
+        let text = checkpoint(Position::Stream { revision: 3_020_127, offset: 0 }).text();
+        expect![[r#"{"counter":7,"position":{"phase":"stream","revision":3020127,"offset":0},"source":{"cluster":"6ff7ad0266691698","term":3,"applied":156},"config":{"mappings":[{"source":"","target":""}],"ignore":[],"ignoreAt":"source","leases":"strip"},"policy":{"overwrite":false,"prune":false},"sum":"e3233a65"}"#]]
+            .assert_eq(&String::from_utf8(text).unwrap());
+    }
+
+    #[test]
+    fn every_checkpoint_comes_back() {
+        let area = Area { config: Config::whole(), below: None };
+        let cursor = Some(b"/a\xff".to_vec());
+        let scan = Scan { cursor, revision: 9, owned: vec![area], written: vec![4], ..Scan::new(3) };
+        for position in [
+            Position::Stream { revision: 1, offset: 2 },
+            Position::First(scan.clone()),
+            Position::Resync(Scan { cursor: None, ..scan }),
+        ] {
+            let checkpoint = Checkpoint { looked: 77, ..checkpoint(position) };
+            assert_eq!(Checkpoint::parse(&checkpoint.text()), Ok(checkpoint));
+        }
+    }
+
+    #[test]
+    fn an_edited_checkpoint_is_found() {
+        let text =
+            String::from_utf8(checkpoint(Position::Stream { revision: 12, offset: 0 }).text()).unwrap();
+        let edited = text.replace("\"revision\":12", "\"revision\":11");
+        assert_eq!(Checkpoint::parse(edited.as_bytes()), Err(Unreadable::Sum));
+        for garbage in ["", "{}", "12", "\u{fffd}", &text[1..], &text[..text.len() - 3]] {
+            assert!(Checkpoint::parse(garbage.as_bytes()).is_err(), "{garbage}");
+        }
+    }
+
+    #[test]
+    fn a_site_that_lacks_what_is_optional_is_read() {
+        let site = SiteRecord::parse(br#"{"term":2,"role":"active"}"#).unwrap();
+        assert_eq!((site.term, site.role, site.peer.as_str()), (2, SiteRole::Active, ""));
+        assert!(Owner::parse(br#"{"epoch":"a","role":"king"}"#).is_err());
+    }
+}

@@ -1,0 +1,70 @@
+//! The leases to which copies of leased keys are attached, so that a promotion finds them. They never end.
+//!
+//! With auth on, a put that names a lease makes etcd check all keys of that lease (`checkLeasePutsKeys`), unless the
+//! user is root. So the copies are spread over many leases.
+
+use std::ops::Range;
+
+use sha2::{Digest, Sha256};
+
+/// Number of leases. With 100,000 leased keys, a put checks 400 of them, which takes etcd half a millisecond.
+const LEASES: i64 = 256;
+
+/// The parking leases of one mirror.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Parking {
+    /// The first ID; the others follow.
+    first: i64,
+    /// The only lease of v0.1.0. Keys that it has keep it until they change.
+    former: i64,
+}
+
+impl Parking {
+    /// The IDs depend on the mirror's ID only.
+    pub(crate) fn of_mirror(id: &str) -> Self {
+        let hash = |name: &str| {
+            let hash = Sha256::digest([name.as_bytes(), id.as_bytes()].concat());
+            // The sign bit is clear, as in etcd's own lease IDs.
+            hash.iter().take(8).fold(0_i64, |id, byte| id << 8 | i64::from(*byte)) & i64::MAX
+        };
+        // 0 means no lease.
+        let former = hash("quorate parking lease ").max(1);
+        Self { first: (hash("quorate parking leases ") & !(LEASES - 1)).max(LEASES), former }
+    }
+
+    /// The lease for the copy of a key, by its name in the target.
+    pub fn of(self, key: &[u8]) -> i64 {
+        self.first + i64::from(crc32c::crc32c(key)) % LEASES
+    }
+
+    /// Whether a lease is one of them.
+    pub fn has(self, lease: i64) -> bool {
+        lease == self.former || self.ids().contains(&lease)
+    }
+
+    /// The leases for new copies.
+    pub fn ids(self) -> Range<i64> {
+        self.first..self.first + LEASES
+    }
+
+    /// All leases that may have keys.
+    pub fn all(self) -> impl Iterator<Item = i64> {
+        self.ids().chain([self.former])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_spread_over_leases_that_only_this_mirror_has() {
+        let (parking, other) = (Parking::of_mirror("default"), Parking::of_mirror("other"));
+        let used: std::collections::BTreeSet<i64> =
+            (0..10_000).map(|number| parking.of(format!("/k{number}").as_bytes())).collect();
+        assert_eq!(used.len(), 256);
+        assert!(used.iter().all(|lease| *lease > 0 && parking.has(*lease) && !other.has(*lease)));
+        // The lease that v0.1.0 has used.
+        assert!(parking.has(2_519_932_750_970_606_585) && !parking.has(0), "{parking:?}");
+    }
+}

@@ -1,0 +1,348 @@
+//! A fence by roles: which permissions the writers lose, and which other users could still write. Pure: it makes no
+//! requests.
+//!
+//! As long as any permission is removed on a side, the key `fence` of that side lists all of them:
+//!
+//! | `fence` | roles | next step |
+//! |---|---|---|
+//! | absent | unchanged | to fence: write the record first |
+//! | present | any of the listed permissions may be removed | to fence: remove the remaining ones; to restore: give all of them back, then delete the record |
+//!
+//! - **Invariant (F1), nothing is forgotten:** only permissions that the record lists are changed. It is written before the
+//!   first change, and deleted after the last one.
+//! - **Invariant (F2), the fence holds:** a side counts as fenced only after etcd's users and roles were read again after the
+//!   last change, and no user can write a mirrored key except those with the role `root` and the mirror itself.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::keyspace::{OWN_KEYS, Span};
+use crate::store::checkpoint::Unreadable;
+use crate::text::{read, shown};
+
+/// The role with all permissions.
+const ROOT: &str = "root";
+
+/// What a permission allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PermissionKind {
+    /// To read.
+    Read,
+    /// To write.
+    Write,
+    /// Both.
+    ReadWrite,
+}
+
+/// Key range of a permission in etcd's form: an empty end means a single key, the end `\0` means "to the last key".
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Range {
+    /// First key.
+    pub key: Vec<u8>,
+    /// End of the range, exclusive.
+    pub end: Vec<u8>,
+}
+
+/// A permission of a role.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grant {
+    /// What it allows.
+    pub kind: PermissionKind,
+    /// The keys that it applies to.
+    pub range: Range,
+}
+
+/// A role's permission before it was fenced.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RevokedPermission {
+    pub role: String,
+    /// What it allowed: to write, or to read and write.
+    pub kind: PermissionKind,
+    /// First key of the range, as text.
+    pub key: String,
+    /// End of the range, as text.
+    pub end: String,
+}
+
+/// Value of the key `fence`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FenceRecord {
+    /// Every permission that was changed or will be changed.
+    pub taken: Vec<RevokedPermission>,
+}
+
+/// Users, roles and permissions of an etcd cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Book {
+    /// Roles of each user.
+    pub users: BTreeMap<String, Vec<String>>,
+    /// Permissions of each role: the roles of all users, and the named ones that exist.
+    pub roles: BTreeMap<String, Vec<Grant>>,
+}
+
+/// What to fence.
+#[derive(Clone, Debug)]
+pub struct Fenced<'a> {
+    /// Roles of the writers.
+    pub roles: &'a [String],
+    /// The mirror's own user, if it has one: it must be able to write later.
+    pub own: Option<&'a str>,
+    /// Mirrored key ranges of that side.
+    pub spans: &'a [Span],
+}
+
+impl Range {
+    fn span(&self) -> Span {
+        let start = if self.key.is_empty() { vec![0] } else { self.key.clone() };
+        let end = match self.end.as_slice() {
+            [] => Some([start.as_slice(), &[0]].concat()),
+            [0] => None,
+            end => Some(end.to_vec()),
+        };
+        Span { start, end }
+    }
+
+    /// Whether the range contains mirrored keys of these spans.
+    fn meets(&self, spans: &[Span]) -> bool {
+        let own = Span::of_prefix(OWN_KEYS);
+        spans.iter().filter_map(|span| both(span, &self.span())).any(|shared| !within(&shared, &own))
+    }
+}
+
+/// The intersection of two spans.
+fn both(one: &Span, other: &Span) -> Option<Span> {
+    let start = (&one.start).max(&other.start).clone();
+    let end = match (&one.end, &other.end) {
+        (Some(one), Some(other)) => Some(one.min(other).clone()),
+        (end, None) | (None, end) => end.clone(),
+    };
+    end.as_ref().is_none_or(|end| start < *end).then_some(Span { start, end })
+}
+
+fn within(inner: &Span, outer: &Span) -> bool {
+    let ends = match (&inner.end, &outer.end) {
+        (_, None) => true,
+        (None, Some(_)) => false,
+        (Some(inner), Some(outer)) => inner <= outer,
+    };
+    inner.start >= outer.start && ends
+}
+
+impl Grant {
+    fn writes(&self, spans: &[Span]) -> bool {
+        self.kind != PermissionKind::Read && self.range.meets(spans)
+    }
+}
+
+impl RevokedPermission {
+    /// The range; `None` if the record was edited.
+    pub fn range(&self) -> Option<Range> {
+        Some(Range { key: read(&self.key)?, end: read(&self.end)? })
+    }
+
+    /// What remains of the permission while the side is fenced.
+    pub fn rest(&self) -> Option<PermissionKind> {
+        (self.kind == PermissionKind::ReadWrite).then_some(PermissionKind::Read)
+    }
+}
+
+impl FenceRecord {
+    /// The stored value.
+    pub fn text(&self) -> Vec<u8> {
+        // serde_json fails only for maps whose keys are not strings; there are none.
+        serde_json::to_string(self).unwrap_or_default().into_bytes()
+    }
+
+    /// Parses a stored value.
+    pub fn parse(value: &[u8]) -> Result<Self, Unreadable> {
+        let record: Self =
+            serde_json::from_slice(value).map_err(|error| Unreadable::Form(error.to_string()))?;
+        match record.taken.iter().find(|taken| taken.range().is_none()) {
+            None => Ok(record),
+            Some(taken) => Err(Unreadable::Form(format!("{:?} is no range of keys", taken.key))),
+        }
+    }
+
+    /// Adds permissions that are removed now. Permissions already in the record are kept, because they are the original
+    /// ones. If a permission occurs twice, the stronger one is kept.
+    #[must_use]
+    pub fn with(mut self, more: Vec<RevokedPermission>) -> Self {
+        for new in more {
+            let same = |old: &&mut RevokedPermission| {
+                (&old.role, &old.key, &old.end) == (&new.role, &new.key, &new.end)
+            };
+            match self.taken.iter_mut().find(same) {
+                Some(old) if old.kind == new.kind => {}
+                Some(old) => old.kind = PermissionKind::ReadWrite,
+                None => self.taken.push(new),
+            }
+        }
+        self.taken.sort();
+        self
+    }
+}
+
+impl Book {
+    /// The permissions that a fence removes from the named roles.
+    pub fn to_take(&self, fenced: &Fenced) -> Vec<RevokedPermission> {
+        let of = |role: &String| {
+            let grants = self.roles.get(role).map(Vec::as_slice).unwrap_or_default();
+            let taken = |grant: &Grant| RevokedPermission {
+                role: role.clone(),
+                kind: grant.kind,
+                key: shown(&grant.range.key),
+                end: shown(&grant.range.end),
+            };
+            let writes = grants.iter().filter(|grant| grant.writes(fenced.spans));
+            writes.map(taken).collect::<Vec<_>>()
+        };
+        fenced.roles.iter().flat_map(of).collect()
+    }
+
+    /// Why a fence of these roles would not hold; `None` if it would.
+    pub fn refusal(&self, fenced: &Fenced) -> Option<String> {
+        if fenced.roles.iter().any(|role| role == ROOT) {
+            return Some(
+                "the role root cannot be restricted: name the roles of the writers instead".to_owned(),
+            );
+        }
+        if let Some(missing) = fenced.roles.iter().find(|role| !self.roles.contains_key(*role)) {
+            return Some(format!("there is no role {missing}"));
+        }
+        let of_own = fenced.own.and_then(|own| Some((own, self.users.get(own)?)));
+        if let Some((own, roles)) = of_own
+            && let Some(role) = roles.iter().find(|role| fenced.roles.contains(role))
+        {
+            return Some(format!(
+                "the mirror itself uses the user {own} with the role {role}, and must write there later: give it a \
+                 user and a role of its own"
+            ));
+        }
+        self.writer(fenced, fenced.roles).map(|(user, role)| {
+            format!("the user {user} could still write mirrored keys through the role {role}, which the fence does not \
+                name")
+        })
+    }
+
+    /// A user who can write a mirrored key, and the role that allows it, other than the roles in `but`.
+    pub fn writer(&self, fenced: &Fenced, but: &[String]) -> Option<(&str, &str)> {
+        let others = self.users.iter().filter(|(user, roles)| {
+            Some(user.as_str()) != fenced.own && !roles.iter().any(|role| role == ROOT)
+        });
+        others.into_iter().find_map(|(user, roles)| {
+            let writes = |role: &&String| {
+                let grants = self.roles.get(*role).map(Vec::as_slice).unwrap_or_default();
+                !but.contains(role) && grants.iter().any(|grant| grant.writes(fenced.spans))
+            };
+            roles.iter().find(writes).map(|role| (user.as_str(), role.as_str()))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    fn grant(kind: PermissionKind, key: &str, end: &str) -> Grant {
+        Grant { kind, range: Range { key: key.into(), end: end.into() } }
+    }
+
+    fn book(roles: &[(&str, Vec<Grant>)]) -> Book {
+        let roles: BTreeMap<_, _> =
+            roles.iter().map(|(role, grants)| ((*role).to_owned(), grants.clone())).collect();
+        let users = roles.keys().map(|role| (format!("user-{role}"), vec![role.clone()]));
+        Book { users: users.collect(), roles }
+    }
+
+    fn refused(book: &Book, own: Option<&str>, prefixes: &[&str]) -> String {
+        let roles = ["writers".to_owned()];
+        let spans: Vec<Span> = prefixes.iter().map(|prefix| Span::of_prefix(prefix.as_bytes())).collect();
+        let refusal = book.refusal(&Fenced { roles: &roles, own, spans: &spans });
+        refusal.unwrap_or_else(|| "it holds".to_owned())
+    }
+
+    #[test]
+    fn a_fence_is_refused_if_another_user_can_write() {
+        use PermissionKind::{Read, ReadWrite, Write};
+        let writers = ("writers", vec![grant(ReadWrite, "/a/", "/a0")]);
+        let with = |other: &str, grants: Vec<Grant>| book(&[writers.clone(), (other, grants)]);
+        let holds = "it holds";
+        assert_eq!(refused(&book(std::slice::from_ref(&writers)), None, &["/a/"]), holds);
+        for (grants, prefixes, refusal) in [
+            (vec![grant(Read, "", "\0")], &["/a/"], holds),
+            (vec![grant(Write, "/b/", "/b0")], &["/a/"], holds),
+            (vec![grant(ReadWrite, "/a", "")], &["/a/"], holds),
+            (vec![grant(ReadWrite, "/__quorate/mirror/", "/__quorate/mirror0")], &[""], holds),
+            (vec![grant(ReadWrite, "/a/k", "")], &["/a/"], "user-other"),
+            (vec![grant(Write, "/a/k", "/a/l")], &["/a/"], "user-other"),
+            (vec![grant(ReadWrite, "/__", "\0")], &["/a/"], "user-other"),
+            (vec![grant(ReadWrite, "\0", "\0")], &[""], "user-other"),
+            (vec![grant(Write, "/__quorate/", "/__quorate0")], &[""], "user-other"),
+        ] {
+            let said = refused(&with("other", grants.clone()), None, prefixes);
+            assert!(said.contains(refusal), "{grants:?} in {prefixes:?}: {said}");
+        }
+        assert_eq!(refused(&with("root", vec![grant(ReadWrite, "\0", "\0")]), None, &["/a/"]), holds);
+        let mirror = with("mirror", vec![grant(ReadWrite, "\0", "\0")]);
+        assert_eq!(refused(&mirror, Some("user-mirror"), &["/a/"]), holds);
+        assert!(refused(&mirror, Some("user-writers"), &["/a/"]).contains("of its own"));
+        assert!(refused(&book(&[]), None, &["/a/"]).contains("no role writers"));
+    }
+
+    #[test]
+    fn permissions_to_write_mirrored_keys_are_removed() {
+        let grants = vec![
+            grant(PermissionKind::Read, "/a/", "/a0"),
+            grant(PermissionKind::ReadWrite, "/a/\u{1}", ""),
+            grant(PermissionKind::Write, "/a/w", "/a/x"),
+            grant(PermissionKind::ReadWrite, "/other/", "/other0"),
+        ];
+        let (roles, spans) = (["writers".to_owned()], [Span::of_prefix(b"/a/")]);
+        let fenced = Fenced { roles: &roles, own: None, spans: &spans };
+        let record = FenceRecord::default().with(book(&[("writers", grants)]).to_take(&fenced));
+        expect![[r#"{"taken":[{"role":"writers","kind":"write","key":"/a/w","end":"/a/x"},{"role":"writers","kind":"readwrite","key":"/a/%01","end":""}]}"#]]
+            .assert_eq(&String::from_utf8(record.text()).unwrap());
+        assert_eq!(FenceRecord::parse(&record.text()), Ok(record.clone()));
+        let rests: Vec<Option<PermissionKind>> = record.taken.iter().map(RevokedPermission::rest).collect();
+        assert_eq!(rests, [None, Some(PermissionKind::Read)]);
+        assert!(
+            FenceRecord::parse(br#"{"taken":[{"role":"w","kind":"write","key":"%","end":""}]}"#).is_err()
+        );
+    }
+
+    #[test]
+    fn a_continued_fence_keeps_the_recorded_permissions() {
+        let taken = |kind: PermissionKind, key: &str| RevokedPermission {
+            role: "w".to_owned(),
+            kind,
+            key: key.to_owned(),
+            end: String::new(),
+        };
+        let saved = FenceRecord {
+            taken: vec![taken(PermissionKind::ReadWrite, "/a"), taken(PermissionKind::Write, "/b")],
+        };
+        assert_eq!(
+            saved.clone().with(Vec::new()),
+            saved.clone().with(vec![taken(PermissionKind::Write, "/a")])
+        );
+        let more = saved
+            .clone()
+            .with(vec![taken(PermissionKind::ReadWrite, "/b"), taken(PermissionKind::Write, "/c")]);
+        let kinds: Vec<(PermissionKind, &str)> =
+            more.taken.iter().map(|taken| (taken.kind, taken.key.as_str())).collect();
+        assert_eq!(
+            kinds,
+            [
+                (PermissionKind::Write, "/c"),
+                (PermissionKind::ReadWrite, "/a"),
+                (PermissionKind::ReadWrite, "/b")
+            ]
+        );
+    }
+}

@@ -1,0 +1,253 @@
+//! Finds the writes that only a returned site has, after the other site was promoted without it. Pure: pages of both
+//! sides were read before.
+//!
+//! Only the newest put of a key is known, at the revision at which the returned site was read; the value it replaced,
+//! and keys that were put and deleted again, leave no trace. A delete is recognised by the missing key: the promoted
+//! site still has it as it was at the promotion. Keys that had a lease are not counted as deleted, because they expire
+//! after a promotion.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::config::Leases;
+use crate::engine::resync::{Counts, PageEntry};
+use crate::keyspace::{Fate, Keyspace};
+use crate::store::checkpoint::{Checkpoint, Position, Unreadable};
+use crate::text::shown;
+
+/// Number of keys whose names are stored.
+const NAMED: usize = 1000;
+/// Total bytes of these names: the list is stored in one etcd key.
+const NAMED_BYTES: usize = 256 << 10;
+/// Bytes of the hash that are shown, in hex.
+const HASH_BYTES: usize = 6;
+
+/// Value of the key `lost` at the promoted site.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Lost {
+    /// Term of the promoted site.
+    pub term: u64,
+    /// Name of the returned site.
+    pub site: String,
+    /// Revision at which the returned site was read.
+    pub revision: i64,
+    /// Newest revision of the returned site that the promoted one has completely. 0: a scan had not ended, and keys
+    /// after its cursor are listed if they differ.
+    pub since: i64,
+    /// Number of keys put at the returned site.
+    pub put_count: u64,
+    /// Number of keys deleted there.
+    pub delete_count: u64,
+    /// Whether all these keys are named here.
+    pub whole: bool,
+    /// The first keys that were put.
+    pub puts: Vec<Put>,
+    /// The first keys that were deleted.
+    pub deletes: Vec<String>,
+    /// Hash of the list of puts. Approval requires it, which proves that the user has seen this very list.
+    pub hash: String,
+}
+
+/// A key that was put.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Put {
+    /// Name of the key at the returned site.
+    pub key: String,
+    /// Revision of the put.
+    pub revision: i64,
+}
+
+impl Lost {
+    /// The stored value.
+    pub fn text(&self) -> Vec<u8> {
+        // serde_json fails only for maps whose keys are not strings; there are none.
+        serde_json::to_string(self).unwrap_or_default().into_bytes()
+    }
+
+    /// Parses a stored value.
+    pub fn parse(value: &[u8]) -> Result<Self, Unreadable> {
+        serde_json::from_slice(value).map_err(|error| Unreadable::Form(error.to_string()))
+    }
+}
+
+/// Compares both sites page by page.
+#[derive(Debug)]
+pub struct Search<'a> {
+    keyspace: &'a Keyspace,
+    checkpoint: &'a Checkpoint,
+    /// Revision of the promoted site at its promotion.
+    promoted: i64,
+    /// Changes that a mirror from the promoted site would write.
+    pub counts: Counts,
+    lost: Lost,
+    named_bytes: usize,
+    hash: Sha256,
+}
+
+impl<'a> Search<'a> {
+    /// Starts a search. `begun` names the sites and revisions.
+    pub fn new(keyspace: &'a Keyspace, checkpoint: &'a Checkpoint, promoted: i64, begun: Lost) -> Self {
+        let since = checkpoint.position.whole();
+        let hash = Sha256::new_with_prefix(format!("{} {} ", begun.site, begun.term));
+        let lost = Lost { since, whole: true, ..begun };
+        Self { keyspace, checkpoint, promoted, counts: Counts::default(), lost, named_bytes: 0, hash }
+    }
+
+    /// Takes the entries of the same key range from both sites.
+    pub fn page(&mut self, back: &[PageEntry], promoted: &[PageEntry]) {
+        let mut there: BTreeMap<Vec<u8>, &PageEntry> = BTreeMap::new();
+        for entry in promoted {
+            if let Fate::Mirrored(name) = self.keyspace.of_target(&entry.key) {
+                there.insert(name, entry);
+            }
+        }
+        let skips = self.checkpoint.config.leases == Leases::Skip;
+        for entry in back.iter().filter(|entry| !(skips && entry.lease != 0)) {
+            if matches!(self.keyspace.of_source(&entry.key), Fate::Mirrored(_)) {
+                let other = there.remove(&entry.key);
+                self.here(entry, other);
+            }
+        }
+        for (name, entry) in there {
+            self.counts.missing += 1;
+            if entry.modified <= self.promoted && self.came_to(&name).is_some() {
+                self.lost.delete_count += 1;
+                if self.names(&name) {
+                    self.lost.deletes.push(shown(&name));
+                }
+            }
+        }
+    }
+
+    pub fn end(self) -> (Lost, Counts) {
+        let hash = self.hash.finalize();
+        let hash = hash.iter().take(HASH_BYTES).fold(String::new(), |text, byte| format!("{text}{byte:02x}"));
+        (Lost { hash, ..self.lost }, self.counts)
+    }
+
+    fn here(&mut self, entry: &PageEntry, other: Option<&PageEntry>) {
+        let alike = other.is_some_and(|other| other.value == entry.value);
+        match other {
+            _ if alike => self.counts.equal += 1,
+            Some(_) => self.counts.differing += 1,
+            None => self.counts.extra += 1,
+        }
+        if entry.modified <= self.came_to(&entry.key).unwrap_or(0) {
+            return;
+        }
+        self.hash.update(&entry.key);
+        self.hash.update(entry.modified.to_be_bytes());
+        if !alike {
+            self.lost.put_count += 1;
+            if self.names(&entry.key) {
+                self.lost.puts.push(Put { key: shown(&entry.key), revision: entry.modified });
+            }
+        }
+    }
+
+    /// The revision up to which the promoted site has this key; `None` if a scan had not reached it.
+    fn came_to(&self, key: &[u8]) -> Option<i64> {
+        match &self.checkpoint.position {
+            Position::Stream { .. } => Some(self.lost.since),
+            Position::First(scan) | Position::Resync(scan) => {
+                scan.cursor.as_ref().is_some_and(|cursor| key < cursor.as_slice()).then_some(scan.revision)
+            }
+        }
+    }
+
+    /// Whether there is room for another key name.
+    fn names(&mut self, key: &[u8]) -> bool {
+        self.named_bytes += shown(key).len();
+        let named = self.lost.puts.len() + self.lost.deletes.len();
+        let fits = named < NAMED && self.named_bytes <= NAMED_BYTES;
+        self.lost.whole &= fits;
+        fits
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+    use quorate_etcd::ClusterId;
+
+    use super::*;
+    use crate::config::{Config, Policy};
+    use crate::store::checkpoint::{Scan, SourceIdentity};
+
+    fn checkpoint(position: Position) -> Checkpoint {
+        let source = SourceIdentity { cluster: ClusterId(1), term: 1, applied: 1 };
+        let config = Config::whole();
+        Checkpoint { counter: 1, position, source, config, policy: Policy::default(), looked: 0 }
+    }
+
+    fn entry(key: &str, value: &str, modified: i64) -> PageEntry {
+        PageEntry { key: key.into(), value: value.into(), lease: 0, modified }
+    }
+
+    fn searched(position: Position, back: &[PageEntry], promoted: &[PageEntry]) -> (Lost, Counts) {
+        let checkpoint = checkpoint(position);
+        let keyspace = checkpoint.config.keyspace().unwrap();
+        let begun = Lost { term: 2, site: "a".to_owned(), revision: 99, ..Lost::default() };
+        let mut search = Search::new(&keyspace, &checkpoint, 50, begun);
+        search.page(back, promoted);
+        search.end()
+    }
+
+    #[test]
+    fn only_writes_after_the_checkpoint_are_listed_as_lost() {
+        let back = [
+            entry("/as it was", "1", 5),
+            entry("/changed at the new one", "1", 10),
+            entry("/lost", "2", 11),
+            entry("/lost and alike", "x", 12),
+            entry("/only there", "1", 13),
+            entry("/__quorate/mirror/default/site", "1", 14),
+        ];
+        let promoted = [
+            entry("/as it was", "1", 20),
+            entry("/changed at the new one", "2", 60),
+            entry("/deleted there", "1", 50),
+            entry("/lost", "1", 21),
+            entry("/lost and alike", "x", 61),
+            entry("/new", "1", 51),
+        ];
+        let (lost, counts) = searched(Position::Stream { revision: 10, offset: 0 }, &back, &promoted);
+        expect![[r#"{"term":2,"site":"a","revision":99,"since":10,"putCount":2,"deleteCount":1,"whole":true,"puts":[{"key":"/lost","revision":11},{"key":"/only%20there","revision":13}],"deletes":["/deleted%20there"],"hash":""}"#]]
+            .assert_eq(&String::from_utf8(Lost { hash: String::new(), ..lost.clone() }.text()).unwrap());
+        assert_eq!(Lost::parse(&lost.text()), Ok(lost));
+        assert_eq!((counts.equal, counts.differing, counts.extra, counts.missing), (2, 2, 1, 2));
+    }
+
+    #[test]
+    fn the_hash_depends_only_on_the_puts_at_the_returned_site() {
+        let stream = || Position::Stream { revision: 10, offset: 0 };
+        let hash = |back: &[PageEntry], promoted: &[PageEntry]| searched(stream(), back, promoted).0.hash;
+        let put = entry("/k", "1", 11);
+        let seen = hash(std::slice::from_ref(&put), &[]);
+        assert_eq!(hash(std::slice::from_ref(&put), &[entry("/k", "1", 70), entry("/l", "1", 2)]), seen);
+        assert_ne!(hash(&[entry("/k", "1", 12)], &[]), seen);
+        assert_ne!(hash(&[put, entry("/l", "1", 12)], &[]), seen);
+    }
+
+    #[test]
+    fn all_differences_after_the_cursor_of_a_scan_are_listed() {
+        let scan = Scan { cursor: Some(b"/m".to_vec()), revision: 10, ..Scan::new(1) };
+        let back = [entry("/a", "1", 3), entry("/b", "1", 11), entry("/x", "1", 3), entry("/y", "1", 3)];
+        let promoted = [entry("/a", "2", 60), entry("/c", "1", 3), entry("/x", "1", 3), entry("/z", "1", 3)];
+        let (lost, _) = searched(Position::Resync(scan), &back, &promoted);
+        let puts: Vec<&str> = lost.puts.iter().map(|put| put.key.as_str()).collect();
+        assert_eq!((puts, lost.deletes, lost.since), (vec!["/b", "/y"], vec!["/c".to_owned()], 0));
+    }
+
+    #[test]
+    fn a_long_list_is_cut_and_says_so() {
+        let back: Vec<PageEntry> = (0..NAMED + 5).map(|n| entry(&format!("/k{n:05}"), "1", 20)).collect();
+        let (lost, _) = searched(Position::Stream { revision: 10, offset: 0 }, &back, &[]);
+        assert_eq!((lost.puts.len(), lost.put_count, lost.whole), (NAMED, back.len() as u64, false));
+        assert!(lost.text().len() < 1 << 20);
+    }
+}

@@ -1,0 +1,8 @@
+//! Makes the target the active site: the fence, the promotion, and the writes that a lost site did not hand over.
+
+pub mod fence;
+pub mod lost_writes;
+pub mod permissions;
+pub mod promote;
+pub mod returned_site;
+pub mod steps;

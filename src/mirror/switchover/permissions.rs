@@ -1,0 +1,358 @@
+//! Removes the writers' permissions on one side, and restores them; [`fence`](super::fence) describes the stored
+//! record.
+//!
+//! Both operations can be repeated at any point, and the next agent does so after a crash. etcd cannot change a
+//! permission and a key in one transaction. So an agent whose fence was cancelled by another one finds out afterwards,
+//! because the record is gone, and restores what it removed.
+
+use std::time::Duration;
+
+use etcd_client::{
+    AuthClient, Client, Compare, CompareOp, Error, Permission, PermissionType, RoleRevokePermissionOptions,
+    Txn, TxnOp,
+};
+use futures::{StreamExt, TryStreamExt};
+use quorate_client::auth::is_on;
+
+use super::fence::{Book, FenceRecord, Fenced, Grant, PermissionKind, Range, RevokedPermission};
+use crate::client::connect::{Access, UserName, line, reach, read, told_of};
+use crate::client::credential_files;
+use crate::client::target::within;
+use crate::config::MirrorId;
+use crate::engine::transaction::OwnKey;
+use crate::keyspace::Span;
+
+/// How long all requests may take together.
+const DEADLINE: Duration = Duration::from_secs(30);
+/// Users and roles that are asked for at the same time.
+const TOGETHER: usize = 32;
+/// Users that are checked, with one request each. More than this is taken for a mistake.
+const USERS: usize = 10_000;
+
+/// A side could not be fenced, or its permissions not restored.
+#[derive(Debug, thiserror::Error)]
+pub enum FenceError {
+    /// It cannot work with this configuration: a user must change something.
+    #[error("{0}")]
+    Refused(String),
+    /// It failed, or its outcome is unknown.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// One site and its writers.
+#[derive(Clone, Debug)]
+pub struct Writers {
+    /// The mirror's ID.
+    pub id: MirrorId,
+    /// Name of the site.
+    pub site: String,
+    /// Access as etcd's user root.
+    pub root: Access,
+    /// Access as the mirror's own user.
+    pub own: Access,
+    /// Roles of the writers.
+    pub roles: Vec<String>,
+    /// Mirrored key ranges of the site.
+    pub spans: Vec<Span>,
+}
+
+/// Checks whether [`fence`] would work at the moment.
+pub async fn permits(side: &Writers) -> Result<(), FenceError> {
+    timed(async {
+        let own = own_user(&side.own).await;
+        let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
+        book_of_closable(&open(side).await?, side, &fenced).await.map(drop)
+    })
+    .await
+}
+
+/// Keeps writers out. If they already are, it only checks that the fence holds.
+pub async fn fence(side: &Writers) -> Result<(), FenceError> {
+    confirm(side, &remove(side).await?).await
+}
+
+/// Permissions that [`remove`] has removed.
+pub(crate) struct Removed {
+    record: FenceRecord,
+    /// The record as it is stored.
+    value: Vec<u8>,
+}
+
+/// Removes the writers' permissions. That is a fence only after [`confirm`].
+pub(crate) async fn remove(side: &Writers) -> Result<Removed, FenceError> {
+    timed(async {
+        let own = own_user(&side.own).await;
+        let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
+        let client = open(side).await?;
+        let (book, before) =
+            tokio::join!(book_of_closable(&client, side, &fenced), stored(&client, &side.root, &side.id));
+        let more = book?.to_take(&fenced);
+        let (record, value) = note(&client, side, before?, more).await?;
+        let mut auth = client.auth_client();
+        for taken in &record.taken {
+            set(&mut auth, taken, taken.rest()).await.map_err(failed(&side.root))?;
+        }
+        Ok(Removed { record, value })
+    })
+    .await
+}
+
+/// Checks that the fence is still as [`fence`] left it.
+pub async fn holds(side: &Writers) -> Result<(), FenceError> {
+    timed(async {
+        let own = own_user(&side.own).await;
+        let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
+        let client = open(side).await?;
+        let (record, is_closed) =
+            tokio::join!(stored(&client, &side.root, &side.id), closed(&client, side, &fenced));
+        if record?.is_none() {
+            return Err(FenceError::Failed(format!("the fence of {} was taken back meanwhile", side.site)));
+        }
+        is_closed
+    })
+    .await
+}
+
+/// Restores all permissions that were removed on a side, and returns whether there were any. The record is deleted
+/// last.
+pub async fn give_back(root: &Access, id: &MirrorId) -> Result<bool, FenceError> {
+    timed(async {
+        let client = connected(root).await?;
+        let Some(stored) = stored(&client, root, id).await? else { return Ok(false) };
+        let record = parsed(&stored)?;
+        let mut auth = client.auth_client();
+        for taken in &record.taken {
+            set(&mut auth, taken, Some(taken.kind)).await.map_err(failed(root))?;
+        }
+        // Connect again for a new token: etcd refuses a JWT that is older than the last change of permissions.
+        let client = connected(root).await?;
+        let key = id.key("fence");
+        let unchanged = Compare::value(key.clone(), CompareOp::Equal, stored.value);
+        let delete = Txn::new().when([unchanged]).and_then([TxnOp::delete(key, None)]);
+        let answer = within(client.kv_client().txn(delete)).await.map_err(failed(root))?;
+        if answer.succeeded() {
+            return Ok(true);
+        }
+        Err(FenceError::Failed("the record of removed permissions has changed meanwhile".to_owned()))
+    })
+    .await
+}
+
+/// Checks, after the last change, that the record is still there and no writer is left.
+pub(crate) async fn confirm(side: &Writers, removed: &Removed) -> Result<(), FenceError> {
+    let Removed { record, value } = removed;
+    timed(async {
+        let own = own_user(&side.own).await;
+        let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
+        let client = connected(&side.root).await?;
+        match stored(&client, &side.root, &side.id).await? {
+            Some(stored) if stored.value == *value => closed(&client, side, &fenced).await,
+            // The new record also names everything that was removed here, or its author has fenced the side itself.
+            Some(_) => Err(FenceError::Failed("another agent fences the same side".to_owned())),
+            None => {
+                let mut auth = client.auth_client();
+                for taken in &record.taken {
+                    set(&mut auth, taken, Some(taken.kind)).await.map_err(failed(&side.root))?;
+                }
+                Err(FenceError::Failed(format!("the fence of {} was taken back meanwhile", side.site)))
+            }
+        }
+    })
+    .await
+}
+
+/// Users and permissions, or an error if a fence would not hold.
+async fn book_of_closable(client: &Client, side: &Writers, fenced: &Fenced<'_>) -> Result<Book, FenceError> {
+    let book = book(client, side).await?;
+    match book.refusal(fenced) {
+        None => Ok(book),
+        Some(why) => Err(FenceError::Refused(format!("writers cannot be kept out of {}: {why}", side.site))),
+    }
+}
+
+async fn closed(client: &Client, side: &Writers, fenced: &Fenced<'_>) -> Result<(), FenceError> {
+    match book(client, side).await?.writer(fenced, &[]) {
+        None => Ok(()),
+        Some((user, role)) => Err(FenceError::Refused(format!(
+            "the user {user} can still write mirrored keys at {} by the role {role}",
+            side.site
+        ))),
+    }
+}
+
+/// Writes the record of all permissions to remove, before the first one is removed.
+async fn note(
+    client: &Client,
+    side: &Writers,
+    before: Option<OwnKey>,
+    more: Vec<RevokedPermission>,
+) -> Result<(FenceRecord, Vec<u8>), FenceError> {
+    let record = before.as_ref().map(parsed).transpose()?.unwrap_or_default().with(more);
+    let value = record.text();
+    if before.as_ref().is_some_and(|before| before.value == value) {
+        return Ok((record, value));
+    }
+    let key = side.id.key("fence");
+    let modified = before.map_or(0, |before| before.modified);
+    let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, modified);
+    let put = Txn::new().when([unchanged]).and_then([TxnOp::put(key, value.clone(), None)]);
+    let answer = within(client.kv_client().txn(put)).await.map_err(failed(&side.root))?;
+    if answer.succeeded() {
+        return Ok((record, value));
+    }
+    Err(FenceError::Failed("another agent fences the same side".to_owned()))
+}
+
+async fn stored(client: &Client, root: &Access, id: &MirrorId) -> Result<Option<OwnKey>, FenceError> {
+    let answer = within(client.kv_client().get(id.key("fence"), None)).await.map_err(failed(root))?;
+    let of = |kv: &etcd_client::KeyValue| OwnKey { value: kv.value().to_vec(), modified: kv.mod_revision() };
+    Ok(answer.kvs().first().map(of))
+}
+
+fn parsed(stored: &OwnKey) -> Result<FenceRecord, FenceError> {
+    FenceRecord::parse(&stored.value)
+        .map_err(|error| FenceError::Refused(format!("the record of removed permissions: {error}")))
+}
+
+/// Reads users with their roles, and the roles that the fence names.
+async fn book(client: &Client, side: &Writers) -> Result<Book, FenceError> {
+    let mut auth = client.auth_client();
+    let failed = failed(&side.root);
+    let mut book = Book::default();
+    let users = within(auth.user_list()).await.map_err(&failed)?;
+    if users.users().len() > USERS {
+        let text = format!("{} has {} users; at most {USERS} are supported", side.site, users.users().len());
+        return Err(FenceError::Refused(text));
+    }
+    let asked = futures::stream::iter(users.users()).map(|user| {
+        let mut auth = client.auth_client();
+        async move {
+            within(auth.user_get(user.as_str())).await.map(|roles| (user.clone(), roles.roles().to_vec()))
+        }
+    });
+    book.users = asked.buffer_unordered(TOGETHER).try_collect().await.map_err(&failed)?;
+    let mut roles: Vec<String> = book.users.values().flatten().chain(&side.roles).cloned().collect();
+    roles.sort();
+    roles.dedup();
+    let asked = futures::stream::iter(roles).map(|role| {
+        let mut auth = client.auth_client();
+        async move { grants(&mut auth, &role).await.map(|grants| Some((role, grants?))) }
+    });
+    let known: Vec<_> = asked.buffer_unordered(TOGETHER).try_collect().await.map_err(&failed)?;
+    book.roles = known.into_iter().flatten().collect();
+    Ok(book)
+}
+
+/// Permissions of a role; `None` if the role does not exist.
+async fn grants(auth: &mut AuthClient, role: &str) -> Result<Option<Vec<Grant>>, Error> {
+    match within(auth.role_get(role)).await {
+        Err(Error::GRpcStatus(status)) if status.message().contains("role name not found") => Ok(None),
+        Err(error) => Err(error),
+        Ok(answer) => Ok(Some(answer.permissions().iter().map(grant).collect())),
+    }
+}
+
+fn grant(permission: &Permission) -> Grant {
+    let range = Range { key: permission.key().to_vec(), end: permission.range_end().to_vec() };
+    // Numbers from etcd's definition. An unknown kind counts as the strongest one.
+    let kind = match permission.get_type() {
+        0 => PermissionKind::Read,
+        1 => PermissionKind::Write,
+        _ => PermissionKind::ReadWrite,
+    };
+    Grant { kind, range }
+}
+
+/// Sets a permission; `None` removes it. Nothing is done if the role no longer exists.
+async fn set(
+    auth: &mut AuthClient,
+    taken: &RevokedPermission,
+    to: Option<PermissionKind>,
+) -> Result<(), Error> {
+    let role = taken.role.as_str();
+    let Some(range) = taken.range() else { return Ok(()) };
+    let Some(found) = at(auth, role, &range).await? else { return Ok(()) };
+    if found.iter().copied().eq(to) {
+        return Ok(());
+    }
+    let Some(kind) = to else { return revoke(auth, role, &range).await };
+    give(auth, role, &range, kind).await?;
+    // etcd finds the permission to replace by the first key of its range only. If a role has two that begin with the
+    // same key, etcd adds a third one, and the old one stays in force.
+    if at(auth, role, &range).await?.is_some_and(|found| !found.iter().copied().eq(to)) {
+        revoke(auth, role, &range).await?;
+        give(auth, role, &range, kind).await?;
+    }
+    Ok(())
+}
+
+/// The role's permissions for exactly this range.
+async fn at(auth: &mut AuthClient, role: &str, range: &Range) -> Result<Option<Vec<PermissionKind>>, Error> {
+    let found = grants(auth, role).await?;
+    let same = |grants: Vec<Grant>| {
+        grants.into_iter().filter(|grant| grant.range == *range).map(|grant| grant.kind).collect()
+    };
+    Ok(found.map(same))
+}
+
+async fn give(auth: &mut AuthClient, role: &str, range: &Range, kind: PermissionKind) -> Result<(), Error> {
+    let kind = match kind {
+        PermissionKind::Read => PermissionType::Read,
+        PermissionKind::Write => PermissionType::Write,
+        PermissionKind::ReadWrite => PermissionType::Readwrite,
+    };
+    let permission = Permission::new(kind, range.key.clone()).with_range_end(range.end.clone());
+    within(auth.role_grant_permission(role, permission)).await.map(drop)
+}
+
+async fn revoke(auth: &mut AuthClient, role: &str, range: &Range) -> Result<(), Error> {
+    let options = RoleRevokePermissionOptions::new().with_range_end(range.end.clone());
+    within(auth.role_revoke_permission(role, range.key.clone(), Some(options))).await.map(drop)
+}
+
+/// Connects as root, and fails if auth is off.
+async fn open(side: &Writers) -> Result<Client, FenceError> {
+    let off = || FenceError::Refused(format!("auth is off at {}, so any client can write there", side.site));
+    let client = connected(&side.root).await?;
+    if within(is_on(&client)).await.map_err(failed(&side.root))? { Ok(client) } else { Err(off()) }
+}
+
+async fn connected(root: &Access) -> Result<Client, FenceError> {
+    reach(root).await.map_err(|error| FenceError::Failed(error.to_string()))
+}
+
+/// The user name by which etcd knows the mirror: that of its password, or of its certificate.
+async fn own_user(access: &Access) -> Option<String> {
+    match (&access.user, &access.certificate) {
+        (Some((UserName::Said(name), _)), _) => Some(name.clone()),
+        (Some((UserName::File(file), _)), _) => line(file).await.ok(),
+        (None, Some((certificate, _))) => {
+            common_name(&read(certificate, credential_files::certificates).await.ok()?)
+        }
+        (None, None) => None,
+    }
+}
+
+fn common_name(pem: &str) -> Option<String> {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok()?;
+    let certificate = pem.parse_x509().ok()?;
+    let name = certificate.subject().iter_common_name().next()?.as_str().ok()?;
+    Some(name.to_owned())
+}
+
+async fn timed<T>(step: impl Future<Output = Result<T, FenceError>>) -> Result<T, FenceError> {
+    let late = || FenceError::Failed(format!("no answer within {} s", DEADLINE.as_secs()));
+    tokio::time::timeout(DEADLINE, step).await.map_err(|_| late())?
+}
+
+/// etcd answers `permission denied` to users without the role root.
+fn failed(root: &Access) -> impl Fn(Error) -> FenceError {
+    |error| {
+        let text = told_of(root, &error);
+        if text.contains("permission denied") {
+            return FenceError::Refused(format!("{text}: the user in fence.root lacks the role root"));
+        }
+        FenceError::Failed(text)
+    }
+}

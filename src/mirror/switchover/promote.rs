@@ -1,0 +1,177 @@
+//! Promotes a target: from then on clients write to it, and no agent does.
+
+use std::collections::BTreeMap;
+
+use etcd_client::{Client, Compare, CompareOp, Error, LeaseTimeToLiveOptions, PutOptions, Txn, TxnOp};
+use futures::{StreamExt, TryStreamExt};
+use quorate_client::error::words;
+
+use super::permissions::give_back;
+use crate::client::connect::{Access, reach, told_of};
+use crate::client::target::{read_own, within};
+use crate::client::wire::{page_of, range, too_much};
+use crate::config::MirrorId;
+use crate::engine::machine::Own;
+use crate::engine::resync::PageEntry;
+use crate::keyspace::{Side, Span, next_key};
+use crate::store::checkpoint::{Checkpoint, Owner, Role, SiteRecord, SiteRole};
+use crate::store::holding_leases::Parking;
+
+/// TTL after a promotion of keys that had a lease in the source, unless a client renews it. Otherwise stale locks and
+/// heartbeats would stay for ever.
+const GRACE_SECONDS: i64 = 60;
+/// Keys that get the new lease in one transaction: below etcd's default limit.
+const BATCH: usize = 60;
+/// Requests at the same time.
+const TOGETHER: usize = 16;
+/// Keys without their values in one answer.
+const PAGE_KEYS: usize = 4096;
+
+/// Result of a promotion.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Promoted {
+    /// The new term.
+    pub term: u64,
+    /// Revision of the target.
+    pub revision: i64,
+    /// The last checkpoint; absent if it cannot be read.
+    pub checkpoint: Option<Checkpoint>,
+    /// Number of keys that expire in a minute, or why they do not.
+    pub leased: Result<usize, String>,
+    /// Whether writers were let in that an earlier switch had kept out of the target, or why that failed.
+    pub let_in: Result<bool, String>,
+}
+
+/// The promotion failed, or is incomplete.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct PromoteError(pub String);
+
+/// Promotes the target, whichever agent owns it, and reads the checkpoint in the same transaction. If it is promoted
+/// already, this only finishes what is left to do.
+pub async fn promote(target: &Access, id: &MirrorId) -> Result<Promoted, PromoteError> {
+    let client = reach(target).await.map_err(|error| PromoteError(error.to_string()))?;
+    let failed = |error: Error| PromoteError(told_of(target, &error));
+    let own = within(read_own(&client, id)).await.map_err(failed)?;
+    if own.checkpoint.is_none() {
+        return Err(PromoteError(format!(
+            "the target has no checkpoint of the mirror {:?}: is it the target?",
+            id.as_str()
+        )));
+    }
+    let (term, revision, checkpoint) = match done(&own) {
+        Some(done) => done,
+        None => take(&client, id, &own).await.map_err(failed)?,
+    };
+    // Applications wait for this.
+    let let_in = give_back(target, id).await.map_err(|error| error.to_string());
+    let keyspace = checkpoint.as_ref().and_then(|checkpoint| checkpoint.config.keyspace().ok());
+    let spans = keyspace.map(|keyspace| keyspace.spans(Side::Target)).unwrap_or_default();
+    let leased = expire(&client, id, &spans).await.map_err(|error| told_of(target, &error));
+    Ok(Promoted { term, revision, checkpoint, leased, let_in })
+}
+
+/// The result of an earlier promotion.
+fn done(own: &Own) -> Option<(u64, i64, Option<Checkpoint>)> {
+    let owner = own.owner.as_ref()?;
+    let promoted = Owner::parse(&owner.value).is_ok_and(|owner| owner.role == Role::Promoted);
+    let site = SiteRecord::parse(&own.site.as_ref()?.value).ok()?;
+    let checkpoint = own.checkpoint.as_ref().and_then(|stored| Checkpoint::parse(&stored.value).ok());
+    (promoted && site.role == SiteRole::Active).then_some((site.term, owner.modified, checkpoint))
+}
+
+async fn take(client: &Client, id: &MirrorId, own: &Own) -> Result<(u64, i64, Option<Checkpoint>), Error> {
+    let site = own.site.as_ref().and_then(|stored| SiteRecord::parse(&stored.value).ok());
+    let term = site.as_ref().map_or(0, |site| site.term) + 1;
+    let owner = Owner { epoch: format!("{:032x}", rand::random::<u128>()), role: Role::Promoted };
+    let peer = site.as_ref().map_or(String::new(), |site| site.peer.clone());
+    let handled_active = site.map_or(String::new(), |site| site.handled_active);
+    let site = SiteRecord { term, role: SiteRole::Active, peer, handled_active };
+    let transaction = Txn::new().and_then([
+        TxnOp::put(id.key("owner"), owner.text(), None),
+        TxnOp::put(id.key("site"), site.text(), None),
+        TxnOp::get(id.key("checkpoint"), None),
+    ]);
+    let answer = within(client.kv_client().txn(transaction)).await?;
+    let revision = answer.header().map_or(0, etcd_client::ResponseHeader::revision);
+    let read = answer.op_responses().into_iter().find_map(|result| match result {
+        etcd_client::TxnOpResponse::Get(read) => read.kvs().first().map(|kv| kv.value().to_vec()),
+        etcd_client::TxnOpResponse::Put(_)
+        | etcd_client::TxnOpResponse::Delete(_)
+        | etcd_client::TxnOpResponse::Txn(_) => None,
+    });
+    Ok((term, revision, read.and_then(|value| Checkpoint::parse(&value).ok())))
+}
+
+/// Gives every parked key a lease that expires. `spans` are the target's mirrored ranges.
+///
+/// As the parking leases do, these share the keys among them.
+pub(crate) async fn expire(client: &Client, id: &MirrorId, spans: &[Span]) -> Result<usize, Error> {
+    let parking = id.parking();
+    let listed = futures::stream::iter(parking.all()).map(|lease| parked(client, lease));
+    let listed: Result<Vec<_>, Error> = listed.buffer_unordered(TOGETHER).try_collect().await;
+    let keys: Vec<Parked> = match listed {
+        // One lease of v0.1.0 has all leased keys, which may be more than fit into an answer.
+        Err(error) if too_much(&words(&error)) => paged(client, parking, spans).await?,
+        listed => listed?.into_iter().flatten().collect(),
+    };
+    let mut shares = BTreeMap::<i64, Vec<Parked>>::new();
+    for parked in keys {
+        shares.entry(parking.of(&parked.key)).or_default().push(parked);
+    }
+    let shares = futures::stream::iter(shares.into_values()).map(|share| expire_share(client, share));
+    shares.buffer_unordered(TOGETHER).try_fold(0, async |sum, count| Ok(sum + count)).await
+}
+
+/// A key and its parking lease.
+struct Parked {
+    key: Vec<u8>,
+    lease: i64,
+}
+
+async fn parked(client: &Client, lease: i64) -> Result<Vec<Parked>, Error> {
+    let options = LeaseTimeToLiveOptions::new().with_keys();
+    let answer = within(client.lease_client().time_to_live(lease, Some(options))).await?;
+    Ok(answer.keys().iter().map(|key| Parked { key: key.clone(), lease }).collect())
+}
+
+/// Finds the parked keys among all keys of these ranges.
+async fn paged(client: &Client, parking: Parking, spans: &[Span]) -> Result<Vec<Parked>, Error> {
+    let mut found = Vec::new();
+    for span in spans {
+        let mut rest = Some(span.clone());
+        while let Some(span) = rest.take() {
+            let options = range(&span, PAGE_KEYS).with_keys_only();
+            let page = page_of(within(client.kv_client().get(span.start.clone(), Some(options))).await?);
+            if let Some(last) = page.entries.last().filter(|_| page.more) {
+                rest = Some(span.from(Some(&next_key(&last.key))));
+            }
+            let parked = page.entries.into_iter().filter(|entry| parking.has(entry.lease));
+            found.extend(parked.map(|PageEntry { key, lease, .. }| Parked { key, lease }));
+        }
+    }
+    Ok(found)
+}
+
+async fn expire_share(client: &Client, share: Vec<Parked>) -> Result<usize, Error> {
+    let lease = within(client.lease_client().grant(GRACE_SECONDS, None)).await?.id();
+    let (mut rest, mut size) = (share.as_slice(), BATCH);
+    while !rest.is_empty() {
+        let (batch, later) = rest.split_at(size.min(rest.len()));
+        // Skips keys that were deleted or written again meanwhile.
+        let kept = batch.iter().map(|Parked { key, lease: parking }| {
+            let options = PutOptions::new().with_ignore_value().with_lease(lease);
+            let still = Compare::lease(key.clone(), CompareOp::Equal, *parking);
+            TxnOp::txn(Txn::new().when([still]).and_then([TxnOp::put(key.clone(), "", Some(options))]))
+        });
+        let transaction = Txn::new().and_then(kept.collect::<Vec<_>>());
+        match within(client.kv_client().txn(transaction)).await {
+            Err(error) if size > 1 && words(&error).contains("too many operations") => size /= 2,
+            answer => {
+                answer?;
+                rest = later;
+            }
+        }
+    }
+    Ok(share.len())
+}

@@ -1,0 +1,228 @@
+//! Writes single objects of a cluster. An object of another owner is never changed.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
+use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
+use quorate_api::replacement::EtcdMemberReplacement;
+use quorate_plan::desired::Desired;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::manifests::common::name_of;
+use quorate_plan::manifests::{guard, metadata, says_all};
+use quorate_plan::names;
+use quorate_plan::observed::Inputs;
+use quorate_plan::ownership::{Holder, holder};
+use quorate_plan::rules::{Precondition, StatusUpdate};
+use quorate_plan::tls::credentials;
+use quorate_plan::tls::credentials::{CertificateAuthority, Leaf, SecretState};
+use serde_json::{Value, json};
+
+use super::issue::{issue_authority, issue_leaf};
+use crate::context::Context;
+use crate::read::read;
+use crate::write;
+use crate::write::{ApplyError, api, put_status, write};
+
+/// Result of a write that was not refused.
+pub(crate) enum Done {
+    Changed,
+    Unchanged,
+    /// The name belongs to an object of another owner.
+    Taken(Holder),
+}
+
+pub(crate) async fn create_authority(context: &Context, desired: &Desired) -> Result<Done, ApplyError> {
+    let data = issue_authority(desired, context.now())?;
+    let manifest = secret(desired, &names::authority(&desired.name), "Opaque", &data);
+    create(context, desired, ObjectKind::Secret, &manifest).await
+}
+
+pub(crate) async fn stored_authority(
+    context: &Context,
+    desired: &Desired,
+) -> SecretState<CertificateAuthority> {
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), &desired.namespace);
+    let name = names::authority(&desired.name);
+    let found = read(&format!("Secret {name}"), api.get_opt(&name)).await.ok().flatten();
+    let ours =
+        found.filter(|secret| holder(&desired.name, &desired.uid, &secret.metadata) == Holder::Cluster);
+    credentials::authority(ours.as_ref())
+}
+
+/// Creates the certificates of a leaf Secret, in a new Secret or in the observed one.
+pub(crate) async fn put_leaf(
+    context: &Context,
+    inputs: Inputs<'_>,
+    leaf: &Leaf,
+    authority: &CertificateAuthority,
+) -> Result<Done, ApplyError> {
+    let Inputs { desired, observed } = inputs;
+    let data = issue_leaf(desired, leaf, authority, context.now())?;
+    let type_ = if data.contains_key("tls.crt") { "kubernetes.io/tls" } else { "Opaque" };
+    let mut manifest = secret(desired, &leaf.secret, type_, &data);
+    match observed.credentials.uids.get(&leaf.secret) {
+        None => create(context, desired, ObjectKind::Secret, &manifest).await,
+        Some(uid) => {
+            set_uid(&mut manifest, uid);
+            let api = api(context, &desired.namespace, ObjectKind::Secret);
+            write::put(context, &api, &desired.uid, ObjectKind::Secret, &manifest, None).await?;
+            Ok(Done::Changed)
+        }
+    }
+}
+
+fn secret(desired: &Desired, name: &str, type_: &str, data: &BTreeMap<String, String>) -> Value {
+    json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata(desired, name), "type": type_, "stringData": data})
+}
+
+/// Writes the status of an EtcdMemberReplacement, if the object has not changed since it was read.
+pub(crate) async fn tell(context: &Context, namespace: &str, told: &StatusUpdate) -> Result<(), ApplyError> {
+    let StatusUpdate { name, resource_version, status, note: _ } = told;
+    put_status::<EtcdMemberReplacement>(context, (namespace, name), Some(resource_version), status)
+        .await
+        .map(drop)
+}
+
+/// Server-side apply to an observed object.
+pub(crate) async fn put(
+    context: &Context,
+    inputs: Inputs<'_>,
+    kind: ObjectKind,
+    manifest: &Value,
+) -> Result<Done, ApplyError> {
+    let Inputs { desired, observed } = inputs;
+    let before = observed.version_of(kind, &name_of(manifest));
+    let api = api(context, &desired.namespace, kind);
+    let changed = write::put(context, &api, &desired.uid, kind, manifest, before).await?;
+    Ok(if changed { Done::Changed } else { Done::Unchanged })
+}
+
+/// A patch for the fields of a Secret, if the Secret still has this version; `None` removes a field.
+pub(crate) fn fields_patch(version: &str, fields: &BTreeMap<String, Option<String>>) -> Value {
+    let removed = fields.iter().filter(|(_, value)| value.is_none());
+    let data: serde_json::Map<String, Value> = removed.map(|(name, _)| (name.clone(), Value::Null)).collect();
+    let set: serde_json::Map<String, Value> =
+        fields.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?.into()))).collect();
+    json!({"metadata": {"resourceVersion": version}, "data": data, "stringData": set})
+}
+
+/// Merge patch. Fields that it does not contain stay as they are. It is refused if it has another UID or
+/// resourceVersion than the object.
+pub(crate) async fn merge(
+    context: &Context,
+    desired: &Desired,
+    kind: ObjectKind,
+    name: &str,
+    patch: &Value,
+) -> Result<Done, ApplyError> {
+    let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
+    let api = api(context, &desired.namespace, kind);
+    write(context, "change", format!("{kind} {name}"), api.patch(name, &parameters, &Patch::Merge(patch)))
+        .await?;
+    Ok(Done::Changed)
+}
+
+/// Creates an object. An existing object of that name is not changed, except that missing labels are restored.
+pub(crate) async fn create(
+    context: &Context,
+    desired: &Desired,
+    kind: ObjectKind,
+    manifest: &Value,
+) -> Result<Done, ApplyError> {
+    let name = name_of(manifest);
+    let bug = |source| ApplyError::Refused {
+        verb: "create",
+        what: format!("{kind} {name}"),
+        source: kube::Error::SerdeError(source),
+    };
+    let object: DynamicObject = serde_json::from_value(manifest.clone()).map_err(bug)?;
+    let parameters = PostParams { field_manager: Some(names::MANAGER.to_owned()), ..PostParams::default() };
+    let api = api(context, &desired.namespace, kind);
+    match write(context, "create", format!("{kind} {name}"), api.create(&parameters, &object)).await {
+        // Volumes are observed by name, so an existing one is in the next observation.
+        Err(error) if error.is_conflict() && kind != ObjectKind::PersistentVolumeClaim => {
+            existing(context, desired, kind, manifest, error).await
+        }
+        done => done.map(|_| Done::Changed),
+    }
+}
+
+/// Creates a member's Pod. The guard is mounted from its image if the nodes support that. An admission policy may
+/// refuse this kind of volume; then an init container copies the guard.
+pub(crate) async fn create_pod(
+    context: &Context,
+    desired: &Desired,
+    manifest: &Value,
+) -> Result<Done, ApplyError> {
+    let mounts = context.memory.mounts_guard(&desired.namespace);
+    if mounts {
+        match create(context, desired, ObjectKind::Pod, &guard::mounted(manifest)).await {
+            Err(error) if error.is_refusal() => {}
+            done => return done,
+        }
+    }
+    let done = create(context, desired, ObjectKind::Pod, manifest).await?;
+    if mounts {
+        context.memory.copy_guard(&desired.namespace);
+    }
+    Ok(done)
+}
+
+/// Finds the owner of an existing object that was to be created. If it belongs to this cluster, but was not observed,
+/// its labels are missing and are restored.
+async fn existing(
+    context: &Context,
+    desired: &Desired,
+    kind: ObjectKind,
+    manifest: &Value,
+    conflict: ApplyError,
+) -> Result<Done, ApplyError> {
+    let name = name_of(manifest);
+    let api = api(context, &desired.namespace, kind);
+    let found = match read(&format!("{kind} {name}"), api.get_metadata_opt(&name)).await {
+        Ok(Some(found)) => found.metadata,
+        // It was deleted meanwhile, or cannot be read: the next observation decides.
+        Ok(None) | Err(_) => return Err(conflict),
+    };
+    let of_an_earlier = found
+        .labels
+        .as_ref()
+        .and_then(|labels| labels.get(names::CLUSTER_UID))
+        .is_some_and(|uid| *uid != desired.uid);
+    match holder(&desired.name, &desired.uid, &found) {
+        // A volume of an earlier EtcdCluster keeps its labels; the next observation decides.
+        Holder::Cluster if of_an_earlier => Err(conflict),
+        Holder::Cluster => {
+            let labels = manifest.pointer("/metadata/labels").cloned().unwrap_or_default();
+            let has = json!(found.labels);
+            if says_all(&labels, &has) {
+                return Ok(Done::Unchanged);
+            }
+            let patch = json!({"metadata": {"uid": found.uid, "labels": labels}});
+            merge(context, desired, kind, &name, &patch).await
+        }
+        other @ (Holder::Earlier | Holder::Other(_)) => Ok(Done::Taken(other)),
+    }
+}
+
+pub(crate) async fn delete(
+    context: &Context,
+    desired: &Desired,
+    kind: ObjectKind,
+    premise: &Precondition,
+) -> Result<(), ApplyError> {
+    let (uid, resource_version) = (Some(premise.uid.clone()), Some(premise.resource_version.clone()));
+    let preconditions = Preconditions { uid, resource_version };
+    let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
+    let api = api(context, &desired.namespace, kind);
+    write(context, "delete", format!("{kind} {}", premise.name), api.delete(&premise.name, &parameters))
+        .await?;
+    Ok(())
+}
+
+fn set_uid(manifest: &mut Value, uid: &str) {
+    if let Some(metadata) = manifest.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.insert("uid".to_owned(), uid.into());
+    }
+}

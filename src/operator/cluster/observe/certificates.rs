@@ -1,0 +1,242 @@
+//! Reads the Secrets with certificates, and checks whether members already use and trust new ones while the authorities
+//! are being replaced.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::{join_all, try_join_all};
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
+use quorate_api::cluster::EtcdClusterStatus;
+use quorate_client::auth::{AuthError, has_role, is_enabled};
+use quorate_client::error::chain;
+use quorate_client::handshake::{Handshake, probe};
+use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::survey::Survey;
+use quorate_plan::desired::Desired;
+use quorate_plan::names;
+use quorate_plan::observed::member_volume::{Volume, holders};
+use quorate_plan::observed::record::Record;
+use quorate_plan::ownership::{Holder, holder};
+use quorate_plan::tls::credentials::{
+    Auth, Credentials, LeafKind, LeafState, Presented, RotationStage, SecretState,
+};
+use quorate_plan::tls::{credentials, user_certificates};
+
+use crate::cluster::apply::issue::issue_old_client;
+use crate::context::Context;
+use crate::memory::Question;
+use crate::read::{ObserveError, read};
+
+/// Interval of the checks of etcd's auth while it matches the spec, because a user may change it by hand.
+const AUTH_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
+
+/// Reads all Secrets with certificates.
+pub(crate) async fn certificates(
+    context: &Context,
+    desired: &Desired,
+    record: &Record,
+    volumes: &BTreeMap<String, Volume>,
+) -> Result<Credentials, ObserveError> {
+    if !desired.tls() {
+        return Ok(Credentials::default());
+    }
+    let members = holders(desired, record, volumes);
+    if desired.secrets().is_some() {
+        return brought_certificates(context, desired, &members).await;
+    }
+    let wanted = credentials::wanted(desired, &members);
+    let mut names = vec![names::authority(&desired.name)];
+    names.extend(wanted.iter().map(|leaf| leaf.secret.clone()));
+    let mut secrets = secrets(context, desired, &names).await?.into_iter();
+    let whose = |secret: &Secret| holder(&desired.name, &desired.uid, &secret.metadata);
+    let stored = secrets.next().flatten();
+    let authority = credentials::authority(stored.as_ref());
+    let mut found = Credentials { authority, looked_at: context.now(), ..Credentials::default() };
+    // A Secret that was restored from a copy may have lost its labels. Its certificates then prove that it belongs to
+    // this cluster.
+    let strange = stored.as_ref().filter(|_| !matches!(found.authority, SecretState::Usable(_))).map(whose);
+    if let Some(holder @ (Holder::Earlier | Holder::Other(_))) = strange {
+        found.taken.insert(names::authority(&desired.name), holder);
+    }
+    for (leaf, secret) in wanted.iter().zip(secrets) {
+        let Some(secret) = secret else { continue };
+        let holder = whose(&secret);
+        let signed =
+            matches!(&found.authority, SecretState::Usable(of) if credentials::is_of(leaf, &secret, of));
+        if holder != Holder::Cluster && !signed {
+            found.taken.insert(leaf.secret.clone(), holder);
+            continue;
+        }
+        found.uids.insert(leaf.secret.clone(), secret.metadata.uid.clone().unwrap_or_default());
+        match &leaf.kind {
+            LeafKind::Operator => found.operator = credentials::operator_identity(Some(&secret)),
+            LeafKind::Member(member) => {
+                found.stored.extend(credentials::stored(&secret).map(|stored| (member.clone(), stored)));
+            }
+            LeafKind::Client => {}
+        }
+        let state = match &found.authority {
+            SecretState::Usable(authority) => {
+                let state =
+                    credentials::leaf(leaf, &secret, authority, desired.lives.renew_before, found.looked_at);
+                match credentials::lacking_name(&secret, desired.further_names()) {
+                    Some(why) if matches!(state, LeafState::Good(_)) => LeafState::Renew(why),
+                    Some(_) | None => state,
+                }
+            }
+            SecretState::Missing | SecretState::Damaged(_) => LeafState::Unjudged,
+        };
+        found.leafs.insert(leaf.secret.clone(), state);
+    }
+    Ok(found)
+}
+
+/// Reads the Secrets of `spec.tls.secrets`. A member can start as soon as the Secrets that it mounts have all fields;
+/// whether the certificates are valid is checked separately.
+async fn brought_certificates(
+    context: &Context,
+    desired: &Desired,
+    members: &[String],
+) -> Result<Credentials, ObserveError> {
+    let brought = user_certificates::brought(desired, members);
+    let names: Vec<String> = brought.iter().map(|brought| brought.secret.to_owned()).collect();
+    let secrets = secrets(context, desired, &names).await?;
+    let now = context.now();
+    let mut found = Credentials {
+        looked_at: now,
+        problems: user_certificates::problems(&brought, &secrets, desired.lives.renew_before, now),
+        hints: user_certificates::hints(&brought, &secrets, now),
+        ..Credentials::default()
+    };
+    let mounted =
+        secrets.iter().take(2).all(|secret| secret.as_ref().is_some_and(user_certificates::is_complete));
+    if mounted {
+        let leafs = members.iter().map(|member| (names::member_certificate(member), LeafState::Unjudged));
+        found.leafs.extend(leafs);
+    }
+    // If a Secret is damaged, the kubelets are not asked to update the mounted files at once.
+    if mounted && found.problems.is_empty() {
+        let stored = credentials::brought_version(secrets.iter().take(2).flatten(), found.looked_at);
+        found.stored.extend(members.iter().map(|member| (member.clone(), stored.clone())));
+    }
+    found.operator = credentials::operator_identity(secrets.get(2).and_then(Option::as_ref));
+    found.trust = secrets.get(2).and_then(Option::as_ref).and_then(user_certificates::trust);
+    Ok(found)
+}
+
+async fn secrets(
+    context: &Context,
+    desired: &Desired,
+    names: &[String],
+) -> Result<Vec<Option<Secret>>, ObserveError> {
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), &desired.namespace);
+    let requests = names.iter().map(async |name| read(&format!("Secret {name}"), api.get_opt(name)).await);
+    try_join_all(requests).await
+}
+
+/// Asks members what the Secrets do not show: which certificates they serve and trust, and whether auth is on.
+pub(crate) async fn inspect(
+    context: &Context,
+    desired: &Desired,
+    status: Option<&EtcdClusterStatus>,
+    credentials: &Credentials,
+    addresses: &BTreeMap<String, Address>,
+) -> (BTreeMap<String, Presented>, Option<Auth>) {
+    tokio::join!(
+        presented(context, credentials, addresses),
+        auth(context, desired, status, credentials, addresses),
+    )
+}
+
+async fn presented(
+    context: &Context,
+    credentials: &Credentials,
+    addresses: &BTreeMap<String, Address>,
+) -> BTreeMap<String, Presented> {
+    let (SecretState::Usable(authority), Some(identity)) = (&credentials.authority, &credentials.operator)
+    else {
+        return BTreeMap::new();
+    };
+    let old = match authority.stage {
+        RotationStage::Settled => return BTreeMap::new(),
+        RotationStage::Overlap(_) => None,
+        RotationStage::Retiring => match issue_old_client(authority, context.now()) {
+            Ok(old) => old,
+            Err(error) => {
+                tracing::warn!(error = %chain(&error), "cannot find out which certificate authorities the members trust");
+                None
+            }
+        },
+    };
+    let ask = async |(name, address): (&String, &Address)| {
+        let wanted = credentials.stored.get(name).map(|stored| stored.server.clone());
+        let served = probe(address, identity).await;
+        let current = wanted.is_some_and(|wanted| served == Handshake::Accepted(wanted));
+        let accepts_old = match &old {
+            Some(old) => accepts(address, old).await,
+            None => None,
+        };
+        (name.clone(), Presented { current, accepts_old })
+    };
+    join_all(addresses.iter().map(ask)).await.into_iter().collect()
+}
+
+/// Finds running members that answer nothing and refuse the operator's certificate because they do not know its
+/// authority: etcd reads the trusted authorities only when it starts. If the Secrets do not match each other, none is
+/// returned, because a restart would not help.
+pub(crate) async fn refused_by(
+    credentials: &Credentials,
+    addresses: &BTreeMap<String, Address>,
+    survey: &Survey,
+) -> BTreeSet<String> {
+    let brought = credentials.trust.is_some() && credentials.problems.is_empty();
+    let Some(identity) = credentials.operator.as_ref().filter(|_| brought) else { return BTreeSet::new() };
+    let silent = addresses.iter().filter(|(name, _)| survey.get(*name).is_some_and(Result::is_err));
+    let ask = async |(name, address): (&String, &Address)| {
+        (probe(address, identity).await == Handshake::UnknownAuthority).then(|| name.clone())
+    };
+    join_all(silent.map(ask)).await.into_iter().flatten().collect()
+}
+
+async fn accepts(address: &Address, identity: &ClientIdentity) -> Option<bool> {
+    match probe(address, identity).await {
+        Handshake::Accepted(_) => Some(true),
+        Handshake::UnknownAuthority => Some(false),
+        Handshake::Failed(_) => None,
+    }
+}
+
+/// Asks for the state of etcd's auth: always while it differs from the spec, later only every [`AUTH_PAUSE`].
+async fn auth(
+    context: &Context,
+    desired: &Desired,
+    status: Option<&EtcdClusterStatus>,
+    credentials: &Credentials,
+    addresses: &BTreeMap<String, Address>,
+) -> Option<Auth> {
+    let identity = credentials.operator.as_ref()?;
+    let seen = status.and_then(|status| status.auth.as_deref()).map(|word| word == "Enabled");
+    let wanted = desired.spec.auth.enabled;
+    let never_used = !wanted && seen != Some(true);
+    let settled = seen == Some(wanted);
+    if never_used || (settled && !context.memory.is_due(&desired.uid, Question::Auth, AUTH_PAUSE)) {
+        return None;
+    }
+    let user = names::client_certificate(&desired.name);
+    let ask = async |address: &Address| {
+        Ok::<_, AuthError>(match is_enabled(address, identity).await? {
+            false => Auth::Off,
+            true if !wanted || seen == Some(true) || has_role(address, identity, &user).await? => Auth::On,
+            true => Auth::Unfinished,
+        })
+    };
+    for address in addresses.values() {
+        match ask(address).await {
+            Ok(found) => return Some(found),
+            Err(error) => {
+                tracing::debug!(error = %chain(&error), "a member has not answered whether auth is on");
+            }
+        }
+    }
+    None
+}

@@ -1,0 +1,48 @@
+//! Reads and writes for the order of an EtcdRestore (`order.rs`).
+
+use kube::ResourceExt;
+use kube::api::{Patch, PatchParams};
+use quorate_api::EtcdCluster;
+use quorate_api::restore::RestorePhase;
+use quorate_plan::desired::restore_order::RestoreOrder;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::names;
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::context::Context;
+use crate::read::{ObserveError, read};
+use crate::write::{ApplyError, api, write};
+
+/// Whether the cluster has an order whose EtcdRestore has ended or is gone, also together with its CRD or the right to read it.
+pub async fn has_orphan(context: &Context, cluster: &EtcdCluster) -> Result<bool, ObserveError> {
+    let Some(RestoreOrder { name, uid, .. }) = RestoreOrder::on(cluster) else { return Ok(false) };
+    let restores = api(context, &cluster.namespace().unwrap_or_default(), ObjectKind::EtcdRestore);
+    let found = match read(&format!("EtcdRestore {name}"), restores.get(&name)).await {
+        Err(error) if error.is_missing() || error.is_forbidden() => return Ok(true),
+        // A name that no object can have must not stop the work on the cluster.
+        Err(ObserveError::Read { source: kube::Error::BuildRequest(_), .. }) => return Ok(true),
+        found => found?,
+    };
+    let phase = found.data.pointer("/status/phase").and_then(|phase| RestorePhase::deserialize(phase).ok());
+    let is_gone = found.uid() != Some(uid) || found.metadata.deletion_timestamp.is_some();
+    Ok(is_gone || phase.is_none_or(RestorePhase::is_over))
+}
+
+/// Writes or removes the order, unless the cluster has changed since it was read.
+pub async fn put_order(
+    context: &Context,
+    cluster: &EtcdCluster,
+    order: Option<&RestoreOrder>,
+) -> Result<(), ApplyError> {
+    let (name, order) = (cluster.name_any(), order.map(|order| json!(order).to_string()));
+    let patch = Patch::Merge(json!({"metadata": {
+        "resourceVersion": cluster.resource_version(),
+        "annotations": {names::RESTORE_ORDER: order},
+    }}));
+    let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
+    let clusters = api(context, &cluster.namespace().unwrap_or_default(), ObjectKind::EtcdCluster);
+    write(context, "annotate", format!("EtcdCluster {name}"), clusters.patch(&name, &parameters, &patch))
+        .await
+        .map(drop)
+}

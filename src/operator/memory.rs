@@ -1,0 +1,338 @@
+//! What the operator remembers between reconciles. It is lost at a restart, so safety never depends on it alone.
+//!
+//! Each object has one [`ObjectState`], which is dropped with the object.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Taint;
+use quorate_etcd::MemberId;
+use quorate_plan::desired::Desired;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::observed::fleet::Fleet;
+use quorate_plan::observed::nat::Translated;
+use quorate_plan::rules::Finding;
+
+use crate::clock::Clock;
+use crate::cluster::observe::hashes::HashRounds;
+use crate::refusals::Refusals;
+
+/// Members restart, or move to other volumes, in one of so many EtcdClusters at the same time. So an edit that reaches
+/// all of them at once, such as one in Git, does not make all of them elect leaders together.
+const CLUSTERS_IN_TURN: usize = 10;
+/// As many may always do so.
+const FEWEST_IN_TURN: usize = 3;
+/// An EtcdCluster whose next member does not restart or move within this time leaves its turn to others.
+const TURN: SignedDuration = SignedDuration::from_mins(2);
+/// Pause before an apply that changed nothing is repeated: the admission policy that reverted it may be gone by then.
+const FUTILE_PAUSE: SignedDuration = SignedDuration::from_mins(10);
+
+pub struct Memory {
+    clock: Clock,
+    objects: Mutex<Objects>,
+    nodes: Mutex<Nodes>,
+}
+
+#[derive(Default)]
+struct Objects {
+    /// UIDs by kind, namespace and name, because a deletion reports only the name.
+    uids: HashMap<(String, String, String), String>,
+    /// By UID.
+    states: HashMap<String, ObjectState>,
+}
+
+/// The state of one custom resource. Only EtcdClusters use more than the first two fields.
+#[derive(Default)]
+struct ObjectState {
+    failures: Failures,
+    /// Applies that changed nothing, by the kind and name of their object.
+    futile: HashMap<(ObjectKind, String), Futile>,
+    /// Writes that the apiserver has refused.
+    refusals: Refusals<Finding>,
+    /// Highest (term, index) seen of each member. They are kept here because the status is written only rarely.
+    marks: HashMap<MemberId, (u64, u64)>,
+    /// When each question was last asked.
+    asked: HashMap<Question, Timestamp>,
+    hash_rounds: HashRounds,
+    /// When the members' logs were read, and what they say about refused peers.
+    translated: Option<(Timestamp, Option<Translated>)>,
+    /// When the last member began to restart or move for an edit.
+    turn: Option<Timestamp>,
+}
+
+/// What is known about the nodes, for all clusters.
+#[derive(Default)]
+struct Nodes {
+    /// The state of all nodes, and when it was read.
+    fleet: Option<(Timestamp, Fleet)>,
+    /// Since when the members' nodes have had their taints, by node.
+    taints: BTreeMap<String, Vec<(Taint, Timestamp)>>,
+    /// Namespaces in which a Pod with the guard mounted from its image was refused, or could not start.
+    copying: BTreeSet<String>,
+}
+
+/// Consecutive failures of the reconciles of one object.
+#[derive(Clone, Copy, Debug, Default)]
+struct Failures {
+    count: u32,
+    /// Events do not trigger the next reconcile before this, unless the spec has changed.
+    until: Option<Instant>,
+    /// The generation with which the last reconcile has failed.
+    generation: Option<i64>,
+}
+
+/// A question that needs an answer only from time to time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Question {
+    /// Whether etcd's auth is on.
+    Auth,
+    /// Which nodes have room for a member that shares its node or zone with others.
+    Room,
+}
+
+struct Futile {
+    at: Timestamp,
+    /// The hash of what was applied.
+    fingerprint: u64,
+    /// That of the object, before and after.
+    resource_version: String,
+}
+
+impl Memory {
+    pub(crate) fn new(clock: Clock) -> Self {
+        Self { clock, objects: Mutex::default(), nodes: Mutex::default() }
+    }
+
+    /// Reads an object's state, if it has one.
+    fn read<T>(&self, uid: &str, read: impl FnOnce(&ObjectState) -> Option<T>) -> Option<T> {
+        lock(&self.objects).states.get(uid).and_then(read)
+    }
+
+    /// Changes an object's state, which is created if need be.
+    fn change<T>(&self, uid: &str, change: impl FnOnce(&mut ObjectState) -> T) -> T {
+        change(lock(&self.objects).states.entry(uid.to_owned()).or_default())
+    }
+
+    /// Clears a part of an object's state. It creates none, because the object may have been forgotten.
+    fn clear(&self, uid: &str, clear: impl FnOnce(&mut ObjectState)) {
+        if let Some(state) = lock(&self.objects).states.get_mut(uid) {
+            clear(state);
+        }
+    }
+
+    /// Records the UID of an object. If an earlier object had the same name, the state of that one is dropped.
+    pub(crate) fn register(&self, kind: &str, namespace: &str, name: &str, uid: &str) {
+        let key = (kind.to_owned(), namespace.to_owned(), name.to_owned());
+        let mut objects = lock(&self.objects);
+        if let Some(earlier) = objects.uids.insert(key, uid.to_owned()).filter(|earlier| earlier != uid) {
+            objects.states.remove(&earlier);
+        }
+    }
+
+    /// Drops the state of a deleted object.
+    pub(crate) fn forget(&self, kind: &str, namespace: &str, name: &str) {
+        let mut objects = lock(&self.objects);
+        if let Some(uid) = objects.uids.remove(&(kind.to_owned(), namespace.to_owned(), name.to_owned())) {
+            objects.states.remove(&uid);
+        }
+    }
+
+    /// Number of consecutive failures of an object's reconciles.
+    pub(crate) fn failures(&self, uid: &str) -> u32 {
+        self.read(uid, |state| Some(state.failures.count)).unwrap_or(0)
+    }
+
+    /// Records a failure with that generation. Events do not trigger the next reconcile within `pause`.
+    pub(crate) fn failed(&self, uid: &str, generation: Option<i64>, pause: Duration) {
+        self.change(uid, |state| {
+            let count = state.failures.count.saturating_add(1);
+            state.failures = Failures { count, until: Instant::now().checked_add(pause), generation };
+        });
+    }
+
+    /// Resets the failures of an object.
+    pub(crate) fn succeeded(&self, uid: &str) {
+        self.clear(uid, |state| state.failures = Failures::default());
+    }
+
+    /// The rest of the pause after a failure. A new generation ends the pause, because the user may have solved the
+    /// problem.
+    pub(crate) fn pause_left(&self, uid: &str, generation: Option<i64>) -> Option<Duration> {
+        let failures = self.read(uid, |state| Some(state.failures))?;
+        let left = failures.until?.checked_duration_since(Instant::now())?;
+        (failures.generation == generation && !left.is_zero()).then_some(left)
+    }
+
+    /// Raises the highest known position of a member, and returns it.
+    pub(crate) fn raise_mark(&self, uid: &str, member: MemberId, mark: (u64, u64)) -> (u64, u64) {
+        self.change(uid, |state| {
+            let known = state.marks.entry(member).or_default();
+            *known = (*known).max(mark);
+            *known
+        })
+    }
+
+    /// Whether it is time to ask a question about a cluster again. If so, the question counts as asked now.
+    pub(crate) fn is_due(&self, uid: &str, question: Question, pause: SignedDuration) -> bool {
+        let now = (self.clock)();
+        self.change(uid, |state| {
+            let due = state.asked.get(&question).is_none_or(|last| now.duration_since(*last) >= pause);
+            if due {
+                state.asked.insert(question, now);
+            }
+            due
+        })
+    }
+
+    /// Whether members of this cluster may restart or move for an edit now, or too many other clusters are doing so.
+    pub fn takes_turn(&self, uid: &str) -> bool {
+        let (now, mut objects) = ((self.clock)(), lock(&self.objects));
+        let clusters =
+            objects.uids.keys().filter(|(kind, ..)| kind == ObjectKind::EtcdCluster.name()).count();
+        for state in objects.states.values_mut() {
+            state.turn.take_if(|since| now.duration_since(*since) >= TURN);
+        }
+        let turns = objects.states.values().filter(|state| state.turn.is_some()).count();
+        let state = objects.states.entry(uid.to_owned()).or_default();
+        let takes = state.turn.is_some() || turns < (clusters / CLUSTERS_IN_TURN).max(FEWEST_IN_TURN);
+        if takes {
+            state.turn = Some(now);
+        }
+        takes
+    }
+
+    /// All members of this cluster run with its spec.
+    pub(crate) fn ends_turn(&self, uid: &str) {
+        self.clear(uid, |state| state.turn = None);
+    }
+
+    /// Takes the comparisons of a cluster's data, to continue them. Only one reconcile does so at a time.
+    pub(crate) fn take_hash_rounds(&self, uid: &str) -> HashRounds {
+        self.change(uid, |state| std::mem::take(&mut state.hash_rounds))
+    }
+
+    /// Stores them for the next reconcile.
+    pub(crate) fn keep_hash_rounds(&self, uid: &str, rounds: HashRounds) {
+        self.change(uid, |state| state.hash_rounds = rounds);
+    }
+
+    /// What a member's log said about refused peers, unless it is older than `pause`.
+    #[expect(clippy::option_option, reason = "the log may be unread, or have said nothing")]
+    pub(crate) fn translated(&self, uid: &str, pause: SignedDuration) -> Option<Option<Translated>> {
+        let (read, found) = self.read(uid, |state| state.translated.clone())?;
+        ((self.clock)().duration_since(read) < pause).then_some(found)
+    }
+
+    pub(crate) fn keep_translated(&self, uid: &str, found: Option<Translated>) {
+        let now = (self.clock)();
+        self.change(uid, |state| state.translated = Some((now, found)));
+    }
+
+    /// The refusal of an earlier write, while it is too early to repeat the write.
+    pub(crate) fn standing_refusal(&self, desired: &Desired, what: &str) -> Option<Finding> {
+        let now = (self.clock)();
+        self.read(&desired.uid, |state| state.refusals.standing(what, desired.generation, now))
+    }
+
+    /// Records that a write was refused. Returns whether the finding is new.
+    pub(crate) fn was_refused(&self, desired: &Desired, what: &str, finding: Finding) -> bool {
+        let now = (self.clock)();
+        self.change(&desired.uid, |state| state.refusals.refused(what, desired.generation, now, finding))
+    }
+
+    pub(crate) fn was_accepted(&self, desired: &Desired, what: &str) {
+        self.clear(&desired.uid, |state| state.refusals.accepted(what));
+    }
+
+    /// Records that an apply has not changed the object's resourceVersion, because an admission policy reverts it.
+    pub(crate) fn was_futile(
+        &self,
+        uid: &str,
+        object: (ObjectKind, String),
+        fingerprint: u64,
+        version: &str,
+    ) {
+        let futile = Futile { at: (self.clock)(), fingerprint, resource_version: version.to_owned() };
+        self.change(uid, |state| state.futile.insert(object, futile));
+    }
+
+    /// The hash of a recent apply that changed nothing, if the object still has the same resourceVersion.
+    pub(crate) fn futile(&self, uid: &str, object: &(ObjectKind, String), version: &str) -> Option<u64> {
+        let now = (self.clock)();
+        self.read(uid, |state| {
+            let futile = state.futile.get(object)?;
+            let stands = futile.resource_version == version && now.duration_since(futile.at) < FUTILE_PAUSE;
+            stands.then_some(futile.fingerprint)
+        })
+    }
+
+    /// The state of all nodes, unless it is older than `pause`.
+    pub(crate) fn fleet(&self, pause: SignedDuration) -> Option<Fleet> {
+        let (read, fleet) = lock(&self.nodes).fleet.clone()?;
+        ((self.clock)().duration_since(read) < pause).then_some(fleet)
+    }
+
+    pub(crate) fn keep_fleet(&self, fleet: Fleet) -> Fleet {
+        let now = (self.clock)();
+        lock(&self.nodes).fleet = Some((now, fleet.clone()));
+        fleet
+    }
+
+    /// The taints that a node has had for at least `pause`: network plugins, for example, set some for a moment.
+    pub(crate) fn lasting(&self, node: &str, taints: Vec<Taint>, pause: SignedDuration) -> Vec<Taint> {
+        let (now, mut nodes) = ((self.clock)(), lock(&self.nodes));
+        let before = nodes.taints.remove(node).unwrap_or_default();
+        let since = |taint: Taint| {
+            let since = before.iter().find(|(known, _)| *known == taint).map_or(now, |(_, since)| *since);
+            (taint, since)
+        };
+        let seen: Vec<_> = taints.into_iter().map(since).collect();
+        let lasting = seen.iter().filter(|(_, since)| now.duration_since(*since) >= pause);
+        let lasting = lasting.map(|(taint, _)| taint.clone()).collect();
+        if !seen.is_empty() {
+            nodes.taints.insert(node.to_owned(), seen);
+        }
+        lasting
+    }
+
+    /// Whether new members in this namespace get the guard mounted from its image.
+    pub(crate) fn mounts_guard(&self, namespace: &str) -> bool {
+        let nodes = lock(&self.nodes);
+        nodes.fleet.as_ref().is_some_and(|(_, fleet)| fleet.mounts_images)
+            && !nodes.copying.contains(namespace)
+    }
+
+    /// From now on, an init container copies the guard into new members in this namespace.
+    pub(crate) fn copy_guard(&self, namespace: &str) {
+        lock(&self.nodes).copying.insert(namespace.to_owned());
+    }
+}
+
+/// A panic of another task leaves these values complete, because each is changed in one step.
+pub(crate) fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    value.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn the_state_of_an_object_goes_with_it() {
+        let memory = Memory::new(Arc::new(|| Timestamp::UNIX_EPOCH));
+        let uids = || lock(&memory.objects).states.keys().cloned().collect::<Vec<_>>();
+        for uid in ["first", "second"] {
+            memory.register("EtcdCluster", "test", "main", uid);
+            assert_eq!(memory.raise_mark(uid, MemberId(1), (2, 3)), (2, 3));
+            assert_eq!(uids(), [uid], "an object of the same name replaces the earlier one");
+        }
+        memory.forget("EtcdCluster", "test", "main");
+        // The reconcile that has found the object gone then succeeds.
+        memory.succeeded("second");
+        assert!(uids().is_empty());
+    }
+}

@@ -1,0 +1,287 @@
+//! The parsed spec: spec → [`Desired`].
+
+pub mod quota;
+pub mod restore_order;
+pub mod settings;
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use jiff::SignedDuration;
+use kube::ResourceExt;
+use quorate_api::cluster::{CompactionMode, EtcdCluster, EtcdClusterSpec, LogLevel, TlsMode, TlsSecrets};
+use quorate_api::duration::parse_duration;
+use quorate_api::quantity::{format_bytes, parse_bytes};
+use quorate_api::restore::RestoreRecord;
+use quorate_etcd::flags::{PEER_PORT, url};
+use quorate_etcd::version::Version;
+
+use crate::desired::restore_order::overlaid;
+use crate::installation::Installation;
+use crate::names;
+use crate::versions::choice::Release;
+
+/// An EtcdCluster with a valid spec.
+#[derive(Clone, Debug)]
+pub struct Desired {
+    pub namespace: String,
+    pub name: String,
+    /// UID of the EtcdCluster, which all of its objects contain.
+    pub uid: String,
+    pub generation: i64,
+    /// The spec, with the order of an EtcdRestore laid over it.
+    pub spec: EtcdClusterSpec,
+    /// That EtcdRestore.
+    pub restore: Option<RestoreRecord>,
+    /// Number of voters.
+    pub replicas: usize,
+    /// The etcd version of new Pods.
+    pub version: Version,
+    /// How that version was chosen, and the lower one that may follow it.
+    pub release: Release,
+    /// The etcd image of new Pods.
+    pub image: String,
+    /// Value of `--quota-backend-bytes`: that of the spec, or to which the operator has raised it, or what the volumes permit
+    /// ([`crate::desired::quota`]).
+    pub quota_bytes: u64,
+    /// The lower quota that members get as soon as their databases fit into it.
+    pub lower_quota: Option<u64>,
+    /// Time without progress after which the cluster is reported as stalled.
+    pub progress_deadline: Duration,
+    /// UID of an earlier EtcdCluster whose volumes this one takes over.
+    pub adopt: Option<String>,
+    /// Whether the user has decided that the volumes of earlier EtcdClusters stay unused.
+    pub begins_empty: bool,
+    pub lives: Lives,
+    /// Value of the annotation that requests new certificate authorities.
+    pub rotation_request: Option<String>,
+    pub deleting: bool,
+    /// Settings of the installation, which apply unless the spec sets something else.
+    pub installation: Installation,
+    /// Hash of the Pod template that results from the spec. It is computed once, when it is first needed.
+    pub template: OnceLock<String>,
+    /// Hash of the settings that members take over only by a restart. It is computed once, too.
+    pub settings: OnceLock<String>,
+}
+
+/// Longest validity period of a certificate. It is longer than any cluster needs, and keeps all sums of times within
+/// the range of their type.
+const LONGEST: SignedDuration = SignedDuration::from_hours(24 * 365 * 300);
+
+/// Validity periods of certificates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lives {
+    /// A leaf certificate is renewed this long before it expires.
+    pub renew_before: SignedDuration,
+    /// Validity period of a leaf certificate.
+    pub leaf: SignedDuration,
+    /// Validity period of an authority's certificate.
+    pub authority: SignedDuration,
+}
+
+/// An invalid field.
+#[derive(Debug, thiserror::Error, PartialEq, Eq)]
+#[error("spec.{field}: {message}")]
+pub struct InvalidSpec {
+    /// Path below `spec`.
+    pub field: &'static str,
+    /// What is wrong, and the solution.
+    pub message: String,
+}
+
+/// The volume that holds a database of this quota, a copy of it and etcd's log.
+pub fn volume_for(quota: u64) -> u64 {
+    quota * 3 + (200 << 20)
+}
+
+/// A size as Kubernetes reads it.
+pub fn mebibytes(bytes: u64) -> String {
+    format!("{}Mi", bytes.div_ceil(1 << 20))
+}
+
+impl Desired {
+    /// Parses `object`. A version that was resolved earlier is kept until `spec.version` changes.
+    pub fn of(object: &EtcdCluster, installation: &Installation) -> Result<Self, InvalidSpec> {
+        let (mut spec, restore) = overlaid(object);
+        let invalid =
+            |field, error: &dyn std::error::Error| InvalidSpec { field, message: error.to_string() };
+        let release = Release::of(object).map_err(|error| invalid("version", &error))?;
+        let version = release.now.version;
+        // A digest belongs to a version, and both are edited together.
+        if release.next.is_some() && (spec.image.is_some() || release.now.digest.is_some()) {
+            spec.image.get_or_insert_default().digest.clone_from(&release.now.digest);
+        }
+        let quota_bytes =
+            parse_bytes(&spec.quota_backend).map_err(|error| invalid("quotaBackend", &error))?;
+        let grown = object.status.as_ref().and_then(|status| status.grown_quota);
+        let grown = grown.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or_default();
+        let progress_deadline =
+            parse_duration(&spec.progress_deadline).map_err(|error| invalid("progressDeadline", &error))?;
+        let lives = lives(&spec).map_err(|error| invalid("tls.rotation", &error))?;
+        let replicas = match spec.replicas {
+            count @ (1 | 3 | 5 | 7) => usize::try_from(count).unwrap_or_default(),
+            count => {
+                let message = format!("{count} is not possible. Use 1, 3, 5 or 7");
+                return Err(InvalidSpec { field: "replicas", message });
+            }
+        };
+        Ok(Self {
+            namespace: object.namespace().unwrap_or_default(),
+            name: object.name_any(),
+            uid: object.uid().unwrap_or_default(),
+            generation: object.metadata.generation.unwrap_or_default(),
+            replicas,
+            image: image(&spec, installation, version),
+            version,
+            release,
+            quota_bytes: quota_bytes.max(grown),
+            lower_quota: None,
+            progress_deadline,
+            adopt: object.annotations().get(names::ADOPT).filter(|uid| *uid != names::NONE).cloned(),
+            begins_empty: object.annotations().get(names::ADOPT).is_some_and(|uid| uid == names::NONE),
+            lives,
+            rotation_request: object.annotations().get(names::ROTATE_AUTHORITY).cloned(),
+            deleting: object.metadata.deletion_timestamp.is_some(),
+            installation: installation.clone(),
+            template: OnceLock::new(),
+            settings: OnceLock::new(),
+            spec,
+            restore,
+        })
+    }
+
+    /// The quota in bytes, if the operator has raised that of the spec.
+    pub fn grown_quota(&self) -> Option<u64> {
+        let own = parse_bytes(&self.spec.quota_backend);
+        let quota = self.lower_quota.unwrap_or(self.quota_bytes);
+        own.is_ok_and(|own| quota > own).then_some(quota)
+    }
+
+    /// The quota as users read it.
+    pub fn quota(&self) -> String {
+        self.quota_text(self.quota_bytes)
+    }
+
+    /// A quota as users read it: in their own words if it is that of the spec.
+    pub fn quota_text(&self, bytes: u64) -> String {
+        let own = &self.spec.quota_backend;
+        if parse_bytes(own) == Ok(bytes) { own.clone() } else { format_bytes(bytes) }
+    }
+
+    /// The size of new volumes: that of the spec, or more if the quota has grown.
+    pub fn volume_size(&self) -> String {
+        let size = &self.spec.storage.size;
+        let is_more = |grown: &u64| parse_bytes(size).is_ok_and(|bytes| bytes < *grown);
+        self.grown_quota().map(volume_for).filter(is_more).map_or_else(|| size.clone(), mebibytes)
+    }
+
+    pub fn tls(&self) -> bool {
+        match self.spec.tls.mode {
+            TlsMode::OperatorManaged | TlsMode::Secrets => true,
+            TlsMode::Disabled => false,
+        }
+    }
+
+    /// Names and addresses of members' certificates in addition to those of the Services.
+    pub fn further_names(&self) -> &[String] {
+        self.spec.access.as_ref().map_or(&[], |access| &access.names)
+    }
+
+    /// The user's own Secrets, in mode Secrets.
+    pub fn secrets(&self) -> Option<&TlsSecrets> {
+        match self.spec.tls.mode {
+            TlsMode::Secrets => self.spec.tls.secrets.as_ref(),
+            TlsMode::OperatorManaged | TlsMode::Disabled => None,
+        }
+    }
+
+    /// Secret with the applications' client certificate, if there is one.
+    pub fn client_secret(&self) -> Option<String> {
+        match self.spec.tls.mode {
+            TlsMode::OperatorManaged => Some(names::client_certificate(&self.name)),
+            TlsMode::Secrets => self.secrets().and_then(|secrets| secrets.client.clone()),
+            TlsMode::Disabled => None,
+        }
+    }
+
+    pub fn peer_url(&self, member: &str) -> String {
+        url(self.tls(), &self.address(member), PEER_PORT)
+    }
+
+    /// Name of this cluster's member that has these peer URLs. So a member is also known by the member list if it has
+    /// never started.
+    pub fn member_of(&self, peer_urls: &[String]) -> Option<String> {
+        let [peer_url] = peer_urls else { return None };
+        let name = peer_url.split("://").nth(1)?.split('.').next()?;
+        names::serial(&self.name, name)?;
+        (self.peer_url(name) == *peer_url).then(|| name.to_owned())
+    }
+
+    /// DNS name of a member.
+    pub fn address(&self, member: &str) -> String {
+        names::address(&self.namespace, &self.name, member)
+    }
+
+    /// Values of `--auto-compaction-mode` and `--auto-compaction-retention`; `None` if compaction is disabled.
+    pub fn compaction(&self) -> Option<(&str, &str)> {
+        let retention = self.spec.compaction.retention.as_str();
+        match self.spec.compaction.mode {
+            CompactionMode::Periodic => Some(("periodic", retention)),
+            CompactionMode::Revision => Some(("revision", retention)),
+            CompactionMode::Disabled => None,
+        }
+    }
+
+    /// Value of `--log-level`.
+    pub fn log_level(&self) -> &'static str {
+        match self.spec.log_level {
+            LogLevel::Debug => "debug",
+            LogLevel::Info => "info",
+            LogLevel::Warn => "warn",
+            LogLevel::Error => "error",
+        }
+    }
+}
+
+fn lives(spec: &EtcdClusterSpec) -> Result<Lives, quorate_api::duration::InvalidDuration> {
+    let rotation = &spec.tls.rotation;
+    let of = |text: &str| {
+        parse_duration(text).map(|life| SignedDuration::try_from(life).unwrap_or(LONGEST).min(LONGEST))
+    };
+    Ok(Lives {
+        renew_before: of(&rotation.renew_before)?,
+        leaf: of(&rotation.leaf_life)?,
+        authority: of(&rotation.authority_life)?,
+    })
+}
+
+/// The image of this etcd version.
+pub(crate) fn image(spec: &EtcdClusterSpec, installation: &Installation, version: Version) -> String {
+    let image = spec.image.clone().unwrap_or_default();
+    let repository = image.repository.as_ref().unwrap_or(&installation.etcd_repository);
+    let prefix = image.tag_prefix.as_ref().unwrap_or(&installation.etcd_tag_prefix);
+    match image.digest {
+        Some(digest) => format!("{repository}@{digest}"),
+        None => format!("{repository}:{prefix}{version}"),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    //! The cluster of other files' tests.
+
+    use serde_json::{Value, json};
+
+    use super::{Desired, Installation};
+
+    /// The EtcdCluster `main` with this spec; `image` is that of Quorate.
+    pub(crate) fn desired(spec: &Value, image: &str) -> Desired {
+        let object = json!({
+            "apiVersion": "quorate.dev/v1alpha1",
+            "kind": "EtcdCluster",
+            "metadata": {"name": "main", "namespace": "default", "uid": "uid"},
+            "spec": spec,
+        });
+        Desired::of(&serde_json::from_value(object).unwrap(), &Installation::of(image)).unwrap()
+    }
+}

@@ -1,0 +1,78 @@
+//! Which quota the members' databases get: that of the spec, as soon as the members' volumes are larger.
+//!
+//! **Invariants:**
+//! - No member gets a quota that the smallest volume of a member cannot hold. All members have the same data, so the smallest
+//!   volume would be full first, and the others soon after. Until the volumes have grown, members keep the quota that they have.
+//! - No member gets a lower quota before the databases are known to fit into it: etcd would refuse all writes.
+//! - An upgrade of Quorate restarts no member: a quota that an earlier release has given to members stays.
+
+use std::sync::OnceLock;
+
+use super::Desired;
+use crate::observed::drift::Drift;
+use crate::observed::{Inputs, Observed};
+
+/// What etcd needs on a volume beside its database, for its log. It only matters if the present quota is unknown.
+const LOG: u64 = 200 << 20;
+
+/// Name and size in bytes of the smallest volume of a member.
+pub fn smallest_volume(inputs: Inputs<'_>) -> Option<(&str, u64)> {
+    let Inputs { desired, observed } = inputs;
+    let members = observed.record.member_names(&desired.name);
+    let volumes = observed.volumes.iter().filter(|(name, _)| members.contains(name));
+    let sizes = volumes.filter_map(|(name, volume)| Some((name.as_str(), volume.bytes()?)));
+    sizes.min_by_key(|(_, bytes)| *bytes)
+}
+
+/// Size in bytes of the largest database of the members that answer.
+pub fn largest_database(observed: &Observed) -> Option<u64> {
+    observed.known_answers().filter_map(|(_, answer)| u64::try_from(answer.db_size_bytes).ok()).max()
+}
+
+/// The largest quota in bytes that members of the recorded cluster have, or had last.
+pub fn of_members(observed: &Observed) -> Option<u64> {
+    let record = &observed.record;
+    let quotas = record.members.keys().filter_map(|name| observed.pods.get(name)?.quota);
+    quotas.max().or(record.member_quota).filter(|_| record.cluster_id.is_some())
+}
+
+/// The members' quota, if they keep it instead of a lower one.
+fn kept_for_data(desired: &Desired, observed: &Observed) -> Option<u64> {
+    let present = of_members(observed).filter(|present| *present > desired.quota_bytes)?;
+    // While the only member restarts for the lower quota, none tells its size.
+    let did_fit = observed.record.member_quota.is_some_and(|quota| quota <= desired.quota_bytes);
+    let fits = largest_database(observed).map_or(did_fit, |bytes| bytes < desired.quota_bytes / 10 * 9);
+    // An edit from before an upgrade of Quorate waits for the user. Another quota would look like a new edit.
+    let waits = observed.pods.values().any(|pod| Drift::of(desired, pod) == Some(Drift::EditedBefore));
+    (!fits && !waits).then_some(present)
+}
+
+/// The spec, with a quota that the members can have now.
+pub fn fitting(desired: Desired, observed: &Observed) -> Desired {
+    if let Some(quota_bytes) = kept_for_data(&desired, observed) {
+        let lower_quota = Some(desired.quota_bytes);
+        return Desired {
+            quota_bytes,
+            lower_quota,
+            template: OnceLock::new(),
+            settings: OnceLock::new(),
+            ..desired
+        };
+    }
+    let smallest = smallest_volume(Inputs { desired: &desired, observed }).map(|(_, bytes)| bytes);
+    let Some(smallest) = smallest.filter(|smallest| *smallest <= desired.quota_bytes) else { return desired };
+    let quotas = || observed.pods.values().filter_map(|pod| pod.quota).chain(of_members(observed));
+    let present = quotas().filter(|quota| *quota < smallest).max();
+    if present.is_none() && quotas().any(|quota| quota == desired.quota_bytes) {
+        return desired;
+    }
+    let quota_bytes = present.unwrap_or_else(|| smallest.saturating_sub(LOG).max(smallest / 2));
+    Desired { quota_bytes, template: OnceLock::new(), settings: OnceLock::new(), ..desired }
+}
+
+/// The quota in bytes that counts: at the smallest one of a member etcd refuses all writes.
+pub fn in_force(inputs: Inputs) -> u64 {
+    let Inputs { desired, observed } = inputs;
+    let quotas = observed.record.members.keys().filter_map(|name| observed.pods.get(name)?.quota);
+    quotas.min().unwrap_or(desired.quota_bytes)
+}

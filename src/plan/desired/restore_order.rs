@@ -1,0 +1,82 @@
+//! The order of an EtcdRestore: one annotation on the EtcdCluster, which is laid over `spec.state` and `spec.startFrom`. So the planner
+//! sees the two edits that a user could make (`plan/restore.rs`), and Git finds no edit to revert.
+//!
+//! | stage | written by | the planner sees |
+//! |---|---|---|
+//! | `Stop` | the pass over the EtcdRestore | Hibernated, and the backup |
+//! | `Start` | the same, when no member has a Pod | Running, and the backup |
+//! | `Failed` | the pass over the cluster, which alone sees every failure | the user's spec |
+//! | no order | the same, when the EtcdRestore has ended or is gone | the user's spec |
+//!
+//! **Invariants:**
+//! - An order counts only for the data that it gives up, and for the first start that `status.restore` has on record for it.
+//! - A pass over the cluster follows an order only after it has seen that its EtcdRestore runs. So one that a delayed pass has
+//!   written, or an old copy of the EtcdCluster has brought back, does nothing.
+//! - To lose an order is to remove `spec.startFrom`: the cluster goes on with its former data, or with the backup if a member has
+//!   begun to restore it (`plan/records.rs`). A `spec.startFrom` of earlier days does not take the order's place.
+
+use kube::ResourceExt;
+use quorate_api::backup::StartFrom;
+use quorate_api::cluster::{ClusterState, EtcdCluster, EtcdClusterSpec};
+use quorate_api::restore::RestoreRecord;
+use serde::{Deserialize, Serialize};
+
+use crate::manifests::backup_store::mark;
+use crate::names;
+use crate::observed::record::Record;
+
+/// The value of the annotation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreOrder {
+    /// Name of the EtcdRestore.
+    pub name: String,
+    /// UID of the EtcdRestore.
+    pub uid: String,
+    pub stage: RestoreStage,
+    /// The backup, and the ID of the data that are given up.
+    pub from: StartFrom,
+}
+
+/// What the cluster should do.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestoreStage {
+    /// All members stop.
+    Stop,
+    /// It begins anew from the backup.
+    Start,
+    /// It goes on with its former data, for this reason.
+    Failed(String),
+}
+
+impl RestoreOrder {
+    /// The order on a cluster. One that cannot be read is none.
+    pub fn on(cluster: &EtcdCluster) -> Option<Self> {
+        serde_json::from_str(cluster.annotations().get(names::RESTORE_ORDER)?).ok()
+    }
+}
+
+/// The spec that the planner sees, and the EtcdRestore whose order is in it.
+pub(crate) fn overlaid(cluster: &EtcdCluster) -> (EtcdClusterSpec, Option<RestoreRecord>) {
+    let (mut spec, status) = (cluster.spec.clone(), cluster.status.as_ref());
+    let id = status.and_then(|status| status.cluster_id.as_ref());
+    let begun =
+        status.and_then(|status| status.restore.as_ref()).filter(|_| Record::of(status).gives_data_up());
+    let overrules = spec.start_from.as_ref().map(mark);
+    if begun.is_some_and(|begun| begun.overrules == overrules) {
+        spec.start_from = None;
+    }
+    let counts = |order: &RestoreOrder| match id {
+        Some(id) => order.from.gives_up.as_ref() == Some(id),
+        None => begun.is_some_and(|begun| begun.uid == order.uid),
+    };
+    let Some(RestoreOrder { name, uid, stage, from }) = RestoreOrder::on(cluster).filter(counts) else {
+        return (spec, None);
+    };
+    spec.state = match stage {
+        RestoreStage::Stop => ClusterState::Hibernated,
+        RestoreStage::Start => ClusterState::Running,
+        RestoreStage::Failed(_) => return (spec, None),
+    };
+    spec.start_from = Some(from);
+    (spec, Some(RestoreRecord { name, uid, overrules }))
+}

@@ -1,0 +1,412 @@
+//! Checks every plan against the invariants of docs/architecture.md before it is carried out.
+//!
+//! The planner's rules decide independently of each other. This check judges their common result by code of its own. A
+//! plan that breaks an invariant is a bug of the planner: nothing of it is done, and the status reports it.
+
+use std::collections::BTreeSet;
+
+use quorate_api::cluster::ClusterState;
+use quorate_api::reason::Reason;
+use quorate_api::replacement::{Phase, ReplacementStrategy};
+use quorate_etcd::MemberId;
+use quorate_etcd::membership::Call;
+use quorate_etcd::quorum::quorum;
+use quorate_etcd::survey::{Alarm, Answer, ListedMember};
+use quorate_etcd::version::Minor;
+use serde_json::Value;
+
+use crate::desired::{Desired, settings};
+use crate::kind::ObjectKind;
+use crate::manifests::backup_store::mark;
+use crate::manifests::common::name_of;
+use crate::names;
+use crate::observed::Observed;
+use crate::observed::member_volume::VolumeState;
+use crate::rules::{Ensure, Finding, MemberChange, Plan, Precondition, Step, Unlisted, is_ours, plan};
+use crate::tls::credentials::{RotationStage, SecretState};
+
+/// Returns the invariant that a plan breaks, if any.
+type Rule = fn(&Desired, &Observed, &Plan) -> Option<&'static str>;
+
+/// Maximum number of learners at the same time (etcd's `--max-learners`).
+const MOST_LEARNERS: usize = 2;
+
+/// Makes a plan, and returns it if it breaks no invariant.
+pub fn judged(desired: &Desired, observed: &Observed) -> Plan {
+    allowed(desired, observed, plan(desired, observed))
+}
+
+/// Returns the plan, or one that only reports the bug if the plan breaks an invariant.
+pub fn allowed(desired: &Desired, observed: &Observed, plan: Plan) -> Plan {
+    let Some(broken) = violation(desired, observed, &plan) else { return plan };
+    tracing::error!(broken, step = ?plan.step, record = ?plan.record, "a plan breaks an invariant and is not carried out");
+    let message = format!(
+        "A bug in the operator: its plan {broken}. Nothing was done, and the members stay as they are. Please report the bug with the operator's log."
+    );
+    let finding = Finding { reason: Reason::InvariantViolated, member: None, message, stalled: true };
+    Plan { findings: vec![finding], ..Plan::default() }
+}
+
+/// Returns the first invariant that a plan breaks.
+pub fn violation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+    let rules: [Rule; 6] = [restraint, foundation, deletions, creations, records_on_objects, membership];
+    rules.iter().find_map(|rule| rule(desired, observed, plan))
+}
+
+fn when(broken: bool, rule: &'static str) -> Option<&'static str> {
+    broken.then_some(rule)
+}
+
+/// Nothing is done while the cluster is paused or being deleted, and nothing else together with a record.
+fn restraint(desired: &Desired, _: &Observed, plan: &Plan) -> Option<&'static str> {
+    let others = !plan.ensure.is_empty() || plan.step.is_some();
+    let acts = plan.record.is_some() || others;
+    when((desired.deleting || desired.spec.paused) && acts, "acts while the cluster is paused or deleted")
+        .or_else(|| when(plan.record.is_some() && others, "does more than store a record"))
+}
+
+/// I-5: a cluster is bootstrapped once, and its recorded ID never changes.
+fn foundation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+    let record = &observed.record;
+    let has_identity = |name: &String| {
+        let volume = observed.volumes.get(name).filter(|volume| is_ours(desired, volume));
+        volume.is_some_and(|volume| volume.identity.is_some())
+    };
+    let exists = record.cluster_id.is_some() || record.member_names(&desired.name).iter().any(has_identity);
+    let founds = created(plan, ObjectKind::Pod).any(|pod| pod.to_string().contains("cluster-state=new"));
+    let next = plan.record.as_ref();
+    // A user may give the data of a sleeping cluster up for a backup that was tried.
+    let may_begin_again = desired.spec.start_from.as_ref().is_some_and(|from| {
+        let consents = from.gives_up.is_some() && from.gives_up == record.cluster_id.map(|id| id.to_string());
+        let tried = observed.trial.as_ref().filter(|pod| pod.ready && pod.starts_from == Some(mark(from)));
+        consents && tried.is_some() && observed.pods.is_empty()
+    });
+    let rewrites = next.is_some_and(|next| {
+        let begins_again = may_begin_again && next.cluster_id.is_none();
+        record.cluster_id.is_some() && next.cluster_id != record.cluster_id && !begins_again
+    });
+    let unproven =
+        next.and_then(|next| next.cluster_id).filter(|_| record.cluster_id.is_none()).is_some_and(|id| {
+            !observed.volumes.values().any(|volume| volume.identity.is_some_and(|(cluster, _)| cluster == id))
+        });
+    when(exists && founds, "bootstraps a cluster that exists")
+        .or_else(|| when(rewrites, "changes the recorded cluster ID"))
+        .or_else(|| when(unproven, "records a cluster ID that no volume has"))
+}
+
+/// I-1 and I-3: a deleted object serves no client, contains no member's data, and is the observed one.
+fn deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+    match plan.step.as_ref()? {
+        Step::DeletePod(premise) => {
+            deleted_pod(desired, observed, premise).or_else(|| pod_deletion(observed, premise))
+        }
+        Step::Restart(premise) => {
+            deleted_pod(desired, observed, premise).or_else(|| restart(desired, observed, premise))
+        }
+        Step::Stop(premise) => {
+            let asked = desired.spec.state == ClusterState::Hibernated;
+            deleted_pod(desired, observed, premise)
+                .or_else(|| when(!asked, "stops a cluster that should run"))
+        }
+        Step::DeleteVolume(premise, unlisted) => {
+            volume_deletion(desired, observed, premise, unlisted.as_ref())
+        }
+        Step::Change(_) => None,
+    }
+}
+
+/// Whether a Pod is the observed one, and belongs to this EtcdCluster.
+fn deleted_pod(desired: &Desired, observed: &Observed, premise: &Precondition) -> Option<&'static str> {
+    let Some(pod) = observed.pods.get(&premise.name) else {
+        return Some("deletes a Pod that was not observed");
+    };
+    when(pod.owner_uid.as_deref() != Some(desired.uid.as_str()), "deletes the Pod of another owner")
+        .or_else(|| when(pod.uid != premise.uid, "deletes an object without its UID"))
+        .or_else(|| when(pod.resource_version != premise.resource_version, "deletes a Pod that has changed"))
+}
+
+fn pod_deletion(observed: &Observed, premise: &Precondition) -> Option<&'static str> {
+    let pod = observed.pods.get(&premise.name)?;
+    let listed = observed.listed().unwrap_or_default();
+    let member = listed.iter().find(|member| member.name == premise.name);
+    let votes = listed.is_empty() || member.is_some_and(|member| !member.learner);
+    let answer = observed.survey.get(&premise.name).and_then(|answer| answer.as_ref().ok());
+    // A member that is cut off from the others may still answer, but reads nothing with quorum.
+    let serves = votes && (pod.ready || answer.is_some_and(|answer| answer.quorum.is_some()));
+    let is_useless =
+        pod.phase == "Succeeded" || pod.phase == "Failed" || observed.record.cluster_id.is_none();
+    let may_stop = is_useless || is_replaced(observed, member);
+    when(serves && !may_stop, "deletes a Pod that serves")
+}
+
+/// Whether a replacement is running that stops this member before the new one joins.
+fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
+    let Some(id) = member.map(|member| member.id.to_string()) else { return false };
+    observed.replacements.iter().any(|replacement| {
+        let status = &replacement.status;
+        let first = status.strategy == Some(ReplacementStrategy::RemoveFirst);
+        replacement.phase() == Phase::Running && first && status.member_id.as_deref() == Some(&id)
+    })
+}
+
+/// I-1 and I-8: a healthy member is restarted only for a reason, while every member serves, and the leader only if it is
+/// alone.
+fn restart(desired: &Desired, observed: &Observed, premise: &Precondition) -> Option<&'static str> {
+    let pod = observed.pods.get(&premise.name)?;
+    let listed = observed.listed().unwrap_or_default();
+    let healthy = healthy(observed);
+    let all_serve = !listed.is_empty() && listed.iter().all(|member| healthy.contains(&member.id));
+    let member = listed.iter().find(|member| member.name == premise.name);
+    let leads = member.is_some_and(|member| leads(observed, member.id));
+    let retiring = matches!(
+        &observed.credentials.authority,
+        SecretState::Usable(authority) if authority.stage == RotationStage::Retiring
+    );
+    let edited = pod.settings.as_deref() != Some(&settings::hash(desired));
+    let answer = observed.survey.get(&premise.name).and_then(|answer| answer.as_ref().ok());
+    let frees_space =
+        pod.defragments && answer.is_some_and(|answer| answer.db_used_bytes <= answer.db_size_bytes / 10 * 9);
+    let wanted = desired.version.minor;
+    let runs_higher = |(_, answer): (_, &Answer)| Minor::of(&answer.version) > Some(wanted);
+    let is_newer = |(_, answer): (_, &Answer)| answer.format.is_none_or(|format| format > wanted);
+    let too_new = observed.known_answers().all(runs_higher) && observed.known_answers().any(is_newer);
+    when(!all_serve, "restarts a member while another one does not serve")
+        .or_else(|| when(too_new, "restarts a member with an etcd that cannot open its data"))
+        .or_else(|| when(leads && listed.len() > 1, "restarts the leader"))
+        .or_else(|| {
+            let wanted = edited || pod.restart_requested || retiring || frees_space;
+            when(!wanted, "restarts a member without a reason")
+        })
+}
+
+fn volume_deletion(
+    desired: &Desired,
+    observed: &Observed,
+    premise: &Precondition,
+    unlisted: Option<&Unlisted>,
+) -> Option<&'static str> {
+    let Some(volume) = observed.volumes.get(&premise.name) else {
+        return Some("deletes a volume that was not observed");
+    };
+    let of_a_member =
+        observed.listed().unwrap_or_default().iter().any(|member| {
+            member.name == premise.name || volume.identity.is_some_and(|(_, id)| id == member.id)
+        });
+    let unproven = unlisted.is_none_or(|unlisted| unlisted.peer_url.is_empty());
+    // The ID of a new member is recorded on its volume before that is bound.
+    let holds_data = volume.identity.is_some() && volume.bound;
+    when(of_a_member && holds_data, "deletes the volume of a member")
+        .or_else(|| when(holds_data && unproven, "deletes a volume without checking the member list"))
+        .or_else(|| {
+            when(
+                volume.cluster_uid.as_deref() != Some(desired.uid.as_str()),
+                "deletes the volume of another owner",
+            )
+        })
+        .or_else(|| when(volume.uid != premise.uid, "deletes an object without its UID"))
+}
+
+/// I-4 and I-10: Pods and volumes are created for members only, and a member never starts without its recorded data.
+fn creations(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+    let record = &observed.record;
+    let formed = record.cluster_id.is_some();
+    let members = record.member_names(&desired.name);
+    let volume = |manifest: &Value| observed.volumes.get(&name_of(manifest));
+    let of_no_member = |manifest: &Value| {
+        let name = name_of(manifest);
+        let is_new = names::serial(&desired.name, &name).is_some_and(|serial| serial >= record.next_serial);
+        let joins = volume(manifest).is_some_and(|volume| volume.state == VolumeState::Joining);
+        !(formed && (is_new || joins)) && !members.contains(&name)
+    };
+    let starts_empty = |claim: &Value| formed && record.members.contains_key(&name_of(claim));
+    let unusable =
+        |pod: &Value| !volume(pod).is_some_and(|volume| is_ours(desired, volume) && !volume.deleting);
+    let exists = |pod: &Value| observed.pods.contains_key(&name_of(pod));
+    // A learner's ID is recorded before etcd has run on the volume. From the first run on the data must be there.
+    let forgets = |pod: &Value| {
+        let Some(volume) = volume(pod) else { return false };
+        let id = volume.identity.map(|(_, id)| id.to_string());
+        volume.started && variable(pod, "QUORATE_EXPECT_STAMP") != Some("true")
+            || id.is_some() && variable(pod, "QUORATE_MEMBER_ID") != id.as_deref()
+    };
+    let claims = || created(plan, ObjectKind::PersistentVolumeClaim);
+    let pods = || created(plan, ObjectKind::Pod);
+    when(claims().chain(pods()).any(of_no_member), "creates a Pod or volume that belongs to no member")
+        .or_else(|| when(claims().any(starts_empty), "starts a member empty"))
+        .or_else(|| when(pods().any(unusable), "creates a Pod on a volume that must not be used"))
+        .or_else(|| when(pods().any(exists), "creates a Pod that exists"))
+        .or_else(|| when(pods().any(forgets), "lets a member start without its recorded data"))
+}
+
+/// Clients reach only recorded members, and volumes of other owners are not changed.
+fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+    let learns = |name: &str| {
+        let listed = observed.listed().unwrap_or_default();
+        listed.iter().any(|member| member.name == name && member.learner)
+    };
+    plan.ensure.iter().find_map(|ensure| {
+        let Ensure::Apply { kind, manifest } = ensure else { return None };
+        let name = name_of(manifest);
+        let volume = observed.volumes.get(&name);
+        match *kind {
+            ObjectKind::Pod => {
+                let serves_clients = manifest
+                    .pointer("/metadata/labels")
+                    .and_then(|labels| labels.get(names::ROLE))
+                    .is_some_and(|role| role == names::VOTER);
+                let has_identity = volume.is_some_and(|volume| volume.identity.is_some());
+                let recorded = observed.record.cluster_id.is_some() && has_identity && !learns(&name);
+                when(serves_clients && !recorded, "lets clients reach a member that is not recorded")
+            }
+            ObjectKind::PersistentVolumeClaim => {
+                let ours = volume.is_some_and(|volume| is_ours(desired, volume));
+                when(!ours, "changes the volume of another owner")
+            }
+            ObjectKind::ConfigMap
+            | ObjectKind::CronJob
+            | ObjectKind::Deployment
+            | ObjectKind::EtcdCluster
+            | ObjectKind::EtcdMemberReplacement
+            | ObjectKind::EtcdRestore
+            | ObjectKind::Job
+            | ObjectKind::PodDisruptionBudget
+            | ObjectKind::Secret
+            | ObjectKind::Service => None,
+        }
+    })
+}
+
+/// I-1: changes of the member list never cost quorum. Voters are added and removed only while all others are healthy, a
+/// learner is promoted only if it is recorded, and the leader is never removed.
+fn membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+    let Step::Change(change) = plan.step.as_ref()? else { return None };
+    let listed = observed.listed().unwrap_or_default();
+    let strange = listed.iter().any(|member| desired.member_of(&member.peer_urls).is_none());
+    when(change.members != listed, "changes a member list that is not the observed one")
+        .or_else(|| when(strange, "changes a member list that has an unknown member"))
+        .or_else(|| {
+            let mut list = List::of(observed, listed);
+            change.calls.iter().find_map(|call| list.make(desired, observed, change, call))
+        })
+}
+
+/// IDs of the members that have answered a linearizable read in this observation.
+fn healthy(observed: &Observed) -> BTreeSet<MemberId> {
+    let answers = observed.known_answers().filter(|(_, answer)| answer.quorum.is_some());
+    answers.map(|(_, answer)| answer.member_id).collect()
+}
+
+/// Whether a member leads, as the healthy members say. One that was stopped for a while may still take itself for the
+/// leader.
+fn leads(observed: &Observed, id: MemberId) -> bool {
+    let mut healthy = observed.known_answers().filter(|(_, answer)| answer.quorum.is_some());
+    healthy.any(|(_, answer)| answer.leader == Some(id))
+}
+
+/// The member list after the calls so far.
+struct List {
+    members: Vec<ListedMember>,
+    healthy: BTreeSet<MemberId>,
+    was_whole: bool,
+}
+
+impl List {
+    fn of(observed: &Observed, listed: &[ListedMember]) -> Self {
+        let healthy = healthy(observed);
+        let was_whole = listed.iter().all(|member| member.learner || healthy.contains(&member.id));
+        Self { members: listed.to_vec(), healthy, was_whole }
+    }
+
+    fn voters(&self) -> impl Iterator<Item = &ListedMember> {
+        self.members.iter().filter(|member| !member.learner)
+    }
+
+    fn has_quorum(&self) -> bool {
+        let alive = self.voters().filter(|member| self.healthy.contains(&member.id)).count();
+        alive >= quorum(self.voters().count())
+    }
+
+    /// Applies one call to the list. Returns the invariant that it breaks, if any.
+    fn make(
+        &mut self,
+        desired: &Desired,
+        observed: &Observed,
+        change: &MemberChange,
+        call: &Call,
+    ) -> Option<&'static str> {
+        match call {
+            Call::AddLearner(url) => {
+                let learners = self.members.len() - self.voters().count();
+                let listed = self.members.iter().any(|member| member.peer_urls.contains(url));
+                let grows = self.voters().count() % 2 == 1;
+                self.members.push(ListedMember {
+                    id: MemberId(0),
+                    name: String::new(),
+                    peer_urls: vec![url.clone()],
+                    learner: true,
+                });
+                when(learners >= MOST_LEARNERS, "adds a third learner")
+                    .or_else(|| when(listed, "adds a member twice"))
+                    .or_else(|| when(!self.was_whole && grows, "grows while a voter is down"))
+            }
+            Call::Promote(id) => {
+                let member = self.members.iter_mut().find(|member| member.id == *id)?;
+                member.learner = false;
+                let name = member.name.clone();
+                let identity = observed.volumes.get(&name).and_then(|volume| volume.identity);
+                let recorded = identity == Some((change.cluster_id, *id))
+                    && observed.record.members.get(&name) == Some(id);
+                let answer = observed.survey.get(&name).and_then(|answer| answer.as_ref().ok());
+                let has_data = answer.is_some_and(|answer| answer.applied_index > 0);
+                if has_data {
+                    self.healthy.insert(*id);
+                }
+                when(!recorded, "promotes a member that is not recorded")
+                    .or_else(|| when(!has_data, "promotes a member that lacks the data"))
+                    .or_else(|| when(!self.has_quorum(), "loses quorum by a promotion"))
+            }
+            Call::Remove(id) => {
+                let voted = self.voters().any(|member| member.id == *id);
+                self.members.retain(|member| member.id != *id);
+                let leads = leads(observed, *id);
+                let another_down = self.voters().any(|member| !self.healthy.contains(&member.id));
+                when(voted && self.voters().next().is_none(), "removes the last voter")
+                    .or_else(|| when(voted && leads, "removes the leader"))
+                    .or_else(|| {
+                        let healthy = voted && self.healthy.contains(id);
+                        when(healthy && another_down, "removes a healthy voter while another is down")
+                    })
+                    .or_else(|| when(!self.has_quorum(), "loses quorum by a removal"))
+            }
+            Call::MoveLeader(id) => {
+                when(!self.healthy.contains(id), "moves the leadership to a member that does not answer")
+            }
+            Call::Disarm(id, alarm) => {
+                let listed = self.members.iter().any(|member| member.id == *id);
+                let full = |(_, answer): (_, &Answer)| {
+                    u64::try_from(answer.db_size_bytes).is_ok_and(|bytes| bytes >= desired.quota_bytes)
+                };
+                let stands = *alarm == Alarm::Corrupt || observed.known_answers().any(full);
+                when(listed && stands, "disarms an alarm that is not over")
+            }
+            Call::Downgrade(_) => when(!self.was_whole, "changes the data format while a voter is down"),
+            Call::Nudge(_) => None,
+        }
+    }
+}
+
+/// Manifests of the objects of one kind that a plan creates.
+fn created(plan: &Plan, wanted: ObjectKind) -> impl Iterator<Item = &Value> {
+    plan.ensure.iter().filter_map(move |ensure| {
+        let Ensure::Create { kind, manifest } = ensure else { return None };
+        (*kind == wanted).then_some(manifest)
+    })
+}
+
+/// An environment variable of a Pod's containers.
+fn variable<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
+    let list = |value: Option<&'a Value>| value.and_then(Value::as_array).into_iter().flatten();
+    let containers = list(pod.pointer("/spec/containers"));
+    let mut variables = containers.flat_map(|container| list(container.get("env")));
+    variables.find(|variable| variable.get("name").is_some_and(|found| found == name))?.get("value")?.as_str()
+}

@@ -1,0 +1,168 @@
+//! Helpers for manifests, and the comparison of a manifest with the existing object.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use kube::Resource;
+use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
+
+use crate::names;
+
+/// A resourceVersion that no object has: the control plane's etcd is at revision 1 before its first write.
+const NO_VERSION: &str = "1";
+
+/// Labels that prevent the sidecars of Istio and Kuma.
+pub const NO_MESH: [(&str, &str); 2] =
+    [("sidecar.istio.io/inject", "false"), ("kuma.io/sidecar-injection", "disabled")];
+/// The annotation that prevents the sidecar of Linkerd.
+pub const NO_LINKERD: [(&str, &str); 1] = [("linkerd.io/inject", "disabled")];
+
+/// Default user ID and group ID of Pods: "nonroot" in the usual distroless images.
+pub const USER: i64 = 65532;
+
+/// Labels of all objects of a custom resource: `name` and `uid` are the labels of its kind with their values.
+/// `app.kubernetes.io/instance` is not among them, because Argo CD may track its own objects by it. A volume, for example,
+/// has no owner, so an Argo CD application with the name of the cluster would take it for its own, and delete it.
+pub fn labels(application: &str, name: (&str, &str), uid: (&str, &str)) -> Map<String, Value> {
+    let pairs = [("app.kubernetes.io/name", application), (names::MANAGED_BY, names::MANAGER), name, uid];
+    pairs.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
+}
+
+/// The owner reference by which Kubernetes deletes an object together with its custom resource.
+pub fn owner<K: Resource<DynamicType = ()>>(name: &str, uid: &str) -> Value {
+    json!([{
+        "apiVersion": K::api_version(&()),
+        "kind": K::kind(&()),
+        "name": name,
+        "uid": uid,
+        "controller": true,
+        "blockOwnerDeletion": true,
+    }])
+}
+
+/// The name in a manifest.
+pub fn name_of(manifest: &Value) -> String {
+    manifest.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default().to_owned()
+}
+
+/// A hash of a manifest, which is valid only within this process.
+pub fn fingerprint(manifest: &Value) -> u64 {
+    let mut hash = DefaultHasher::new();
+    manifest.to_string().hash(&mut hash);
+    hash.finish()
+}
+
+/// A hash of settings, to be stored on the object that was made from them.
+pub fn digest(asked: &str) -> String {
+    let hash = Sha256::digest(asked);
+    hash.iter().take(8).fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
+}
+
+/// Adds a hash of the whole manifest, so that a comparison also finds fields that were removed from it.
+pub fn sealed(mut manifest: Value) -> Value {
+    let hash = digest(&manifest.to_string());
+    if let Some(metadata) = manifest.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.insert("annotations".to_owned(), json!({names::TEMPLATE: hash}));
+    }
+    manifest
+}
+
+/// `imagePullSecrets` with these names.
+pub fn secrets(names: &[String]) -> Value {
+    names.iter().map(|name| json!({"name": name})).collect()
+}
+
+/// The security context of a Pod: its user, and the group of its volumes' files. `None` if admission sets them, as on
+/// OpenShift, where each namespace has its own user IDs.
+pub fn run_as(user: Option<i64>) -> Value {
+    let mut context = json!({"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}});
+    if let (Some(user), Some(context)) = (user, context.as_object_mut()) {
+        context.extend(["runAsUser", "runAsGroup", "fsGroup"].map(|field| (field.to_owned(), user.into())));
+    }
+    context
+}
+
+/// The controller in the owner references of an object.
+pub fn controller(object: &Value) -> Option<&Value> {
+    let owners = object.pointer("/metadata/ownerReferences").and_then(Value::as_array);
+    owners?.iter().find(|owner| owner["controller"] == true)
+}
+
+/// Whether the controller of an object is the one with this UID: a namesake's objects are not its own.
+pub fn is_controlled_by(uid: &str, object: &Value) -> bool {
+    controller(object).is_some_and(|owner| owner["uid"] == uid)
+}
+
+/// Adds a condition to a manifest: the write is refused if the object is no longer as it was `found`. If there was no
+/// object, the manifest gets a resourceVersion that no object has. The apiserver checks it only if an object exists by
+/// then.
+pub fn judged(mut manifest: Value, found: Option<&Value>) -> Value {
+    let version = found.and_then(|found| found.pointer("/metadata/resourceVersion")).cloned();
+    if let Some(metadata) = manifest.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.insert("resourceVersion".to_owned(), version.unwrap_or_else(|| NO_VERSION.into()));
+    }
+    manifest
+}
+
+/// Whether `observed` has all values of `wanted`. Other fields, such as defaults and those of other tools, do not
+/// count. Lists are compared item by item.
+pub fn says_all(wanted: &Value, observed: &Value) -> bool {
+    match (wanted, observed) {
+        (Value::Object(wanted), Value::Object(observed)) => {
+            wanted.iter().all(|(key, value)| observed.get(key).is_some_and(|found| says_all(value, found)))
+        }
+        (Value::Array(wanted), Value::Array(observed)) => {
+            wanted.len() == observed.len()
+                && wanted.iter().zip(observed).all(|(left, right)| says_all(left, right))
+        }
+        (wanted, observed) => wanted == observed,
+    }
+}
+
+/// The resources of the container in a Deployment, Job and CronJob.
+const RESOURCES: [&str; 2] = [
+    "/spec/template/spec/containers/0/resources",
+    "/spec/jobTemplate/spec/template/spec/containers/0/resources",
+];
+
+/// Whether `found` has all values of a [`sealed`] manifest. The apiserver changes the format of resource amounts, so those are
+/// only compared by the hash.
+pub fn is_as_sealed(wanted: &Value, found: &Value) -> bool {
+    let mut wanted = wanted.clone();
+    for place in RESOURCES {
+        if let Some(resources) = wanted.pointer_mut(place) {
+            *resources = json!({});
+        }
+    }
+    says_all(&wanted, found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn defaults_of_the_apiserver_are_no_difference_but_a_changed_value_is() {
+        let wanted = json!({"spec": {"ports": [{"port": 1}]}});
+        assert!(says_all(
+            &wanted,
+            &json!({"spec": {"ports": [{"port": 1, "protocol": "TCP"}], "type": "ClusterIP"}})
+        ));
+        assert!(!says_all(&wanted, &json!({"spec": {"ports": [{"port": 2}]}})));
+        assert!(!says_all(&wanted, &json!({"spec": {"ports": [{"port": 1}, {"port": 2}]}})));
+        assert!(!says_all(&wanted, &json!({})));
+    }
+
+    #[test]
+    fn another_way_to_write_an_amount_is_no_difference_but_another_amount_is() {
+        let job = |cpu: &str| {
+            let container = json!({"name": "a", "resources": {"limits": {"cpu": cpu}}});
+            json!({"metadata": {"name": "a"}, "spec": {"jobTemplate": {"spec": {"template": {"spec": {"containers": [container]}}}}}})
+        };
+        let mut found = sealed(job("1000m"));
+        let place = "/spec/jobTemplate/spec/template/spec/containers/0/resources/limits/cpu";
+        *found.pointer_mut(place).unwrap() = "1".into();
+        assert!(is_as_sealed(&sealed(job("1000m")), &found));
+        assert!(!is_as_sealed(&sealed(job("2")), &found));
+    }
+}

@@ -1,0 +1,47 @@
+//! Manifests of a cluster's Kubernetes objects. Each is a pure function of the desired state.
+
+pub mod affinity;
+pub mod backup_store;
+pub mod common;
+pub mod guard;
+pub mod network;
+pub mod pod;
+pub mod restore;
+pub mod trial;
+pub mod volume;
+
+use quorate_api::EtcdCluster;
+use serde_json::{Value, json};
+
+use crate::desired::Desired;
+pub use crate::manifests::common::says_all;
+use crate::names;
+
+/// Labels of all objects.
+pub fn labels(desired: &Desired) -> serde_json::Map<String, Value> {
+    common::labels("etcd", (names::CLUSTER, &desired.name), (names::CLUSTER_UID, &desired.uid))
+}
+
+/// The owner reference to the EtcdCluster.
+pub fn owner(desired: &Desired) -> Value {
+    common::owner::<EtcdCluster>(&desired.name, &desired.uid)
+}
+
+/// Metadata of an object that Kubernetes deletes together with its EtcdCluster.
+pub fn metadata(desired: &Desired, name: &str) -> Value {
+    json!({
+        "name": name,
+        "namespace": desired.namespace,
+        "labels": labels(desired),
+        "ownerReferences": owner(desired),
+    })
+}
+
+/// What Pod Security `restricted` demands of a container, and a read-only root file system.
+fn locked_down() -> Value {
+    json!({
+        "allowPrivilegeEscalation": false,
+        "readOnlyRootFilesystem": true,
+        "capabilities": {"drop": ["ALL"]},
+    })
+}

@@ -1,0 +1,143 @@
+//! Services, PodDisruptionBudget and the ConfigMap for applications.
+
+use quorate_etcd::flags::{CLIENT_PORT, METRICS_PORT, PEER_PORT, url};
+use serde_json::{Value, json};
+
+use super::common::digest;
+use super::metadata;
+use crate::desired::Desired;
+use crate::kind::ObjectKind;
+use crate::names;
+
+/// All manifests of this file, as (kind, manifest).
+pub fn all(desired: &Desired, budget: &Budget, authority: Option<&str>) -> Vec<(ObjectKind, Value)> {
+    vec![
+        (ObjectKind::Service, clients(desired)),
+        (ObjectKind::Service, peers(desired)),
+        (ObjectKind::PodDisruptionBudget, disruption_budget(desired, budget)),
+        (ObjectKind::ConfigMap, connection(desired, authority)),
+    ]
+}
+
+/// The Service for clients. It selects only voters whose identity is recorded.
+fn clients(desired: &Desired) -> Value {
+    let access = desired.spec.access.clone().and_then(|access| access.service).unwrap_or_default();
+    // Only this hash shows that an annotation was removed from the spec.
+    let asked = digest(&json!(access).to_string());
+    let mut annotations = access.annotations;
+    annotations.insert(names::TEMPLATE.to_owned(), asked);
+    let mut metadata = metadata(desired, &desired.name);
+    let mut spec = json!({
+        "type": access.type_,
+        "selector": {names::CLUSTER: desired.name, names::ROLE: names::VOTER},
+        "ports": [{"name": "client", "port": CLIENT_PORT, "targetPort": CLIENT_PORT, "protocol": "TCP"}],
+    });
+    if let (Some(metadata), Some(spec)) = (metadata.as_object_mut(), spec.as_object_mut()) {
+        metadata.insert("annotations".to_owned(), json!(annotations));
+        spec.extend(access.class.map(|class| ("loadBalancerClass".to_owned(), class.into())));
+    }
+    json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
+}
+
+/// A Service cannot list a port twice. No client uses this number, because a headless Service resolves to the Pods.
+const SRV_OFFSET: u16 = 10_000;
+
+/// The headless Service for peers. It also has the addresses of Pods that are not ready, because members must find each
+/// other before any of them can become ready. Two of its ports have the names by which etcd's clients look up SRV
+/// records (etcd/client/pkg/srv/srv.go).
+fn peers(desired: &Desired) -> Value {
+    let of = |name: &str, port: u16, target: u16| json!({"name": name, "port": port, "targetPort": target, "protocol": "TCP"});
+    let port = |name: &str, port: u16| of(name, port, port);
+    let tls = if desired.tls() { "-ssl" } else { "" };
+    let found = |name: &str, port: u16| of(&format!("{name}{tls}"), port + SRV_OFFSET, port);
+    json!({
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": metadata(desired, &names::peers(&desired.name)),
+        "spec": {
+            "clusterIP": "None",
+            "publishNotReadyAddresses": true,
+            "selector": {names::CLUSTER: desired.name},
+            "ports": [
+                port("client", CLIENT_PORT), port("peer", PEER_PORT), port("metrics", METRICS_PORT),
+                found("etcd-client", CLIENT_PORT), found("etcd-server", PEER_PORT),
+            ],
+        },
+    })
+}
+
+/// Settings of the PodDisruptionBudget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Budget {
+    /// How many of the selected Pods must stay available.
+    pub min_available: usize,
+    /// Whether the Pods of all members have the label `quorate.dev/in-budget`. Pods that the first release has created
+    /// get it one after the other.
+    pub labelled: bool,
+}
+
+impl Budget {
+    /// The label by which the budget selects Pods.
+    pub fn selector(self) -> (&'static str, &'static str) {
+        if self.labelled { (names::IN_BUDGET, "true") } else { (names::ROLE, names::VOTER) }
+    }
+}
+
+fn disruption_budget(desired: &Desired, budget: &Budget) -> Value {
+    let (label, value) = budget.selector();
+    json!({
+        "apiVersion": "policy/v1",
+        "kind": "PodDisruptionBudget",
+        "metadata": metadata(desired, &desired.name),
+        "spec": {
+            "minAvailable": budget.min_available,
+            "selector": {"matchLabels": {names::CLUSTER: desired.name, label: value}},
+            // A Pod that is not ready may be evicted if enough others are ready, because it contributes nothing to
+            // quorum.
+            "unhealthyPodEvictionPolicy": "IfHealthyBudget",
+        },
+    })
+}
+
+fn connection(desired: &Desired, authority: Option<&str>) -> Value {
+    let endpoint = url(desired.tls(), &format!("{}.{}.svc", desired.name, desired.namespace), CLIENT_PORT);
+    let mut data = serde_json::Map::new();
+    data.insert("endpoints".to_owned(), endpoint.clone().into());
+    data.insert("ETCDCTL_ENDPOINTS".to_owned(), endpoint.into());
+    if let Some(authority) = authority {
+        data.insert("ca.crt".to_owned(), authority.into());
+        if let Some(secret) = desired.client_secret() {
+            data.insert("clientSecret".to_owned(), secret.into());
+        }
+    }
+    json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": metadata(desired, &names::connection(&desired.name)),
+        "data": data,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::desired::tests::desired;
+
+    fn service(access: &Value) -> Value {
+        clients(&desired(&json!({"access": access}), "quorate:test"))
+    }
+
+    #[test]
+    fn clients_outside_reach_a_load_balancer_and_what_is_not_asked_for_any_more_is_a_difference() {
+        let asked =
+            json!({"service": {"type": "LoadBalancer", "class": "a/b", "annotations": {"zone": "a"}}});
+        let (plain, outside) = (service(&json!({})), service(&asked));
+        assert_eq!(plain["spec"]["type"], "ClusterIP");
+        assert_eq!(
+            [&outside["spec"]["type"], &outside["spec"]["loadBalancerClass"]],
+            ["LoadBalancer", "a/b"]
+        );
+        assert_eq!(outside["metadata"]["annotations"]["zone"], "a");
+        assert!(!crate::manifests::says_all(&plain, &outside), "the annotation would stay for ever");
+    }
+}

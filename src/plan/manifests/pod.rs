@@ -1,0 +1,392 @@
+//! A member's Pod, which runs etcd under the guard.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_api::backup::StartFrom;
+use quorate_api::cluster::{PodTemplateSpec, PullPolicy, TlsSecrets};
+use quorate_api::duration::parse_duration;
+use quorate_etcd::flags::{
+    CLIENT_PORT, Flags, InitialState, METRICS_PORT, PEER_PORT, TLS_DIR, defragmentation, snapshot_count,
+};
+use quorate_etcd::{ClusterId, MemberId};
+use serde_json::{Value, json};
+
+use super::common::{NO_LINKERD, NO_MESH, digest, run_as, secrets};
+use super::{affinity, guard, labels, locked_down, owner, restore};
+use crate::desired::{Desired, settings};
+use crate::names;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::topology::Places;
+
+/// etcd moves leadership and ends within seconds; the guard needs five more to write its report.
+const DEFAULT_GRACE_SECONDS: i64 = 60;
+
+/// The properties in which a Pod differs from the other Pods of its cluster.
+#[expect(clippy::struct_excessive_bools, reason = "properties that do not depend on each other")]
+#[derive(Clone, Debug, PartialEq)]
+pub struct PodIdentity<'a> {
+    pub name: &'a str,
+    /// Names of all members in `--initial-cluster`.
+    pub initial: &'a [String],
+    pub state: InitialState,
+    /// Value of `--initial-cluster-token`.
+    pub token: &'a str,
+    /// Incarnation of its data.
+    pub incarnation: u32,
+    /// Cluster ID and member ID, if they are known.
+    pub identity: Option<(ClusterId, MemberId)>,
+    /// Whether etcd has run on its volume, so that it must find its data there.
+    pub has_data: bool,
+    /// High-water mark (term, index): if the log ends below it, the guard reports a rollback.
+    pub high_water: Option<(u64, u64)>,
+    /// Whether etcd compares its data with the other members' when it starts.
+    pub checked: bool,
+    /// Node labels that it needs in addition to those of the spec.
+    pub node_selector: &'a BTreeMap<String, String>,
+    /// Nodes and zones where it must not be scheduled this time.
+    pub avoids: &'a Places,
+    /// Size of the largest voter's database. The guard needs it to decide whether there is room to keep old data.
+    pub database_bytes: Option<i64>,
+    /// Whether the member votes, or belongs to the first members. Then the Pod gets the label of the
+    /// PodDisruptionBudget at once.
+    pub votes: bool,
+    /// Size of its volume.
+    pub volume_bytes: Option<u64>,
+    /// Whether its volume is bound, and so determines where it runs.
+    pub placed: bool,
+    /// The backup from which it founds the cluster.
+    pub starts_from: Option<&'a StartFrom>,
+}
+
+static NO_LABELS: BTreeMap<String, String> = BTreeMap::new();
+static NO_PLACES: Places = Places { nodes: BTreeSet::new(), zones: BTreeSet::new() };
+
+impl<'a> PodIdentity<'a> {
+    /// A member of which nothing but the name is known.
+    pub fn any(name: &'a str) -> Self {
+        Self {
+            name,
+            initial: &[],
+            state: InitialState::Existing,
+            token: "",
+            incarnation: 0,
+            identity: None,
+            has_data: false,
+            high_water: None,
+            checked: true,
+            node_selector: &NO_LABELS,
+            avoids: &NO_PLACES,
+            database_bytes: None,
+            votes: true,
+            volume_bytes: None,
+            placed: false,
+            starts_from: None,
+        }
+    }
+}
+
+/// Hash of the Pod template that results from the spec. It shows whether a Pod is up to date. So it does not include
+/// properties of single members, starts or nodes, nor settings that later releases of Quorate add by themselves.
+pub fn template_hash(desired: &Desired) -> String {
+    desired.template.get_or_init(|| hash_of_template(desired)).clone()
+}
+
+fn hash_of_template(desired: &Desired) -> String {
+    digest(&spec(desired, &PodIdentity::any("")).to_string())
+}
+
+/// The Pod of `member`.
+pub fn pod(desired: &Desired, member: &PodIdentity) -> Value {
+    let user = template(desired).metadata.unwrap_or_default();
+    // etcd compares the address of a connecting peer with the names in its certificate, and a proxy has another address.
+    let mut all_labels = with_defaults(&NO_MESH, user.labels);
+    all_labels.extend(labels(desired));
+    all_labels.insert("app.kubernetes.io/component".to_owned(), "member".into());
+    all_labels.insert(names::MEMBER.to_owned(), member.name.into());
+    if member.votes {
+        all_labels.insert(names::IN_BUDGET.to_owned(), "true".into());
+    }
+    let mut annotations = with_defaults(&NO_LINKERD, user.annotations);
+    annotations.insert(names::TEMPLATE.to_owned(), template_hash(desired).into());
+    annotations.insert(names::SETTINGS.to_owned(), settings::hash(desired).into());
+    annotations.insert(names::RESOURCES.to_owned(), json!(desired.spec.resources).to_string().into());
+    let mut pod = json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": member.name,
+            "namespace": desired.namespace,
+            "labels": all_labels,
+            "annotations": annotations,
+            "ownerReferences": owner(desired),
+        },
+        "spec": desired.installation.fit(guard::with_resources_of_etcd(on_linux(spec(desired, member)))),
+    });
+    if let Some(from) = member.starts_from {
+        restore::add(&mut pod, desired, from);
+    }
+    pod
+}
+
+/// Keeps the Pod off Windows nodes, which may have no taint.
+fn on_linux(mut spec: Value) -> Value {
+    if let Some(selector) = spec.get_mut("nodeSelector").and_then(Value::as_object_mut) {
+        selector.entry("kubernetes.io/os").or_insert_with(|| "linux".into());
+    }
+    spec
+}
+
+/// Merges the user's labels or annotations with the defaults; the user's have priority.
+fn with_defaults(ours: &[(&str, &str)], user: BTreeMap<String, String>) -> serde_json::Map<String, Value> {
+    let ours = ours.iter().map(|(key, value)| ((*key).to_owned(), Value::from(*value)));
+    ours.chain(user.into_iter().map(|(key, value)| (key, value.into()))).collect()
+}
+
+/// A manifest that sets or removes the labels by which the client Service and the PodDisruptionBudget select a Pod. It
+/// applies only to this Pod. If it lets clients in, the Pod must also be unchanged: another operator may have removed the
+/// member and its label meanwhile.
+pub fn role_labels(desired: &Desired, member: &str, pod: &MemberPod, serves: bool, counts: bool) -> Value {
+    let all = [(names::ROLE, names::VOTER, serves), (names::IN_BUDGET, "true", counts)];
+    let labels: BTreeMap<&str, &str> =
+        all.into_iter().filter(|(.., has)| *has).map(|(label, value, _)| (label, value)).collect();
+    let version = serves.then_some(&pod.resource_version);
+    let metadata = json!({
+        "name": member, "namespace": desired.namespace, "uid": pod.uid, "resourceVersion": version, "labels": labels,
+    });
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata})
+}
+
+fn template(desired: &Desired) -> PodTemplateSpec {
+    desired.spec.pod_template.clone().unwrap_or_default()
+}
+
+fn spec(desired: &Desired, member: &PodIdentity) -> Value {
+    let template = template(desired);
+    let mut security = run_as(template.run_as_user.or(desired.installation.user));
+    if let Some(security) = security.as_object_mut().filter(|security| security.contains_key("fsGroup")) {
+        security.insert("fsGroupChangePolicy".to_owned(), "OnRootMismatch".into());
+    }
+    let placement = &desired.spec.placement;
+    let mut node_selector = placement.node_selector.clone();
+    node_selector.extend(member.node_selector.clone());
+    let mut spec = json!({
+        "hostname": member.name,
+        "subdomain": names::peers(&desired.name),
+        "restartPolicy": "Always",
+        "automountServiceAccountToken": false,
+        "enableServiceLinks": false,
+        "terminationGracePeriodSeconds": grace_seconds(desired),
+        "securityContext": security,
+        "initContainers": [guard::copied(desired)],
+        "containers": [etcd(desired, member)],
+        "volumes": volumes(desired, member),
+        "affinity": affinity::all(desired, member.avoids),
+        "nodeSelector": node_selector,
+        "tolerations": placement.tolerations,
+    });
+    if let Some(spec) = spec.as_object_mut() {
+        let spread = affinity::spread_constraints(desired, member.placed);
+        if !spread.is_empty() {
+            spec.insert("topologySpreadConstraints".to_owned(), spread.into());
+        }
+        if let Some(class) = template.priority_class_name {
+            spec.insert("priorityClassName".to_owned(), class.into());
+        }
+        let own = desired.spec.image.as_ref().map(|image| &image.pull_secrets);
+        let general = &desired.installation.pull_secrets;
+        if own.is_none_or(Vec::is_empty) && !general.is_empty() {
+            spec.insert("imagePullSecrets".to_owned(), secrets(general));
+        } else if let Some(own) = own {
+            spec.insert("imagePullSecrets".to_owned(), json!(own));
+        }
+    }
+    spec
+}
+
+fn grace_seconds(desired: &Desired) -> i64 {
+    template(desired).termination_grace_period_seconds.unwrap_or(DEFAULT_GRACE_SECONDS)
+}
+
+fn etcd(desired: &Desired, member: &PodIdentity) -> Value {
+    let mut command = vec![guard::COPY.to_owned(), "--".to_owned(), "/usr/local/bin/etcd".to_owned()];
+    command.extend(arguments(desired, member));
+    let mut mounts = vec![guard::mount(), json!({"name": "data", "mountPath": "/var/lib/etcd"})];
+    if desired.tls() {
+        mounts.push(json!({"name": "tls", "mountPath": TLS_DIR, "readOnly": true}));
+    }
+    let port = |name: &str, port: u16| json!({"name": name, "containerPort": port, "protocol": "TCP"});
+    json!({
+        "name": "etcd",
+        "image": desired.image,
+        "imagePullPolicy": pull_policy(desired),
+        "command": command,
+        "env": environment(desired, member),
+        "ports": [port("client", CLIENT_PORT), port("peer", PEER_PORT), port("metrics", METRICS_PORT)],
+        "readinessProbe": {
+            "httpGet": {"path": "/readyz", "port": METRICS_PORT},
+            "periodSeconds": 1,
+            "timeoutSeconds": 2,
+            // An election takes about two seconds, and must not remove all members from the Service.
+            "failureThreshold": 5,
+        },
+        "resources": desired.spec.resources,
+        "securityContext": locked_down(),
+        "terminationMessagePolicy": "File",
+        "volumeMounts": mounts,
+    })
+}
+
+fn pull_policy(desired: &Desired) -> &'static str {
+    match desired.spec.image.as_ref().and_then(|image| image.pull_policy) {
+        None | Some(PullPolicy::IfNotPresent) => "IfNotPresent",
+        Some(PullPolicy::Always) => "Always",
+        Some(PullPolicy::Never) => "Never",
+    }
+}
+
+fn arguments(desired: &Desired, member: &PodIdentity) -> Vec<String> {
+    let initial: Vec<(String, String)> =
+        member.initial.iter().map(|name| (name.clone(), desired.address(name))).collect();
+    let flags = Flags {
+        name: member.name,
+        address: &desired.address(member.name),
+        initial_cluster: &initial,
+        initial_state: member.state,
+        token: member.token,
+        tls: desired.tls(),
+        version: desired.version,
+        quota_bytes: desired.quota_bytes,
+        compaction: desired.compaction(),
+        log_level: desired.log_level(),
+        checked: member.checked,
+        extra: &desired.spec.extra_args,
+    };
+    let (quota, extra) = (desired.quota_bytes, &desired.spec.extra_args);
+    // What a volume determines is no part of the template, like the other properties of single members.
+    let of_volume = member.volume_bytes.map(|volume| {
+        [snapshot_count(volume, quota, extra), defragmentation(desired.version.minor, quota, extra)]
+    });
+    flags.arguments().into_iter().chain(of_volume.into_iter().flatten().flatten()).collect()
+}
+
+/// The guard's settings (`src/guard/config.rs`).
+fn environment(desired: &Desired, member: &PodIdentity) -> Vec<Value> {
+    let variable = |name: &str, value: String| json!({"name": name, "value": value});
+    let mut environment = vec![
+        variable("QUORATE_CLUSTER_UID", desired.uid.clone()),
+        variable("QUORATE_MEMBER", member.name.to_owned()),
+        variable("QUORATE_INCARNATION", member.incarnation.to_string()),
+        variable("QUORATE_EXPECT_STAMP", member.has_data.to_string()),
+        variable("QUORATE_GRACE_SECONDS", grace_seconds(desired).to_string()),
+        variable("QUORATE_ADDRESS", desired.address(member.name)),
+        json!({"name": "QUORATE_POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}),
+    ];
+    if let Some((cluster, id)) = member.identity {
+        environment.push(variable("QUORATE_CLUSTER_ID", cluster.to_string()));
+        environment.push(variable("QUORATE_MEMBER_ID", id.to_string()));
+    }
+    if let Some((term, index)) = member.high_water {
+        environment.push(variable("QUORATE_HIGH_WATER", format!("{term}:{index}")));
+    }
+    // How long the guard keeps the old data on a volume that was wiped for a new member.
+    if let (true, Ok(kept_for)) = (member.incarnation > 0, parse_duration(&desired.spec.repair.keep_old_data))
+    {
+        environment.push(variable("QUORATE_KEEP_OLD_DATA_SECONDS", kept_for.as_secs().to_string()));
+    }
+    if let Some(bytes) = member.database_bytes {
+        environment.push(variable("QUORATE_LEADER_DB_BYTES", bytes.to_string()));
+    }
+    if let Some(adopt) = &desired.adopt {
+        environment.push(variable("QUORATE_ADOPT_UID", adopt.clone()));
+    }
+    environment
+}
+
+fn volumes(desired: &Desired, member: &PodIdentity) -> Vec<Value> {
+    let mut volumes =
+        vec![guard::volume(), json!({"name": "data", "persistentVolumeClaim": {"claimName": member.name}})];
+    if let Some(secrets) = desired.secrets() {
+        volumes.push(brought(secrets));
+    } else if desired.tls() {
+        let secret = names::member_certificate(member.name);
+        volumes.push(json!({"name": "tls", "secret": {"secretName": secret, "defaultMode": 0o440}}));
+    }
+    volumes
+}
+
+/// Mounts the user's Secrets with the file names of the operator's own ones.
+fn brought(secrets: &TlsSecrets) -> Value {
+    let source = |secret: &str, use_: &str, trust: &str| {
+        let item = |key: &str, path: String| json!({"key": key, "path": path});
+        let items = [
+            item("tls.crt", format!("{use_}.crt")),
+            item("tls.key", format!("{use_}.key")),
+            item("ca.crt", format!("{trust}-ca.crt")),
+        ];
+        json!({"secret": {"name": secret, "items": items}})
+    };
+    let sources = [source(&secrets.server, "server", "client"), source(&secrets.peer, "peer", "peer")];
+    json!({"name": "tls", "projected": {"defaultMode": 0o440, "sources": sources}})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::desired::tests;
+
+    fn desired(spec: &Value) -> Desired {
+        tests::desired(spec, "quorate:v0.1.0")
+    }
+
+    fn member(volume_bytes: Option<u64>) -> PodIdentity<'static> {
+        PodIdentity { has_data: true, placed: true, volume_bytes, ..PodIdentity::any("main-0") }
+    }
+
+    fn snapshot_counts(desired: &Desired, volume_bytes: Option<u64>) -> Vec<String> {
+        let arguments = arguments(desired, &member(volume_bytes)).into_iter();
+        arguments.filter(|argument| argument.contains("snapshot-count")).collect()
+    }
+
+    /// Otherwise every cluster would report after an upgrade of the operator that its members run an older spec.
+    #[test]
+    fn what_a_volume_makes_of_the_command_line_is_no_part_of_the_template() {
+        let default = desired(&json!({}));
+        assert_eq!(template_hash(&default), "910910e9cd666914");
+        assert_eq!(snapshot_counts(&default, Some(8 << 30)), ["--snapshot-count=1986"]);
+        let own = desired(&json!({"extraArgs": {"snapshot-count": "5000"}}));
+        assert_eq!(snapshot_counts(&own, Some(8 << 30)), ["--snapshot-count=5000"]);
+    }
+
+    /// As on OpenShift, where each namespace has its own range of user IDs.
+    #[test]
+    fn no_user_is_named_where_the_installation_names_none() {
+        let mut openshift = desired(&json!({}));
+        openshift.installation.user = None;
+        let security = pod(&openshift, &member(None))["spec"]["securityContext"].clone();
+        assert_eq!(security, json!({"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}}));
+        openshift.spec.pod_template =
+            Some(PodTemplateSpec { run_as_user: Some(7), ..PodTemplateSpec::default() });
+        let security = pod(&openshift, &member(None))["spec"]["securityContext"].clone();
+        assert_eq!([&security["runAsUser"], &security["runAsGroup"], &security["fsGroup"]], [7, 7, 7]);
+    }
+
+    #[test]
+    fn a_member_stays_out_of_a_mesh_unless_its_template_says_otherwise() {
+        let label = |spec: &Value| {
+            let pod = pod(&desired(spec), &member(None));
+            pod["metadata"]["labels"]["sidecar.istio.io/inject"].clone()
+        };
+        assert_eq!(label(&json!({})), "false");
+        let asked = json!({"podTemplate": {"metadata": {"labels": {"sidecar.istio.io/inject": "true"}}}});
+        assert_eq!(label(&asked), "true");
+    }
+
+    /// A quota on limits, or a LimitRange, applies to every container.
+    #[test]
+    fn the_container_that_copies_the_guard_has_the_limits_of_etcd() {
+        let limits =
+            json!({"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "1", "memory": "1Gi"}});
+        let spec = pod(&desired(&json!({"resources": limits})), &member(None))["spec"].clone();
+        assert_eq!(spec["initContainers"][0]["resources"], limits);
+    }
+}

@@ -1,0 +1,151 @@
+//! A member's PersistentVolumeClaim. Its labels and annotations are the record of the member.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use quorate_api::cluster::OnDelete;
+use quorate_api::replacement::ReplacementStorage;
+use quorate_etcd::{ClusterId, MemberId};
+use serde_json::{Value, json};
+
+use super::{labels, owner};
+use crate::desired::Desired;
+use crate::names;
+use crate::observed::member_volume::{Intent, Volume, VolumeState, access_mode, asked_of};
+
+/// Special properties of a new volume.
+#[derive(Default)]
+pub struct Special<'a> {
+    /// ID of the member that the volume's member replaces.
+    pub replaces: Option<MemberId>,
+    /// Storage class and size, if they differ from the cluster's.
+    pub storage: Option<&'a ReplacementStorage>,
+    /// Additional labels that the member's node must have.
+    pub node_selector: BTreeMap<String, String>,
+}
+
+/// The manifest of a new volume. It is only created, never applied, because an existing volume of that name may contain
+/// data.
+pub fn volume(desired: &Desired, member: &str, incarnation: i32, special: &Special) -> Value {
+    let storage = &desired.spec.storage;
+    let mut labels = labels(desired);
+    labels.insert(names::MEMBER.to_owned(), member.into());
+    let own_size = special.storage.and_then(|storage| storage.size.as_ref());
+    let own_class = special.storage.and_then(|storage| storage.storage_class_name.as_ref());
+    let mut annotations = BTreeMap::from([
+        (names::STATE, VolumeState::Joining.word().to_owned()),
+        (names::INCARNATION, incarnation.to_string()),
+    ]);
+    if let Some(id) = special.replaces {
+        annotations.insert(names::REPLACES, id.to_string());
+    }
+    let other_class = own_class.filter(|class| storage.storage_class_name.as_ref() != Some(class));
+    let asked = other_class.map_or_else(|| asked_of(storage), |_| names::OWN.to_owned());
+    annotations.insert(names::STORAGE, asked);
+    if let Some(size) = own_size {
+        annotations.insert(names::SIZE, size.clone());
+    }
+    if !special.node_selector.is_empty() {
+        annotations.insert(names::NODE_SELECTOR, json!(special.node_selector).to_string());
+    }
+    let metadata = json!({
+        "name": member,
+        "namespace": desired.namespace,
+        "labels": labels,
+        "annotations": annotations,
+    });
+    let mut spec = json!({
+        "accessModes": [access_mode(storage)],
+        "resources": {"requests": {"storage": own_size.cloned().unwrap_or_else(|| desired.volume_size())}},
+    });
+    let class = own_class.or(storage.storage_class_name.as_ref());
+    if let (Some(class), Some(spec)) = (class, spec.as_object_mut()) {
+        spec.insert("storageClassName".to_owned(), class.as_str().into());
+    }
+    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec})
+}
+
+/// The record on a volume.
+pub struct VolumeRecord {
+    /// Cluster ID and member ID.
+    pub identity: Option<(ClusterId, MemberId)>,
+    /// Whether etcd has run on the volume.
+    pub started: bool,
+    pub state: VolumeState,
+    /// The requested size.
+    pub size: String,
+    /// Incarnation of the data.
+    pub incarnation: u32,
+    /// The planned change of the member, if any.
+    pub intent: Option<Intent>,
+    /// When the volume is deleted, if a time is set.
+    pub delete_after: Option<Timestamp>,
+}
+
+impl VolumeRecord {
+    /// The current record on a volume.
+    pub fn of(volume: &Volume) -> Self {
+        Self {
+            identity: volume.identity,
+            started: volume.started,
+            state: volume.state,
+            size: volume.requested.clone(),
+            incarnation: volume.incarnation,
+            intent: volume.intent,
+            delete_after: volume.delete_after,
+        }
+    }
+}
+
+/// The manifest that updates the record on a volume. It has the observed UID and resourceVersion, so that an outdated
+/// record never overwrites a newer one. It always contains all of the operator's fields, because server-side apply
+/// removes those that are missing.
+pub fn record(desired: &Desired, member: &str, volume: &Volume, known: &VolumeRecord) -> Value {
+    let mut labels = labels(desired);
+    labels.insert(names::MEMBER.to_owned(), member.into());
+    // kubectl cannot select by an annotation.
+    if known.state == VolumeState::Retired {
+        labels.insert(names::STATE.to_owned(), known.state.word().into());
+    }
+    // An edit that v0.1.0 has left to the user goes on waiting.
+    let asked = volume.asked.clone().unwrap_or_else(|| asked_of(&desired.spec.storage));
+    let mut annotations = BTreeMap::from([
+        (names::STORAGE, asked),
+        (names::STATE, known.state.word().to_owned()),
+        (names::INCARNATION, known.incarnation.to_string()),
+        (names::STARTED, known.started.to_string()),
+    ]);
+    if let Some((cluster, id)) = known.identity {
+        annotations.insert(names::CLUSTER_ID, cluster.to_string());
+        annotations.insert(names::MEMBER_ID, id.to_string());
+    }
+    if let Some(intent) = known.intent {
+        annotations.insert(names::INTENT, intent.to_string());
+    }
+    if let Some(at) = known.delete_after {
+        annotations.insert(names::DELETE_AFTER, at.to_string());
+    }
+    let mut metadata = json!({
+        "name": member,
+        "namespace": desired.namespace,
+        "uid": volume.uid,
+        "resourceVersion": volume.resource_version,
+        "labels": labels,
+        "annotations": annotations,
+    });
+    if let (true, Some(metadata)) = (is_owned(desired, volume), metadata.as_object_mut()) {
+        metadata.insert("ownerReferences".to_owned(), owner(desired));
+    }
+    json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": metadata,
+        "spec": {"resources": {"requests": {"storage": known.size}}},
+    })
+}
+
+/// Whether the volume gets an owner reference, so that Kubernetes deletes it together with its EtcdCluster. That needs
+/// `onDelete: Delete`, and a volume that is proven to contain only data of this cluster.
+pub fn is_owned(desired: &Desired, volume: &Volume) -> bool {
+    desired.spec.storage.on_delete == OnDelete::Delete && volume.is_known_to_be_ours()
+}

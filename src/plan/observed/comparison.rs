@@ -1,0 +1,300 @@
+//! Decides when the voters' data are compared, and which member is asked next for the hash of its data; `verify` asks.
+//!
+//! To compute its hash, a member reads its whole database. It answers no client until that is done, even if the request
+//! was cancelled (etcd, `hashByRev` in server/storage/mvcc/kvstore.go, holds a lock that every write needs). So only
+//! one member is asked at a time, the leader last, and only while all voters serve and no earlier request can still be
+//! running. After each round without a result the pause is longer.
+//!
+//! Members of different minor versions cannot be compared. So one round begins at once when the spec asks for another one. No
+//! member restarts during a round, because the asked one counts as not serving; a round without a result holds up nothing.
+
+use std::collections::BTreeMap;
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_etcd::MemberId;
+use quorate_etcd::hash::{Comparison, Hashes, KeyHash, compare};
+
+/// Interval of the comparisons.
+const PAUSE: SignedDuration = SignedDuration::from_hours(1);
+/// The first pause while etcd reports that data differ, or after a voter was restarted. A voter that was just restarted
+/// is not asked for this time either, because a user who restarts the members one after another continues with the next
+/// one then.
+const SHORT_PAUSE: SignedDuration = SignedDuration::from_secs(10);
+/// A member that has not returned a hash after this time may still be reading its database.
+const LATE: SignedDuration = SignedDuration::from_mins(1);
+/// Number of rounds after which the pause no longer grows.
+const MOST_ROUNDS: u32 = 10;
+
+/// Since when the etcd process of each voter has been running.
+pub type Starts = BTreeMap<MemberId, Option<Timestamp>>;
+
+/// The voters in one observation.
+#[derive(Clone, Debug, Default)]
+pub struct Voters {
+    /// Since when each has been running.
+    pub starts: Starts,
+    /// How they can be asked; `None` if not all of them serve, or if their hashes would not be comparable.
+    pub at: Option<HashParameters>,
+    /// Whether an action waits for the result.
+    pub urgent: bool,
+    /// Whether the spec asks for another minor version than a member runs.
+    pub changes_minor: bool,
+}
+
+/// The parameters of a comparison.
+#[derive(Clone, Copy, Debug)]
+pub struct HashParameters {
+    /// The highest revision that all voters have.
+    pub revision: i64,
+    pub leader: Option<MemberId>,
+}
+
+/// The comparisons of one cluster.
+#[derive(Debug, Default)]
+pub struct Comparisons {
+    /// Result of the last complete comparison, and since when each voter had been running.
+    last: Option<(Hashes, Starts)>,
+    /// When the last round ended.
+    ended: Option<Timestamp>,
+    /// The processes that the current series of rounds compares, and whether an action waits for the result.
+    about: (Starts, bool),
+    /// Number of rounds in this series.
+    rounds: u32,
+    /// The running round: its revision, and the hashes so far.
+    round: Option<(i64, Hashes)>,
+    /// The member that is computing its hash.
+    asked: Option<Asked>,
+    /// Whether these processes have had their round for the change of the minor version.
+    asked_for_minor: bool,
+    /// Whether the last round ended with a member that may still be reading its database.
+    late: bool,
+}
+
+/// A member that was asked and has not answered yet.
+#[derive(Clone, Copy, Debug)]
+struct Asked {
+    id: MemberId,
+    /// Since when its process had been running.
+    start: Option<Timestamp>,
+    at: Timestamp,
+}
+
+impl Comparisons {
+    /// The hashes of the last comparison, if the voters are still the same. If they were equal, they no longer count
+    /// after the restart of a voter, because its disk may have changed meanwhile.
+    pub fn known(&self, voters: &Voters) -> Option<Hashes> {
+        let (hashes, starts) =
+            self.last.as_ref().filter(|(hashes, _)| hashes.keys().eq(voters.starts.keys()))?;
+        let stands = *starts == voters.starts || compare(hashes) != Comparison::Equal;
+        stands.then(|| hashes.clone())
+    }
+
+    /// The member that is computing its hash now.
+    pub fn reader(&self) -> Option<MemberId> {
+        self.asked.map(|asked| asked.id)
+    }
+
+    /// Whether the asked process has ended, so that its answer will never come.
+    pub fn is_in_vain(&mut self, voters: &Voters) -> bool {
+        self.asked.take_if(|asked| voters.starts.get(&asked.id) != Some(&asked.start)).is_some()
+    }
+
+    /// The member to ask now, and the revision. It counts as asked from now on.
+    pub fn next(&mut self, voters: &Voters, now: Timestamp) -> Option<(MemberId, i64)> {
+        if self.about.0 != voters.starts {
+            (self.round, self.asked_for_minor) = (None, false);
+        }
+        self.asked_for_minor &= voters.changes_minor;
+        if (&self.about.0, self.about.1) != (&voters.starts, voters.urgent) {
+            (self.about, self.rounds) = ((voters.starts.clone(), voters.urgent), 0);
+        }
+        let place = voters.at.filter(|_| self.asked.is_none())?;
+        if self.round.is_none() && !self.is_due(voters, now) {
+            return None;
+        }
+        let (revision, found) = self.round.get_or_insert_with(|| (place.revision, Hashes::new()));
+        let missing = voters.starts.iter().filter(|(id, _)| !found.contains_key(id));
+        let (id, start) = missing.min_by_key(|(id, _)| Some(**id) == place.leader)?;
+        self.asked = Some(Asked { id: *id, start: *start, at: now });
+        Some((*id, *revision))
+    }
+
+    /// Records the answer of the asked member; `None` if it has returned no hash.
+    pub fn answered(&mut self, voters: &Voters, hash: Option<KeyHash>, now: Timestamp) {
+        let Some(asked) = self.asked.take() else { return };
+        // The result does not count if its round has been cancelled.
+        let Some((_, found)) = &mut self.round else { return };
+        if let Some(hash) = hash {
+            found.insert(asked.id, hash);
+            if found.len() < voters.starts.len() {
+                return;
+            }
+            if compare(found) != Comparison::Incomparable {
+                self.last = Some((found.clone(), voters.starts.clone()));
+            }
+        }
+        let is_late = hash.is_none() && now.duration_since(asked.at).abs() >= LATE;
+        self.rounds = if is_late { MOST_ROUNDS } else { self.rounds.saturating_add(1) };
+        (self.round, self.ended) = (None, Some(now));
+        (self.asked_for_minor, self.late) = (voters.changes_minor, is_late);
+    }
+
+    /// Whether a new round may start. A pause also ends if the clock was set back by more than its length.
+    fn is_due(&self, voters: &Voters, now: Timestamp) -> bool {
+        if voters.changes_minor && !self.asked_for_minor && !self.late {
+            return true;
+        }
+        let is_over = |since: &Timestamp, pause| now.duration_since(*since).abs() >= pause;
+        let of_today = self.last.as_ref().filter(|(hashes, _)| hashes.keys().eq(voters.starts.keys()));
+        let restarted = of_today.is_some_and(|(_, starts)| *starts != voters.starts);
+        let rested = || voters.starts.values().flatten().all(|start| is_over(start, SHORT_PAUSE));
+        if restarted && !voters.urgent && !rested() {
+            return false;
+        }
+        let pause = match self.rounds {
+            _ if of_today.is_some() && !restarted && !voters.urgent => PAUSE,
+            0 if of_today.is_none() => SignedDuration::ZERO,
+            rounds => SHORT_PAUSE.saturating_mul(1 << rounds.saturating_sub(1).min(MOST_ROUNDS)).min(PAUSE),
+        };
+        self.ended.is_none_or(|ended| is_over(&ended, pause))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EQUAL: Option<KeyHash> = Some(KeyHash { hash: 7, compact_revision: 1 });
+
+    fn at(seconds: i64) -> Timestamp {
+        Timestamp::from_second(1_000_000 + seconds).unwrap()
+    }
+
+    /// Three voters that have been running for a long time; the first one is the leader.
+    fn voters() -> Voters {
+        let starts = (1..=3).map(|id| (MemberId(id), Some(at(-5000)))).collect();
+        Voters {
+            starts,
+            at: Some(HashParameters { revision: 9, leader: Some(MemberId(1)) }),
+            ..Voters::default()
+        }
+    }
+
+    /// Observes once a second, and answers each request at once. Returns the time and the member of each request.
+    fn watch(
+        comparisons: &mut Comparisons,
+        voters: &Voters,
+        seconds: std::ops::Range<i64>,
+        answer: impl Fn(u64) -> Option<KeyHash>,
+    ) -> Vec<(i64, u64)> {
+        let mut asked = Vec::new();
+        for second in seconds {
+            while let Some((id, _)) = comparisons.next(voters, at(second)) {
+                asked.push((second, id.0));
+                comparisons.answered(voters, answer(id.0), at(second));
+            }
+        }
+        asked
+    }
+
+    #[test]
+    fn one_is_asked_after_another_and_the_leader_last() {
+        let (mut comparisons, voters) = (Comparisons::default(), voters());
+        assert_eq!(comparisons.next(&voters, at(0)), Some((MemberId(2), 9)));
+        assert_eq!(comparisons.next(&voters, at(1)), None, "a member is still computing its hash");
+        comparisons.answered(&voters, EQUAL, at(90));
+        // The round continues with its revision, but only while all voters serve.
+        let place = HashParameters { revision: 12, leader: Some(MemberId(1)) };
+        assert_eq!(comparisons.next(&Voters { at: None, ..voters.clone() }, at(91)), None);
+        assert_eq!(
+            comparisons.next(&Voters { at: Some(place), ..voters.clone() }, at(92)),
+            Some((MemberId(3), 9))
+        );
+        comparisons.answered(&voters, EQUAL, at(93));
+        assert_eq!((comparisons.known(&voters), comparisons.reader()), (None, None));
+        assert_eq!(comparisons.next(&voters, at(94)), Some((MemberId(1), 9)));
+        comparisons.answered(&voters, EQUAL, at(95));
+        assert_eq!(comparisons.known(&voters).map(|all| compare(&all)), Some(Comparison::Equal));
+        assert_eq!(watch(&mut comparisons, &voters, 96..3695, |_| EQUAL), []);
+        assert_eq!(
+            watch(&mut comparisons, &voters, 3695..3696, |_| EQUAL),
+            [(3695, 2), (3695, 3), (3695, 1)]
+        );
+    }
+
+    #[test]
+    fn what_comes_to_nothing_is_tried_again_later_each_time() {
+        let refused = |id| EQUAL.filter(|_| id != 3);
+        let rounds = |asked: &[(i64, u64)]| -> Vec<i64> {
+            asked.iter().filter(|(_, id)| *id == 3).map(|(second, _)| *second).collect()
+        };
+        let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+        let asked = watch(&mut comparisons, &voters, 0..7200, refused);
+        assert_eq!(rounds(&asked), [0, 10, 30, 70, 150, 310, 630, 1270, 2550, 5110]);
+        // An alarm that persists although all data are equal causes no additional comparisons.
+        voters.urgent = true;
+        let asked = watch(&mut comparisons, &voters, 7200..14_400, |_| EQUAL);
+        assert_eq!(
+            rounds(&asked),
+            [0, 10, 30, 70, 150, 310, 630, 1270, 2550, 5110].map(|second| 7200 + second)
+        );
+    }
+
+    #[test]
+    fn one_round_comes_before_another_minor_version_whatever_its_result() {
+        for (answer, requests) in [(EQUAL, 3), (None, 1)] {
+            let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+            watch(&mut comparisons, &voters, 0..1, |_| EQUAL);
+            voters.changes_minor = true;
+            assert_eq!(watch(&mut comparisons, &voters, 1..2, |_| answer).len(), requests);
+            assert_eq!(watch(&mut comparisons, &voters, 2..600, |_| answer), []);
+        }
+    }
+
+    #[test]
+    fn one_that_is_late_may_still_read() {
+        let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+        assert!(comparisons.next(&voters, at(0)).is_some());
+        assert!(!comparisons.is_in_vain(&voters));
+        comparisons.answered(&voters, None, at(600));
+        assert_eq!(watch(&mut comparisons, &voters, 600..4200, |_| EQUAL), []);
+        assert_eq!(comparisons.next(&voters, at(4200)), Some((MemberId(2), 9)));
+        // Its process has ended, so no answer is expected.
+        voters.starts.insert(MemberId(2), Some(at(4300)));
+        assert!(comparisons.is_in_vain(&voters) && comparisons.reader().is_none());
+        assert!(!watch(&mut comparisons, &voters, 4301..4330, |_| EQUAL).is_empty());
+    }
+
+    #[test]
+    fn after_a_restart_they_are_compared_once_and_not_at_once() {
+        let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+        watch(&mut comparisons, &voters, 0..1, |_| EQUAL);
+        for begun in [1000, 1012] {
+            voters.starts.insert(MemberId(2), Some(at(begun)));
+            assert_eq!(comparisons.known(&voters), None, "the disk may have changed during the restart");
+            let asked = watch(&mut comparisons, &voters, begun..begun + 12, |_| EQUAL);
+            assert_eq!(asked, [(begun + 10, 2), (begun + 10, 3), (begun + 10, 1)]);
+        }
+        // A difference still counts after a restart, until all are compared again.
+        let differs = |id| Some(KeyHash { hash: u32::from(id == 3), compact_revision: 1 });
+        voters.starts.insert(MemberId(3), Some(at(2000)));
+        watch(&mut comparisons, &voters, 2010..2011, differs);
+        voters.starts.insert(MemberId(3), None);
+        let stands = comparisons.known(&voters).map(|all| compare(&all));
+        assert_eq!(stands, Some(Comparison::Differ([MemberId(3)].into())));
+        // These voters were never compared with each other.
+        voters.starts.remove(&MemberId(3));
+        assert_eq!(comparisons.known(&voters), None);
+        assert_eq!(watch(&mut comparisons, &voters, 2012..2013, |_| EQUAL), [(2012, 2), (2012, 1)]);
+    }
+
+    #[test]
+    fn hashes_over_different_histories_are_no_comparison() {
+        let (mut comparisons, voters) = (Comparisons::default(), voters());
+        let compacted = |id: u64| Some(KeyHash { hash: 7, compact_revision: i64::from(id == 1) });
+        watch(&mut comparisons, &voters, 0..1, compacted);
+        assert_eq!(comparisons.known(&voters), None);
+        assert!(!watch(&mut comparisons, &voters, 1..12, |_| EQUAL).is_empty());
+        assert!(comparisons.known(&voters).is_some());
+    }
+}

@@ -1,0 +1,161 @@
+//! How a running member differs from one that would be started now.
+//!
+//! **Invariant:** an upgrade of Quorate restarts no member. A Pod of a release without planned restarts is first marked with
+//! the settings that it has ([`mark`]).
+
+use std::sync::OnceLock;
+
+use serde_json::{Value, json};
+
+use super::member_pod::MemberPod;
+use crate::desired::Desired;
+use crate::desired::settings::hash;
+use crate::manifests::pod::template_hash;
+use crate::names;
+
+/// Begins the mark of a Pod that runs older settings than those whose hash follows. Its member is restarted when a user
+/// requests it, or edits the spec again.
+const BEFORE: &str = "before-";
+
+/// How a running member differs from one that would be started now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Drift {
+    /// A user has requested a restart.
+    Requested,
+    /// The spec was edited.
+    Edited,
+    /// Only `spec.resources` was edited, which Kubernetes can change while the member runs.
+    Resources,
+    /// The spec was edited before Quorate was upgraded from a release that restarted no member for it.
+    EditedBefore,
+    /// Another release of Quorate has created the Pod, or `spec.placement` was edited. No restart is made for it.
+    AtNextRestart,
+}
+
+impl Drift {
+    /// Of a member with this Pod; `None` if there is no difference.
+    pub fn of(desired: &Desired, pod: &MemberPod) -> Option<Self> {
+        if pod.restart_requested {
+            return Some(Self::Requested);
+        }
+        let wanted = hash(desired);
+        let marked = pod.settings.as_deref();
+        let runs_wanted = match marked.filter(|has| !has.starts_with(BEFORE)) {
+            Some(has) => has == wanted,
+            None => was_made_from(desired, pod),
+        };
+        if runs_wanted && pod.unrecorded.is_none() {
+            (pod.template.as_deref() != Some(&template_hash(desired))).then_some(Self::AtNextRestart)
+        } else if marked.is_none_or(|has| has.strip_prefix(BEFORE) == Some(&wanted)) {
+            Some(Self::EditedBefore)
+        } else if with_its_resources(desired, pod).is_some_and(|then| marked == Some(&hash(&then))) {
+            Some(Self::Resources)
+        } else {
+            Some(Self::Edited)
+        }
+    }
+}
+
+/// The current spec, but with the resources that the Pod has.
+fn with_its_resources(desired: &Desired, pod: &MemberPod) -> Option<Desired> {
+    let mut then = Desired { template: OnceLock::new(), settings: OnceLock::new(), ..desired.clone() };
+    then.spec.resources = pod.resources.clone()?;
+    Some(then)
+}
+
+/// Annotations of a Pod that has got the resources of the current spec. Its template may differ for another reason, and
+/// does so still.
+pub fn marks_of_resources(desired: &Desired, pod: &MemberPod) -> Value {
+    let then = with_its_resources(desired, pod).map(|then| template_hash(&then));
+    let template = if then == pod.template { Some(template_hash(desired)) } else { pod.template.clone() };
+    json!({
+        names::SETTINGS: hash(desired),
+        names::RESOURCES: json!(desired.spec.resources).to_string(),
+        names::TEMPLATE: template,
+        names::RESIZE_AFTER: null,
+    })
+}
+
+/// The value of [`crate::names::SETTINGS`] for a Pod that lacks it.
+pub fn mark(desired: &Desired, pod: &MemberPod) -> String {
+    let wanted = hash(desired);
+    if was_made_from(desired, pod) { wanted } else { format!("{BEFORE}{wanted}") }
+}
+
+/// Whether the Pod's template is that of the current spec, apart from the guard's image.
+pub(crate) fn was_made_from(desired: &Desired, pod: &MemberPod) -> bool {
+    let mut then = Desired { template: OnceLock::new(), ..desired.clone() };
+    then.installation.image = pod.guard_image.clone().unwrap_or_default();
+    pod.template.as_deref() == Some(&template_hash(&then))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::desired::tests::desired;
+
+    /// A Pod that this operator creates.
+    fn pod(desired: &Desired) -> MemberPod {
+        let guard_image = Some(desired.installation.image.clone());
+        let (template, settings) = (Some(template_hash(desired)), Some(hash(desired)));
+        let resources = Some(desired.spec.resources.clone());
+        MemberPod { template, settings, resources, guard_image, ..MemberPod::default() }
+    }
+
+    #[test]
+    fn only_an_edit_of_what_etcd_reads_at_its_start_restarts_a_member() {
+        let old = pod(&desired(&json!({}), "quorate:1"));
+        let differs = |spec: &Value| Drift::of(&desired(spec, "quorate:1"), &old);
+        assert_eq!(differs(&json!({})), None);
+        for harmless in [
+            json!({"replicas": 5}),
+            json!({"storage": {"size": "16Gi"}}),
+            json!({"repair": {"mode": "Manual"}}),
+            json!({"disruption": {"surge": true}}),
+            json!({"progressDeadline": "1h"}),
+        ] {
+            assert_eq!(differs(&harmless), None, "{harmless}");
+        }
+        assert_eq!(differs(&json!({"placement": {"nodeSelector": {"a": "b"}}})), Some(Drift::AtNextRestart));
+        for edit in [
+            json!({"version": "3.7"}),
+            json!({"quotaBackend": "4Gi"}),
+            json!({"logLevel": "Warn"}),
+            json!({"compaction": {"retention": "2h"}}),
+            json!({"extraArgs": {"heartbeat-interval": "200"}}),
+            json!({"image": {"repository": "registry.example/etcd"}}),
+            json!({"podTemplate": {"terminationGracePeriodSeconds": 90}}),
+        ] {
+            assert_eq!(differs(&edit), Some(Drift::Edited), "{edit}");
+        }
+    }
+
+    #[test]
+    fn resources_are_changed_without_a_restart_if_nothing_else_was_edited() {
+        let mut old = pod(&desired(&json!({}), "quorate:1"));
+        let larger = desired(&json!({"resources": {"requests": {"memory": "1Gi"}}}), "quorate:1");
+        assert_eq!(Drift::of(&larger, &old), Some(Drift::Resources));
+        let marks = marks_of_resources(&larger, &old);
+        assert_eq!(marks[names::TEMPLATE], template_hash(&larger));
+        let both = json!({"resources": {"requests": {"memory": "1Gi"}}, "logLevel": "Warn"});
+        assert_eq!(Drift::of(&desired(&both, "quorate:1"), &old), Some(Drift::Edited));
+        old.resources = None;
+        assert_eq!(Drift::of(&larger, &old), Some(Drift::Edited), "Kubernetes has refused it");
+    }
+
+    #[test]
+    fn an_upgrade_of_quorate_restarts_no_member() {
+        let (old, new) = (desired(&json!({}), "quorate:1"), desired(&json!({}), "quorate:2"));
+        assert_eq!(Drift::of(&new, &pod(&old)), Some(Drift::AtNextRestart));
+        // The Pods of v0.1.0 have no mark.
+        let unmarked = MemberPod { settings: None, ..pod(&old) };
+        assert_eq!(mark(&new, &unmarked), hash(&new));
+        let edited = desired(&json!({"logLevel": "Warn"}), "quorate:2");
+        let waits = MemberPod { settings: Some(mark(&edited, &unmarked)), ..unmarked.clone() };
+        assert_eq!(Drift::of(&edited, &unmarked), Some(Drift::EditedBefore));
+        assert_eq!(Drift::of(&edited, &waits), Some(Drift::EditedBefore));
+        assert_eq!(Drift::of(&new, &waits), Some(Drift::AtNextRestart), "the edit is taken back");
+        let again = desired(&json!({"logLevel": "Error"}), "quorate:2");
+        assert_eq!(Drift::of(&again, &waits), Some(Drift::Edited));
+    }
+}

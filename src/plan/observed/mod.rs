@@ -1,0 +1,202 @@
+//! The observed state of Kubernetes and of etcd, from which [`crate::rules`] decides.
+
+pub mod comparison;
+pub mod drift;
+pub mod fleet;
+pub mod high_water;
+pub mod member_pod;
+pub mod member_volume;
+pub mod nat;
+pub mod record;
+pub mod replacement;
+pub mod topology;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::core::v1::{Node, Taint};
+use kube::ResourceExt;
+use quorate_api::cluster::RollOutStatus;
+use quorate_etcd::MemberId;
+use quorate_etcd::address::Address;
+use quorate_etcd::hash::Hashes;
+use quorate_etcd::survey::{Answer, ListedMember, Peers, Survey};
+use serde_json::Value;
+
+use crate::desired::Desired;
+use crate::kind::ObjectKind;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::member_volume::Volume;
+use crate::observed::nat::Translated;
+use crate::observed::record::Record;
+use crate::observed::replacement::Replacement;
+use crate::ownership::Holder;
+use crate::tls::credentials::Credentials;
+
+/// Kubernetes' label for the zone of a node.
+pub const ZONE: &str = "topology.kubernetes.io/zone";
+
+/// A cluster as it should be, and as it was observed: all that a decision depends on.
+#[derive(Clone, Copy)]
+pub struct Inputs<'a> {
+    /// What the spec requests.
+    pub desired: &'a Desired,
+    /// What was found.
+    pub observed: &'a Observed,
+}
+
+/// Everything that one observation has found.
+#[derive(Clone, Debug)]
+pub struct Observed {
+    /// The record in the status.
+    pub record: Record,
+    /// PersistentVolumeClaims with names of members, by name.
+    pub volumes: BTreeMap<String, Volume>,
+    /// Pods with names of members, by name.
+    pub pods: BTreeMap<String, MemberPod>,
+    /// The roll-out as of the last status.
+    pub roll_out: Option<RollOutStatus>,
+    /// The Pod that tries an edited spec. It exists only while there is a roll-out.
+    pub trial: Option<MemberPod>,
+    /// Certificates from Secrets.
+    pub credentials: Credentials,
+    /// Services, PodDisruptionBudget and ConfigMap of the cluster, by kind and name.
+    pub children: BTreeMap<(ObjectKind, String), Value>,
+    /// Objects of other owners that have a name which the cluster needs, by kind and name.
+    pub taken: BTreeMap<(ObjectKind, String), Holder>,
+    /// Hashes of manifests that were applied without effect to the objects in their current version, because an
+    /// admission policy reverts them.
+    pub futile: BTreeMap<(ObjectKind, String), u64>,
+    /// The storage class of a volume, if that class does not exist.
+    pub missing_storage_class: Option<String>,
+    /// Storage classes that EtcdMemberReplacements request and that do not exist.
+    pub missing_classes: BTreeSet<String>,
+    /// Names of EtcdMemberReplacements that request node labels which no node has.
+    pub placeless: BTreeSet<String>,
+    /// Storage classes that allow expansion, among those of volumes that should grow.
+    pub expandable_classes: BTreeSet<String>,
+    /// Address of each running member.
+    pub addresses: BTreeMap<String, Address>,
+    /// Answer of each running member.
+    pub survey: Survey,
+    /// Members that would be replaced, but whose kubelet does not report any more. Kubernetes does not know whether
+    /// they run.
+    pub out_of_sight: BTreeSet<String>,
+    /// Whether no node matches `spec.placement`. Only checked if a member would be replaced because it finds
+    /// no node.
+    pub homeless: bool,
+    /// A member that refuses its peers because their addresses are translated on the way.
+    pub translated: Option<Translated>,
+    /// The members that each serving voter is connected with. Only asked if a member in `out_of_sight` would be
+    /// replaced.
+    pub peers: Peers,
+    /// Hashes of the current voters' data, as of their last comparison.
+    pub hashes: Option<Hashes>,
+    /// EtcdMemberReplacements of this cluster, oldest first.
+    pub replacements: Vec<Replacement>,
+    /// Nodes of the Pods; only read with `spec.disruption.surge`.
+    pub nodes: Nodes,
+    /// Nodes that may have room for one of the members that share a node or zone. Only read while members do, and then
+    /// every few minutes.
+    pub room: BTreeMap<String, NodeState>,
+    /// Zone of each node that has one, if the operator may read nodes.
+    pub zones: BTreeMap<String, String>,
+    /// The time of the observation.
+    pub now: jiff::Timestamp,
+}
+
+/// Nodes by name, or the reason why they cannot be read.
+pub type Nodes = Result<BTreeMap<String, NodeState>, String>;
+
+/// The properties of a node that decide whether a member may stay on it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct NodeState {
+    /// Whether the node is cordoned (`kubectl cordon`).
+    pub cordoned: bool,
+    /// Whether the kubelet does not report, or reports that the node is not ready.
+    pub unreachable: bool,
+    pub taints: Vec<Taint>,
+    pub labels: BTreeMap<String, String>,
+}
+
+impl NodeState {
+    pub fn of(node: &Node) -> Self {
+        let spec = node.spec.clone().unwrap_or_default();
+        let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+        let mut ready = conditions.filter(|condition| condition.type_ == "Ready");
+        Self {
+            unreachable: ready.any(|condition| condition.status != "True"),
+            cordoned: spec.unschedulable.unwrap_or_default(),
+            taints: spec.taints.unwrap_or_default(),
+            labels: node.labels().clone(),
+        }
+    }
+
+    pub fn zone(&self) -> Option<&str> {
+        self.labels.get(ZONE).map(String::as_str)
+    }
+}
+
+impl Observed {
+    /// Answers of the recorded members with the recorded IDs. All other answers are ignored.
+    pub fn known_answers(&self) -> impl Iterator<Item = (&String, &Answer)> {
+        self.survey.iter().filter_map(|(name, answer)| {
+            let answer = answer.as_ref().ok()?;
+            let known = self.record.members.get(name) == Some(&answer.member_id);
+            (known && self.record.cluster_id == Some(answer.cluster_id)).then_some((name, answer))
+        })
+    }
+
+    /// Whether a recorded member has answered a linearizable read in this observation.
+    pub fn serves(&self, name: &str) -> bool {
+        self.known_answers().any(|(known, answer)| known == name && answer.quorum.is_some())
+    }
+
+    /// The member list by a linearizable read of a recorded member.
+    pub fn listed(&self) -> Option<&[ListedMember]> {
+        self.known_answers().find_map(|(_, answer)| Some(answer.quorum.as_ref()?.members.as_slice()))
+    }
+
+    /// The resourceVersion of an observed object.
+    pub fn version_of(&self, kind: ObjectKind, name: &str) -> Option<&str> {
+        match kind {
+            ObjectKind::Pod => self.pods.get(name).map(|pod| pod.resource_version.as_str()),
+            ObjectKind::PersistentVolumeClaim => {
+                self.volumes.get(name).map(|volume| volume.resource_version.as_str())
+            }
+            ObjectKind::ConfigMap
+            | ObjectKind::CronJob
+            | ObjectKind::Deployment
+            | ObjectKind::EtcdCluster
+            | ObjectKind::EtcdMemberReplacement
+            | ObjectKind::EtcdRestore
+            | ObjectKind::Job
+            | ObjectKind::PodDisruptionBudget
+            | ObjectKind::Secret
+            | ObjectKind::Service => {
+                self.children.get(&(kind, name.to_owned()))?.pointer("/metadata/resourceVersion")?.as_str()
+            }
+        }
+    }
+
+    /// Name of a recorded member; for any other member its ID.
+    fn name_of(&self, id: MemberId) -> String {
+        let known = self.record.members.iter().find(|(_, member)| **member == id);
+        known.map_or_else(|| id.to_string(), |(name, _)| name.clone())
+    }
+
+    /// The hash of each voter's data at the last comparison, as text for users.
+    pub fn holdings(&self) -> String {
+        let hashes = self.hashes.iter().flatten();
+        let told: Vec<String> =
+            hashes.map(|(id, held)| format!("{} {:08x}", self.name_of(*id), held.hash)).collect();
+        if told.is_empty() { "not compared yet".to_owned() } else { told.join(", ") }
+    }
+
+    /// etcd's alarms, with the names of the members.
+    pub fn alarms(&self) -> Vec<(String, quorate_etcd::survey::Alarm)> {
+        let quorum = self.known_answers().find_map(|(_, answer)| answer.quorum.as_ref());
+        quorum
+            .map(|quorum| quorum.alarms.iter().map(|(id, alarm)| (self.name_of(*id), *alarm)).collect())
+            .unwrap_or_default()
+    }
+}

@@ -1,0 +1,98 @@
+//! What the status has on record about a cluster and its members.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_api::cluster::{BootstrapStatus, EtcdClusterStatus, MemberStatus};
+use quorate_etcd::version::Version;
+use quorate_etcd::{ClusterId, MemberId};
+
+use crate::names;
+
+/// Maximum number of first starts. If six have failed, another one would fail, too. Those from a backup in the place of other data
+/// are counted from a multiple of it.
+pub const INCARNATIONS: i32 = 6;
+
+/// The part of the status that the planner's decisions depend on. The rest only informs users.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Record {
+    /// The members of the first start.
+    pub bootstrap: Option<BootstrapStatus>,
+    /// The cluster ID, once all volumes of the first start have it.
+    pub cluster_id: Option<ClusterId>,
+    /// The members and their IDs, recorded together with the cluster ID.
+    pub members: BTreeMap<String, MemberId>,
+    /// Recorded members that do not vote yet.
+    pub joining: BTreeSet<String>,
+    /// The number of the next new member, above all numbers that were ever used.
+    pub next_serial: i32,
+    /// High-water marks: (term, applied index) by member.
+    pub high_water: BTreeMap<String, (u64, u64)>,
+    /// Since when members have been unhealthy.
+    pub unhealthy_since: BTreeMap<String, jiff::Timestamp>,
+    /// The etcd versions that members run, or ran last.
+    pub versions: BTreeMap<String, Version>,
+    /// The quota in bytes to which the operator has raised that of the spec.
+    pub grown_quota: Option<u64>,
+    /// The quota in bytes that the members had last, or a lower one that they were about to get.
+    pub member_quota: Option<u64>,
+    /// The last settings with which a member has served, as JSON.
+    pub proven_settings: Option<String>,
+}
+
+impl Record {
+    /// Reads the record from a status. Invalid IDs count as missing.
+    pub fn of(status: Option<&EtcdClusterStatus>) -> Self {
+        let Some(status) = status else { return Self::default() };
+        let named = |member: &MemberStatus| {
+            let id = member.member_id.as_deref()?.parse().ok()?;
+            Some((member.name.clone(), id))
+        };
+        let mark = |member: &MemberStatus| {
+            let term = u64::try_from(member.raft_term?).ok()?;
+            Some((member.name.clone(), (term, u64::try_from(member.raft_index?).ok()?)))
+        };
+        let version =
+            |member: &MemberStatus| Some((member.name.clone(), member.version.as_deref()?.parse().ok()?));
+        let since = |member: &MemberStatus| {
+            Some((member.name.clone(), member.unhealthy_since.as_deref()?.parse().ok()?))
+        };
+        Self {
+            bootstrap: status.bootstrap.clone(),
+            cluster_id: status.cluster_id.as_deref().and_then(|id| id.parse().ok()),
+            members: status.members.iter().filter_map(named).collect(),
+            joining: status
+                .members
+                .iter()
+                .filter(|member| member.joining)
+                .map(|member| member.name.clone())
+                .collect(),
+            next_serial: status.next_serial.unwrap_or_default(),
+            high_water: status.members.iter().filter_map(mark).collect(),
+            unhealthy_since: status.members.iter().filter_map(since).collect(),
+            versions: status.members.iter().filter_map(version).collect(),
+            proven_settings: status.proven_settings.clone(),
+            member_quota: status.member_quota.and_then(|bytes| u64::try_from(bytes).ok()),
+            grown_quota: status.grown_quota.and_then(|bytes| u64::try_from(bytes).ok()),
+        }
+    }
+
+    /// Whether the cluster begins anew from a backup, in the place of data that a user has given up.
+    pub fn gives_data_up(&self) -> bool {
+        let begins = self.bootstrap.as_ref().filter(|_| self.cluster_id.is_none());
+        begins.is_some_and(|bootstrap| bootstrap.incarnation >= INCARNATIONS)
+    }
+
+    /// Number of recorded voters; before the cluster is recorded, the number of first members.
+    pub fn voters(&self, cluster: &str) -> usize {
+        self.member_names(cluster).iter().filter(|name| !self.joining.contains(*name)).count()
+    }
+
+    /// Names of the recorded members; before the cluster is recorded, those of the first start.
+    pub fn member_names(&self, cluster: &str) -> Vec<String> {
+        if self.cluster_id.is_some() {
+            return self.members.keys().cloned().collect();
+        }
+        let serials = self.bootstrap.as_ref().map(|bootstrap| bootstrap.serials.clone()).unwrap_or_default();
+        serials.into_iter().map(|serial| names::member(cluster, serial)).collect()
+    }
+}

@@ -1,0 +1,101 @@
+//! The nodes and zones of the members. A node or zone that runs so many members that the others have no quorum is a
+//! single point of failure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_api::cluster::Spread;
+use quorate_etcd::quorum::quorum;
+
+use super::{Inputs, Observed};
+
+/// A node or zone whose failure would leave fewer healthy voters than a quorum.
+pub struct Shared<'a> {
+    /// `node` or `zone`.
+    pub what: &'static str,
+    /// Name of the node or zone.
+    pub place: &'a str,
+    /// Healthy members that run there.
+    pub members: Vec<&'a str>,
+}
+
+impl Shared<'_> {
+    /// The place as text, such as "on the node n1".
+    pub fn words(&self) -> String {
+        let within = if self.what == "node" { "on" } else { "in" };
+        format!("{within} the {} {}", self.what, self.place)
+    }
+}
+
+/// Names of nodes and zones.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Places {
+    pub nodes: BTreeSet<String>,
+    pub zones: BTreeSet<String>,
+}
+
+/// Finds the node or zone that runs the most healthy members, if its failure would stop writes. Zones count only if the
+/// cluster's nodes are in more than one.
+pub fn shared<'a>(observed: &'a Observed, healthy: &[&'a str], voters: usize) -> Option<Shared<'a>> {
+    let several_zones =
+        observed.zones.values().any(|zone| observed.zones.values().any(|other| other != zone));
+    let decisive = |what, by_place: Option<BTreeMap<&'a str, Vec<&'a str>>>| {
+        let (place, members) = by_place?.into_iter().max_by_key(|(_, members)| members.len())?;
+        let decisive = members.len() > 1 && healthy.len() - members.len() < quorum(voters);
+        decisive.then_some(Shared { what, place, members })
+    };
+    let zones = || by_place(healthy, |name| zone(observed, name));
+    decisive("node", by_place(healthy, |name| node(observed, name)))
+        .or_else(|| several_zones.then(|| decisive("zone", zones()))?)
+}
+
+/// Like [`shared`], but `None` unless all voters are healthy.
+pub fn shared_by_all(inputs: Inputs<'_>) -> Option<Shared<'_>> {
+    let Inputs { desired, observed } = inputs;
+    let voters = observed.record.voters(&desired.name);
+    let serves = observed.known_answers().filter(|(_, answer)| answer.quorum.is_some() && !answer.learner);
+    let healthy: Vec<&str> = serves.map(|(name, _)| name.as_str()).collect();
+    (healthy.len() == voters).then(|| shared(observed, &healthy, voters))?
+}
+
+/// Nodes and zones that cannot take the member that replaces `leaver`: with one more member there, their failure would
+/// stop writes.
+pub fn full(inputs: Inputs, leaver: &str) -> Places {
+    let Inputs { desired, observed } = inputs;
+    let voters = observed.record.voters(&desired.name);
+    let names = observed.record.member_names(&desired.name);
+    let stays = |name: &&str| *name != leaver && !observed.record.joining.contains(*name);
+    let staying: Vec<&str> = names.iter().map(String::as_str).filter(stays).collect();
+    let full = |by_place: Option<BTreeMap<&str, Vec<&str>>>| -> BTreeSet<String> {
+        let by_place = by_place.into_iter().flatten();
+        let full = by_place.filter(|(_, members)| voters - (members.len() + 1).min(voters) < quorum(voters));
+        full.map(|(place, _)| place.to_owned()).collect()
+    };
+    let by_zone = shared_by_all(inputs).is_some_and(|shared| shared.what == "zone");
+    let zones = by_zone.then(|| by_place(&staying, |name| zone(observed, name)));
+    if desired.spec.placement.spread == Spread::Required {
+        // With `spread: Required` a node takes only one member.
+        let taken = names.iter().filter_map(|name| node(observed, name)).map(str::to_owned);
+        return Places { nodes: taken.collect(), zones: full(zones.flatten()) };
+    }
+    Places { nodes: full(by_place(&staying, |name| node(observed, name))), zones: full(zones.flatten()) }
+}
+
+fn node<'a>(observed: &'a Observed, member: &str) -> Option<&'a str> {
+    observed.pods.get(member)?.node.as_deref()
+}
+
+fn zone<'a>(observed: &'a Observed, member: &str) -> Option<&'a str> {
+    observed.zones.get(node(observed, member)?).map(String::as_str)
+}
+
+/// Groups members by their node or zone; `None` if one of them is unknown.
+fn by_place<'a>(
+    members: &[&'a str],
+    place: impl Fn(&str) -> Option<&'a str>,
+) -> Option<BTreeMap<&'a str, Vec<&'a str>>> {
+    let mut by_place: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for name in members {
+        by_place.entry(place(name)?).or_default().push(name);
+    }
+    Some(by_place)
+}

@@ -1,0 +1,95 @@
+//! Stops all members while `spec.state` is Hibernated. Volumes, IDs, Secrets and Services stay, and certificates are renewed.
+//!
+//! First the Service leads no client to a member any more, then the followers stop, then the leader. Waking needs no rule:
+//! missing Pods are recreated, all at once, on their volumes.
+//!
+//! **Invariant:** a cluster falls asleep only when no member joins, leaves, is replaced or waits for an edit. So it wakes
+//! with the members and the etcd version that it had. Only one whose data the user gives up waits for none of this, which could
+//! never end without quorum.
+
+use quorate_api::cluster::ClusterState;
+use quorate_api::reason::Reason;
+use quorate_api::replacement::Phase;
+use serde_json::Value;
+
+use super::restart_cause::RestartCause;
+use super::roster::Roster;
+use super::{Ensure, Finding, Plan, Step, owns, restart_cause, restore};
+use crate::desired::Desired;
+use crate::kind::ObjectKind;
+use crate::manifests::pod::role_labels;
+use crate::observed::Inputs;
+use crate::observed::member_pod::MemberPod;
+
+/// Stops the next member, if the cluster should sleep and nothing is unfinished. Returns whether no other rule may change
+/// the members.
+pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) -> bool {
+    let Inputs { desired, observed } = inputs;
+    if desired.spec.state != ClusterState::Hibernated || observed.record.cluster_id.is_none() {
+        return false;
+    }
+    let pods: Vec<(&String, &MemberPod)> =
+        observed.pods.iter().filter(|(_, pod)| owns(desired, pod)).collect();
+    if let Some(unfinished) = unfinished(inputs, &pods) {
+        let message = format!("spec.state is Hibernated: the members stop as soon as {unfinished}.");
+        plan.findings.push(Finding::waiting(Reason::Hibernating, None, message));
+        return false;
+    }
+    plan.findings.push(hibernated(desired));
+    let served = pods.iter().filter(|(_, pod)| pod.voter_label && !pod.deleting);
+    let shut = |(name, pod): &(&String, &MemberPod)| -> Value {
+        role_labels(desired, name, pod, false, pod.in_budget)
+    };
+    let shut: Vec<Ensure> =
+        served.map(|pod| Ensure::Apply { kind: ObjectKind::Pod, manifest: shut(pod) }).collect();
+    if !shut.is_empty() {
+        plan.ensure.extend(shut);
+        return true;
+    }
+    let leader = roster.and_then(|roster| roster.members().find(|member| Some(member.id) == roster.leader));
+    let leads = |name: &str| leader.is_some_and(|leader| leader.name == name);
+    let mut running = pods.iter().filter(|(_, pod)| !pod.deleting);
+    let next = running.clone().find(|(name, _)| !leads(name)).or_else(|| running.next());
+    // The leader stops when the others are gone.
+    if let Some((name, pod)) = next.filter(|(name, _)| !leads(name) || pods.len() == 1) {
+        let why = restore::ordered_by(desired).map_or_else(
+            || "spec.state is Hibernated".to_owned(),
+            |restore| format!("the members stop for {restore}"),
+        );
+        plan.step = Some(Step::Stop(pod.premise(name, why)));
+    }
+    true
+}
+
+/// The message about a cluster without Pods that sleeps. It also counts while `spec.paused` keeps all rules from acting.
+pub(super) fn asleep(inputs: Inputs) -> Option<Finding> {
+    let Inputs { desired, observed } = inputs;
+    let sleeps = desired.spec.state == ClusterState::Hibernated && !desired.deleting;
+    (sleeps && observed.record.cluster_id.is_some() && observed.pods.is_empty()).then(|| hibernated(desired))
+}
+
+fn hibernated(desired: &Desired) -> Finding {
+    let message = "spec.state is Hibernated: no member runs, and the volumes are kept. To wake the cluster, set spec.state to Running.";
+    restore::stopped(desired)
+        .unwrap_or_else(|| Finding::waiting(Reason::Hibernated, None, message.to_owned()))
+}
+
+/// What a running cluster finishes first. A cluster without Pods sleeps, whatever is edited.
+fn unfinished(inputs: Inputs, pods: &[(&String, &MemberPod)]) -> Option<&'static str> {
+    let Inputs { desired, observed } = inputs;
+    let record = &observed.record;
+    let edited = |(name, pod): &(&String, &MemberPod)| {
+        !pod.deleting && restart_cause::cause(inputs, name, pod) == Some(RestartCause::Edited)
+    };
+    if pods.is_empty() || restore::named(desired, observed).is_some() {
+        None
+    } else if observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running) {
+        Some("the running replacement has ended")
+    } else if !record.joining.is_empty() || record.voters(&desired.name) != desired.replicas {
+        Some("the cluster has spec.replicas members")
+    } else if observed.trial.is_some() || desired.release.next.is_some() || pods.iter().any(edited) {
+        Some("all members run this spec")
+    } else {
+        None
+    }
+}

@@ -1,0 +1,247 @@
+//! What must be recorded in the status before anything else happens.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_api::cluster::BootstrapStatus;
+use quorate_api::reason::Reason;
+use quorate_etcd::{ClusterId, MemberId};
+
+use super::roster::Roster;
+use super::{Finding, Plan, failed_bootstrap, is_ours, quota_growth};
+use crate::desired::Desired;
+use crate::names;
+use crate::observed::Inputs;
+use crate::observed::member_volume::{Volume, VolumeState};
+use crate::observed::record::{INCARNATIONS, Record};
+
+/// A plan that stores the first missing record.
+pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
+    let observed = inputs.observed;
+    let record = &observed.record;
+    let Some(bootstrap) = &record.bootstrap else {
+        return Some(taken_over(inputs).unwrap_or_else(|| first_start(inputs)));
+    };
+    if record.cluster_id.is_some() {
+        return changed(inputs, roster);
+    }
+    taken_back(inputs).or_else(|| begun_anew(inputs, bootstrap)).or_else(|| formed(inputs))
+}
+
+/// A user has taken the backup back before a member has started from it. So the cluster goes on with its former data: an empty one
+/// in their place was never asked for. A Pod that can fetch the backup counts as a start: its kubelet restores it without the operator.
+fn taken_back(inputs: Inputs) -> Option<Plan> {
+    let Inputs { desired, observed } = inputs;
+    let has_begun = |name: &String| {
+        let has_run = |volume: &Volume| volume.started || volume.identity.is_some();
+        observed.pods.contains_key(name) || observed.volumes.get(name).is_some_and(has_run)
+    };
+    let is_back = desired.spec.start_from.is_none()
+        && !observed.record.member_names(&desired.name).iter().any(has_begun);
+    let gone = || {
+        let message = "spec.startFrom was removed, but the volumes with the former data are gone. Nothing is started empty. Name a backup in spec.startFrom again; for an empty cluster, delete and recreate the EtcdCluster.";
+        stop(Reason::RestoreFailed, message.to_owned())
+    };
+    // The Pod of a failed restore keeps its volume, which would be taken for a former member's.
+    let back = || failed_bootstrap::rule(inputs).or_else(|| taken_over(inputs)).unwrap_or_else(gone);
+    (observed.record.gives_data_up() && is_back).then(back)
+}
+
+/// Plans the first start. The members' numbers are above all that were ever used, so that no volume, DNS name or
+/// certificate ever belongs to two members. A backup is restored by one member, and the others join it.
+fn first_start(inputs: Inputs) -> Plan {
+    let desired = inputs.desired;
+    let replicas = if desired.spec.start_from.is_some() { 1 } else { desired.replicas };
+    let replicas = i32::try_from(replicas).unwrap_or_default();
+    store(Record { bootstrap: Some(start(inputs, 0, replicas)), ..Record::default() })
+}
+
+/// Plans a first start from a backup in the place of the present data. Those stay on their volumes.
+pub(super) fn begin_again(inputs: Inputs, source: &str) -> Plan {
+    let record = &inputs.observed.record;
+    let starts = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation) / INCARNATIONS;
+    let bootstrap = start(inputs, (starts + 1) * INCARNATIONS, 1);
+    // The backup may need the grown quota, too.
+    let grown_quota = record.grown_quota;
+    let mut plan = store(Record { bootstrap: Some(bootstrap), grown_quota, ..Record::default() });
+    let volumes: Vec<&str> = record.members.keys().map(String::as_str).collect();
+    plan.findings.push(Finding::waiting(
+        Reason::VolumeRetired,
+        None,
+        format!("The cluster begins anew from the backup of {source}. Its former data are kept on the volumes {}.", volumes.join(", ")),
+    ));
+    plan
+}
+
+fn start(inputs: Inputs, incarnation: i32, replicas: i32) -> BootstrapStatus {
+    let Inputs { desired, observed } = inputs;
+    let used = observed.volumes.keys().chain(observed.pods.keys());
+    let first =
+        used.filter_map(|name| names::serial(&desired.name, name)).max().map_or(0, |highest| highest + 1);
+    let first = first.max(observed.record.next_serial);
+    let of_earlier = |volume: &Volume| {
+        volume.identity.is_some() && volume.cluster_uid.as_deref().is_some_and(|uid| uid != desired.uid)
+    };
+    let beside = observed.volumes.iter().filter(|(_, volume)| of_earlier(volume));
+    BootstrapStatus {
+        incarnation,
+        serials: (first..first + replicas).collect(),
+        token: token(desired, incarnation),
+        beside: beside.map(|(name, _)| name.clone()).collect(),
+    }
+}
+
+/// The token of a first start. etcd computes the IDs of cluster and members from peer URLs and token, without a time.
+/// So each attempt needs another token to become another cluster (I-5).
+fn token(desired: &Desired, incarnation: i32) -> String {
+    let token = format!("{}/{}/{}", desired.namespace, desired.name, desired.uid);
+    if incarnation == 0 { token } else { format!("{token}/{incarnation}") }
+}
+
+fn store(record: Record) -> Plan {
+    Plan { record: Some(record), ..Plan::default() }
+}
+
+fn stop(reason: Reason, message: String) -> Plan {
+    Plan { findings: vec![Finding::stalled(reason, None, message)], ..Plan::default() }
+}
+
+/// Adopts existing volumes if no first start is recorded: those with the UID in `quorate.dev/adopt`, or this cluster's
+/// own if the status was lost. Their members are the members of the cluster.
+fn taken_over(inputs: Inputs) -> Option<Plan> {
+    let Inputs { desired, observed } = inputs;
+    // Members that have left the cluster, or have never voted in it, do not count.
+    let is_member = |volume: &Volume| match volume.state {
+        VolumeState::Member => true,
+        VolumeState::Joining => volume.identity.is_none(),
+        VolumeState::Retired => false,
+    };
+    let of = |uid: &str| -> BTreeMap<&String, &Volume> {
+        let of_uid = |volume: &Volume| volume.cluster_uid.as_deref() == Some(uid);
+        observed.volumes.iter().filter(|(_, volume)| of_uid(volume) && is_member(volume)).collect()
+    };
+    let own: BTreeMap<_, _> =
+        of(&desired.uid).into_iter().filter(|(_, volume)| volume.identity.is_some()).collect();
+    let (uid, volumes) = match &desired.adopt {
+        _ if !own.is_empty() => (&desired.uid, own),
+        Some(adopt) => (adopt, of(adopt)),
+        None => return None,
+    };
+    if volumes.is_empty() {
+        return Some(stop(
+            Reason::NothingToAdopt,
+            format!(
+                "No volume of {} has the UID {uid} of the annotation quorate.dev/adopt. No member is started. Correct the annotation, or remove it to start an empty cluster.",
+                desired.name
+            ),
+        ));
+    }
+    let members: BTreeMap<String, MemberId> =
+        volumes.iter().filter_map(|(name, volume)| Some(((*name).clone(), volume.identity?.1))).collect();
+    let clusters: BTreeSet<ClusterId> =
+        volumes.values().filter_map(|volume| Some(volume.identity?.0)).collect();
+    let cluster_id = clusters.iter().next().copied();
+    if members.len() != volumes.len() || clusters.len() != 1 {
+        let names: Vec<&str> = volumes.keys().map(|name| name.as_str()).collect();
+        return Some(stop(
+            Reason::ForeignVolume,
+            format!(
+                "The volumes {} with the UID {uid} do not all have the ID of the same etcd cluster. No member is started. Delete the volumes that do not belong to it.",
+                names.join(", ")
+            ),
+        ));
+    }
+    let serials = members.keys().filter_map(|name| names::serial(&desired.name, name)).collect();
+    let record = &observed.record;
+    let incarnation = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation);
+    let token = token(desired, incarnation);
+    let bootstrap = BootstrapStatus { incarnation, serials, token, beside: Vec::new() };
+    let grown_quota = record.grown_quota;
+    Some(store(Record { bootstrap: Some(bootstrap), cluster_id, members, grown_quota, ..Record::default() }))
+}
+
+/// Repeats a first start that has failed before the cluster was recorded. The new members are created beside the old
+/// ones. No write was acknowledged, because no Pod had the label by which clients reach it.
+fn begun_anew(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Plan> {
+    let Inputs { desired, observed } = inputs;
+    let names = observed.record.member_names(&desired.name);
+    let refusal = names.iter().find_map(|name| {
+        let pod = observed.pods.get(name)?;
+        let report = pod.fatal_failure().and(pod.last_exit.as_ref())?;
+        Some(format!("{name}: {}", report.sentence()))
+    });
+    let clusters: BTreeSet<ClusterId> = names
+        .iter()
+        .filter_map(|name| {
+            Some(observed.volumes.get(name).filter(|volume| is_ours(desired, volume))?.identity?.0)
+        })
+        .collect();
+    let ends = || {
+        // A volume that was never bound had no member. `members` recreates it if the spec has another storage class.
+        let gone = |name: &&String| {
+            observed.volumes.get(*name).is_some_and(|volume| volume.deleting && volume.bound)
+        };
+        names.iter().find(gone).map(|name| format!("the volume {name} is being deleted"))
+    };
+    let why = refusal
+        .or_else(ends)
+        .or_else(|| (clusters.len() > 1).then(|| "members report different cluster IDs".to_owned()))?;
+    if (bootstrap.incarnation + 1) % INCARNATIONS == 0 {
+        return Some(stop(
+            Reason::BootstrapRestarted,
+            format!(
+                "The first start has failed {INCARNATIONS} times. The last cause: {why}. It is not repeated. Remove the cause, then delete and recreate the EtcdCluster."
+            ),
+        ));
+    }
+    let replicas = i32::try_from(bootstrap.serials.len()).unwrap_or_default();
+    let bootstrap = start(inputs, bootstrap.incarnation + 1, replicas);
+    let mut plan = store(Record { bootstrap: Some(bootstrap), ..Record::default() });
+    plan.findings.push(Finding::waiting(
+        Reason::BootstrapRestarted,
+        None,
+        format!("The first start has failed ({why}). It is repeated with new members. No data are lost, because no client was served yet."),
+    ));
+    Some(plan)
+}
+
+/// Records the cluster when all volumes of the first start have the same cluster ID.
+fn formed(inputs: Inputs) -> Option<Plan> {
+    let Inputs { desired, observed } = inputs;
+    let mut members = BTreeMap::new();
+    let mut cluster_id = None;
+    for name in observed.record.member_names(&desired.name) {
+        let volume = observed.volumes.get(&name).filter(|volume| is_ours(desired, volume))?;
+        let (cluster, member) = volume.identity?;
+        cluster_id = Some(cluster);
+        members.insert(name, member);
+    }
+    cluster_id?;
+    let next_serial = next_serial(inputs, &members);
+    Some(store(Record { cluster_id, members, next_serial, ..observed.record.clone() }))
+}
+
+/// The number of the next new member, above all numbers that are known to be used.
+fn next_serial(inputs: Inputs, members: &BTreeMap<String, MemberId>) -> i32 {
+    let Inputs { desired, observed } = inputs;
+    let used = observed.volumes.keys().chain(observed.pods.keys()).chain(members.keys());
+    let highest = used.filter_map(|name| names::serial(&desired.name, name)).max();
+    observed.record.next_serial.max(highest.map_or(0, |highest| highest + 1))
+}
+
+/// Records changes of etcd's member list and of the used numbers, before anything else is done about them.
+fn changed(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
+    let observed = inputs.observed;
+    let record = &observed.record;
+    let mut new = record.clone();
+    if let Some(roster) = roster.filter(|roster| roster.strangers.is_empty()) {
+        new.members = roster.members().map(|member| (member.name.clone(), member.id)).collect();
+        new.joining = roster.learners.iter().map(|member| member.name.clone()).collect();
+        // A new member has no high-water mark yet, even if its name was used before.
+        new.high_water.retain(|name, _| new.members.get(name) == record.members.get(name));
+    }
+    new.next_serial = next_serial(inputs, &new.members);
+    new.grown_quota = quota_growth::recorded(inputs);
+    let same = (&new.members, &new.joining, new.next_serial, new.grown_quota)
+        == (&record.members, &record.joining, record.next_serial, record.grown_quota);
+    (!same).then(|| store(new))
+}

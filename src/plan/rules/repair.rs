@@ -1,0 +1,411 @@
+//! Decides which member the operator replaces by itself.
+//!
+//! **Rules:**
+//! - A member whose data are proven to be lost, damaged or rolled back is replaced at once. Its volume works, so the
+//!   new member uses it. If the volume is gone or belongs to another owner, the new member gets a new volume.
+//! - A member that is only down is replaced after `spec.repair.unhealthyAfter`, with a new volume. Its Pod must be
+//!   down, too, all other voters must be healthy, and `maxPerHour` must allow it. It is not replaced if it is slow,
+//!   lacks memory or disk space, cannot run with the current spec, or if only the operator cannot reach it. If its
+//!   kubelet does not report either, no other member may be connected with it.
+//! - A healthy member is replaced if its volume is being deleted or the spec asks for another kind of volume, if it must
+//!   leave its node ([`surge`]), or if it shares a node or zone whose failure would stop writes ([`rebalance`]). The new
+//!   member joins first.
+//! - If two members have bad data at once, none is replaced: they have a common cause, which only a user can find.
+//! - The other healthy voters must have quorum. Only one member is replaced at a time, and every unfinished
+//!   EtcdMemberReplacement counts.
+
+use std::collections::BTreeSet;
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::cluster::RepairMode;
+use quorate_api::reason::Reason;
+use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
+use quorate_etcd::MemberId;
+use quorate_etcd::hash::{Comparison, compare};
+use quorate_etcd::quorum::quorum;
+use quorate_etcd::survey::{Alarm, QuorumAnswer};
+use serde_json::json;
+
+use super::roster::{Member, Roster};
+use super::safety::Disruption;
+use super::trial::has_less;
+use super::{Ensure, Finding, Plan, duration_or, is_ours, is_usable, rebalance, safety, surge};
+use crate::kind::ObjectKind;
+use crate::manifests::{labels, owner};
+use crate::names;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::replacement::{Replacement, ReplacementCause};
+use crate::observed::{Inputs, Observed};
+
+/// Used if `spec.repair.unhealthyAfter` is invalid.
+const UNHEALTHY_AFTER: SignedDuration = SignedDuration::from_mins(10);
+/// Pause before a failed repair is repeated.
+const AGAIN: SignedDuration = SignedDuration::from_mins(10);
+/// Time for which `maxPerHour` counts the repairs of members that were only down.
+const COUNTED: SignedDuration = SignedDuration::from_hours(1);
+
+/// A member to replace, how, and why.
+struct Diagnosis<'a> {
+    member: &'a Member<'a>,
+    cause: ReplacementCause,
+    volume: ReplacementVolume,
+    why: String,
+}
+
+pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
+    let Inputs { desired, observed } = roster.inputs;
+    let mut found: Vec<Diagnosis> =
+        roster.voters.iter().filter_map(|member| diagnose(roster.inputs, member)).collect();
+    if let Some((member, why)) = rebalance::leaver(roster)
+        && !found.iter().any(|one| one.member.id == member.id)
+    {
+        let volume = ReplacementVolume::New;
+        found.push(Diagnosis { member, cause: ReplacementCause::SharesPlace, volume, why });
+    }
+    // Members with bad data come first, then those that are only down, and healthy ones last.
+    found.sort_by_key(|one| (one.member.healthy, one.cause == ReplacementCause::Down));
+    if found.iter().filter(|one| one.cause == ReplacementCause::BadData).count() > 1 {
+        let what: Vec<String> = found
+            .iter()
+            .filter(|one| one.cause != ReplacementCause::Down)
+            .map(|one| format!("{}: {}", one.member.name, one.why))
+            .collect();
+        // This message comes before those about each member.
+        plan.findings.insert(0, refusal(format!(
+            "Several members have bad data at once, so there is a common cause: {}. None of them is replaced automatically. Check their storage, then replace one after the other: kubectl quorate replace.",
+            what.join("; ")
+        )));
+        return;
+    }
+    if observed.hashes.as_ref().map(compare) == Some(Comparison::NoMajority) {
+        plan.findings.insert(0, refusal(format!(
+            "The members' data differ, and no majority has the same data (etcd's HashKV at one revision): {}. The operator changes nothing, because only you can decide which data are right. Compare them with kubectl quorate ctl, and take a snapshot of each.",
+            observed.holdings()
+        )));
+        return;
+    }
+    let Some(next) = found.first() else { return };
+    let of_it = |replacement: &Replacement| replacement.spec.member_id == Some(next.member.id.to_string());
+    let unfinished = observed
+        .replacements
+        .iter()
+        .filter(|replacement| replacement.cause.is_repair() && !replacement.phase().is_over());
+    // The replacement of a healthy member waits for those of unhealthy ones.
+    if unfinished.clone().any(|replacement| of_it(replacement) || is_urgent(roster, replacement)) {
+        if unfinished.clone().any(of_it) {
+            unstall(plan, next.member);
+        }
+        return;
+    }
+    if let Some(finding) = obstacle(roster, next) {
+        // With `spec.repair.mode: Manual` the message about the member itself comes first. Otherwise it is the reason
+        // why the operator does not replace it.
+        let place = if desired.spec.repair.mode == RepairMode::Manual { plan.findings.len() } else { 0 };
+        plan.findings.insert(place, finding);
+        return;
+    }
+    unstall(plan, next.member);
+    let manifest = manifest(roster.inputs, next);
+    // Many clusters may have the same edit.
+    plan.ensure.push(if next.cause == ReplacementCause::StorageEdited {
+        Ensure::Move { manifest }
+    } else {
+        Ensure::Create { kind: ObjectKind::EtcdMemberReplacement, manifest }
+    });
+}
+
+/// Whether a repair replaces a member that is not healthy.
+pub(super) fn is_urgent(roster: &Roster, replacement: &Replacement) -> bool {
+    let id: Option<MemberId> = replacement.spec.member_id.as_ref().and_then(|id| id.parse().ok());
+    let well = roster.voters.iter().any(|member| Some(member.id) == id && member.healthy);
+    matches!(replacement.cause, ReplacementCause::BadData | ReplacementCause::Down) && !well
+}
+
+/// Members that are being replaced need no user.
+fn unstall(plan: &mut Plan, member: &Member) {
+    for finding in
+        plan.findings.iter_mut().filter(|finding| finding.member.as_deref() == Some(member.name.as_str()))
+    {
+        finding.stalled = false;
+    }
+}
+
+fn refusal(message: String) -> Finding {
+    Finding::stalled(Reason::RepairRefused, None, message)
+}
+
+/// The reason why the member is not replaced now.
+fn obstacle(roster: &Roster, found: &Diagnosis) -> Option<Finding> {
+    let Inputs { desired, observed } = roster.inputs;
+    let (name, voters, beside) =
+        (&found.member.name, roster.voters.len(), roster.healthy_beside(found.member));
+    if desired.spec.repair.mode == RepairMode::Manual {
+        return Some(refusal(format!(
+            "{name} should be replaced ({}), but spec.repair.mode is Manual. To replace it: kubectl quorate replace {} {name}.",
+            found.why, desired.name
+        )));
+    }
+    let first = found.cause.strategy() == ReplacementStrategy::AddFirst;
+    if first && safety::allows(roster, Disruption::Choice).is_err() {
+        let message = format!(
+            "{name} should be replaced ({}). The operator waits until all {voters} voters are healthy.",
+            found.why
+        );
+        // No user has to act for an edit that is on its way.
+        let is_edit = found.member.volume.is_some_and(|volume| volume.is_outdated(desired));
+        return Some(if is_edit {
+            Finding::waiting(Reason::RollingOut, None, message)
+        } else {
+            refusal(message)
+        });
+    }
+    if !first && safety::allows(roster, Disruption::Absence(found.member)).is_err() {
+        return Some(refusal(format!(
+            "{name} should be replaced ({}), but without it only {beside} of {voters} voters would be healthy, and quorum is {}. Bring the others back first.",
+            found.why,
+            quorum(voters)
+        )));
+    }
+    if let Some(failed) = failed_lately(observed, found.member) {
+        let said = failed.status.message.clone().unwrap_or_default();
+        return Some(refusal(format!(
+            "{name} should be replaced ({}), but the last replacement {} has failed: {said} The operator retries after {} minutes.",
+            found.why,
+            failed.name,
+            AGAIN.as_mins()
+        )));
+    }
+    if found.cause != ReplacementCause::Down {
+        return None;
+    }
+    if observed.homeless && found.member.pod.is_some_and(|pod| pod.unschedulable.is_some()) {
+        return Some(refusal(format!(
+            "{name} is down ({}) and finds no node. A new member would find none either, because no node matches nodeSelector and affinity of spec.placement. Correct them, or label a node.",
+            found.why
+        )));
+    }
+    if found.member.pod.is_some_and(|pod| requests_too_much(roster, pod)) {
+        return Some(refusal(format!(
+            "{name} is down ({}) and finds no node with room for spec.resources, which no healthy member has yet. A new member may find none either. Request less, add a node, or replace it yourself: kubectl quorate replace {} {name}.",
+            found.why, desired.name
+        )));
+    }
+    if let Some(doubt) = doubt(observed, found.member) {
+        return Some(refusal(format!(
+            "{name} seems to be down ({}), but {doubt}. So it is not replaced: it may still vote. The connections to a dead node end within three minutes. Check its node and network. If the node is gone for good: kubectl quorate replace {} {name}.",
+            found.why, desired.name
+        )));
+    }
+    if safety::allows(roster, Disruption::OnlyFailure(found.member)).is_err() {
+        return Some(refusal(format!(
+            "{name} is down ({}), and so is another of the {voters} voters. A member that is only down is replaced while all others are healthy. Bring the others back first.",
+            found.why
+        )));
+    }
+    let recent = observed.replacements.iter().filter(|replacement| counts(observed, replacement));
+    let (recent, most) = (recent.count(), desired.spec.repair.max_per_hour);
+    if i32::try_from(recent).unwrap_or(i32::MAX) >= most {
+        return Some(refusal(format!(
+            "{name} is down ({}), but {recent} members were replaced for that within an hour, and spec.repair.maxPerHour is {most}. Look for a common cause. Then wait, raise the limit, or replace it yourself: kubectl quorate replace {} {name}.",
+            found.why, desired.name
+        )));
+    }
+    None
+}
+
+/// Whether a Pod finds no node because of raised resources. The scheduler's words alone do not tell: they name every full node,
+/// also if the node of the member's volume is dead.
+fn requests_too_much(roster: &Roster, pod: &MemberPod) -> bool {
+    let mut healthy = roster.voters.iter().filter(|member| member.healthy).filter_map(|member| member.pod);
+    pod.finds_no_room() && healthy.all(|other| has_less(other, &pod.requests))
+}
+
+/// Whether a repair counts for `maxPerHour`.
+pub(super) fn counts(observed: &Observed, replacement: &Replacement) -> bool {
+    replacement.cause == ReplacementCause::Down && observed.now.duration_since(replacement.created) < COUNTED
+}
+
+/// A repair of this member that has just failed. Its cause has probably not changed yet.
+fn failed_lately<'a>(observed: &'a Observed, member: &Member) -> Option<&'a Replacement> {
+    let id = member.id.to_string();
+    observed.replacements.iter().rev().find(|replacement| {
+        let of_it = replacement.cause.is_repair() && replacement.spec.member_id.as_ref() == Some(&id);
+        let ended = replacement.status.finished_at.as_ref().and_then(|at| at.parse().ok());
+        let since = observed.now.duration_since(ended.unwrap_or(replacement.created));
+        replacement.phase() == Phase::Failed && of_it && since < AGAIN
+    })
+}
+
+/// The reason why a member may still run and vote, although its kubelet does not report. The other members know: they
+/// have no connection with a member that has ended.
+fn doubt(observed: &Observed, member: &Member) -> Option<String> {
+    observed.out_of_sight.contains(&member.name).then_some(())?;
+    let others = || observed.peers.iter().filter(|(name, _)| **name != member.name);
+    let reaches = |peers: &Result<BTreeSet<MemberId>, String>| {
+        peers.as_ref().is_ok_and(|peers| peers.contains(&member.id))
+    };
+    if let Some((other, _)) = others().find(|(_, peers)| reaches(peers)) {
+        return Some(format!("{other} is connected with it"));
+    }
+    if others().any(|(_, peers)| peers.is_ok()) {
+        return None;
+    }
+    let why =
+        others().find_map(|(_, peers)| peers.as_ref().err()).map_or("no member was asked", String::as_str);
+    Some(format!(
+        "the metrics of the other members, which show whether they are connected with it, cannot be read ({why})"
+    ))
+}
+
+/// Whether a member has been down for longer than the spec allows.
+pub fn has_been_down_too_long(inputs: Inputs, name: &str) -> bool {
+    let observed = inputs.observed;
+    patience_ended(inputs, name, observed.pods.get(name)).is_some()
+}
+
+/// Whether a member still needs the requested repair. If the new member was to join first, the old one may have failed
+/// meanwhile.
+pub(super) fn is_needed(inputs: Inputs, member: &Member, replacement: &Replacement) -> bool {
+    if replacement.cause == ReplacementCause::SharesPlace {
+        return rebalance::is_needed(inputs, member);
+    }
+    diagnose(inputs, member).is_some_and(|found| found.cause.strategy() == replacement.spec.strategy)
+}
+
+/// Whether a repair was made for a healthy member that needs an urgent one by now.
+pub(super) fn is_superseded(inputs: Inputs, member: &Member, replacement: &Replacement) -> bool {
+    let leaves_first =
+        |found: Diagnosis| matches!(found.cause, ReplacementCause::BadData | ReplacementCause::Down);
+    matches!(
+        replacement.cause,
+        ReplacementCause::Moves | ReplacementCause::StorageEdited | ReplacementCause::SharesPlace
+    ) && !member.healthy
+        && diagnose(inputs, member).is_some_and(leaves_first)
+}
+
+fn diagnose<'a>(inputs: Inputs, member: &'a Member<'a>) -> Option<Diagnosis<'a>> {
+    let Inputs { desired, observed } = inputs;
+    let of = |cause, volume, why: String| Some(Diagnosis { member, cause, volume, why });
+    let name = &member.name;
+    let volume = observed.volumes.get(name);
+    let usable = volume.is_some_and(|volume| is_usable(desired, volume));
+    let kept = |wanted| if usable { wanted } else { ReplacementVolume::New };
+    if let Some(why) = differs(observed, member) {
+        return of(ReplacementCause::BadData, kept(ReplacementVolume::Keep), why);
+    }
+    if member.healthy {
+        let goes = volume.is_some_and(|volume| volume.deleting);
+        let why = goes.then(|| format!("its volume {name} is being deleted"));
+        if let Some(why) = why.or_else(|| surge::must_move(inputs, member)) {
+            return of(ReplacementCause::Moves, ReplacementVolume::New, why);
+        }
+        let class = desired.spec.storage.storage_class_name.as_ref();
+        let is_there = class.is_none_or(|class| !observed.missing_classes.contains(class));
+        let outdated = is_there && volume.is_some_and(|volume| volume.is_outdated(desired));
+        let why = format!("spec.storage asks for another storage class or access mode than {name} has");
+        return of(ReplacementCause::StorageEdited, ReplacementVolume::New, why).filter(|_| outdated);
+    }
+    // While its Pod is running, the member may answer again.
+    let stopped = member.pod.is_none_or(|pod| !pod.running);
+    match volume {
+        None if stopped => {
+            return of(
+                ReplacementCause::BadData,
+                ReplacementVolume::New,
+                format!("its volume {name} is gone"),
+            );
+        }
+        Some(volume) if stopped && !is_ours(desired, volume) => {
+            let why = format!("the volume {name} belongs to another owner");
+            return of(ReplacementCause::BadData, ReplacementVolume::New, why);
+        }
+        // Both the volume and the Pod are being deleted for good, so there is no reason to wait for the end of the Pod.
+        Some(volume) if volume.deleting && (stopped || member.pod.is_some_and(|pod| pod.deleting)) => {
+            return of(
+                ReplacementCause::BadData,
+                ReplacementVolume::New,
+                format!("its volume {name} is being deleted"),
+            );
+        }
+        None | Some(_) => {}
+    }
+    if let Some((volume, why)) = member.proven_failure() {
+        return of(ReplacementCause::BadData, kept(volume), why);
+    }
+    let since = patience_ended(inputs, name, member.pod)?;
+    (member.is_down() && is_merely_down(observed, member)).then_some(())?;
+    of(ReplacementCause::Down, ReplacementVolume::New, format!("it has been down since {since}"))
+}
+
+/// Since when a member has been down, if that is longer than the spec allows.
+fn patience_ended(inputs: Inputs, name: &str, pod: Option<&MemberPod>) -> Option<Timestamp> {
+    let Inputs { desired, observed } = inputs;
+    let since = *observed.record.unhealthy_since.get(name)?;
+    // The time starts again with a recreated Pod, because it is not known yet whether that fails, too.
+    let made = pod.filter(|pod| !pod.deleting).and_then(|pod| pod.created);
+    let since = made.map_or(since, |made| since.max(made));
+    let patience = duration_or(&desired.spec.repair.unhealthy_after, UNHEALTHY_AFTER);
+    (observed.now.duration_since(since) >= patience).then_some(since)
+}
+
+/// The reason to replace this member, if a strict majority has the same data and this member has different ones. If
+/// etcd has raised the alarm for no particular member, a user must decide.
+fn differs(observed: &Observed, member: &Member) -> Option<String> {
+    let hashes = observed.hashes.as_ref()?;
+    let Comparison::Differ(minority) = compare(hashes) else { return None };
+    let unnamed = |alarms: &QuorumAnswer| alarms.alarms.contains(&(MemberId(0), Alarm::Corrupt));
+    let unclear = observed.known_answers().any(|(_, answer)| answer.quorum.as_ref().is_some_and(unnamed));
+    (minority.contains(&member.id) && !unclear).then(|| {
+        let (all, others) = (hashes.len(), hashes.len() - minority.len());
+        format!("its data differ from those of {others} of {all} members, which are equal (HashKV)")
+    })
+}
+
+/// Whether the member is down for no other known reason. Errors of etcd or the guard, an invalid spec, and temporary
+/// problems are no reason to give up a volume; nor is a Pod that is being recreated.
+fn is_merely_down(observed: &Observed, member: &Member) -> bool {
+    let Some(pod) = member.pod else { return false };
+    if pod.deleting {
+        // The kubelet has not ended the Pod in time, so it does not run either.
+        return pod.is_overdue(observed.now);
+    }
+    let spoke = pod.failure().is_some() && pod.ended_recently;
+    !spoke && pod.waiting.as_deref().is_none_or(|waiting| !waiting.contains("Image"))
+}
+
+fn manifest(inputs: Inputs, found: &Diagnosis) -> serde_json::Value {
+    let Inputs { desired, observed } = inputs;
+    let name = &found.member.name;
+    let incarnation = found.member.volume.map_or(0, |volume| volume.incarnation);
+    let taken = |number: &u32| {
+        let wanted = format!("{name}-r{number}");
+        observed.replacements.iter().any(|replacement| replacement.name == wanted)
+    };
+    let most = u32::try_from(observed.replacements.len()).unwrap_or_default();
+    let number = (incarnation + 1..=incarnation + 1 + most).find(|number| !taken(number)).unwrap_or_default();
+    let mut labels = labels(desired);
+    labels.insert(names::CREATED_BY.to_owned(), names::REPAIR.into());
+    labels.insert(names::MEMBER.to_owned(), name.as_str().into());
+    json!({
+        "apiVersion": "quorate.dev/v1alpha1",
+        "kind": "EtcdMemberReplacement",
+        "metadata": {
+            "name": format!("{name}-r{number}"),
+            "namespace": desired.namespace,
+            "labels": labels,
+            "annotations": {
+                names::WHY: found.why,
+                names::COUNTED: (found.cause == ReplacementCause::Down).to_string(),
+                names::APART: (found.cause == ReplacementCause::SharesPlace).to_string(),
+            },
+            "ownerReferences": owner(desired),
+        },
+        "spec": {
+            "clusterRef": {"name": desired.name},
+            // The ID belongs to this member only; its name may be used again.
+            "memberID": found.member.id.to_string(),
+            "strategy": found.cause.strategy(),
+            "volume": found.volume,
+        },
+    })
+}

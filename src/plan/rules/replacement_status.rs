@@ -1,0 +1,631 @@
+//! Decides which EtcdMemberReplacement is carried out, and sets the status of each.
+//!
+//! Pending → Running → Complete or Failed. On the change to Running the resolved member, ID, order and volume are
+//! recorded. Or Pending → Rejected, with the calculation of quorum, and nothing was changed.
+//!
+//! At most one replacement runs. The operator's own repairs come before the users' replacements, and before changes of
+//! the number of members. The steps of a running replacement are in `replacement`.
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::condition;
+use quorate_api::condition::{READY, RECONCILING, STALLED, Statement};
+use quorate_api::quantity::{format_bytes, parse_bytes};
+use quorate_api::reason::Reason;
+use quorate_api::replacement::{
+    EtcdMemberReplacementStatus, Phase, ReplacementStrategy, ReplacementVolume, StepStatus,
+};
+use quorate_etcd::quorum::may_be_replaced;
+
+use super::repair::{counts, is_superseded, is_urgent};
+use super::replacement::{How, Running, is_another_bad, is_one_of_several};
+use super::roster::{Member, Roster};
+use super::safety::Disruption;
+use super::{Finding, Plan, StatusUpdate, duration_or, is_usable, safety};
+use crate::desired::Desired;
+use crate::observed::replacement::{Replacement, ReplacementCause};
+use crate::observed::{Inputs, Observed};
+
+/// Space that a volume needs in addition to twice the database: for the log, and for a snapshot that is being received.
+const SPARE_BYTES: u64 = 512 * 1024 * 1024;
+/// Number of finished repairs that are kept.
+const KEPT: usize = 10;
+/// A member that has not answered for this time is down, even if its Pod is ready.
+const CLEAR: SignedDuration = SignedDuration::from_secs(30);
+/// Used if `spec.timeLimit` is invalid.
+const TIME_LIMIT: SignedDuration = SignedDuration::from_hours(1);
+
+pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
+    let Inputs { desired, observed } = inputs;
+    let mut busy = observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running);
+    let mut replacements: Vec<&Replacement> =
+        observed.replacements.iter().filter(|replacement| !replacement.deleting).collect();
+    let urgent = |replacement: &Replacement| roster.is_some_and(|roster| is_urgent(roster, replacement));
+    replacements.sort_by_key(|replacement| (!urgent(replacement), !replacement.cause.is_repair()));
+    for replacement in replacements {
+        let verdict = match replacement.phase() {
+            Phase::Running if desired.deleting => Assessment::new(Phase::Failed, "Done", is_deleted(desired)),
+            Phase::Running if waits_again(inputs, roster, replacement) => {
+                Assessment::pending("Another member is not healthy, and is replaced first.".to_owned())
+            }
+            Phase::Running if roster.is_some_and(|roster| is_one_of_several(roster)) => several(),
+            Phase::Running => progress(inputs, roster, replacement),
+            Phase::Pending => consider(inputs, roster, replacement, busy),
+            Phase::Complete | Phase::Rejected | Phase::Failed => continue,
+        };
+        busy |= verdict.phase == Phase::Running;
+        let status = told(replacement, &verdict, observed.now);
+        if status != replacement.status {
+            plan.replacements.push(StatusUpdate {
+                name: replacement.name.clone(),
+                resource_version: replacement.resource_version.clone(),
+                status,
+                note: verdict.note(replacement),
+            });
+        }
+    }
+    forget(observed, plan);
+    if let Some(replacement) = Running::of(observed) {
+        let message = replacement.object.status.message.clone().unwrap_or_default();
+        plan.findings.push(Finding::waiting(
+            Reason::Replacing,
+            None,
+            format!("{} is being replaced ({}): {message}", replacement.name, replacement.object.name),
+        ));
+    }
+}
+
+/// Deletes finished repairs. The newest are kept for users, and all that count for `maxPerHour`.
+fn forget(observed: &Observed, plan: &mut Plan) {
+    let over = observed
+        .replacements
+        .iter()
+        .filter(|replacement| replacement.cause.is_repair() && replacement.phase().is_over());
+    let over: Vec<&Replacement> = over.filter(|replacement| !replacement.deleting).collect();
+    let old = over.len().saturating_sub(KEPT);
+    let old = over.into_iter().take(old).filter(|replacement| !counts(observed, replacement));
+    plan.forgotten.extend(old.map(|replacement| replacement.name.clone()));
+}
+
+/// Whether a running replacement must wait again, because another member needs an urgent repair. Either only a learner
+/// has joined so far; or the new member already votes, but an increase of `spec.replicas` has counted it as one of its
+/// own, so that another member would have to join first.
+fn waits_again(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement) -> bool {
+    let Inputs { desired, observed } = inputs;
+    let (Some(roster), Some(running)) = (roster, Running::of(observed)) else { return false };
+    let waits = |other: &Replacement| {
+        let can_start = named(roster, other).is_ok_and(|member| !is_left_to_a_user(roster, other, member));
+        is_urgent(roster, other) && other.phase() == Phase::Pending && !other.deleting && can_start
+    };
+    let new = new_member(roster, &running);
+    let votes = votes(roster, &running, new.as_deref());
+    let begun = running.member(roster).is_none() || (votes && roster.voters.len() > desired.replicas);
+    !is_urgent(roster, replacement) && observed.replacements.iter().any(waits) && !begun
+}
+
+fn is_deleted(desired: &Desired) -> String {
+    format!("The EtcdCluster {} is being deleted.", desired.name)
+}
+
+/// Whether a repair waits, because another member has bad data, too.
+fn is_left_to_a_user(roster: &Roster, replacement: &Replacement, member: &Member) -> bool {
+    let cause = replacement.cause;
+    cause.is_repair() && cause != ReplacementCause::Down && !member.healthy && is_another_bad(roster, member)
+}
+
+fn several() -> Assessment {
+    Assessment::pending("Another member has bad data, too. Check their storage, then replace one after the other: kubectl quorate replace.".to_owned())
+}
+
+/// The status of a replacement whose EtcdCluster does not exist; `None` if the replacement is finished. Kubernetes
+/// deletes repairs together with their EtcdCluster.
+pub fn without_cluster(replacement: &Replacement, now: Timestamp) -> Option<EtcdMemberReplacementStatus> {
+    let message = format!("There is no EtcdCluster {} in this namespace.", replacement.spec.cluster_ref.name);
+    let verdict = match replacement.phase() {
+        Phase::Pending => Assessment::rejected(&message),
+        Phase::Running => {
+            Assessment::new(Phase::Failed, "Done", format!("{message} It was deleted meanwhile."))
+        }
+        Phase::Complete | Phase::Rejected | Phase::Failed => return None,
+    };
+    (!replacement.deleting && !replacement.cause.is_repair()).then(|| told(replacement, &verdict, now))
+}
+
+/// The result of checking a replacement, from which its status is made.
+struct Assessment {
+    phase: Phase,
+    step: &'static str,
+    message: String,
+    /// The resolved values, when the replacement is accepted.
+    resolved: Option<Resolved>,
+    new_member: Option<String>,
+    progress: Option<String>,
+    /// Another choice of the volume, such as after the time limit.
+    volume: Option<ReplacementVolume>,
+    /// Another order, if the old member has failed meanwhile.
+    strategy: Option<ReplacementStrategy>,
+}
+
+struct Resolved {
+    member: String,
+    id: String,
+    strategy: ReplacementStrategy,
+    volume: ReplacementVolume,
+}
+
+impl Assessment {
+    fn new(phase: Phase, step: &'static str, message: String) -> Self {
+        Self {
+            phase,
+            step,
+            message,
+            resolved: None,
+            new_member: None,
+            progress: None,
+            volume: None,
+            strategy: None,
+        }
+    }
+
+    fn pending(message: String) -> Self {
+        Self::new(Phase::Pending, "Waiting", message)
+    }
+
+    fn rejected(message: &str) -> Self {
+        Self::new(Phase::Rejected, "Preflight", format!("{message} Nothing was touched."))
+    }
+
+    /// An event if the phase has changed.
+    fn note(&self, replacement: &Replacement) -> Option<(Reason, String)> {
+        (self.phase != replacement.phase() || replacement.status.phase.is_none())
+            .then(|| (reason(self.phase), format!("{}: {}", replacement.name, self.message)))
+            .filter(|(reason, _)| *reason != Reason::ReplacementPending)
+    }
+}
+
+fn reason(phase: Phase) -> Reason {
+    match phase {
+        Phase::Pending => Reason::ReplacementPending,
+        Phase::Running => Reason::Replacing,
+        Phase::Complete => Reason::Replaced,
+        Phase::Rejected => Reason::ReplacementRejected,
+        Phase::Failed => Reason::ReplacementFailed,
+    }
+}
+
+/// The new status.
+fn told(replacement: &Replacement, verdict: &Assessment, now: Timestamp) -> EtcdMemberReplacementStatus {
+    let mut status = replacement.status.clone();
+    status.observed_generation = Some(replacement.generation);
+    status.phase = Some(verdict.phase);
+    if let Some(resolved) = &verdict.resolved {
+        status.member = Some(resolved.member.clone());
+        status.member_id = Some(resolved.id.clone());
+        status.strategy = Some(resolved.strategy);
+        status.volume = Some(resolved.volume);
+        status.started_at = Some(now.to_string());
+    }
+    if verdict.volume.is_some_and(|volume| Some(volume) != status.volume) {
+        // The time limit starts again with another volume.
+        (status.volume, status.started_at) = (verdict.volume, Some(now.to_string()));
+    }
+    status.strategy = verdict.strategy.or(status.strategy);
+    if verdict.new_member.is_some() {
+        status.new_member.clone_from(&verdict.new_member);
+    }
+    status.progress.clone_from(&verdict.progress);
+    if status.step.as_deref() != Some(verdict.step) {
+        if let Some(last) = status.steps.last_mut() {
+            last.finished_at = Some(now.to_string());
+        }
+        // A step that is repeated with another volume replaces the earlier one of that name.
+        status.steps.retain(|step| step.name != verdict.step);
+        status.steps.push(StepStatus {
+            name: verdict.step.to_owned(),
+            started_at: now.to_string(),
+            finished_at: None,
+        });
+        status.step = Some(verdict.step.to_owned());
+    }
+    status.message = Some(verdict.message.clone());
+    if verdict.phase.is_over() && status.finished_at.is_none() {
+        status.finished_at = Some(now.to_string());
+        if let Some(last) = status.steps.last_mut() {
+            last.finished_at = Some(now.to_string());
+        }
+    }
+    status.conditions =
+        condition::set(&replacement.status.conditions, &statements(verdict), replacement.generation, now);
+    status
+}
+
+/// The conditions for kstatus: InProgress, then Current or Failed.
+fn statements(verdict: &Assessment) -> Vec<Statement> {
+    let say = |type_, status| Statement {
+        type_,
+        status,
+        reason: reason(verdict.phase),
+        message: verdict.message.clone(),
+    };
+    match verdict.phase {
+        Phase::Pending | Phase::Running => vec![say(READY, false), say(RECONCILING, true)],
+        Phase::Complete => vec![say(READY, true)],
+        Phase::Rejected | Phase::Failed => vec![say(READY, false), say(STALLED, true)],
+    }
+}
+
+/// Decides whether a pending replacement starts now.
+fn consider(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement, busy: bool) -> Assessment {
+    let Inputs { desired, observed } = inputs;
+    if desired.deleting {
+        return Assessment::rejected(&is_deleted(desired));
+    }
+    if desired.spec.paused {
+        return Assessment::pending("spec.paused of the EtcdCluster is true.".to_owned());
+    }
+    let Some(roster) = roster.filter(|roster| roster.has_quorum() && roster.strangers.is_empty()) else {
+        return Assessment::pending(format!(
+            "{} has no quorum, or has members that Quorate did not add. No member is replaced until that is solved.",
+            desired.name
+        ));
+    };
+    let member = match named(roster, replacement) {
+        Ok(member) => member,
+        Err(why) => return Assessment::rejected(&why),
+    };
+    // The running replacement may wait for this member, and gives way only to an urgent repair of it.
+    if busy && is_superseded(inputs, member, replacement) {
+        return no_longer_needed(member);
+    }
+    if busy {
+        return Assessment::pending(
+            "Another member of this cluster is being replaced. This replacement starts after that."
+                .to_owned(),
+        );
+    }
+    let settled = roster.voters.len() == desired.replicas && roster.learners.is_empty();
+    if !settled && !replacement.cause.is_repair() {
+        return Assessment::pending(format!(
+            "The cluster has {} of {} voters, and {} joining members. The replacement starts after that change.",
+            roster.voters.len(),
+            desired.replicas,
+            roster.learners.len()
+        ));
+    }
+    if is_left_to_a_user(roster, replacement, member) {
+        return several();
+    }
+    if replacement.cause.is_repair() && !super::repair::is_needed(inputs, member, replacement) {
+        return no_longer_needed(member);
+    }
+    // If the member is healthy after all, the new one must join first.
+    if replacement.spec.strategy == ReplacementStrategy::Auto && is_late(observed, member) {
+        return Assessment::pending(format!(
+            "{} does not answer at the moment, although its Pod is ready. If it answers again, the new member joins first; otherwise the old one leaves first.",
+            member.name
+        ));
+    }
+    // A repair waits where a user's replacement would be rejected with advice. Every replacement waits while a voter
+    // may only be late.
+    let waits = replacement.cause.is_repair() || roster.voters.iter().any(|voter| is_late(observed, voter));
+    let refused = |why: String| if waits { Assessment::pending(why) } else { Assessment::rejected(&why) };
+    preflight(roster, replacement, member).unwrap_or_else(refused)
+}
+
+fn no_longer_needed(member: &Member) -> Assessment {
+    // The member may be unhealthy for another reason than before, such as when its Pod has ended while its volume was being
+    // deleted.
+    let why = if member.healthy {
+        "is healthy again."
+    } else {
+        "does not answer, but no longer for the reason of this replacement. The operator decides again."
+    };
+    Assessment::rejected(&format!("{} {why}", member.name))
+}
+
+/// Whether a member has only just stopped answering, although its Pod is ready.
+fn is_late(observed: &Observed, member: &Member) -> bool {
+    let lately = member.unhealthy_since.is_none_or(|since| observed.now.duration_since(since) < CLEAR);
+    !member.healthy && lately && member.pod.is_some_and(|pod| pod.ready && !pod.deleting)
+}
+
+/// Finds the member that the replacement names.
+pub(super) fn named<'r>(roster: &'r Roster<'r>, replacement: &Replacement) -> Result<&'r Member<'r>, String> {
+    let spec = &replacement.spec;
+    let known = || roster.members().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
+    let found: Vec<&Member> = match (&spec.member, &spec.member_id, &spec.node) {
+        (Some(name), _, _) => roster.members().filter(|member| member.name == *name).collect(),
+        (_, Some(id), _) => roster.members().filter(|member| id.parse() == Ok(member.id)).collect(),
+        (_, _, Some(node)) => {
+            let on_it = |member: &&Member| member.pod.and_then(|pod| pod.node.as_ref()) == Some(node);
+            roster.members().filter(on_it).collect()
+        }
+        (None, None, None) => Vec::new(),
+    };
+    let what =
+        [&spec.member, &spec.member_id, &spec.node].into_iter().flatten().next().cloned().unwrap_or_default();
+    match found.as_slice() {
+        [member] if roster.learners.iter().any(|learner| learner.id == member.id) => {
+            Err(format!("{} is still joining and does not vote yet.", member.name))
+        }
+        [member] => Ok(member),
+        [] => Err(format!(
+            "{what} is not a member of this cluster, nor a node that runs one. The members are {}.",
+            known()
+        )),
+        several => {
+            let names: Vec<&str> = several.iter().map(|member| member.name.as_str()).collect();
+            Err(format!("{what} runs more than one member: {}. Name one of them.", names.join(", ")))
+        }
+    }
+}
+
+fn preflight(roster: &Roster, replacement: &Replacement, member: &Member) -> Result<Assessment, String> {
+    let observed = roster.inputs.observed;
+    let name = &member.name;
+    let (strategy, mut volume) = resolve(replacement, member);
+    if replacement.cause.is_repair() && !has_usable_volume(roster.inputs, name) {
+        volume = ReplacementVolume::New;
+    }
+    let voters = roster.voters.len();
+    let joins_first = strategy == ReplacementStrategy::AddFirst;
+    let beside = may_be_replaced(name, member.healthy, roster.healthy(), voters, joins_first)?;
+    if volume == ReplacementVolume::Keep && !has_usable_volume(roster.inputs, name) {
+        return Err(format!(
+            "The volume {name} cannot be used again: it is gone, is being deleted, or belongs to another owner."
+        ));
+    }
+    // An autoscaler may create a node when a Pod waits for one. Until then the old member must stay.
+    let wait = match placeless(observed, replacement) {
+        Some(why) if strategy != ReplacementStrategy::AddFirst => return Err(why),
+        Some(why) => format!(" {why} The new member waits for one until spec.timeLimit."),
+        None => String::new(),
+    };
+    storage(roster, replacement)?;
+    let how = match (strategy, volume) {
+        (ReplacementStrategy::AddFirst, _) => "another member joins, then it leaves",
+        (_, ReplacementVolume::Keep) => "it leaves, its data are put aside, and a new one uses its volume",
+        _ => "it leaves, then another joins with a new volume",
+    };
+    let why = replacement.why.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
+    let mut verdict = Assessment::new(
+        Phase::Running,
+        "Preflight",
+        format!(
+            "{name} is replaced{why}: {how}. {beside} of the {} other voters are healthy.{wait}",
+            voters - 1
+        ),
+    );
+    verdict.resolved = Some(Resolved { member: name.clone(), id: member.id.to_string(), strategy, volume });
+    Ok(verdict)
+}
+
+/// A message if no node has the labels that the new member needs.
+fn placeless(observed: &Observed, replacement: &Replacement) -> Option<String> {
+    let placement =
+        replacement.spec.placement.clone().filter(|_| observed.placeless.contains(&replacement.name))?;
+    let labels = placement.node_selector.iter().map(|(key, value)| format!("{key}={value}"));
+    let labels = labels.collect::<Vec<_>>().join(" and ");
+    Some(format!(
+        "No node has the labels {labels} of spec.placement.nodeSelector together with those of the EtcdCluster."
+    ))
+}
+
+/// Determines order and volume if the replacement does not set them.
+fn resolve(replacement: &Replacement, member: &Member) -> (ReplacementStrategy, ReplacementVolume) {
+    let spec = &replacement.spec;
+    let strategy = spec.strategy.resolve(member.healthy, spec.volume);
+    let can_be_kept = member.has_bad_data()
+        && spec.storage.is_none()
+        && spec.placement.is_none()
+        && strategy == ReplacementStrategy::RemoveFirst;
+    let volume = match spec.volume {
+        ReplacementVolume::Auto if can_be_kept => ReplacementVolume::Keep,
+        ReplacementVolume::Auto => ReplacementVolume::New,
+        given @ (ReplacementVolume::Keep | ReplacementVolume::New) => given,
+    };
+    (strategy, volume)
+}
+
+/// Checks that the storage class of the new volume exists, and that the data fit into it.
+fn storage(roster: &Roster, replacement: &Replacement) -> Result<(), String> {
+    let Inputs { desired, observed } = roster.inputs;
+    let Some(storage) = &replacement.spec.storage else { return Ok(()) };
+    if let Some(class) =
+        storage.storage_class_name.as_ref().filter(|class| observed.missing_classes.contains(*class))
+    {
+        return Err(format!("The storage class {class} of spec.storage.storageClassName does not exist."));
+    }
+    let Some(size) = &storage.size else { return Ok(()) };
+    let bytes = parse_bytes(size).map_err(|error| format!("spec.storage.size: {error}."))?;
+    // The same rule as for the EtcdCluster's own size. Otherwise the disk would be full before etcd refuses writes.
+    if bytes <= desired.quota_bytes {
+        return Err(format!(
+            "spec.storage.size {size} must be larger than the EtcdCluster's quota {}: the log and snapshots need space too.",
+            desired.quota()
+        ));
+    }
+    let largest =
+        roster.voters.iter().filter_map(|member| member.answer).map(|answer| answer.db_size_bytes).max();
+    let needed = u64::try_from(largest.unwrap_or_default()).unwrap_or_default() * 2 + SPARE_BYTES;
+    if bytes < needed {
+        return Err(format!(
+            "spec.storage.size {size} is too small: twice the database and the log need {}.",
+            format_bytes(needed)
+        ));
+    }
+    Ok(())
+}
+
+/// The progress of a running replacement.
+fn progress(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement) -> Assessment {
+    let observed = inputs.observed;
+    let step = replacement.status.step.clone().unwrap_or_default();
+    let (Some(roster), Some(running)) = (roster, Running::of(observed)) else {
+        return Assessment::new(
+            Phase::Running,
+            known_step(&step),
+            "The replacement continues when the cluster has quorum.".to_owned(),
+        );
+    };
+    let new = new_member(roster, &running);
+    let mut verdict = at(roster, &running, new.as_deref());
+    verdict.new_member = new;
+    if let Some(volume) = failed_meanwhile(roster, &running).filter(|_| verdict.phase == Phase::Running) {
+        verdict.strategy = Some(ReplacementStrategy::RemoveFirst);
+        verdict.volume = Some(volume);
+        verdict.message = format!("{} has failed meanwhile, so it leaves first.", running.name);
+        return verdict;
+    }
+    let held = observed.pods.get(running.name).is_some_and(|pod| pod.is_overdue(observed.now));
+    if verdict.phase == Phase::Running
+        && running.how == How::SameVolume
+        && (held || !has_usable_volume(inputs, running.name))
+    {
+        verdict.volume = Some(ReplacementVolume::New);
+        let why = if held { "is used by a Pod that does not end" } else { "is gone or being deleted" };
+        verdict.message = format!("The volume {} {why}, so a new one is created.", running.name);
+    } else if verdict.phase == Phase::Running && overdue(observed, replacement) {
+        late(roster, &running, &mut verdict);
+    }
+    verdict
+}
+
+const STEPS: [&str; 6] = ["Preflight", "Stop", "RemoveOld", "AddLearner", "CatchUp", "Done"];
+
+/// If the member was to leave last, but has lost its data or its volume, it leaves first. Returns which volume the new
+/// member gets then.
+fn failed_meanwhile(roster: &Roster, replacement: &Running) -> Option<ReplacementVolume> {
+    let old = replacement.member(roster).filter(|old| replacement.how == How::AddFirst && old.is_down())?;
+    if !has_usable_volume(roster.inputs, replacement.name) {
+        return Some(ReplacementVolume::New);
+    }
+    let asked = &replacement.object.spec;
+    let keeps = asked.storage.is_none() && asked.placement.is_none();
+    let bad = old.has_bad_data();
+    bad.then_some(if keeps { ReplacementVolume::Keep } else { ReplacementVolume::New })
+}
+
+/// Whether the member's volume can be used again.
+fn has_usable_volume(inputs: Inputs, name: &str) -> bool {
+    let Inputs { desired, observed } = inputs;
+    observed.volumes.get(name).is_some_and(|volume| is_usable(desired, volume))
+}
+
+fn known_step(word: &str) -> &'static str {
+    STEPS.into_iter().find(|step| *step == word).unwrap_or("Preflight")
+}
+
+fn new_member(roster: &Roster, replacement: &Running) -> Option<String> {
+    let observed = roster.inputs.observed;
+    if replacement.how == How::SameVolume {
+        return roster
+            .members()
+            .find(|member| member.name == replacement.name && member.id != replacement.id)
+            .map(|member| member.name.clone());
+    }
+    let made_for_it =
+        |volume: &crate::observed::member_volume::Volume| volume.replaces == Some(replacement.id);
+    let mut names =
+        observed.volumes.iter().filter(|(_, volume)| made_for_it(volume)).map(|(name, _)| name.clone());
+    names.find(|name| roster.member(name).is_some()).or_else(|| replacement.object.status.new_member.clone())
+}
+
+/// Whether the new member already votes. If the volume is used again, it has the name of the old one.
+fn votes(roster: &Roster, replacement: &Running, new: Option<&str>) -> bool {
+    new.is_some_and(|new| {
+        roster.voters.iter().any(|member| member.name == new && member.id != replacement.id)
+    })
+}
+
+fn at(roster: &Roster, replacement: &Running, new: Option<&str>) -> Assessment {
+    let Inputs { desired, observed } = roster.inputs;
+    let old = replacement.member(roster);
+    let votes = votes(roster, replacement, new);
+    let voters = roster.voters.len();
+    let whole = voters >= desired.replicas;
+    let name = replacement.name;
+    let running = |step, message: String| Assessment::new(Phase::Running, step, message);
+    // The number of voters is restored by `membership`, which waits until all voters are healthy. So the replacement
+    // ends here, because no other member can be replaced while it runs.
+    if old.is_none() && !votes && !whole && !voters.is_multiple_of(2) {
+        let message = format!(
+            "{name} has left. The cluster needs {} voters; the missing ones join next.",
+            desired.replicas
+        );
+        return Assessment::new(Phase::Complete, "Done", message);
+    }
+    if old.is_none() && (votes || whole) {
+        let message = match new.filter(|_| votes) {
+            None => format!("{name} has left, and no new member joins, because spec.replicas was lowered."),
+            Some(new) if new == name => {
+                format!("{name} was replaced on its volume, and the new member votes.")
+            }
+            Some(new) => format!("{name} has left, and {new} has replaced it."),
+        };
+        return Assessment::new(Phase::Complete, "Done", message);
+    }
+    if let Some(old) = old.filter(|_| replacement.how != How::AddFirst || votes) {
+        // A new member that votes already is one voter more than the list will have.
+        let list = if replacement.how == How::AddFirst { voters - 1 } else { voters };
+        if let Err(why) = safety::allows(roster, Disruption::Leave { member: old, list }) {
+            return running("RemoveOld", format!("{name} stays for now: {why}."));
+        }
+        if replacement.how == How::SameVolume && observed.pods.contains_key(name) {
+            return running(
+                "Stop",
+                format!("{name} is stopped before it is removed, because its volume is used again."),
+            );
+        }
+        return running("RemoveOld", format!("{name} is being removed from the member list."));
+    }
+    let learner = new.and_then(|new| roster.learners.iter().find(|member| member.name == new));
+    let Some(learner) = learner else {
+        return running("AddLearner", format!("The new member for {name} is being prepared."));
+    };
+    let newest = roster
+        .voters
+        .iter()
+        .filter_map(|member| Some(member.answer?.applied_index))
+        .max()
+        .unwrap_or_default();
+    let has = learner.answer.map_or(0, |answer| answer.applied_index);
+    let percent = has.saturating_mul(100).checked_div(newest).unwrap_or_default().min(100);
+    // In steps of ten, because each change is a write.
+    let rough = percent / 10 * 10;
+    let mut verdict = running("CatchUp", format!("{} copies the data ({rough}%).", learner.name));
+    verdict.progress = Some(format!("{rough}%"));
+    verdict
+}
+
+fn overdue(observed: &Observed, replacement: &Replacement) -> bool {
+    let limit = duration_or(&replacement.spec.time_limit, TIME_LIMIT);
+    let begun: Option<Timestamp> = replacement.status.started_at.as_ref().and_then(|at| at.parse().ok());
+    // The time starts at the creation of the replacement at the earliest, even if the clock of an earlier operator was
+    // wrong.
+    begun.is_some_and(|begun| observed.now.duration_since(begun.max(replacement.created)) > limit)
+}
+
+/// After the time limit the replacement is undone while that is possible; otherwise it continues with another volume.
+fn late(roster: &Roster, replacement: &Running, verdict: &mut Assessment) {
+    let limit = &replacement.object.spec.time_limit;
+    if replacement.member(roster).is_some() {
+        verdict.phase = Phase::Failed;
+        verdict.message = format!(
+            "Not done within {limit}: {} The new member is removed again, and {} stays.",
+            verdict.message, replacement.name
+        );
+    } else if replacement.how == How::SameVolume {
+        verdict.volume = Some(ReplacementVolume::New);
+        verdict.message = format!(
+            "Not done within {limit}: {} The operator retries with a new volume, and keeps the old one.",
+            verdict.message
+        );
+    } else {
+        // No other member could be replaced while this replacement runs.
+        verdict.phase = Phase::Failed;
+        verdict.message = format!(
+            "Not done within {limit}: {} {} has left. Another member joins as the EtcdCluster's spec says; the requested volume and node no longer apply, unless it already runs there.",
+            verdict.message, replacement.name
+        );
+    }
+}

@@ -1,0 +1,131 @@
+//! Restarts members because of what etcd reads only when it starts: an edited spec, and the trusted certificate
+//! authorities; because etcd gives free space of its database back only then; or because a user requests it.
+//!
+//! None of this is urgent. So a member is restarted only while every member serves, no Pod is ending, nothing else is
+//! planned, and nothing waits for a user that a restart could make worse. The leader comes last, after the leadership
+//! has moved to a restarted member.
+
+use quorate_api::reason::Reason;
+use quorate_etcd::flags::most_entries_of_a_snapshot;
+use quorate_etcd::membership::Call;
+use quorate_etcd::version::Minor;
+use serde_json::{Value, json};
+
+use super::membership::change;
+use super::restart_cause::{RestartCause, cause};
+use super::roster::{Member, Roster};
+use super::safety::Disruption;
+use super::trial::is_proven;
+use super::{Ensure, Finding, Plan, Step, safety};
+use crate::kind::ObjectKind;
+use crate::observed::Inputs;
+use crate::observed::drift::marks_of_resources;
+use crate::versions::can_open;
+
+/// How many entries a pass writes. It takes about a second.
+const MOST_ENTRIES: u32 = 2_000;
+
+pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
+    let due = |member: &Member| cause(roster.inputs, &member.name, member.pod?);
+    let outdated: Vec<(&Member, RestartCause)> =
+        roster.voters.iter().filter_map(|member| Some((member, due(member)?))).collect();
+    if outdated.is_empty() || is_busy(plan) || safety::allows(roster, Disruption::Restart).is_err() {
+        return;
+    }
+    let leads = |member: &Member| Some(member.id) == roster.leader;
+    // A node without room for new resources does not hold up the restarts of others.
+    let restarts = || outdated.iter().filter(|(_, why)| *why != RestartCause::Resources);
+    let follower = restarts().find(|(member, _)| !leads(member));
+    let Some((next, why)) = follower.or(restarts().next()).copied() else {
+        plan.ensure.extend(resize(roster, &outdated));
+        return;
+    };
+    if !can_open(roster.inputs.observed, roster.inputs.desired.version.minor) || !is_proven(roster, plan) {
+        return;
+    }
+    if let Some(lacking) = entries_before_3_7(roster) {
+        change(roster, plan, vec![Call::Nudge(lacking.min(MOST_ENTRIES))], String::new());
+        return;
+    }
+    let heir = roster.voters.iter().find(|member| member.id != next.id);
+    match (heir, next.pod) {
+        (Some(heir), _) if leads(next) => {
+            let why = format!("the leadership moves to {}, because {} is restarted", heir.name, next.name);
+            change(roster, plan, vec![Call::MoveLeader(heir.id)], why);
+        }
+        (_, Some(pod)) => plan.step = Some(Step::Restart(pod.premise(&next.name, why.words().to_owned()))),
+        (_, None) => {}
+    }
+}
+
+/// Gives a member the resources of the spec while it runs. With less memory than etcd needs, it would end: so one member
+/// after the other, the leader last. One that waits for other resources gets these instead.
+fn resize(roster: &Roster, due: &[(&Member, RestartCause)]) -> Option<Ensure> {
+    let Inputs { desired, observed } = roster.inputs;
+    let waits = |name: &String| observed.pods.get(name).is_some_and(|pod| pod.resizing.is_some());
+    let leads = |member: &Member| Some(member.id) == roster.leader;
+    let (member, _) = due.iter().min_by_key(|(member, _)| (!waits(&member.name), leads(member)))?;
+    if observed.pods.keys().any(|name| *name != member.name && waits(name)) {
+        return None;
+    }
+    let pod = member.pod?;
+    let has = pod.unrecorded.as_ref().or(pod.resources.as_ref());
+    Some(Ensure::Resize {
+        pod: pod.premise(&member.name, String::new()),
+        after: pod.unrecorded.is_none().then_some(pod.generation),
+        resources: changed(&json!(has), &json!(desired.spec.resources)),
+        annotations: marks_of_resources(desired, pod),
+    })
+}
+
+/// A patch that turns `from` into `to`: what is missing there is removed.
+fn changed(from: &Value, to: &Value) -> Value {
+    let (Some(had), Some(wanted)) = (from.as_object(), to.as_object()) else { return to.clone() };
+    let removed = had.keys().filter(|key| !wanted.contains_key(*key)).map(|key| (key.clone(), Value::Null));
+    let kept = wanted.iter().map(|(key, value)| {
+        let value = had.get(key).map_or_else(|| value.clone(), |before| changed(before, value));
+        (key.clone(), value)
+    });
+    removed.chain(kept).collect()
+}
+
+/// How many entries must still be written before the first member may start with etcd 3.7.
+///
+/// Since its last snapshot, the log of a member may contain entries that etcd 3.5 has written. 3.6 reads them, 3.7 panics
+/// ("unmarshal should never fail"). A quiet cluster makes a snapshot only after weeks. So entries that change nothing are
+/// written until every member, all of which run 3.6 now, has made one.
+fn entries_before_3_7(roster: &Roster) -> Option<u32> {
+    let Inputs { desired, observed } = roster.inputs;
+    let runs = |version: &str| {
+        roster
+            .voters
+            .iter()
+            .filter_map(|member| member.answer)
+            .all(|answer| answer.version.starts_with(version))
+    };
+    if desired.version.minor != Minor::V3_7 || !runs("3.6.") {
+        return None;
+    }
+    let begun = observed.roll_out.as_ref().and_then(|roll_out| u64::try_from(roll_out.raft_index?).ok());
+    let lowest = roster.voters.iter().filter_map(|member| Some(member.answer?.applied_index)).min()?;
+    // Until the status says where the roll-out began, there is nothing to count from.
+    let Some(begun) = begun else { return Some(1) };
+    let wanted = begun + most_entries_of_a_snapshot(&desired.spec.extra_args) + 1;
+    wanted.checked_sub(lowest).filter(|lacking| *lacking > 0).and_then(|lacking| u32::try_from(lacking).ok())
+}
+
+/// Whether the plan has something else to do for the members, or a user has to solve a problem first.
+fn is_busy(plan: &Plan) -> bool {
+    let about_clients = |ensure: &Ensure| {
+        matches!(
+            ensure,
+            Ensure::Apply { kind: ObjectKind::Service | ObjectKind::ConfigMap, .. }
+                | Ensure::Grow { .. }
+                | Ensure::EndTrial { .. }
+        )
+    };
+    let harmless = |finding: &Finding| {
+        matches!(finding.reason, Reason::NoSpaceAlarm | Reason::VolumeCannotGrow) || !finding.stalled
+    };
+    plan.step.is_some() || !plan.ensure.iter().all(about_clients) || !plan.findings.iter().all(harmless)
+}

@@ -1,0 +1,144 @@
+//! Deletes Pods and volumes of members that have left the cluster, or have never completed joining.
+//!
+//! **Invariant (I-3):** a volume is deleted only while a linearizable member list has no member with its name or its
+//! ID; the list is read again directly before the deletion. In addition one of these must be true:
+//! - its member never voted, and the volume contains no other data, such as those from before a restore;
+//! - the spec has `onDelete: Delete`, and all members are healthy;
+//! - its member was replaced, the time of `spec.repair.keepOldData` is over, and all members are healthy.
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::reason::Reason;
+
+use super::replacement::{Running, is_asked_for, is_given_up};
+use super::roster::Roster;
+use super::scaling::Joiners;
+use super::{Ensure, Finding, Plan, Step, Unlisted, duration_or, is_ours, owns};
+use crate::kind::ObjectKind;
+use crate::manifests::volume as volumes;
+use crate::names;
+use crate::observed::Inputs;
+use crate::observed::member_volume::{Volume, VolumeState};
+
+/// The data that were given up for a backup are kept at least this long.
+const WAY_BACK: SignedDuration = SignedDuration::from_hours(7 * 24);
+/// Used if `spec.repair.keepOldData` is invalid.
+const KEPT_FOR: SignedDuration = SignedDuration::from_hours(24);
+
+pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
+    let Inputs { desired, observed } = roster.inputs;
+    let joiners = Joiners::of(roster);
+    let stays = |name: &String| {
+        roster.member(name).is_some()
+            || observed.record.members.contains_key(name)
+            || joiners.names.contains(name)
+            || observed
+                .volumes
+                .get(name)
+                .is_some_and(|volume| is_given_up(roster, volume) || is_asked_for(observed, volume))
+    };
+    let leftover_pods = observed.pods.iter().filter(|(name, _)| !stays(name));
+    for (name, pod) in leftover_pods {
+        if owns(desired, pod) && !pod.deleting {
+            let why = "its member has left the cluster".to_owned();
+            plan.step.get_or_insert(Step::DeletePod(pod.premise(name, why)));
+        }
+    }
+    for (name, volume) in
+        observed.volumes.iter().filter(|(name, volume)| !stays(name) && is_ours(desired, volume))
+    {
+        let listed = volume.identity.is_some_and(|(_, id)| roster.lists(id));
+        if !listed && !volume.deleting {
+            retire(roster, name, volume, plan);
+        }
+    }
+}
+
+fn retire(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) {
+    let Inputs { desired, observed } = roster.inputs;
+    // A wiped volume still contains the old data of its former member, and one that existed before its claim may
+    // contain any data. A learner from before a restore may have the only copy of the last writes.
+    let voted = volume.state != VolumeState::Joining
+        || volume.incarnation > 0
+        || (volume.started && is_of_former_cluster(roster.inputs, volume));
+    let kept = voted || !volume.is_known_to_be_ours();
+    let owned = volumes::is_owned(desired, volume);
+    let due = volume.delete_after.is_some_and(|at| at <= observed.now);
+    let goes = !kept || (due && is_whole(roster));
+    let retired = volume.state == VolumeState::Retired;
+    if kept && !(retired && volume.owned == owned) {
+        let known = volumes::VolumeRecord {
+            state: VolumeState::Retired,
+            intent: None,
+            // This time is set only once, so that a user can remove it to keep the volume.
+            delete_after: if retired {
+                volume.delete_after
+            } else {
+                delete_after(roster.inputs, volume, owned)
+            },
+            ..volumes::VolumeRecord::of(volume)
+        };
+        let manifest = volumes::record(desired, name, volume, &known);
+        plan.ensure.push(Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest });
+        let message = match known.delete_after {
+            Some(at) if at > observed.now => format!(
+                "{name} was replaced. Its volume is kept with its data until {at}. To keep it for good, remove its annotation {}.",
+                names::DELETE_AFTER
+            ),
+            Some(_) => format!(
+                "{name} has left the cluster, and its volume is deleted, because spec.storage.onDelete is Delete."
+            ),
+            None if !voted => left_alone(name),
+            None => format!(
+                "{name} has left the cluster. Its volume is kept with its data, and no member uses it. Delete it if you do not need the data."
+            ),
+        };
+        plan.findings.push(Finding::waiting(Reason::VolumeRetired, None, message));
+    } else if let (true, None, Some(speaker)) = (goes, observed.pods.get(name), roster.speaker()) {
+        let why = if kept {
+            "its member has left the cluster, and the time for which it was kept has passed"
+        } else {
+            "its member never voted"
+        };
+        plan.step.get_or_insert(Step::DeleteVolume(
+            volume.premise(name, why.to_owned()),
+            Some(Unlisted {
+                via: speaker.name.clone(),
+                peer_url: desired.peer_url(name),
+                id: volume.identity.map(|(_, id)| id),
+            }),
+        ));
+    }
+}
+
+/// The message about an unneeded claim whose volume is not proven to be empty.
+pub(super) fn left_alone(name: &str) -> String {
+    format!(
+        "The PersistentVolumeClaim {name} is bound to a volume that existed before it and may hold other data. So it is kept, and no member uses it. Delete it if you do not need the data."
+    )
+}
+
+fn is_of_former_cluster(inputs: Inputs, volume: &Volume) -> bool {
+    volume.identity.is_some_and(|(cluster, _)| Some(cluster) != inputs.observed.record.cluster_id)
+}
+
+/// When the volume of a member that has left is deleted; `None` if only a user may delete it.
+fn delete_after(inputs: Inputs, volume: &Volume, owned: bool) -> Option<Timestamp> {
+    let Inputs { desired, observed } = inputs;
+    let replaced = volume.identity.is_some_and(|(_, id)| {
+        observed.volumes.values().any(|other| other.replaces == Some(id))
+            || Running::of(observed).is_some_and(|replacement| replacement.id == id)
+    });
+    if is_of_former_cluster(inputs, volume) {
+        return observed.now.checked_add(WAY_BACK).ok().filter(|_| owned);
+    }
+    if !replaced {
+        return owned.then_some(observed.now);
+    }
+    observed.now.checked_add(duration_or(&desired.spec.repair.keep_old_data, KEPT_FOR)).ok()
+}
+
+/// Whether the old volume of a replaced member is no longer needed, because all voters exist and are healthy.
+fn is_whole(roster: &Roster) -> bool {
+    let desired = roster.inputs.desired;
+    roster.all_healthy() && roster.voters.len() >= desired.replicas
+}

@@ -1,0 +1,155 @@
+//! Whether the cluster can do without a member: the answer for every rule that stops a voter or removes it.
+//!
+//! - A healthy voter leaves or is restarted only while all others are healthy.
+//! - A voter that is down leaves while the healthy ones have quorum.
+//! - A voter that only the operator cannot reach stays, because it may still vote.
+//!
+//! Rules ask [`allows`]. Directly before the step `apply` looks once more, and asks here whether the answer still holds.
+//! The numbers are compared in `etcd/quorum.rs`, which the command line uses, too.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use quorate_etcd::hash::{Comparison, compare};
+use quorate_etcd::quorum::{Needed, can_do_without, others_have_quorum};
+use quorate_etcd::survey::{Alarm, Answer, Survey};
+
+use super::owns;
+use super::roster::{Member, Roster};
+use crate::observed::member_pod::MemberPod;
+use crate::observed::{Inputs, Observed};
+
+/// What a rule wants to do to voters.
+#[derive(Clone, Copy)]
+pub(super) enum Disruption<'a> {
+    /// A replaced voter begins to leave. The others must have quorum in a list of `list` voters.
+    Leave { member: &'a Member<'a>, list: usize },
+    /// A voter does not vote, and is still in the list.
+    Absence(&'a Member<'a>),
+    /// Any one of the healthy voters is chosen to leave.
+    Choice,
+    /// A voter is removed on weaker evidence: it is only down, or its Pod has not gone yet. It must be the only one that
+    /// is not healthy.
+    OnlyFailure(&'a Member<'a>),
+    /// Voters are removed from the list together.
+    Removal(&'a [&'a Member<'a>]),
+    /// Any one of the healthy members restarts.
+    Restart,
+}
+
+/// Why a member stays for now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stays {
+    MayVote,
+    Needed(Needed),
+    OtherSilent,
+    Unsettled,
+    NoLeader,
+    NotServing,
+    DataDiffer,
+    PodsUnknown,
+    PodDeleted,
+    AnswerChanged,
+    ServesAgain,
+    RecordChanged,
+}
+
+impl fmt::Display for Stays {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        let words = match self {
+            Self::MayVote => "its Pod is ready, although the operator does not reach it",
+            Self::Needed(needed) => return write!(formatter, "{needed}"),
+            Self::OtherSilent => "a voter that is to remain does not answer",
+            Self::Unsettled => "members are joining or leaving, or a Pod is missing",
+            Self::NoLeader => "the voters do not agree on a leader",
+            Self::NotServing => "not every member is healthy and serves clients",
+            Self::DataDiffer => "the members' data differ",
+            Self::PodsUnknown => "the members' Pods could not be read again",
+            Self::PodDeleted => "a member's Pod was deleted meanwhile",
+            Self::AnswerChanged => "the members' answers have changed meanwhile",
+            Self::RecordChanged => "the EtcdCluster has changed meanwhile, or could not be read again",
+            Self::ServesAgain => "the member that was down serves again",
+        };
+        formatter.write_str(words)
+    }
+}
+
+/// Checks whether the cluster can bear a disruption now.
+pub(super) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stays> {
+    let voters = roster.voters.len();
+    match disruption {
+        Disruption::Leave { member, list } => {
+            require(member.healthy || member.is_down(), Stays::MayVote)?;
+            can_do_without(member.healthy, roster.healthy(), voters, list).map(drop).map_err(Stays::Needed)
+        }
+        Disruption::Absence(member) => {
+            others_have_quorum(roster.healthy_beside(member), voters).map_err(Stays::Needed)
+        }
+        Disruption::Choice => require(roster.all_healthy(), Stays::NotServing),
+        Disruption::OnlyFailure(member) => {
+            require(roster.healthy_beside(member) + 1 == voters, Stays::OtherSilent)
+        }
+        Disruption::Removal(leaving) => removal(roster, leaving),
+        Disruption::Restart => restart(roster),
+    }
+}
+
+/// A member that answers also votes, whatever Kubernetes reports about its Pod. So it stays while a voter that is to
+/// remain does not answer.
+fn removal(roster: &Roster, leaving: &[&Member]) -> Result<(), Stays> {
+    let votes = |member: &Member| member.answer.is_some_and(|answer| answer.quorum.is_some());
+    let stays = |member: &&Member| !leaving.iter().any(|left| left.id == member.id);
+    let costs_a_vote = leaving.iter().any(|member| votes(member));
+    require(!costs_a_vote || roster.voters.iter().filter(stays).all(votes), Stays::OtherSilent)
+}
+
+fn restart(roster: &Roster) -> Result<(), Stays> {
+    let Inputs { desired, observed } = roster.inputs;
+    let voters = &roster.voters;
+    let settled = roster.learners.is_empty()
+        && roster.strangers.is_empty()
+        && voters.len() == observed.record.members.len()
+        && voters.len() == observed.pods.len()
+        && voters.iter().all(|member| member.recorded);
+    require(settled, Stays::Unsettled)?;
+    let serves =
+        |member: &Member| member.pod.is_some_and(|pod| owns(desired, pod) && pod.ready && pod.voter_label);
+    require(roster.all_healthy() && voters.iter().all(serves), Stays::NotServing)?;
+    require(roster.leader.is_some(), Stays::NoLeader)?;
+    // etcd compares the data when it starts, and may end on a member whose data are right. The alarm of a full database
+    // does not count: it needs a restart to get a larger quota.
+    let differ =
+        matches!(observed.hashes.as_ref().map(compare), Some(Comparison::Differ(_) | Comparison::NoMajority));
+    let corrupt = observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
+    require(!differ && !corrupt, Stays::DataDiffer)
+}
+
+/// Checks that no Pod was deleted since the observation. Answers do not show that: an etcd whose Pod was just deleted
+/// answers for up to a second.
+pub fn same_pods(observed: &Observed, now: &BTreeMap<String, MemberPod>) -> Result<(), Stays> {
+    let stays = |(name, pod): (&String, &MemberPod)| {
+        now.get(name).is_some_and(|now| now.uid == pod.uid && !now.deleting)
+    };
+    require(observed.pods.iter().filter(|(_, pod)| !pod.deleting).all(stays), Stays::PodDeleted)
+}
+
+/// Checks that members answer as in the observation, learners included: a change of the member list depends on each. Those
+/// with quorum must name the same leader, or else the step may hit the new one (I-8).
+pub fn same_answers(observed: &Observed, now: &Survey) -> Result<(), Stays> {
+    let what = |answer: &Answer| (answer.member_id, answer.quorum.is_some().then_some(answer.leader));
+    let same = now.iter().all(|(name, answer)| {
+        let before = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
+        before.map(what) == answer.as_ref().ok().map(what)
+    });
+    require(same, Stays::AnswerChanged)
+}
+
+/// Checks that a member has answered no linearizable read, so that the cluster loses nothing with its Pod.
+pub fn silent(survey: &Survey, member: &str) -> Result<(), Stays> {
+    let answer = survey.get(member).and_then(|answer| answer.as_ref().ok());
+    require(answer.is_none_or(|answer| answer.quorum.is_none()), Stays::ServesAgain)
+}
+
+fn require(holds: bool, otherwise: Stays) -> Result<(), Stays> {
+    if holds { Ok(()) } else { Err(otherwise) }
+}

@@ -1,0 +1,224 @@
+//! Certificates, Services, PodDisruptionBudget, ConfigMap, and etcd's auth.
+
+use quorate_api::reason::Reason;
+use serde_json::Value;
+
+use super::roster::Roster;
+use super::{Ensure, Finding, Plan, budget, owns};
+use crate::kind::ObjectKind;
+use crate::manifests::common::fingerprint;
+use crate::manifests::{network, says_all};
+use crate::names;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::member_volume::holders;
+use crate::observed::{Inputs, Observed};
+use crate::tls::credentials::{Auth, LeafState, SecretProblem, SecretState, wanted};
+use crate::tls::rotation;
+
+pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
+    let Inputs { desired, observed } = inputs;
+    let trust = if desired.secrets().is_some() {
+        plan.findings.extend(observed.credentials.problems.iter().map(|problem| tell(observed, problem)));
+        plan.findings.extend(unknown_authority(inputs));
+        observed.credentials.trust.clone()
+    } else if desired.tls() {
+        certificates(inputs, plan)
+    } else {
+        None
+    };
+    plan.findings.extend(taken_names(inputs));
+    for (kind, manifest) in network::all(desired, &budget::wanted(inputs, roster), trust.as_deref()) {
+        want(observed, kind, manifest, plan);
+    }
+    touches(inputs, plan);
+    auth(inputs, plan);
+}
+
+/// Names that the cluster needs and that belong to other owners.
+pub(super) fn taken_names(inputs: Inputs<'_>) -> impl Iterator<Item = Finding> {
+    let taken = inputs.observed.taken.iter();
+    taken.map(move |((kind, name), holder)| Finding::taken(inputs.desired, *kind, name, holder))
+}
+
+/// Plans to create or change an object if necessary, unless its name belongs to another owner.
+fn want(observed: &Observed, kind: ObjectKind, mut manifest: Value, plan: &mut Plan) {
+    let name = manifest.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
+    let key = (kind, name.to_owned());
+    if observed.taken.contains_key(&key) {
+        return;
+    }
+    let Some(found) = observed.children.get(&key) else {
+        plan.ensure.push(Ensure::Create { kind, manifest });
+        return;
+    };
+    if says_all(&manifest, found) {
+        return;
+    }
+    // Only the observed object is changed. Another one may have taken its name since.
+    if let (Some(uid), Some(metadata)) =
+        (found.pointer("/metadata/uid"), manifest.get_mut("metadata").and_then(Value::as_object_mut))
+    {
+        metadata.insert("uid".to_owned(), uid.clone());
+    }
+    if observed.futile.get(&key) != Some(&fingerprint(&manifest)) {
+        plan.ensure.push(Ensure::Apply { kind, manifest });
+    }
+}
+
+/// Plans the certificates. The authorities are created once, before anything trusts them, and later replaced in stages;
+/// leaf certificates are renewed as often as needed. Returns the certificates that clients must trust.
+fn certificates(inputs: Inputs, plan: &mut Plan) -> Option<String> {
+    let Inputs { desired, observed } = inputs;
+    let secret = names::authority(&desired.name);
+    let damaged = |why: &str| {
+        Finding::stalled(
+            Reason::SecretDamaged,
+            None,
+            format!(
+                "The Secret {secret} with the cluster's certificate authorities {why}. Members keep their certificates, but none is created or renewed. Restore the Secret from a backup."
+            ),
+        )
+    };
+    if observed.taken.contains_key(&(ObjectKind::Secret, secret.clone())) {
+        return None;
+    }
+    let of_another = |pod: &MemberPod| pod.owner_uid.is_some() && !owns(desired, pod);
+    match &observed.credentials.authority {
+        SecretState::Usable(authority) => {
+            leafs(inputs, plan);
+            let members = holders(desired, &observed.record, &observed.volumes);
+            // Before the cluster is recorded, no member can be asked which authorities it trusts.
+            let formed = observed.record.cluster_id.is_some();
+            let change = rotation::due(desired, &observed.credentials, &members).filter(|_| formed);
+            plan.ensure.extend(change.map(Ensure::ChangeAuthority));
+            Some(authority.client.trust(authority.stage))
+        }
+        SecretState::Damaged(why) => {
+            plan.findings.push(damaged(&format!("cannot be used: {why}")));
+            None
+        }
+        SecretState::Missing if observed.credentials.leafs.is_empty() && observed.pods.is_empty() => {
+            plan.ensure.push(Ensure::Authority);
+            leafs(inputs, plan);
+            None
+        }
+        // Pods of a deleted EtcdCluster of this name end later than its Secrets.
+        SecretState::Missing
+            if observed.credentials.leafs.is_empty() && observed.pods.values().all(of_another) =>
+        {
+            None
+        }
+        SecretState::Missing => {
+            plan.findings.push(damaged("is missing, although certificates signed by them exist"));
+            None
+        }
+    }
+}
+
+fn leafs(inputs: Inputs, plan: &mut Plan) {
+    let Inputs { desired, observed } = inputs;
+    for leaf in wanted(desired, &holders(desired, &observed.record, &observed.volumes)) {
+        if observed.taken.contains_key(&(ObjectKind::Secret, leaf.secret.clone())) {
+            continue;
+        }
+        match observed.credentials.leafs.get(&leaf.secret) {
+            Some(LeafState::Good(_) | LeafState::Unjudged) => {}
+            Some(LeafState::Renew(_)) | None => plan.ensure.push(Ensure::Leaf(leaf)),
+        }
+    }
+}
+
+/// Makes kubelets update the certificates in Pods at once, which they otherwise do within two minutes. A Pod that was
+/// created after its certificates has mounted them already.
+fn touches(inputs: Inputs, plan: &mut Plan) {
+    let Inputs { desired, observed } = inputs;
+    for name in &holders(desired, &observed.record, &observed.volumes) {
+        let (Some(stored), Some(pod)) = (observed.credentials.stored.get(name), observed.pods.get(name))
+        else {
+            continue;
+        };
+        let ours = owns(desired, pod) && !pod.deleting;
+        let told = pod.certificates.as_ref() == Some(&stored.version);
+        let older = pod.created.is_some_and(|created| created < stored.issued);
+        if ours && !told && older {
+            plan.ensure.push(Ensure::Annotate {
+                pod: name.clone(),
+                uid: pod.uid.clone(),
+                annotation: names::CERTIFICATES,
+                value: stored.version.clone(),
+            });
+        }
+    }
+}
+
+/// Reports a problem of the user's own Secrets. The operator never writes them, so only the user can solve it.
+fn tell(observed: &Observed, problem: &SecretProblem) -> Finding {
+    let SecretProblem { secret, what, ends } = problem;
+    match ends {
+        None => Finding::stalled(
+            Reason::SecretDamaged,
+            None,
+            format!(
+                "The Secret {secret} of spec.tls.secrets cannot be used: {what}. Existing connections stay, but new ones are refused as soon as the Pods have the changed Secret, within two minutes. Correct the Secret. The operator checks it again within seconds."
+            ),
+        ),
+        Some(end) if *end <= observed.credentials.looked_at => Finding::stalled(
+            Reason::CertificateExpired,
+            None,
+            format!(
+                "The certificate in the Secret {secret} of spec.tls.secrets has expired: {what}. Connections with it are refused. Renew it; members need no restart."
+            ),
+        ),
+        Some(_) => Finding::waiting(
+            Reason::CertificateExpiring,
+            None,
+            format!(
+                "The certificate in the Secret {secret} of spec.tls.secrets expires soon: {what}. Renew it; members need no restart."
+            ),
+        ),
+    }
+}
+
+/// Reports running members that do not trust the authority of the user's new certificates.
+fn unknown_authority(inputs: Inputs) -> Option<Finding> {
+    let Inputs { desired, observed } = inputs;
+    let members: Vec<&str> = observed.credentials.refused_by.iter().map(String::as_str).collect();
+    (!members.is_empty()).then(|| {
+        Finding::stalled(
+            Reason::CertificateRefused,
+            None,
+            format!(
+                "The certificates in spec.tls.secrets are signed by a new authority, which is unknown to {}: etcd reads ca.crt only when it starts. Restart the members together; their data stay: kubectl -n {} delete pod {}.",
+                members.join(", "),
+                desired.namespace,
+                members.join(" ")
+            ),
+        )
+    })
+}
+
+/// Turns etcd's auth on or off as the spec says, once the cluster serves. The operator cannot lock itself out, because
+/// its certificate is that of `root`.
+fn auth(inputs: Inputs, plan: &mut Plan) {
+    let Inputs { desired, observed } = inputs;
+    let wanted = desired.spec.auth.enabled;
+    let serves = observed.record.cluster_id.is_some() && observed.listed().is_some();
+    let is = match observed.credentials.auth {
+        Some(Auth::Off) if wanted => "off",
+        Some(Auth::Unfinished) if wanted => "on, but the cluster's clients have no user",
+        Some(Auth::Unfinished | Auth::On) if !wanted => "still on",
+        Some(_) | None => return,
+    };
+    if !desired.tls() {
+        return;
+    }
+    let to = if wanted { "on" } else { "off" };
+    plan.findings.push(Finding::waiting(
+        Reason::AuthPending,
+        None,
+        format!("spec.auth.enabled is {wanted}, but etcd's auth is {is}. It is turned {to} as soon as the cluster serves and no Secret of spec.tls.secrets is damaged."),
+    ));
+    if serves && observed.credentials.problems.is_empty() {
+        plan.ensure.push(Ensure::Auth(wanted));
+    }
+}

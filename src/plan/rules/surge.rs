@@ -1,0 +1,90 @@
+//! Members that must be replaced because of their node: it is being drained, or it no longer matches `spec.placement`.
+//!
+//! This needs `spec.disruption.surge`. The PodDisruptionBudget then allows no eviction, so `kubectl drain` waits until
+//! the operator has replaced the member; the new member joins first. Such a replacement is one of the operator's
+//! repairs (`repair`): one at a time, and only while all voters are healthy.
+//!
+//! **Invariant:** a replacement never leads to the next one. Every reason to leave a node also keeps the scheduler from
+//! choosing that node.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{Taint, Toleration};
+use quorate_api::cluster::PlacementSpec;
+use quorate_api::reason::Reason;
+
+use super::roster::Member;
+use super::{Finding, Plan};
+use crate::manifests::affinity;
+use crate::observed::{Inputs, NodeState, Observed};
+
+/// Prefix of taints that Kubernetes sets and removes by itself, such as `not-ready` and `disk-pressure`. They are
+/// temporary.
+const OF_KUBERNETES: &str = "node.kubernetes.io/";
+
+/// The reason to replace a healthy member by one on another node.
+pub(super) fn must_move(inputs: Inputs, member: &Member) -> Option<String> {
+    let Inputs { desired, observed } = inputs;
+    if !desired.spec.disruption.surge {
+        return None;
+    }
+    let pod = member.pod?;
+    let name = pod.node.as_ref()?;
+    let node = observed.nodes.as_ref().ok()?.get(name)?;
+    if node.cordoned {
+        return Some(format!("its node {name} is cordoned"));
+    }
+    let own = member.volume.map(|volume| volume.node_selector.clone()).unwrap_or_default();
+    // Admission may add tolerations, so that the new Pod could be scheduled to the same node again.
+    let tolerations = [desired.spec.placement.tolerations.as_slice(), &pod.tolerations].concat();
+    let why = unfit(name, node, &desired.spec.placement, own, &tolerations)?;
+    Some(format!("its node {name} {why}"))
+}
+
+/// The reason why the scheduler would not choose this node for the member now.
+pub(super) fn unfit(
+    name: &str,
+    node: &NodeState,
+    placement: &PlacementSpec,
+    own: BTreeMap<String, String>,
+    tolerations: &[Toleration],
+) -> Option<String> {
+    let mut wanted = placement.node_selector.clone();
+    wanted.extend(own);
+    if !affinity::admits(placement.affinity.as_ref(), name, &node.labels) {
+        return Some("does not match spec.placement.affinity".to_owned());
+    }
+    if let Some((key, value)) = wanted.iter().find(|(key, value)| node.labels.get(*key) != Some(value)) {
+        return Some(format!("does not have the label {key}={value}"));
+    }
+    let repels = |taint: &&Taint| {
+        let lasts = !taint.key.starts_with(OF_KUBERNETES);
+        let forbids = taint.effect == "NoSchedule" || taint.effect == "NoExecute";
+        lasts && forbids && !tolerations.iter().any(|toleration| tolerates(toleration, taint))
+    };
+    let taint = node.taints.iter().find(repels)?;
+    Some(format!("has the taint {}:{}, which is not tolerated", taint.key, taint.effect))
+}
+
+/// Whether a toleration matches a taint, by the scheduler's rules (k8s.io/api/core/v1/toleration.go, `ToleratesTaint`).
+fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    let is = |wanted: &Option<String>, found: &str| {
+        wanted.as_deref().is_none_or(|wanted| wanted.is_empty() || wanted == found)
+    };
+    let value = match toleration.operator.as_deref() {
+        Some("Exists") => true,
+        _ => toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default(),
+    };
+    is(&toleration.effect, &taint.effect) && is(&toleration.key, &taint.key) && value
+}
+
+/// Reports that the operator may not read nodes.
+pub(super) fn rule(observed: &Observed, plan: &mut Plan) {
+    if let Err(why) = &observed.nodes {
+        plan.findings.push(Finding::stalled(
+            Reason::RepairRefused,
+            None,
+            format!("spec.disruption.surge is true, but the operator cannot read nodes ({why}). So it replaces no member on a cordoned node, and none can be evicted. Allow the operator to get nodes, or set spec.disruption.surge to false."),
+        ));
+    }
+}

@@ -1,0 +1,127 @@
+//! Tries an edited spec in a Pod of its own, before any member is restarted for it. So an image that cannot be pulled, or
+//! a flag or value that etcd does not accept, costs no member.
+//!
+//! The spec is proven when etcd is ready in the trial Pod, or when a member already runs with it. The Pod is created only
+//! after the status says that members wait for a restart, and the status says so until the Pod is gone. So no crash leaves
+//! it behind.
+//!
+//! The Pod requests little, so that full nodes hold up no edit. If members are to get more resources than they have, it
+//! requests these: the first member that restarts would find no node either.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use quorate_api::quantity::parse_billionths;
+use quorate_etcd::version::Minor;
+
+use super::restart_cause::cause;
+use super::roster::Roster;
+use super::{Ensure, Plan};
+use crate::desired::{Desired, settings};
+use crate::manifests::pod::template_hash;
+use crate::manifests::trial::{trial, with_resources_of_member};
+use crate::observed::Inputs;
+use crate::observed::drift::was_made_from;
+use crate::observed::member_pod::{GuardReport, MemberPod};
+
+/// Whether members may be restarted with the current spec. If that is not known yet, the trial begins.
+pub(super) fn is_proven(roster: &Roster, plan: &mut Plan) -> bool {
+    let Inputs { desired, observed } = roster.inputs;
+    if roster.voters.iter().any(|member| member.healthy && runs_spec(roster.inputs, &member.name)) {
+        return true;
+    }
+    match &observed.trial {
+        Some(pod) => pod.settings == Some(settings::hash(desired)) && pod.ready,
+        None if observed.roll_out.is_none() => false,
+        None => {
+            let Some(member) = roster.voters.first() else { return false };
+            let little = trial(desired, &member.name, None);
+            let manifest =
+                if wants_more(roster.inputs) { with_resources_of_member(desired, &little) } else { little };
+            plan.ensure.push(Ensure::Try { manifest });
+            false
+        }
+    }
+}
+
+/// Whether a member runs with the current spec, and with the etcd that this names. A Pod that was made anew before the trial
+/// may have another one in its image, and one that waits for its resources shows nothing about them.
+pub(super) fn runs_spec(inputs: Inputs, name: &str) -> bool {
+    let Inputs { desired, observed } = inputs;
+    let answer = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
+    let is_another = answer
+        .and_then(|answer| Minor::of(&answer.version))
+        .is_some_and(|minor| minor != desired.version.minor);
+    let current = settings::hash(desired);
+    let runs =
+        |pod: &MemberPod| pod.settings.as_ref() == Some(&current) && pod.ready && pod.resizing.is_none();
+    // Placement and the way to pull the image restart no member, but every restart brings them.
+    let has_template = |pod: &MemberPod| {
+        pod.template.as_ref().is_none_or(|has| *has == template_hash(desired) || was_made_from(desired, pod))
+    };
+    observed.pods.get(name).is_some_and(|pod| runs(pod) && has_template(pod)) && !is_another
+}
+
+/// Whether the spec requests more of a node than a member has.
+fn wants_more(inputs: Inputs) -> bool {
+    let Inputs { desired, observed } = inputs;
+    let resources = desired.spec.resources.clone();
+    // Kubernetes takes the limits for missing requests.
+    let mut wanted = resources.limits.unwrap_or_default();
+    wanted.extend(resources.requests.unwrap_or_default());
+    observed.pods.values().any(|pod| has_less(pod, &wanted))
+}
+
+/// Whether a Pod may have less of its node than these requests. An amount that cannot be read counts as the largest.
+pub(super) fn has_less(pod: &MemberPod, wanted: &BTreeMap<String, Quantity>) -> bool {
+    let amount = |quantity: &Quantity| parse_billionths(&quantity.0).unwrap_or(u128::MAX);
+    pod.resizing.is_some()
+        || wanted
+            .iter()
+            .any(|(name, wanted)| pod.requests.get(name).is_none_or(|has| amount(has) < amount(wanted)))
+}
+
+/// Deletes the trial Pod when it is of no use any more: the spec was edited again, also in a way that only lets the Pod
+/// find a node; the Pod has ended without a result; or no member waits for it.
+pub(super) fn rule(inputs: Inputs, plan: &mut Plan) {
+    let Inputs { desired, observed } = inputs;
+    let Some(pod) = observed.trial.as_ref().filter(|pod| !pod.deleting) else { return };
+    let current = Some(settings::hash(desired));
+    let waits =
+        observed.pods.iter().any(|(name, pod)| pod.settings != current || cause(inputs, name, pod).is_some());
+    let proven = observed.pods.keys().any(|name| runs_spec(inputs, name));
+    let in_vain = pod.ended() && failure(pod).is_none();
+    let of_backup = pod.starts_from.is_some();
+    if of_backup || !waits || proven || !tries_spec(desired, pod) || in_vain {
+        plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
+    }
+}
+
+/// Whether the Pod tries the present spec, on a node that it can find, and with a guard. If its node cannot mount the guard, the
+/// next Pod gets a copy.
+pub(super) fn tries_spec(desired: &Desired, pod: &MemberPod) -> bool {
+    let current = Some(settings::hash(desired));
+    let is_current = pod.ready || pod.template.as_deref() == Some(&template_hash(desired));
+    pod.settings == current && is_current && !pod.lacks_guard
+}
+
+/// Why members would not start with the spec or the backup that a Pod tries, if it has shown that.
+pub fn failure(pod: &MemberPod) -> Option<String> {
+    if let Some(why) = &pod.lacks_backup {
+        return Some(why.clone());
+    }
+    if pod.lacks_guard {
+        return None;
+    }
+    if let Some(end) = pod.last_exit.as_ref().filter(|_| !pod.running) {
+        return Some(GuardReport::sentence(end));
+    }
+    if let Some(why) = &pod.unschedulable {
+        return Some(format!("its Pod finds no node: {why}"));
+    }
+    let waiting = pod.waiting.as_deref().filter(|waiting| !waiting.starts_with("ContainerCreating"));
+    waiting
+        .filter(|waiting| !waiting.starts_with("PodInitializing"))
+        .or(pod.stuck.as_deref())
+        .map(str::to_owned)
+}

@@ -1,0 +1,866 @@
+//! Desired + Observed + findings → status. The time is an argument, so the result depends on nothing else.
+
+use std::collections::BTreeSet;
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::cluster::{
+    AuthorityStatus, ClusterState, EtcdCluster, EtcdClusterStatus, MemberStatus, RepairMode, RollOutStatus,
+    Spread, VersionStatus,
+};
+use quorate_api::condition;
+use quorate_api::condition::{
+    ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, FOREIGN_VOLUMES, PAUSED, QUORUM_SAFE, READY, RECONCILING,
+    STALLED, Statement, UP_TO_DATE,
+};
+use quorate_api::quantity::format_bytes;
+use quorate_api::reason::Reason;
+use quorate_etcd::quorum::{margin, quorum};
+use quorate_etcd::survey::{Alarm, Answer};
+
+use crate::desired::quota::{in_force, of_members};
+use crate::desired::{Desired, settings};
+use crate::names;
+use crate::observed::drift::Drift;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::member_volume::Volume;
+use crate::observed::record::Record;
+use crate::observed::topology::shared;
+use crate::observed::{Inputs, Observed};
+use crate::rules::{Finding, last_good, restart_cause, restore};
+use crate::tls::credentials::{Auth, LeafState, RotationStage, SecretState};
+
+/// Number of refused writes whose messages are in a condition.
+const MOST_REFUSALS: usize = 3;
+/// Members that wake up or were adopted have lost no quorum while they start, for at most so long.
+const STARTING: SignedDuration = SignedDuration::from_mins(2);
+
+/// The new status, after an observation and a plan.
+pub fn status(
+    before: &EtcdClusterStatus,
+    desired: &Desired,
+    observed: &Observed,
+    findings: &[Finding],
+    now: Timestamp,
+) -> EtcdClusterStatus {
+    let picture = Picture::of(Inputs { desired, observed }, findings);
+    let mut status = recorded(before, desired, &observed.record);
+    status.observed_generation = Some(desired.generation);
+    let members = members(&status, &picture);
+    let leader = members.iter().find(|member| member.role == "leader");
+    status.leader = leader.map(|member| member.name.clone());
+    status.raft_term = leader.and_then(|member| member.raft_term);
+    status.revision = picture.answers().map(|answer| answer.revision).max().or(before.revision);
+    status.db = db(picture.inputs, &members).or_else(|| before.db.clone());
+    status.member_quota =
+        of_members(observed).and_then(|bytes| i64::try_from(bytes.min(desired.quota_bytes)).ok());
+    status.alarms = observed
+        .alarms()
+        .into_iter()
+        .map(|(member, alarm)| format!("{} {member}", alarm_word(alarm)))
+        .collect();
+    status.ready_replicas = i32::try_from(picture.healthy.len()).unwrap_or_default();
+    status.replicas = i32::try_from(picture.names.len()).unwrap_or_default();
+    status.ready = Some(format!("{}/{}", picture.healthy.len(), picture.voters.max(desired.replicas)));
+    let running: BTreeSet<&str> = members.iter().filter_map(|member| member.version.as_deref()).collect();
+    let running = (!running.is_empty()).then(|| running.into_iter().collect::<Vec<_>>().join(", "));
+    status.version = status.version.map(|version| VersionStatus {
+        running: running.or(version.running),
+        ..desired.release.status(observed)
+    });
+    status.members = members;
+    status.roll_out = roll_out(&picture);
+    status.proven_settings = last_good::recorded(picture.inputs);
+    status.authority = authority(before, observed);
+    let auth = observed.credentials.auth.and_then(|auth| match auth {
+        Auth::Off => Some("Disabled"),
+        // The operator asks again until it is finished.
+        Auth::Unfinished => None,
+        Auth::On => Some("Enabled"),
+    });
+    status.auth = auth.map(str::to_owned).or_else(|| before.auth.clone());
+    let statements = statements(before, &picture, now);
+    status.conditions = condition::set(&before.conditions, &statements, desired.generation, now);
+    tell(&mut status, &statements);
+    status
+}
+
+/// The status with only the record changed. It is written before the action that depends on the record. The observed
+/// generation stays the old one, because with the new one and old or missing conditions the EtcdCluster would look
+/// finished.
+pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) -> EtcdClusterStatus {
+    let mut status = before.clone();
+    status.observed_generation = before.observed_generation.or(Some(-1));
+    status.bootstrap.clone_from(&record.bootstrap);
+    status.cluster_id = record.cluster_id.map(|id| id.to_string());
+    status.selector = Some(format!("{}={}", names::CLUSTER, desired.name));
+    status.version = Some(VersionStatus {
+        running: before.version.as_ref().and_then(|version| version.running.clone()),
+        ..desired.release.recorded()
+    });
+    status.next_serial = record.cluster_id.map(|_| record.next_serial);
+    status.grown_quota = record.grown_quota.and_then(|bytes| i64::try_from(bytes).ok());
+    if before.cluster_id.is_some() && record.cluster_id.is_none() {
+        // The cluster begins anew, with other members.
+        status.members.clear();
+        status.restore.clone_from(&desired.restore);
+    }
+    if !record.members.is_empty() {
+        status.members = record
+            .members
+            .iter()
+            .map(|(name, id)| {
+                let known = before.members.iter().find(|member| member.name == *name).cloned();
+                let known = known.unwrap_or_default();
+                let member_id = Some(id.to_string());
+                MemberStatus {
+                    name: name.clone(),
+                    // A member that was replaced on its volume has other data.
+                    version: known.version.clone().filter(|_| known.member_id == member_id),
+                    member_id,
+                    joining: record.joining.contains(name),
+                    ..known
+                }
+            })
+            .collect();
+    }
+    status
+}
+
+/// The status of a cluster with an invalid spec. The record in it stays as it is.
+pub fn invalid(
+    before: &EtcdClusterStatus,
+    object: &EtcdCluster,
+    error: &dyn std::fmt::Display,
+    now: Timestamp,
+) -> EtcdClusterStatus {
+    let generation = object.metadata.generation.unwrap_or_default();
+    let message = format!(
+        "{error}. The running members stay as they are, but until the spec is valid none is repaired, and no certificate is renewed."
+    );
+    let mut statements: Vec<Statement> = vec![say(STALLED, true, Reason::InvalidSpec, message.clone())];
+    statements.push(say(READY, false, Reason::InvalidSpec, message));
+    let mut status = before.clone();
+    status.observed_generation = Some(generation);
+    tell(&mut status, &statements);
+    status.conditions = condition::set(&before.conditions, &statements, generation, now);
+    status
+}
+
+/// Whether the status has changed. Numbers that always change count only if they have changed by more than a tenth, so
+/// that a healthy cluster causes no writes.
+pub fn differs(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
+    let still = |status: &EtcdClusterStatus| {
+        let mut status = status.clone();
+        (status.revision, status.db) = (None, None);
+        for member in &mut status.members {
+            (member.db_size, member.raft_index) = (None, None);
+        }
+        status
+    };
+    still(before) != still(after)
+        || moved(before.revision, after.revision, 0)
+        || before.members.iter().zip(&after.members).any(|(before, after)| {
+            // The index also rises without a write of a client.
+            moved(before.raft_index, after.raft_index, 100) || moved(before.db_size, after.db_size, 0)
+        })
+}
+
+/// Whether a number has changed by more than a tenth of itself, and of `least`.
+fn moved(before: Option<i64>, after: Option<i64>, least: u64) -> bool {
+    match (before, after) {
+        (Some(before), Some(after)) => before.abs_diff(after) * 10 > before.unsigned_abs().max(least),
+        (before, after) => before != after,
+    }
+}
+
+/// The values from which the conditions are made.
+struct Picture<'a> {
+    inputs: Inputs<'a>,
+    names: Vec<String>,
+    /// Number of voters.
+    voters: usize,
+    /// Voters that have answered a linearizable read in this observation, with the recorded IDs.
+    healthy: Vec<(&'a str, &'a Answer)>,
+    /// Number of voters that have answered at all.
+    answering: usize,
+    /// Number of ready Pods.
+    ready_pods: usize,
+    /// Whether the client Service has any ready Pod.
+    served: bool,
+    findings: &'a [Finding],
+}
+
+impl<'a> Picture<'a> {
+    fn of(inputs: Inputs<'a>, findings: &'a [Finding]) -> Self {
+        let Inputs { desired, observed } = inputs;
+        let names = observed.record.member_names(&desired.name);
+        let known = |name: &String, answer: &Answer| {
+            observed.record.members.get(name) == Some(&answer.member_id)
+                && observed.record.cluster_id == Some(answer.cluster_id)
+        };
+        let answered =
+            observed.survey.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().ok()?)));
+        let answered: Vec<(&String, &Answer)> =
+            answered.filter(|(name, answer)| known(name, answer)).collect();
+        let pods = || names.iter().filter_map(|name| observed.pods.get(name));
+        Self {
+            inputs,
+            healthy: answered
+                .iter()
+                .filter(|(_, answer)| answer.quorum.is_some() && !answer.learner)
+                .map(|(name, answer)| (name.as_str(), *answer))
+                .collect(),
+            answering: answered.iter().filter(|(_, answer)| !answer.learner).count(),
+            ready_pods: pods().filter(|pod| pod.ready).count(),
+            served: pods().any(|pod| pod.ready && pod.voter_label),
+            voters: observed.record.voters(&desired.name),
+            names,
+            findings,
+        }
+    }
+
+    fn answers(&self) -> impl Iterator<Item = &&'a Answer> {
+        self.healthy.iter().map(|(_, answer)| answer)
+    }
+
+    fn stalled(&self) -> Option<&'a Finding> {
+        self.findings.iter().find(|finding| finding.stalled)
+    }
+
+    /// Set while the members are stopped, or are being stopped.
+    fn hibernated(&self) -> Option<&'a Finding> {
+        self.findings.iter().find(|finding| finding.reason == Reason::Hibernated)
+    }
+
+    /// Set while no member runs, as the spec says.
+    fn asleep(&self) -> Option<&'a Finding> {
+        let Inputs { desired, observed } = self.inputs;
+        let rests = desired.spec.state == ClusterState::Hibernated && observed.pods.is_empty();
+        self.hibernated().filter(|_| rests)
+    }
+
+    /// Refused writes, and names that belong to other objects.
+    fn refusals(&self) -> impl Iterator<Item = &'a Finding> {
+        let refused = [Reason::ReconcileError, Reason::NameTaken];
+        self.findings.iter().filter(move |finding| refused.contains(&finding.reason))
+    }
+
+    fn refused(&self) -> Option<&'a Finding> {
+        self.refusals().next()
+    }
+
+    /// All of their messages, because each problem needs its own solution.
+    fn all_refusals(&self) -> String {
+        let messages = || self.refusals().map(|finding| finding.message.as_str());
+        let told = messages().take(MOST_REFUSALS).collect::<Vec<_>>().join(" ");
+        match messages().skip(MOST_REFUSALS).count() {
+            0 => told,
+            more => format!("{told} Other refused writes: {more}."),
+        }
+    }
+
+    fn finding(&self, member: &str) -> Option<&'a Finding> {
+        self.findings.iter().find(|finding| finding.member.as_deref() == Some(member))
+    }
+
+    /// Progress of the change of `spec.replicas`, and what it waits for.
+    fn scaling(&self) -> String {
+        let found = |reason: Reason| self.findings.iter().find(|finding| finding.reason == reason);
+        let state = found(Reason::Scaling).map_or_else(
+            || format!("{} of {} voters.", self.voters, self.inputs.desired.replicas),
+            |finding| finding.message.clone(),
+        );
+        match found(Reason::MembershipRefused) {
+            Some(refused) => format!("{state} {}", refused.message),
+            None => state,
+        }
+    }
+
+    /// A message for each member that is not healthy.
+    fn trouble(&self) -> String {
+        self.trouble_beside(None)
+    }
+
+    fn trouble_beside(&self, told: Option<&String>) -> String {
+        let others = self.names.iter().filter(|name| Some(*name) != told);
+        let silent = others.filter(|name| !self.healthy.iter().any(|(healthy, _)| healthy == name));
+        let words = silent.map(|name| {
+            self.finding(name)
+                .map_or_else(|| format!("{name} does not answer."), |finding| finding.message.clone())
+        });
+        words.collect::<Vec<_>>().join(" ")
+    }
+}
+
+fn say(type_: &'static str, status: bool, reason: Reason, message: String) -> Statement {
+    Statement { type_, status, reason, message }
+}
+
+fn statements(before: &EtcdClusterStatus, picture: &Picture, now: Timestamp) -> Vec<Statement> {
+    let unless_asleep = |type_, of: fn(&Picture) -> Statement| match picture.hibernated() {
+        Some(asleep) => say(type_, false, asleep.reason, asleep.message.clone()),
+        None => of(picture),
+    };
+    let ready = starting(before, picture, now).unwrap_or_else(|| unless_asleep(READY, ready));
+    let members = unless_asleep(ALL_MEMBERS_HEALTHY, all_members);
+    let mut statements = vec![members.clone(), up_to_date(picture)];
+    // A cluster that sleeps on purpose is neither ready nor in trouble, and kstatus waits for a `Ready` that is False.
+    if picture.asleep().is_none() {
+        statements.insert(0, ready.clone());
+    }
+    statements.push(unless_asleep(QUORUM_SAFE, quorum_safe));
+    statements.extend(certificates(picture));
+    statements.extend(foreign_volumes(picture.inputs));
+    let stands = standstill(picture);
+    statements.extend(stands.or_else(|| progress(before, picture, &ready, &members, now)));
+    statements
+}
+
+/// Reports members that start on their kept volumes, unless something is known to be wrong with them.
+fn starting(before: &EtcdClusterStatus, picture: &Picture, now: Timestamp) -> Option<Statement> {
+    let Inputs { desired, observed } = picture.inputs;
+    let message = "The members start on their kept volumes, as soon as their former Pods have ended.";
+    let starts = match before.conditions.iter().find(|condition| condition.type_ == READY) {
+        None => desired.adopt.is_some() || before.reason == Some(Reason::Hibernated.to_string()),
+        Some(ready) => {
+            ready.message == message && now.duration_since(ready.last_transition_time.0) < STARTING
+        }
+    };
+    let usual = [Reason::Recovering, Reason::MemberDown, Reason::Deleting, Reason::NameTaken];
+    let is_usual = |finding: &Finding| match finding.member {
+        Some(_) => usual.contains(&finding.reason),
+        None => !matches!(finding.reason, Reason::ReconcileError | Reason::Hibernated),
+    };
+    let all_is_usual = picture.stalled().is_none() && picture.findings.iter().all(is_usual);
+    let waits = observed.record.cluster_id.is_some() && picture.healthy.is_empty() && !desired.deleting;
+    (starts && waits && all_is_usual).then(|| say(READY, false, Reason::Recovering, message.to_owned()))
+}
+
+fn ready(picture: &Picture) -> Statement {
+    let Inputs { desired, observed } = picture.inputs;
+    if desired.deleting {
+        return say(
+            READY,
+            false,
+            Reason::Deleting,
+            "The EtcdCluster is being deleted. Its volumes stay unless spec.storage.onDelete is Delete."
+                .to_owned(),
+        );
+    }
+    let worst = || {
+        let stalled_or_refused = picture.stalled().or_else(|| picture.refused());
+        stalled_or_refused.or_else(|| picture.findings.iter().find(|finding| finding.member.is_some()))
+    };
+    if observed.record.cluster_id.is_none() {
+        return match worst() {
+            Some(finding) => say(READY, false, finding.reason, finding.message.clone()),
+            None => say(
+                READY,
+                false,
+                Reason::Bootstrapping,
+                format!("The first start of {} members is under way.", picture.names.len().max(1)),
+            ),
+        };
+    }
+    let (healthy, voters) = (picture.healthy.len(), picture.voters);
+    if healthy == 0 {
+        return no_service(picture);
+    }
+    if let Some(alarm) = picture
+        .findings
+        .iter()
+        .find(|finding| matches!(finding.reason, Reason::NoSpaceAlarm | Reason::CorruptAlarm))
+    {
+        return say(READY, false, alarm.reason, alarm.message.clone());
+    }
+    if !picture.served {
+        return say(
+            READY,
+            false,
+            Reason::Recovering,
+            format!(
+                "{healthy} of {voters} members are healthy, but none of their Pods is ready for clients yet."
+            ),
+        );
+    }
+    let rest = if healthy == voters { String::new() } else { format!(" {}", picture.trouble()) };
+    say(
+        READY,
+        true,
+        Reason::Healthy,
+        format!("{healthy} of {voters} members are healthy; quorum is {}.{rest}", quorum(voters)),
+    )
+}
+
+/// The reason why no member has answered a linearizable read.
+fn no_service(picture: &Picture) -> Statement {
+    let (answering, voters) = (picture.answering, picture.voters);
+    let needed = quorum(voters);
+    let causes = [Reason::AllMembersLost, Reason::CertificateRefused];
+    if let Some(cause) = picture.findings.iter().find(|finding| causes.contains(&finding.reason)) {
+        return say(READY, false, cause.reason, cause.message.clone());
+    }
+    if answering >= needed {
+        return say(
+            READY,
+            false,
+            Reason::NoLeader,
+            format!(
+                "{answering} of {voters} members answer, but none of them sees a leader. The operator waits for the end of the election. If it takes long, check the members' disks and network."
+            ),
+        );
+    }
+    if picture.ready_pods >= needed {
+        return say(
+            READY,
+            false,
+            Reason::Unreachable,
+            format!(
+                "{} Pods are ready, but the operator reaches no member. It changes nothing. Check the NetworkPolicies between the operator and port 2379.",
+                picture.ready_pods
+            ),
+        );
+    }
+    say(READY, false, Reason::QuorumLost, lost_quorum(picture))
+}
+
+/// A cause that a user can remove stands in the first sentence, which is the summary.
+fn lost_quorum(picture: &Picture) -> String {
+    let (answering, voters) = (picture.answering, picture.voters);
+    let count = format!("{answering} of {voters} members answer; quorum is {}", quorum(voters));
+    let of_member = |finding: &&Finding| finding.reason == Reason::ReconcileError && finding.member.is_some();
+    if let Some(refused) = picture.refusals().find(of_member) {
+        let others = picture.trouble_beside(refused.member.as_ref());
+        return format!("{count}, and {} {others}", refused.message).trim_end().to_owned();
+    }
+    let starved = picture.inputs.observed.pods.values().any(|pod| pod.out_of_memory && pod.ended_recently);
+    let cause = if starved { ", and etcd needs more memory" } else { "" };
+    // In both cases no data are lost.
+    let backup = if starved || picture.refused().is_some() {
+        ""
+    } else {
+        " If too few members can come back, go on from the data that are left: `kubectl quorate recover` shows the plan and changes nothing."
+    };
+    format!(
+        "{count}{cause}. Missing Pods are recreated on their volumes; no member is added, removed or started empty. {}{backup}",
+        picture.trouble()
+    )
+}
+
+fn all_members(picture: &Picture) -> Statement {
+    let desired = picture.inputs.desired;
+    let (healthy, wanted) = (picture.healthy.len(), picture.names.len().max(desired.replicas));
+    if healthy == wanted && picture.voters == desired.replicas {
+        return say(ALL_MEMBERS_HEALTHY, true, Reason::Healthy, format!("All {wanted} members are healthy."));
+    }
+    if healthy == picture.voters && picture.voters != desired.replicas && healthy > 0 {
+        return say(ALL_MEMBERS_HEALTHY, false, Reason::Scaling, picture.scaling());
+    }
+    let of = |reason: Reason| picture.findings.iter().find(|finding| finding.reason == reason);
+    if let Some(replacing) = of(Reason::Replacing).filter(|_| picture.stalled().is_none()) {
+        let rest =
+            of(Reason::MembershipRefused).map(|refused| format!(" {}", refused.message)).unwrap_or_default();
+        return say(ALL_MEMBERS_HEALTHY, false, Reason::Replacing, format!("{}{rest}", replacing.message));
+    }
+    let worst = picture.findings.iter().find(|finding| finding.member.is_some());
+    let reason = worst.map_or(Reason::MemberDown, |finding| finding.reason);
+    say(
+        ALL_MEMBERS_HEALTHY,
+        false,
+        reason,
+        format!("{healthy} of {wanted} members are healthy. {}", picture.trouble()),
+    )
+}
+
+fn up_to_date(picture: &Picture) -> Statement {
+    let Inputs { desired, observed } = picture.inputs;
+    let pending = picture.findings.iter().find(|finding| {
+        let rolls_out = matches!(
+            finding.reason,
+            Reason::RollingOut | Reason::RollOutStopped | Reason::RollOutPending | Reason::AuthPending
+        );
+        // That a single volume cannot grow changes nothing for its member.
+        let waits_for_volumes = finding.member.is_none()
+            && matches!(finding.reason, Reason::VolumeGrowing | Reason::VolumeCannotGrow);
+        rolls_out || waits_for_volumes
+    });
+    if let Some(refused) = picture.refused() {
+        return say(UP_TO_DATE, false, refused.reason, picture.all_refusals());
+    }
+    if observed.record.cluster_id.is_some() && picture.voters != desired.replicas {
+        return say(UP_TO_DATE, false, Reason::Scaling, picture.scaling());
+    }
+    if let Some(finding) = pending {
+        let refused = picture.findings.iter().find(|finding| finding.reason == Reason::MembershipRefused);
+        let refused = refused.map(|refused| format!(" {}", refused.message)).unwrap_or_default();
+        return say(UP_TO_DATE, false, finding.reason, format!("{}{refused}", finding.message));
+    }
+    if let Some(asleep) = picture.hibernated() {
+        return say(UP_TO_DATE, true, asleep.reason, "The members start with this spec.".to_owned());
+    }
+    let (pods, wanted) = (observed.pods.len(), picture.names.len());
+    if pods < wanted || wanted == 0 {
+        let reason =
+            if observed.record.cluster_id.is_some() { Reason::Recovering } else { Reason::Bootstrapping };
+        return say(UP_TO_DATE, false, reason, format!("{pods} of {wanted} Pods exist."));
+    }
+    let minor = |(_, pod): &(&String, &MemberPod)| Drift::of(desired, pod) == Some(Drift::AtNextRestart);
+    let minor: Vec<&str> = observed.pods.iter().filter(minor).map(|(name, _)| name.as_str()).collect();
+    let mut message = "All members run the observed spec.".to_owned();
+    if !minor.is_empty() {
+        message = format!(
+            "{message} {} were created by another release of Quorate, or with another spec.placement: their next restart changes that (kubectl quorate restart {}).",
+            minor.join(", "),
+            desired.name
+        );
+    }
+    say(UP_TO_DATE, true, Reason::Healthy, message)
+}
+
+fn quorum_safe(picture: &Picture) -> Statement {
+    let (healthy, voters) = (picture.healthy.len(), picture.voters);
+    let names: Vec<&str> = picture.healthy.iter().map(|(name, _)| *name).collect();
+    match margin(voters, healthy) {
+        Some(margin)
+            if margin > 0
+                && let Some(shared) = shared_place(picture.inputs, &names, voters) =>
+        {
+            say(QUORUM_SAFE, false, Reason::OneFailureFromOutage, shared)
+        }
+        Some(margin) if margin > 0 => {
+            say(QUORUM_SAFE, true, Reason::Healthy, format!("{margin} more of {voters} members may fail."))
+        }
+        Some(_) if voters == 1 && picture.inputs.desired.spec.disruption.surge => say(
+            QUORUM_SAFE,
+            false,
+            Reason::OneFailureFromOutage,
+            "The only member is a single point of failure. A drain waits until a member on another node has replaced it. Use three members to survive a failure.".to_owned(),
+        ),
+        Some(_) if voters == 1 => say(
+            QUORUM_SAFE,
+            false,
+            Reason::OneFailureFromOutage,
+            "The only member is a single point of failure. A drain evicts it, and the cluster does not serve until its Pod runs again. Use three members, or set spec.disruption.surge, so that the member is replaced before a drain.".to_owned(),
+        ),
+        Some(_) => say(
+            QUORUM_SAFE,
+            false,
+            Reason::OneFailureFromOutage,
+            format!("{healthy} of {voters} members are healthy; one more failure stops writes."),
+        ),
+        None => say(
+            QUORUM_SAFE,
+            false,
+            Reason::QuorumLost,
+            format!("{healthy} of {voters} members are healthy; quorum is {}.", quorum(voters)),
+        ),
+    }
+}
+
+/// Reports a node or zone whose failure stops writes.
+fn shared_place(inputs: Inputs, healthy: &[&str], voters: usize) -> Option<String> {
+    let Inputs { desired, observed } = inputs;
+    let shared = shared(observed, healthy, voters)?;
+    let (what, place, members) = (shared.what, shared.words(), shared.members.join(", "));
+    let last = shared.members.last()?;
+    let moves =
+        desired.spec.repair.mode != RepairMode::Manual && desired.spec.placement.spread != Spread::None;
+    let next = if moves {
+        format!("One of them is replaced when another {what} has room.")
+    } else {
+        format!(
+            "When another {what} has room, replace one of them: kubectl quorate replace {} {last}.",
+            desired.name
+        )
+    };
+    Some(format!("{members} run {place}: if it fails, writes stop. {next}"))
+}
+
+fn certificates(picture: &Picture) -> Option<Statement> {
+    let Inputs { desired, observed } = picture.inputs;
+    if !desired.tls() {
+        return None;
+    }
+    let bad = [
+        Reason::SecretDamaged,
+        Reason::CertificateRefused,
+        Reason::CertificateExpired,
+        Reason::CertificateExpiring,
+    ];
+    if let Some(found) = picture.findings.iter().find(|finding| bad.contains(&finding.reason)) {
+        return Some(say(CERTIFICATES_VALID, false, found.reason, found.message.clone()));
+    }
+    let before = &desired.spec.tls.rotation.renew_before;
+    if desired.secrets().is_some() {
+        let mut message = format!("The certificates of spec.tls.secrets are valid for more than {before}.");
+        for hint in &observed.credentials.hints {
+            message = format!("{message} {hint}");
+        }
+        return Some(say(CERTIFICATES_VALID, true, Reason::Healthy, message));
+    }
+    let good = observed.credentials.leafs.values().filter(|leaf| matches!(leaf, LeafState::Good(_))).count();
+    let wanted = picture.names.len() + 2;
+    if good < wanted {
+        let message = format!(
+            "{good} of {wanted} certificates are valid for more than {before}; the others are being created."
+        );
+        return Some(say(CERTIFICATES_VALID, false, Reason::CertificateExpiring, message));
+    }
+    let SecretState::Usable(authority) = &observed.credentials.authority else { return None };
+    let (reason, message) = match authority.stage {
+        RotationStage::Settled => {
+            (Reason::Healthy, format!("All {good} certificates are valid for more than {before}."))
+        }
+        RotationStage::Overlap(since) => (
+            Reason::AuthorityRotating,
+            format!("The certificate authorities were replaced at {since}, and the new ones have signed all certificates. The old ones stay trusted for {before} after that, and until every member serves its new certificate."),
+        ),
+        RotationStage::Retiring => (
+            Reason::AuthorityRotating,
+            "The old certificate authorities are being retired. Members that still trust them are restarted one at a time, while all members are healthy.".to_owned(),
+        ),
+    };
+    Some(say(CERTIFICATES_VALID, true, reason, message))
+}
+
+/// The members that are restarted next. It also stays while the trial Pod exists, so that the operator looks for that.
+fn roll_out(picture: &Picture) -> Option<RollOutStatus> {
+    let Inputs { desired, observed } = picture.inputs;
+    let waits = |name: &&String| {
+        let pod = observed.pods.get(*name);
+        pod.is_some_and(|pod| restart_cause::cause(picture.inputs, name, pod).is_some())
+    };
+    let waiting: Vec<String> = observed.record.members.keys().filter(waits).cloned().collect();
+    let target = settings::hash(desired);
+    let begun = observed.roll_out.as_ref().filter(|before| before.target == target);
+    let now = || observed.known_answers().map(|(_, answer)| answer.applied_index).max();
+    let raft_index = begun.and_then(|begun| begun.raft_index).or_else(|| i64::try_from(now()?).ok());
+    // It ends one look later than the last restart, so that a single look that misses the trial Pod does not leave it.
+    let just_ended = observed.roll_out.as_ref().is_some_and(|before| !before.waiting.is_empty());
+    let tries_backup = restore::wanted(desired, observed).is_some();
+    let goes_on = !waiting.is_empty()
+        || observed.trial.as_ref().is_some_and(|pod| pod.starts_from.is_none() || !tries_backup)
+        || just_ended;
+    let failed = last_good::failed(picture.inputs);
+    goes_on.then_some(RollOutStatus { waiting, target, failed, raft_index })
+}
+
+/// State of the authorities for the status. It stays as it is if they cannot be read.
+fn authority(before: &EtcdClusterStatus, observed: &Observed) -> Option<AuthorityStatus> {
+    let SecretState::Usable(authority) = &observed.credentials.authority else {
+        return before.authority.clone();
+    };
+    let rotation = match authority.stage {
+        RotationStage::Settled => None,
+        RotationStage::Overlap(_) => Some("Overlap"),
+        RotationStage::Retiring => Some("Retiring"),
+    };
+    Some(AuthorityStatus {
+        ends: authority.ends.to_string(),
+        rotation: rotation.map(str::to_owned),
+        handled_request: authority.handled_request.clone(),
+    })
+}
+
+fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
+    let Inputs { desired, observed } = inputs;
+    let of_ours = |volume: &&Volume| volume.cluster_uid.as_deref() == Some(desired.uid.as_str());
+    let foreign = || observed.volumes.iter().filter(|(_, volume)| !of_ours(volume));
+    let earlier: Vec<String> = foreign()
+        .filter_map(|(name, volume)| Some(format!("{name} (of {})", volume.cluster_uid.as_ref()?)))
+        .collect();
+    let strange: Vec<&str> =
+        foreign().filter(|(_, volume)| volume.cluster_uid.is_none()).map(|(name, _)| name.as_str()).collect();
+    let members = observed.record.member_names(&desired.name);
+    // Claims of this cluster that Kubernetes has bound to a volume with data. Their members were given new volumes.
+    let not_empty: Vec<&str> = observed
+        .volumes
+        .iter()
+        .filter(|(name, volume)| {
+            of_ours(volume) && volume.bound && !volume.is_known_to_be_ours() && !members.contains(name)
+        })
+        .map(|(name, _)| name.as_str())
+        .collect();
+    let mut sentences = Vec::new();
+    if !not_empty.is_empty() {
+        sentences.push(format!("The PersistentVolumeClaims {} are bound to volumes that were not empty, so no member uses them. Check the data on them, and delete the claims if you do not need it.", not_empty.join(", ")));
+    }
+    if !earlier.is_empty() {
+        let (name, namespace) = (&desired.name, &desired.namespace);
+        sentences.push(format!("Volumes of an earlier EtcdCluster {name} exist: {}. No member uses them. To use their data, delete this EtcdCluster and recreate it with the annotation quorate.dev/adopt: <their UID>. To keep them unused: kubectl -n {namespace} annotate --overwrite etcdclusters.quorate.dev {name} quorate.dev/adopt=none. Or delete them.", earlier.join(", ")));
+    }
+    if !strange.is_empty() {
+        sentences.push(format!("PersistentVolumeClaims that Quorate has not created have names of members: {}. They stay as they are, and new members get other names.", strange.join(", ")));
+    }
+    (!sentences.is_empty()).then(|| say(FOREIGN_VOLUMES, true, Reason::ForeignVolume, sentences.join(" ")))
+}
+
+/// Reports a cluster that has started empty although volumes of an earlier one exist. Only the user knows whether that
+/// was intended.
+fn undecided(inputs: Inputs) -> Option<Statement> {
+    let Inputs { desired, observed } = inputs;
+    let beside = observed.record.bootstrap.iter().flat_map(|bootstrap| &bootstrap.beside);
+    let mut kept = beside.filter(|name| observed.volumes.contains_key(*name));
+    (!desired.begins_empty && kept.next().is_some()).then(|| foreign_volumes(inputs))?.map(|found| {
+        Statement {
+            message: format!("This cluster has started empty. {}", found.message),
+            type_: STALLED,
+            ..found
+        }
+    })
+}
+
+/// At most one of the conditions Paused, Stalled and Reconciling exists, and only while it is true (kstatus). This
+/// function returns those that need a user's action.
+fn standstill(picture: &Picture) -> Option<Statement> {
+    let desired = picture.inputs.desired;
+    if desired.spec.paused {
+        return Some(say(
+            PAUSED,
+            true,
+            Reason::PausedByUser,
+            "spec.paused is true: the operator changes nothing. Set it to false to continue.".to_owned(),
+        ));
+    }
+    if let Some(finding) = picture.stalled() {
+        return Some(say(STALLED, true, finding.reason, finding.message.clone()));
+    }
+    undecided(picture.inputs)
+}
+
+/// Reports what the operator is doing, and whether it has taken too long; or that the cluster sleeps.
+fn progress(
+    before: &EtcdClusterStatus,
+    picture: &Picture,
+    ready: &Statement,
+    members: &Statement,
+    now: Timestamp,
+) -> Option<Statement> {
+    let desired = picture.inputs.desired;
+    let refused =
+        picture.refused().map(|refused| say(RECONCILING, true, refused.reason, refused.message.clone()));
+    if picture.hibernated().is_some() && picture.inputs.observed.pods.is_empty() && refused.is_none() {
+        return picture.asleep().map(|asleep| say(PAUSED, true, asleep.reason, asleep.message.clone()));
+    }
+    let under_way =
+        |reasons: &[Reason]| picture.findings.iter().find(|finding| reasons.contains(&finding.reason));
+    let rolling = under_way(&[Reason::RollingOut, Reason::Hibernating]);
+    let rolling = rolling.or_else(|| under_way(&[Reason::VolumeGrowing]));
+    let rolling = rolling.map(|finding| say(RECONCILING, true, finding.reason, finding.message.clone()));
+    if ready.status && members.status && refused.is_none() && rolling.is_none() {
+        return None;
+    }
+    let since = before
+        .conditions
+        .iter()
+        .find(|condition| condition.type_ == RECONCILING)
+        .map(|condition| condition.last_transition_time.0);
+    let already = before.conditions.iter().any(|condition| {
+        condition.type_ == STALLED && condition.reason == Reason::ProgressDeadlineExceeded.to_string()
+    });
+    // Each restart of a member is progress.
+    let restarted = picture.inputs.observed.pods.values().filter_map(|pod| pod.created).max();
+    let since = since.map(|since| restarted.filter(|_| rolling.is_some()).map_or(since, |at| since.max(at)));
+    let overdue =
+        since.is_some_and(|since| now.duration_since(since).unsigned_abs() > desired.progress_deadline);
+    let cause = match (&refused, &rolling) {
+        (Some(refused), _) => refused,
+        (None, _) if !ready.status => ready,
+        (None, Some(rolling)) if members.status => rolling,
+        (None, _) => members,
+    };
+    Some(if overdue || already {
+        say(
+            STALLED,
+            true,
+            Reason::ProgressDeadlineExceeded,
+            format!("No progress for more than {}. {}", desired.spec.progress_deadline, cause.message),
+        )
+    } else {
+        say(RECONCILING, true, cause.reason, cause.message.clone())
+    })
+}
+
+/// Sets the summary, and the reason at its beginning.
+fn tell(status: &mut EtcdClusterStatus, statements: &[Statement]) {
+    let (reason, summary) = condition::headline(worst(statements));
+    (status.reason, status.summary) = (Some(reason), Some(summary));
+}
+
+/// The most serious statement, if there is a problem.
+fn worst(statements: &[Statement]) -> Option<&Statement> {
+    let of = |type_: &str| statements.iter().find(|statement| statement.type_ == type_);
+    of(PAUSED)
+        .or_else(|| of(STALLED))
+        .or_else(|| of(READY).filter(|ready| !ready.status))
+        .or_else(|| of(RECONCILING))
+}
+
+fn members(recorded: &EtcdClusterStatus, picture: &Picture) -> Vec<MemberStatus> {
+    let told = |name: &String| recorded.members.iter().find(|member| member.name == *name)?.version.clone();
+    let of = |name: &String| member(picture, name, told(name));
+    picture.names.iter().map(of).collect()
+}
+
+/// The etcd version that a member runs, or has run last. Its data have that version, so a change back to it is allowed
+/// (`api/rules.rs`). A member that has never run, such as one whose image does not exist, has none.
+fn release(observed: &Observed, name: &str, before: Option<String>) -> Option<String> {
+    match (observed.survey.get(name), observed.pods.get(name)) {
+        (Some(Ok(answer)), _) => Some(answer.version.clone()),
+        (_, Some(pod)) if pod.has_opened_data() => pod.release.clone(),
+        (_, _) => before,
+    }
+}
+
+fn member(picture: &Picture, name: &str, ran: Option<String>) -> MemberStatus {
+    let observed = picture.inputs.observed;
+    let answer = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
+    let healthy = picture.healthy.iter().any(|(healthy, _)| *healthy == name);
+    let finding = picture.finding(name);
+    let role = match answer {
+        None => "unknown",
+        Some(answer) if answer.learner => "learner",
+        Some(answer) if answer.leader == Some(answer.member_id) => "leader",
+        Some(_) => "follower",
+    };
+    let mark = observed.record.high_water.get(name);
+    let since = observed.record.unhealthy_since.get(name).unwrap_or(&observed.now);
+    let health = match finding {
+        _ if healthy => Reason::Healthy,
+        None if picture.hibernated().is_some() => Reason::Hibernated,
+        Some(finding) => finding.reason,
+        None if observed.record.cluster_id.is_none() => Reason::Bootstrapping,
+        None if observed.record.joining.contains(name) => Reason::Scaling,
+        None => Reason::MemberDown,
+    };
+    MemberStatus {
+        name: name.to_owned(),
+        member_id: observed.record.members.get(name).map(ToString::to_string),
+        role: role.to_owned(),
+        joining: observed.record.joining.contains(name),
+        health: health.to_string(),
+        // A member that slept has not been down.
+        unhealthy_since: (!healthy && observed.record.cluster_id.is_some() && picture.hibernated().is_none())
+            .then(|| since.to_string()),
+        message: finding.filter(|_| !healthy).map(|finding| finding.message.clone()),
+        node: observed.pods.get(name).and_then(|pod| pod.node.clone()),
+        version: release(observed, name, ran),
+        db_size: answer.map(|answer| answer.db_size_bytes),
+        raft_term: mark.and_then(|(term, _)| i64::try_from(*term).ok()),
+        raft_index: mark.and_then(|(_, index)| i64::try_from(*index).ok()),
+    }
+}
+
+/// The size of the largest database, and the quota that the members have.
+fn db(inputs: Inputs, members: &[MemberStatus]) -> Option<String> {
+    let largest = members.iter().filter_map(|member| member.db_size).max()?;
+    let bytes = u64::try_from(largest).unwrap_or_default();
+    Some(format!("{}/{}", format_bytes(bytes), inputs.desired.quota_text(in_force(inputs))))
+}
+
+fn alarm_word(alarm: Alarm) -> &'static str {
+    match alarm {
+        Alarm::NoSpace => "NOSPACE",
+        Alarm::Corrupt => "CORRUPT",
+    }
+}

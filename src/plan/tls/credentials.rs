@@ -1,0 +1,458 @@
+//! The state of the certificates in Secrets, and which of them must be created or renewed.
+//!
+//! Each cluster has two certificate authorities of its own: one that members use among themselves (peer), and one for
+//! clients and servers. So the certificate of a client never gives access to the peer port.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Secret;
+use quorate_etcd::address::ClientIdentity;
+use sha2::{Digest, Sha256};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+
+use crate::desired::Desired;
+use crate::names;
+use crate::ownership::Holder;
+
+/// Certificates are valid from this time before their creation on, because clocks may differ.
+pub const CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(10);
+
+/// Stage of a replacement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RotationStage {
+    /// There is only one authority.
+    Settled,
+    /// The new authority signs leaf certificates, and both are trusted, since this time.
+    Overlap(Timestamp),
+    /// Only the new authority is trusted, by each member from its next start on.
+    Retiring,
+}
+
+/// Result of test connections to a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Presented {
+    /// Whether it serves the certificate that is in its Secret.
+    pub current: bool,
+    /// Whether it accepts a certificate of the old authority; `None` if that is unknown.
+    pub accepts_old: Option<bool>,
+}
+
+/// The certificates of one cluster.
+#[derive(Clone, Default)]
+pub struct Credentials {
+    /// The certificate authorities.
+    pub authority: SecretState<CertificateAuthority>,
+    /// State of each leaf Secret, by its name. A missing Secret has no entry.
+    pub leafs: BTreeMap<String, LeafState>,
+    /// UIDs of the Secrets by name. Each change is made only to the Secret with that UID.
+    pub uids: BTreeMap<String, String>,
+    /// Secrets of other owners that have a name which the cluster needs.
+    pub taken: BTreeMap<String, Holder>,
+    /// The operator's client certificate, if it can be used.
+    pub operator: Option<ClientIdentity>,
+    /// When the Secrets were read.
+    pub looked_at: Timestamp,
+    /// Content of each member's Secret.
+    pub stored: BTreeMap<String, MemberSecret>,
+    /// Results of test connections to each member, which are only made while the authorities are being replaced.
+    pub presented: BTreeMap<String, Presented>,
+    /// Problems of the user's own Secrets.
+    pub problems: Vec<SecretProblem>,
+    /// Messages about properties that the user's own certificates lack and that only other clients need, not the
+    /// members.
+    pub hints: Vec<String>,
+    /// The authorities of the server certificates as PEM, if the user brings the Secrets.
+    pub trust: Option<String>,
+    /// State of etcd's auth; `None` if no member was asked in this observation.
+    pub auth: Option<Auth>,
+    /// Members that do not know the authority of the operator's certificate. Only checked if the user brings the
+    /// Secrets.
+    pub refused_by: BTreeSet<String>,
+}
+
+/// State of etcd's auth.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Auth {
+    /// It is off.
+    Off,
+    /// It is on, but a user has turned it on, and the cluster's clients have no etcd user.
+    Unfinished,
+    /// It is on, and the cluster's clients have an etcd user.
+    On,
+}
+
+/// Content of a member's Secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberSecret {
+    /// The server certificate as DER.
+    pub server: Vec<u8>,
+    /// Hash of the Secret's content.
+    pub version: String,
+    /// When the certificate was created.
+    pub issued: Timestamp,
+}
+
+impl std::fmt::Debug for Credentials {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Credentials").field("leafs", &self.leafs).finish_non_exhaustive()
+    }
+}
+
+/// State of a Secret.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub enum SecretState<T> {
+    /// It does not exist.
+    #[default]
+    Missing,
+    /// It cannot be used, for this reason.
+    Damaged(String),
+    /// It can be used, with this content.
+    Usable(T),
+}
+
+/// A cluster's certificate authorities with their keys. There is no `Debug`, so that they are never logged.
+#[derive(Clone, PartialEq, Eq)]
+pub struct CertificateAuthority {
+    /// Signs the certificates of servers and clients.
+    pub client: Signer,
+    /// Signs the certificates of peers.
+    pub peer: Signer,
+    /// Stage of their replacement.
+    pub stage: RotationStage,
+    /// The latest request for a replacement that was accepted.
+    pub handled_request: Option<String>,
+    /// When the first of both expires.
+    pub ends: Timestamp,
+    /// Whether both may sign another authority.
+    pub may_cross: bool,
+    /// resourceVersion of the Secret. Each change is made only to that version.
+    pub resource_version: String,
+}
+
+/// An authority, and its predecessor while that is being replaced. There is no `Debug`, so that they are never logged.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Signer {
+    /// The current authority.
+    pub pair: KeyPairPem,
+    /// The previous authority, and the certificate that it has signed for the key in `pair`.
+    pub old: Option<(KeyPairPem, String)>,
+}
+
+/// A certificate and its key as PEM. There is no `Debug`, so that the key is never logged.
+#[derive(Clone, PartialEq, Eq)]
+pub struct KeyPairPem {
+    pub certificate: String,
+    pub key: String,
+}
+
+/// A Secret with leaf certificates that the cluster needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Leaf {
+    /// Name of the Secret.
+    pub secret: String,
+    /// Purpose of the certificates.
+    pub kind: LeafKind,
+}
+
+/// Purpose of a leaf Secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LeafKind {
+    /// A member's server and peer certificates.
+    Member(String),
+    /// The operator's client certificate.
+    Operator,
+    /// The applications' client certificate.
+    Client,
+}
+
+/// State of a leaf Secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LeafState {
+    /// It is valid until this time.
+    Good(Timestamp),
+    /// It exists, but cannot be checked, because its authority is missing.
+    Unjudged,
+    /// It must be renewed, for this reason.
+    Renew(String),
+}
+
+/// The leaf Secrets that a cluster with these members needs.
+pub fn wanted(desired: &Desired, members: &[String]) -> Vec<Leaf> {
+    let of = |secret, kind| Leaf { secret, kind };
+    let mut leafs = vec![
+        of(names::operator_certificate(&desired.name), LeafKind::Operator),
+        of(names::client_certificate(&desired.name), LeafKind::Client),
+    ];
+    leafs.extend(
+        members.iter().map(|member| of(names::member_certificate(member), LeafKind::Member(member.clone()))),
+    );
+    leafs
+}
+
+impl Leaf {
+    /// Names of the certificate and key fields, with the authority that must have signed each certificate.
+    pub fn pairs<'a>(
+        &self,
+        authority: &'a CertificateAuthority,
+    ) -> Vec<(&'static str, &'static str, &'a Signer)> {
+        match self.kind {
+            LeafKind::Member(_) => {
+                vec![
+                    ("server.crt", "server.key", &authority.client),
+                    ("peer.crt", "peer.key", &authority.peer),
+                ]
+            }
+            LeafKind::Operator | LeafKind::Client => vec![("tls.crt", "tls.key", &authority.client)],
+        }
+    }
+
+    /// Names and content of the fields with trusted authorities.
+    pub fn trust(&self, authority: &CertificateAuthority) -> Vec<(&'static str, String)> {
+        let client = authority.client.trust(authority.stage);
+        match self.kind {
+            LeafKind::Member(_) => {
+                vec![("client-ca.crt", client), ("peer-ca.crt", authority.peer.trust(authority.stage))]
+            }
+            LeafKind::Operator | LeafKind::Client => vec![("ca.crt", client)],
+        }
+    }
+}
+
+impl Signer {
+    /// The trusted authorities as PEM.
+    pub fn trust(&self, stage: RotationStage) -> String {
+        match (stage, &self.old) {
+            (RotationStage::Overlap(_), Some((old, _))) => {
+                format!("{}{}", self.pair.certificate, old.certificate)
+            }
+            (RotationStage::Overlap(_), None) | (RotationStage::Settled | RotationStage::Retiring, _) => {
+                self.pair.certificate.clone()
+            }
+        }
+    }
+}
+
+/// Reads the Secret with the authorities.
+pub fn authority(secret: Option<&Secret>) -> SecretState<CertificateAuthority> {
+    let Some(secret) = secret else { return SecretState::Missing };
+    match read_authority(secret) {
+        Ok(authority) => SecretState::Usable(authority),
+        Err(why) => SecretState::Damaged(why),
+    }
+}
+
+fn read_authority(secret: &Secret) -> Result<CertificateAuthority, String> {
+    let stage = match field(secret, "stage").ok().as_deref() {
+        None => RotationStage::Settled,
+        Some("retiring") => RotationStage::Retiring,
+        Some("overlap") => {
+            let since = field(secret, "since")?;
+            RotationStage::Overlap(since.parse().map_err(|_| format!("since {since} is not a time"))?)
+        }
+        Some(other) => return Err(format!("the stage {other} is unknown")),
+    };
+    let (client, client_ends) = signer(secret, "client", stage)?;
+    let (peer, peer_ends) = signer(secret, "peer", stage)?;
+    Ok(CertificateAuthority {
+        may_cross: may_cross(&client.pair.certificate) && may_cross(&peer.pair.certificate),
+        client,
+        peer,
+        stage,
+        handled_request: field(secret, "handled-request").ok(),
+        ends: client_ends.min(peer_ends),
+        resource_version: secret.metadata.resource_version.clone().unwrap_or_default(),
+    })
+}
+
+/// Reads the authority for `client` or `peer`, and the time at which it expires.
+fn signer(secret: &Secret, use_: &str, stage: RotationStage) -> Result<(Signer, Timestamp), String> {
+    let pair = |which: &str| -> Result<(KeyPairPem, Timestamp), String> {
+        let (certificate, key) = (format!("{use_}-ca{which}.crt"), format!("{use_}-ca{which}.key"));
+        let pair = KeyPairPem { certificate: field(secret, &certificate)?, key: field(secret, &key)? };
+        let end = check_pair(&pair, &certificate)?;
+        Ok((pair, end))
+    };
+    let (now, ends) = pair("")?;
+    let old = match stage {
+        RotationStage::Settled => None,
+        RotationStage::Overlap(_) | RotationStage::Retiring => {
+            let cross = field(secret, &format!("{use_}-ca-cross.crt"))?;
+            let (old, _) = pair("-old")?;
+            check_signature(&cross, &old.certificate).map_err(|why| format!("{use_}-ca-cross.crt {why}"))?;
+            Some((old, cross))
+        }
+    };
+    Ok((Signer { pair: now, old }, ends))
+}
+
+/// Whether an authority may sign another one.
+fn may_cross(certificate: &str) -> bool {
+    let read = with_certificate(certificate, |certificate| {
+        let constraints = certificate.basic_constraints().ok().flatten();
+        Ok(constraints.is_some_and(|found| found.value.ca && found.value.path_len_constraint != Some(0)))
+    });
+    read == Ok(true)
+}
+
+/// Checks a leaf Secret against the authorities.
+pub fn leaf(
+    leaf: &Leaf,
+    secret: &Secret,
+    authority: &CertificateAuthority,
+    renew_before: SignedDuration,
+    now: Timestamp,
+) -> LeafState {
+    let judged = leaf.pairs(authority).into_iter().map(|(certificate, key, signer)| {
+        let pair = KeyPairPem { certificate: field(secret, certificate)?, key: field(secret, key)? };
+        let end = check_pair(&pair, certificate)?;
+        check_signature(&pair.certificate, &signer.pair.certificate)
+            .map_err(|why| format!("{certificate} {why}"))?;
+        Ok(end)
+    });
+    let ends: Result<Vec<Timestamp>, String> = judged.collect();
+    let trust_differs =
+        leaf.trust(authority).into_iter().any(|(name, pem)| field(secret, name).as_ref() != Ok(&pem));
+    match ends {
+        Err(why) => LeafState::Renew(why),
+        Ok(_) if trust_differs => LeafState::Renew("the trusted authorities have changed".to_owned()),
+        Ok(ends) => match ends.into_iter().min() {
+            // A certificate that expires together with its authority would not be valid for longer after a renewal.
+            Some(end) if end > now + renew_before || end >= authority.ends => LeafState::Good(end),
+            Some(end) => LeafState::Renew(format!("it ends at {end}")),
+            None => LeafState::Renew("it is empty".to_owned()),
+        },
+    }
+}
+
+/// The reason to renew a valid certificate of a member, if it lacks a name that clients use.
+pub fn lacking_name(secret: &Secret, names: &[String]) -> Option<String> {
+    let certificate = field(secret, "server.crt").ok()?;
+    let lacking = with_certificate(&certificate, |certificate| {
+        let extension = certificate.subject_alternative_name().ok().flatten();
+        let has = |name: &String| {
+            let address = name.parse::<IpAddr>().ok();
+            extension.iter().flat_map(|extension| &extension.value.general_names).any(|found| {
+                match (found, address) {
+                    (GeneralName::DNSName(found), None) => found == name,
+                    (GeneralName::IPAddress(found), Some(IpAddr::V4(address))) => **found == address.octets(),
+                    (GeneralName::IPAddress(found), Some(IpAddr::V6(address))) => **found == address.octets(),
+                    _ => false,
+                }
+            })
+        };
+        Ok(names.iter().find(|name| !has(name)).cloned())
+    });
+    Some(format!("it lacks the name {}", lacking.ok()??))
+}
+
+/// Whether these authorities have signed the certificates in a Secret. This identifies a Secret that has lost its
+/// labels.
+pub fn is_of(leaf: &Leaf, secret: &Secret, authority: &CertificateAuthority) -> bool {
+    leaf.pairs(authority).into_iter().all(|(certificate, _, signer)| {
+        let old = signer.old.as_ref().map(|(old, _)| old);
+        let signers = std::iter::once(&signer.pair).chain(old);
+        field(secret, certificate).is_ok_and(|certificate| {
+            signers.into_iter().any(|signer| check_signature(&certificate, &signer.certificate).is_ok())
+        })
+    })
+}
+
+/// Reads the content of a member's Secret; `None` if it is invalid.
+pub fn stored(secret: &Secret) -> Option<MemberSecret> {
+    let certificate = field(secret, "server.crt").ok()?;
+    let version = version(std::iter::once(secret));
+    let begin = with_certificate(&certificate, |certificate| {
+        Timestamp::from_second(certificate.validity().not_before.timestamp())
+            .map_err(|error| error.to_string())
+    });
+    let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok()?;
+    Some(MemberSecret { server: pem.contents, version, issued: begin.ok()? + CLOCK_SKEW })
+}
+
+/// Content of the user's own Secrets for members. It is not known when they were changed, so `now` is used.
+pub fn brought_version<'a>(secrets: impl Iterator<Item = &'a Secret>, now: Timestamp) -> MemberSecret {
+    MemberSecret { server: Vec::new(), version: version(secrets), issued: now }
+}
+
+/// Hash of the content of Secrets.
+fn version<'a>(secrets: impl Iterator<Item = &'a Secret>) -> String {
+    let mut hash = Sha256::new();
+    for (name, value) in secrets.flat_map(|secret| secret.data.iter().flatten()) {
+        hash.update(name);
+        hash.update(&value.0);
+    }
+    hash.finalize().iter().take(8).fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
+}
+
+/// A problem of one of the user's own Secrets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SecretProblem {
+    /// Name of the Secret.
+    pub secret: String,
+    /// The field and its problem.
+    pub what: String,
+    /// When the certificate expires, if that is the problem.
+    pub ends: Option<Timestamp>,
+}
+
+/// Reads the operator's client certificate.
+pub fn operator_identity(secret: Option<&Secret>) -> Option<ClientIdentity> {
+    let secret = secret?;
+    Some(ClientIdentity {
+        authority: field(secret, "ca.crt").ok()?.into_bytes(),
+        certificate: field(secret, "tls.crt").ok()?.into_bytes(),
+        key: field(secret, "tls.key").ok()?.into_bytes(),
+    })
+}
+
+/// A field of a Secret as text.
+pub(crate) fn field(secret: &Secret, name: &str) -> Result<String, String> {
+    let bytes =
+        secret.data.as_ref().and_then(|data| data.get(name)).ok_or_else(|| format!("{name} is missing"))?;
+    String::from_utf8(bytes.0.clone()).map_err(|_| format!("{name} is not text"))
+}
+
+/// When a certificate expires.
+pub fn end_of(certificate: &str) -> Result<Timestamp, String> {
+    with_certificate(certificate, |certificate| {
+        Timestamp::from_second(certificate.validity().not_after.timestamp())
+            .map_err(|error| error.to_string())
+    })
+}
+
+/// Checks that the text is a certificate that belongs to the key. Returns when it expires.
+fn check_pair(pair: &KeyPairPem, name: &str) -> Result<Timestamp, String> {
+    let key =
+        rcgen::KeyPair::from_pem(&pair.key).map_err(|_| format!("the key of {name} is not a private key"))?;
+    with_certificate(&pair.certificate, |certificate| {
+        let public: &[u8] = &certificate.public_key().subject_public_key.data;
+        if public != rcgen::PublicKeyData::der_bytes(&key) {
+            return Err("does not belong to its key".to_owned());
+        }
+        Timestamp::from_second(certificate.validity().not_after.timestamp())
+            .map_err(|error| error.to_string())
+    })
+    .map_err(|why| format!("{name} {why}"))
+}
+
+fn check_signature(certificate: &str, signer: &str) -> Result<(), String> {
+    with_certificate(signer, |signer| {
+        with_certificate(certificate, |certificate| {
+            certificate
+                .verify_signature(Some(signer.public_key()))
+                .map_err(|_| "is not signed by the cluster's authority".to_owned())
+        })
+    })
+}
+
+fn with_certificate<T>(
+    pem: &str,
+    read: impl FnOnce(&X509Certificate) -> Result<T, String>,
+) -> Result<T, String> {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).map_err(|_| "is not PEM".to_owned())?;
+    let (_, certificate) =
+        X509Certificate::from_der(&pem.contents).map_err(|_| "is not a certificate".to_owned())?;
+    read(&certificate)
+}

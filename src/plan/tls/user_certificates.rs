@@ -1,0 +1,391 @@
+//! Checks of the user's own certificates (`tls.mode: Secrets`). A certificate is valid here if the programs that
+//! receive it will accept it.
+//!
+//! Most of these programs are etcd. It is written in Go, and supports more types of keys than the operator's TLS
+//! library (rustls with ring). So a certificate that only etcd uses is never refused because ring does not support it.
+//! The operator needs two certificates: it connects to members, so it must accept their server certificate, and it
+//! signs with the key of its own client certificate.
+//!
+//! | certificate of the Secret | is checked by | against the `ca.crt` of the Secret |
+//! |---|---|---|
+//! | `server` | the operator and all other clients | `operator` |
+//! | `peer` | members | `peer` |
+//! | `operator`, `client` | members | `server` |
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Secret;
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::crypto::ring::default_provider;
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{CertificateError, RootCertStore};
+use x509_parser::prelude::{FromDer, GeneralName, SubjectPublicKeyInfo, X509Certificate};
+use x509_parser::public_key::PublicKey;
+
+use super::credentials::{SecretProblem, field};
+use crate::desired::Desired;
+use crate::names;
+
+/// Purpose of a Secret of `tls.secrets`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Use {
+    /// Server certificate of the members.
+    Server,
+    /// Certificate for connections between members.
+    Peer,
+    /// Client certificate of the operator.
+    Operator,
+    /// Client certificate of the applications.
+    Client,
+}
+
+/// One of the user's own Secrets, with the requirements for it.
+#[derive(Clone, Debug)]
+pub struct UserCertificates<'a> {
+    pub use_: Use,
+    /// Name of the Secret.
+    pub secret: &'a str,
+    /// DNS names that its certificate must have.
+    pub names: Vec<String>,
+    /// The beginning that a wildcard name must have, if the certificate does not have the names of all members. etcd
+    /// then does a reverse lookup of the connecting address (`client/pkg/transport/listener_tls.go`), and the resulting
+    /// name ends with the domain of the Kubernetes cluster.
+    pub reverse: Option<String>,
+    /// The common name that it must have.
+    pub common_name: Option<&'static str>,
+    /// DNS names that only other clients need, with the purpose of each.
+    pub hints: Vec<(String, &'static str)>,
+}
+
+/// The Secrets that a cluster with these members needs, in the order of `tls.secrets`.
+pub fn brought<'a>(desired: &'a Desired, members: &[String]) -> Vec<UserCertificates<'a>> {
+    let Some(secrets) = desired.secrets() else { return Vec::new() };
+    let addresses: Vec<String> = members.iter().map(|member| desired.address(member)).collect();
+    let of = |use_, secret| UserCertificates {
+        use_,
+        secret,
+        names: Vec::new(),
+        reverse: None,
+        common_name: None,
+        hints: Vec::new(),
+    };
+    let reverse = format!("*.{}.{}.svc.", names::peers(&desired.name), desired.namespace);
+    let service = format!("{}.{}.svc", desired.name, desired.namespace);
+    let hints = vec![
+        (service, "by which applications dial the Service"),
+        ("localhost".to_owned(), "which `kubectl quorate ctl` dials"),
+    ];
+    let common_name = desired.spec.auth.enabled.then_some("root");
+    let mut all = vec![
+        UserCertificates { names: addresses.clone(), hints, ..of(Use::Server, secrets.server.as_str()) },
+        UserCertificates { names: addresses, reverse: Some(reverse), ..of(Use::Peer, secrets.peer.as_str()) },
+        UserCertificates { common_name, ..of(Use::Operator, secrets.operator.as_str()) },
+    ];
+    all.extend(secrets.client.iter().map(|client| of(Use::Client, client.as_str())));
+    all
+}
+
+/// Whether a Secret has all fields that are mounted.
+pub fn is_complete(secret: &Secret) -> bool {
+    ["tls.crt", "tls.key", "ca.crt"].iter().all(|name| field(secret, name).is_ok())
+}
+
+/// The trusted authorities in a Secret, as PEM.
+pub fn trust(secret: &Secret) -> Option<String> {
+    field(secret, "ca.crt").ok()
+}
+
+/// Finds the problems that prevent members from serving, now or soon.
+pub fn problems(
+    brought: &[UserCertificates],
+    secrets: &[Option<Secret>],
+    renew_before: SignedDuration,
+    now: Timestamp,
+) -> Vec<SecretProblem> {
+    let mut found = Vec::new();
+    for (one, secret) in brought.iter().zip(secrets) {
+        let (what, ends) = match secret.as_ref().map(|secret| check(one, secret)) {
+            None => ("does not exist".to_owned(), None),
+            Some(Err(what)) => (secret.as_ref().and_then(wrong_encoding).unwrap_or(what), None),
+            Some(Ok(end)) if end <= now => (format!("tls.crt ended at {end}"), Some(end)),
+            Some(Ok(end)) => match refusal(one, brought, secrets, now) {
+                Some(why) if one.is_needed_by_members() => (why, None),
+                Some(_) | None if end <= now + renew_before => (format!("tls.crt ends at {end}"), Some(end)),
+                Some(_) | None => continue,
+            },
+        };
+        found.push(SecretProblem { secret: one.secret.to_owned(), what, ends });
+    }
+    found
+}
+
+/// Finds properties that the certificates lack and that only other clients need, not the members.
+pub fn hints(brought: &[UserCertificates], secrets: &[Option<Secret>], now: Timestamp) -> Vec<String> {
+    let mut found = Vec::new();
+    for (one, secret) in brought.iter().zip(secrets) {
+        let leaf = secret.as_ref().and_then(|secret| chain(secret, "tls.crt").ok()?.into_iter().next());
+        let Some((_, certificate)) = leaf.as_ref().and_then(|leaf| X509Certificate::from_der(leaf).ok())
+        else {
+            continue; // `problems` reports it.
+        };
+        let names = names_of(&certificate);
+        let lacking = one.hints.iter().filter(|(name, _)| !names.iter().any(|own| covers(own, name)));
+        found.extend(lacking.map(|(name, use_)| {
+            format!("The certificate in {} lacks the DNS name {name}, {use_}.", one.secret)
+        }));
+        if one.use_ == Use::Server && missing_usage(Use::Client, &certificate).is_some() {
+            found.push(format!(
+                "The certificate in {} lacks the usage clientAuth, which etcd's HTTP gateway needs.",
+                one.secret
+            ));
+        }
+        if !one.is_needed_by_members()
+            && let Some(why) = refusal(one, brought, secrets, now)
+        {
+            found.push(format!("Members will refuse the certificate in {}: {why}.", one.secret));
+        }
+    }
+    found
+}
+
+impl UserCertificates<'_> {
+    /// Whether members need the Secret. A single member has no peers, and no member needs the certificate of the
+    /// applications.
+    fn is_needed_by_members(&self) -> bool {
+        match self.use_ {
+            Use::Server | Use::Operator => true,
+            Use::Peer => self.names.len() > 1,
+            Use::Client => false,
+        }
+    }
+}
+
+impl Use {
+    /// The Secret with the authorities against which the certificate is checked.
+    fn judge(self) -> Self {
+        match self {
+            Self::Server => Self::Operator,
+            Self::Peer => Self::Peer,
+            Self::Operator | Self::Client => Self::Server,
+        }
+    }
+}
+
+/// Checks a Secret on its own. Returns when its certificate expires.
+fn check(brought: &UserCertificates, secret: &Secret) -> Result<Timestamp, String> {
+    let (leafs, key) = (chain(secret, "tls.crt")?, field(secret, "tls.key")?);
+    let leaf = leafs.first().ok_or("tls.crt is not a certificate in PEM")?;
+    let (_, certificate) =
+        X509Certificate::from_der(leaf).map_err(|_| "tls.crt is not a certificate".to_owned())?;
+    check_key(brought.use_, &key, &certificate)?;
+    check_authorities(&chain(secret, "ca.crt")?, leaf)?;
+    check_names(brought, &certificate).map_err(|why| format!("tls.crt {why}"))?;
+    Timestamp::from_second(certificate.validity().not_after.timestamp()).map_err(|error| error.to_string())
+}
+
+/// Names a field that looks right in an editor, but that etcd cannot read. Go (`encoding/pem`) and rustls both skip a
+/// block whose first line has a byte-order mark. The block may be needless, so this only explains a check that has failed.
+fn wrong_encoding(secret: &Secret) -> Option<String> {
+    ["tls.crt", "tls.key", "ca.crt"].into_iter().find_map(|name| {
+        let text = String::from_utf8_lossy(&secret.data.as_ref()?.get(name)?.0);
+        let what = if text.contains("B\0E\0G\0I\0N") {
+            "is in UTF-16"
+        } else if text.contains("\u{feff}-----BEGIN") {
+            "has a byte-order mark"
+        } else {
+            return None;
+        };
+        Some(format!("{name} {what}, which etcd cannot read. Save the file as ASCII"))
+    })
+}
+
+/// The certificates in a field. Other PEM blocks are ignored, as etcd does.
+fn chain(secret: &Secret, name: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let pem = field(secret, name)?;
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    all.map_err(|_| format!("{name} is not PEM"))
+}
+
+/// Checks that the key belongs to the certificate. It may be PKCS#8, PKCS#1 or SEC1, as cert-manager, cfssl and openssl
+/// write them: etcd supports all of them.
+fn check_key(use_: Use, pem: &str, certificate: &X509Certificate) -> Result<(), String> {
+    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
+        let encrypted = "tls.key is encrypted, and etcd supports no passphrase. Store it without one";
+        if pem.contains("ENCRYPTED") { encrypted } else { "tls.key is not a private key" }
+    })?;
+    let ring = Ring::of(certificate);
+    if !ring.signs && use_ == Use::Operator {
+        return Err(format!("tls.key cannot be used by the operator: {}", ring.wants()));
+    }
+    if !ring.verifies && use_ == Use::Server {
+        return Err(format!("tls.crt cannot be checked by the operator: {}", ring.wants()));
+    }
+    match any_supported_type(&key) {
+        Ok(signer) => {
+            let public = signer.public_key();
+            let public = public.as_ref().and_then(|key| SubjectPublicKeyInfo::from_der(key).ok());
+            let own = &certificate.public_key().subject_public_key;
+            let belongs = public.is_none_or(|(_, key)| key.subject_public_key.data == own.data);
+            if belongs { Ok(()) } else { Err("tls.crt does not belong to its key".to_owned()) }
+        }
+        Err(_) if ring.signs => Err("tls.crt does not belong to its key".to_owned()),
+        // ring does not support this type of key, so only etcd can check it.
+        Err(_) => Ok(()),
+    }
+}
+
+/// Whether ring supports the key of a certificate.
+struct Ring {
+    signs: bool,
+    verifies: bool,
+    /// Size of the key in bits.
+    size: usize,
+}
+
+impl Ring {
+    fn of(certificate: &X509Certificate) -> Self {
+        match certificate.public_key().parsed() {
+            Ok(PublicKey::EC(point)) => {
+                let known = matches!(point.key_size(), 256 | 384);
+                Self { signs: known, verifies: known, size: point.key_size() }
+            }
+            Ok(PublicKey::RSA(key)) => {
+                let size = key.key_size();
+                Self { signs: (2048..=4096).contains(&size), verifies: (2048..=8192).contains(&size), size }
+            }
+            // Ed25519, the only other type that Go supports.
+            Ok(_) | Err(_) => Self { signs: true, verifies: true, size: 256 },
+        }
+    }
+
+    fn wants(&self) -> String {
+        // x509-parser reports 528 bits for P-521, because the coordinates fill 66 bytes.
+        let size =
+            if self.size == 528 { "of the curve P-521".to_owned() } else { format!("of {} bits", self.size) };
+        format!("its key is {size}. Use one of P-256, P-384 or Ed25519, or RSA of 2048 to 4096 bits")
+    }
+}
+
+/// Checks the trusted authorities. Go also accepts a certificate that is itself among them.
+fn check_authorities(authorities: &[CertificateDer], leaf: &CertificateDer) -> Result<(), String> {
+    let first = authorities.first().ok_or("ca.crt has no certificate")?;
+    let (_, certificate) =
+        X509Certificate::from_der(first).map_err(|_| "ca.crt is not a certificate".to_owned())?;
+    if certificate.is_ca() || authorities.contains(leaf) {
+        Ok(())
+    } else {
+        Err("ca.crt is not a certificate authority".to_owned())
+    }
+}
+
+/// The usage that a certificate lacks. Without the extension it is valid for all usages.
+fn missing_usage(use_: Use, certificate: &X509Certificate) -> Option<&'static str> {
+    let usages = certificate.extended_key_usage().ok()??.value;
+    match use_ {
+        // Only etcd accepts the usage "any"; the operator does not.
+        Use::Server if !usages.server_auth => Some("serverAuth"),
+        Use::Peer if !usages.server_auth && !usages.any => Some("serverAuth"),
+        Use::Peer | Use::Operator | Use::Client if !usages.client_auth && !usages.any => Some("clientAuth"),
+        Use::Server | Use::Peer | Use::Operator | Use::Client => None,
+    }
+}
+
+fn check_names(brought: &UserCertificates, certificate: &X509Certificate) -> Result<(), String> {
+    let names = names_of(certificate);
+    if let Some(missing) = brought.names.iter().find(|name| !names.iter().any(|own| covers(own, name))) {
+        return Err(format!("lacks the DNS name {missing}"));
+    }
+    if let Some(reverse) = &brought.reverse
+        && !brought.names.iter().all(|name| names.contains(name))
+        && !names.iter().any(|own| own.starts_with(reverse.as_str()))
+    {
+        return Err(format!(
+            "lacks the DNS name {reverse}cluster.local (with your cluster's domain), by which members recognise each other, or a name for each member"
+        ));
+    }
+    let common_name = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
+    match brought.common_name {
+        Some(wanted) if common_name != Some(wanted) => {
+            Err(format!("has the common name {}, and auth needs {wanted}", common_name.unwrap_or("(none)")))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// The DNS names of a certificate. The address 127.0.0.1 counts as `localhost`, because clients can use either.
+fn names_of(certificate: &X509Certificate) -> Vec<String> {
+    let extension = certificate.subject_alternative_name().ok().flatten();
+    let names = extension.iter().flat_map(|extension| &extension.value.general_names);
+    let dns = |name: &GeneralName| {
+        if let GeneralName::DNSName(name) = name {
+            return Some((*name).to_owned());
+        }
+        (*name == GeneralName::IPAddress(&[127, 0, 0, 1])).then(|| "localhost".to_owned())
+    };
+    names.filter_map(dns).collect()
+}
+
+/// Whether a name in a certificate matches `name`: either exactly, or as a wildcard for the first label.
+fn covers(own: &str, name: &str) -> bool {
+    let rest = name.split_once('.').map(|(_, rest)| rest);
+    own == name || own.strip_prefix("*.").is_some_and(|own| Some(own) == rest)
+}
+
+/// Why the programs that receive a certificate will refuse it. An expired certificate and an invalid Secret are
+/// reported elsewhere.
+fn refusal(
+    one: &UserCertificates,
+    brought: &[UserCertificates],
+    secrets: &[Option<Secret>],
+    now: Timestamp,
+) -> Option<String> {
+    let read = |use_: Use, name: &str| {
+        let (found, secret) = brought.iter().zip(secrets).find(|(brought, _)| brought.use_ == use_)?;
+        Some((found.secret, chain(secret.as_ref()?, name).ok()?))
+    };
+    let (_, chain) = read(one.use_, "tls.crt")?;
+    let (judge, authorities) = read(one.use_.judge(), "ca.crt")?;
+    let (leaf, between) = chain.split_first()?;
+    check_authorities(&authorities, leaf).ok()?;
+    let (_, certificate) = X509Certificate::from_der(leaf).ok()?;
+    if one.use_ == Use::Server && certificate.is_ca() {
+        return Some("tls.crt is an authority (CA:TRUE), which the operator does not accept for a server. Use a certificate that it has signed, or one with CA:FALSE".to_owned());
+    }
+    if let Some(usage) = missing_usage(one.use_, &certificate) {
+        return Some(format!("tls.crt lacks the usage {usage} (extendedKeyUsage)"));
+    }
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(authorities.iter().cloned());
+    let seconds = u64::try_from(now.as_second()).unwrap_or_default();
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+    let provider = default_provider();
+    let judged = if one.use_ == Use::Server {
+        let algorithms = provider.signature_verification_algorithms.all;
+        ParsedCertificate::try_from(leaf).and_then(|leaf| {
+            verify_server_cert_signed_by_trust_anchor(&leaf, &roots, between, now, algorithms)
+        })
+    } else {
+        let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(provider));
+        builder.build().ok()?.verify_client_cert(leaf, between, now).map(drop)
+    };
+    let error = judged.err()?;
+    // An authority that was recreated with the same name has another key.
+    let is_unknown = matches!(
+        error,
+        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)
+    );
+    // ring checks these certificates in place of etcd. So only errors count that both find, and a certificate that is
+    // itself among the authorities is accepted, as etcd does.
+    match one.use_ {
+        Use::Peer | Use::Operator | Use::Client if !is_unknown || authorities.contains(leaf) => None,
+        Use::Server if !is_unknown => Some(format!("the operator refuses tls.crt ({error})")),
+        Use::Server | Use::Peer | Use::Operator | Use::Client => {
+            Some(format!("tls.crt is not signed by an authority in the ca.crt of {judge}"))
+        }
+    }
+}

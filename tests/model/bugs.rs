@@ -1,0 +1,179 @@
+//! Mirrors that break an invariant: the real machine with wrappers around its events and commands. The search must find
+//! each bug, or its judge is useless. Each of them is a bug that a mirror once had, or that its design must prevent.
+
+use quorate_mirror::config::{Config, Leases, MirrorId};
+use quorate_mirror::engine::assembler::{Response, STREAM};
+use quorate_mirror::engine::machine::{Command, Event, GapCheck, SourceSample};
+use quorate_mirror::engine::resync::Page;
+use quorate_mirror::engine::transaction::{Guard, Node, Transaction, TxnAnswer};
+use quorate_mirror::keyspace::Fate;
+use quorate_mirror::store::checkpoint::SourceIdentity;
+
+use super::etcd::Etcd;
+use super::keyspace;
+use super::pair::put_of;
+
+/// A planted bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bug {
+    None,
+    HeaderIsProgress,
+    CheckpointAlone,
+    WithinARevision,
+    OldPage,
+    NoCompareOnRetry,
+    IgnoredKeys,
+    SilenceIsSuccess,
+    OneLate,
+    AfterTheKnown,
+    NeverRewound,
+    AddUnasked,
+    VacantUnasked,
+    CompactionUnseen,
+    ForeignUnseen,
+    GrantSkipped,
+    NotKept,
+    LossUnseen,
+    ForgottenEarly,
+    LeaseOrNone,
+}
+
+/// Each bug with the seed that found it last. That seed is tried first, because a search for all bugs takes minutes.
+pub(super) const ALL: [(Bug, u64, &str); 19] = [
+    (Bug::HeaderIsProgress, 2, "the header of an answer with events is believed as progress"),
+    (Bug::CheckpointAlone, 0, "the checkpoint is a transaction of its own"),
+    (Bug::WithinARevision, 2, "fragments are taken for whole answers, so a batch ends within a revision"),
+    (Bug::OldPage, 1, "changes that a page holds already are applied after it"),
+    (Bug::NoCompareOnRetry, 83, "a transaction is repeated without its conditions"),
+    (Bug::IgnoredKeys, 5, "a scan knows no ignore patterns"),
+    (Bug::SilenceIsSuccess, 5, "no answer is taken for a good one"),
+    (Bug::OneLate, 1, "a watch begins one revision too late"),
+    (Bug::AfterTheKnown, 272, "a watch begins after what is known, where an old etcd has forgotten a delete"),
+    (Bug::NeverRewound, 1, "a source that was set back is taken for the same"),
+    (Bug::AddUnasked, 156, "keys are added whether they are there or not"),
+    (Bug::VacantUnasked, 43, "where there was nothing it is believed that there is still nothing"),
+    (Bug::CompactionUnseen, 1, "after a compaction the watch goes on at the oldest revision that is left"),
+    (Bug::ForeignUnseen, 14, "others' writes are looked for and not found"),
+    (Bug::GrantSkipped, 1, "a lease is believed to be granted, and is not"),
+    (Bug::NotKept, 0, "leases are not kept alive in the target"),
+    (Bug::LossUnseen, 1, "a lease that has ended in the target is believed to live"),
+    (Bug::ForgottenEarly, 1, "leases are forgotten although the source has them"),
+    (Bug::LeaseOrNone, 1_257, "of a key's lease it is compared only whether it has one"),
+];
+
+impl Bug {
+    /// The mapping that the machine uses.
+    pub(super) fn keyspace(self, config: &Config) -> Config {
+        if self == Self::IgnoredKeys {
+            return Config { ignore: Vec::new(), ..config.clone() };
+        }
+        config.clone()
+    }
+
+    /// The events that the machine gets.
+    pub(super) fn events(self, event: Event) -> Vec<Event> {
+        match (self, event) {
+            (Self::HeaderIsProgress, Event::Watched(number, response)) if !response.events.is_empty() => {
+                let progress = Response { watcher: STREAM, events: Vec::new(), ..response.clone() };
+                vec![Event::Watched(number, response), Event::Watched(number, progress)]
+            }
+            (Self::WithinARevision, Event::Watched(number, response)) => {
+                vec![Event::Watched(number, Response { fragment: false, ..response })]
+            }
+            (Self::OldPage, Event::SourcePage(number, mut page)) => {
+                page.revision = (page.revision - 2).max(1);
+                vec![Event::SourcePage(number, page)]
+            }
+            (Self::NeverRewound, Event::Sample(sample)) => {
+                let identity = SourceIdentity { term: 9, applied: 1 << 40, ..sample.identity };
+                vec![Event::Sample(SourceSample { identity, head: i64::MAX / 2, ..sample })]
+            }
+            (Self::CompactionUnseen, Event::Watched(number, mut response)) => {
+                // The machine assumes that everything before is known.
+                match response.canceled.take() {
+                    Some(canceled) => {
+                        let head = canceled.compacted - 1;
+                        let progress = Response { created: false, watcher: STREAM, head, ..response.clone() };
+                        let created = Response { created: true, ..response };
+                        let heard = [created, progress].map(|response| Event::Watched(number, response));
+                        heard.into_iter().chain([Event::WatchEnded(number)]).collect()
+                    }
+                    None => vec![Event::Watched(number, response)],
+                }
+            }
+            (Self::ForeignUnseen, Event::Looked(number, _)) => {
+                vec![Event::Looked(number, GapCheck::default())]
+            }
+            (_, event) => vec![event],
+        }
+    }
+
+    /// The leases that it sees in the target.
+    pub(super) fn leases_of(self, page: &mut Page, source: &Etcd, config: &Config) {
+        if self != Self::LeaseOrNone || config.leases != Leases::Recreate {
+            return;
+        }
+        let keyspace = keyspace(config);
+        for entry in page.entries.iter_mut().filter(|entry| entry.lease != 0) {
+            if let Fate::Mirrored(key) = keyspace.of_target(&entry.key)
+                && let Some(value) = source.keys.get(&key).filter(|value| value.lease != 0)
+            {
+                entry.lease = value.lease;
+            }
+        }
+    }
+
+    /// How often an answer or a request is lost: more often if the bug shows only when keys are added.
+    pub(super) fn loses(self) -> f64 {
+        if self == Self::SilenceIsSuccess { 0.2 } else { 0.03 }
+    }
+
+    /// The event that it gets for a lost answer.
+    pub(super) fn silence(self, command: &Command, silent: Event) -> Event {
+        match (self, command) {
+            (Self::SilenceIsSuccess, Command::Commit(_)) => {
+                Event::Committed(TxnAnswer { revision: 0, succeeded: true, results: Vec::new() })
+            }
+            _ => silent,
+        }
+    }
+
+    /// First revision of its watches.
+    pub(super) fn watch_from(self, from: i64) -> i64 {
+        from + i64::from(self == Self::AfterTheKnown) + 2 * i64::from(self == Self::OneLate)
+    }
+
+    /// The part of a transaction that reaches the target.
+    pub(super) fn transactions(self, transaction: Transaction, again: bool) -> Vec<Transaction> {
+        let key = MirrorId::new("default").unwrap().key("checkpoint");
+        if self == Self::CheckpointAlone && put_of(&transaction.then, &key).is_some() {
+            let (last, data) = (transaction.then.len() - 1, transaction.when.clone());
+            let mut nodes = transaction.then.clone();
+            let checkpoint = nodes.split_off(last);
+            let first = Transaction { when: data, then: nodes, otherwise: Vec::new() };
+            return vec![first, Transaction { then: checkpoint, ..transaction }];
+        }
+        if self == Self::NoCompareOnRetry && again {
+            return vec![Transaction { when: Vec::new(), ..transaction }];
+        }
+        if self == Self::VacantUnasked {
+            let when = transaction.when.into_iter().filter(|guard| !matches!(guard, Guard::Vacant(..)));
+            return vec![Transaction { when: when.collect(), ..transaction }];
+        }
+        if self == Self::AddUnasked {
+            return vec![Transaction { then: unconditional(transaction.then), ..transaction }];
+        }
+        vec![transaction]
+    }
+}
+
+fn unconditional(nodes: Vec<Node>) -> Vec<Node> {
+    let nested = nodes.into_iter().map(|node| match node {
+        Node::Nested(nested) => {
+            let then = unconditional(nested.then);
+            Node::Nested(Transaction { when: Vec::new(), then, ..nested })
+        }
+        other @ (Node::Put { .. } | Node::Delete(_) | Node::Get(_)) => other,
+    });
+    nested.collect()
+}

@@ -1,0 +1,692 @@
+//! Runs the mirror's machine between two simulated etcds (`etcd`), with delayed, lost and repeated messages (`pair`),
+//! and checks every transaction (`judge`). Histories are generated from seeds; mirrors with a planted bug (`bugs`) must
+//! be found.
+//!
+//! To repeat one seed with its journal: `QUORATE_MIRROR_SEED=17 cargo test --test it mirror::model::no_history`.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
+)]
+
+mod bugs;
+mod etcd;
+mod judge;
+mod pair;
+mod slow;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use bugs::Bug;
+use pair::Pair;
+use quorate_etcd::ClusterId;
+use quorate_mirror::config::{Config, Leases, Limits, Policy, claims_key};
+use quorate_mirror::engine::machine::Mode;
+use quorate_mirror::keyspace::{Fate, Keyspace, Mapping, Side};
+use quorate_mirror::stop::Stop;
+use quorate_mirror::store::checkpoint::{Claim, Claims, parse_claims};
+use quorate_mirror::store::origin::{Hop, Origin};
+use quorate_support::seeds::each;
+use quorate_support::size::quick_or_thorough;
+use rand::RngExt;
+
+/// The simulation creates and drops millions of small objects.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Seeds among which each bug must be found.
+const BUG_SEEDS: u64 = 2_000;
+/// Number of random actions in a history before it settles.
+const ACTS: usize = 260;
+/// Rounds that suffice for a small first sync.
+const WARM_UP: usize = 150;
+/// Rounds within which it must settle: several times the longest observed.
+const ROUNDS: usize = 4_000;
+/// Further rounds in which leases of the target must be kept alive: ten times their TTL, and longer than the interval
+/// at which the source is asked for them.
+const LEASE_ROUNDS: usize = 2_000;
+/// Number of configurations.
+const CONFIGS: usize = 9;
+
+/// Result of a history.
+struct Report {
+    violation: Option<String>,
+    journal: Vec<String>,
+    seen: Seen,
+}
+
+/// Counts of what happened, to prove that the search covers everything.
+#[derive(Default, Debug)]
+struct Seen {
+    crashes: u64,
+    late: u64,
+    lost: u64,
+    compactions: u64,
+    set_back: u64,
+    scans: u64,
+    streams: u64,
+    splits: u64,
+    meddled: u64,
+    leases: u64,
+    taken: u64,
+    refused: u64,
+    touched: u64,
+    stops: std::collections::BTreeMap<&'static str, u64>,
+}
+
+fn config(choice: usize) -> Config {
+    let mapping =
+        |source: &str, target: &str| Mapping { source: source.to_owned(), target: target.to_owned() };
+    let ignoring = |patterns: &[&str]| patterns.iter().map(|pattern| (*pattern).to_owned()).collect();
+    let locks = ignoring(&["(/b)?/a/locks(/.*)?"]);
+    match choice {
+        0 => Config::whole(),
+        1 => Config { ignore: locks, ..Config::whole() },
+        2 => Config { mappings: vec![mapping("/a/", "/a/")], ..Config::whole() },
+        3 => Config { mappings: vec![mapping("/a/", "/b/a/")], ignore: locks, ..Config::whole() },
+        4 => Config { mappings: vec![mapping("/a/", "/z/"), mapping("/c/", "/b/")], ..Config::whole() },
+        5 => Config { leases: Leases::Skip, ..Config::whole() },
+        6 => Config { leases: Leases::Recreate, ..Config::whole() },
+        7 => Config { mappings: vec![mapping("/a/", "/b/a/")], leases: Leases::Recreate, ..Config::whole() },
+        _ => Config {
+            mappings: vec![mapping("/a/", "/a/")],
+            ignore: ignoring(&["/a/k[0-3]"]),
+            ignore_at: Side::Target,
+            ..Config::whole()
+        },
+    }
+}
+
+fn history(seed: u64, bug: Bug) -> Report {
+    let mut pair = Pair::new(seed, config(0), bug);
+    let choice = pair.below(CONFIGS);
+    pair.config = config(choice);
+    if pair.chance(0.15) {
+        // Then a revision can be larger than a transaction.
+        pair.target.max_operations = 4;
+        pair.limits = Limits { level: 4, ..pair.limits };
+    }
+    if pair.chance(0.1) {
+        pair.target.max_operations = 8;
+    }
+    if seed.is_multiple_of(3) {
+        // Then a transaction of a few keys is large enough to be withdrawn when it is late.
+        pair.limits.bytes = 128;
+    }
+    pair.repair = pair.chance(0.15);
+    pair.source.forgets_deletes = seed.is_multiple_of(2);
+    furnish(&mut pair);
+    if pair.chance(0.5) {
+        // Faults of a stream need a stream first.
+        pair.start(Mode::Follow, None);
+        for round in 0..WARM_UP {
+            calm(&mut pair, round);
+        }
+    }
+    let mut seen = Seen::default();
+    for _ in 0..ACTS {
+        act(&mut pair, &mut seen);
+        if pair.violation.is_some() {
+            break;
+        }
+    }
+    if pair.violation.is_none() {
+        meddle(&mut pair, &mut seen);
+        pair.violation = settle(&mut pair, &mut seen).err();
+    }
+    (seen.lost, seen.splits, seen.leases) = (pair.lost, pair.divided, pair.ended);
+    (seen.taken, seen.refused, seen.touched) = (pair.taken, pair.refused, pair.touched);
+    Report { violation: pair.violation.take(), journal: pair.journal, seen }
+}
+
+/// Creates the keys that exist before the first agent runs.
+fn furnish(pair: &mut Pair) {
+    for _ in 0..pair.below(14) {
+        write(pair);
+    }
+    // Keys that only the target has, in a place that none of these mirrors may touch.
+    for key in ["/a/locks/own", "/b/a/locks/own"] {
+        if !pair.config.ignore.is_empty() && pair.config.ignore_at == Side::Source {
+            put_in_target(pair, key);
+        }
+    }
+    if pair.chance(0.12) {
+        foreign(pair);
+        pair.policy = match pair.below(3) {
+            0 => Policy { overwrite: true, prune: true },
+            _ => Policy::default(),
+        };
+    }
+}
+
+fn put_in_target(pair: &mut Pair, key: &str) {
+    let change = etcd::Happened { key: key.into(), value: Some(b"own".to_vec()), lease: 0 };
+    pair.target.write(vec![change]);
+}
+
+/// Another client creates a target key in a range that no mirror has reached yet.
+fn foreign(pair: &mut Pair) {
+    let number = pair.below(10);
+    let Some(first) = pair.config.mappings.first() else { return };
+    let key =
+        if first.target.is_empty() { format!("/a/k{number}") } else { format!("{}k{number}", first.target) };
+    make_foreign(pair, &key);
+}
+
+/// Another client creates a key that the mirror is about to add: the key was missing when the target was read.
+fn foreign_between(pair: &mut Pair) {
+    let adding = pair.adding();
+    if !adding.is_empty() {
+        let at = pair.below(adding.len());
+        make_foreign(pair, &adding[at]);
+    }
+}
+
+fn make_foreign(pair: &mut Pair, key: &str) {
+    if judge::untouched(pair, key.as_bytes()) {
+        pair.foreign.insert(key.as_bytes().to_vec());
+        pair.note(format!("foreign {key}"));
+        put_in_target(pair, key);
+    }
+}
+
+/// Another client changes, creates or deletes a mirrored key of the target, where a scan will repair it.
+fn meddle(pair: &mut Pair, seen: &mut Seen) {
+    let (number, is_put) = (pair.below(10), pair.chance(0.5));
+    let Some(first) = pair.config.mappings.first() else { return };
+    let prefix = if first.target.is_empty() { "/a/" } else { &first.target };
+    let key = format!("{prefix}k{number}").into_bytes();
+    let mirrored = matches!(keyspace(&pair.config).of_target(&key), Fate::Mirrored(_));
+    if !pair.repair || !mirrored || !judge::follows(pair) {
+        return;
+    }
+    pair.note(format!("meddled {}", key.escape_ascii()));
+    pair.meddled.insert(key.clone());
+    let value = is_put.then(|| b"meddled".to_vec());
+    pair.target.write(vec![etcd::Happened { key, value, lease: 0 }]);
+    seen.meddled += 1;
+}
+
+/// Whether the source may change now.
+fn may_change(pair: &Pair) -> bool {
+    // The applied index shows that a source was restored. Once new writes have raised the index above the old value, no
+    // mirror could detect that; so here nothing is written until the mirror has seen the lower index.
+    let unseen = judge::applied(pair).is_some_and(|stored| {
+        stored > pair.source.identity.applied && stored <= pair.source.identity.applied + 1
+    });
+    !pair.frozen && !unseen
+}
+
+fn recreates(pair: &Pair) -> bool {
+    pair.config.leases == Leases::Recreate
+}
+
+/// A lease of the source expires, because its owner is gone.
+fn end_lease(pair: &mut Pair) {
+    if !pair.source.leases.is_empty() && may_change(pair) {
+        let at = pair.below(pair.source.leases.len());
+        let id = *pair.source.leases.keys().nth(at).unwrap();
+        pair.source.revoke(id);
+        let revision = pair.source.revision;
+        pair.note(format!("{revision}: lease {id} ends"));
+    }
+}
+
+/// A lease of the target ends: another client revokes it, or it was not kept alive.
+fn lose_lease(pair: &mut Pair) {
+    if !pair.target.leases.is_empty() {
+        let at = pair.below(pair.target.leases.len());
+        let id = *pair.target.leases.keys().nth(at).unwrap();
+        pair.target.revoke(id);
+        pair.ended += 1;
+        pair.note(format!("lease {id} is revoked in the target"));
+    }
+}
+
+fn write(pair: &mut Pair) {
+    if !may_change(pair) {
+        return;
+    }
+    let (often, same) = if recreates(pair) { (0.35, 0.15) } else { (0.1, 0.0) };
+    let prefix = ["/a/k", "/a/k", "/a/k", "/a/locks/", "/c/", "/d/"];
+    let mut changes: Vec<(String, Option<String>, i64)> = Vec::new();
+    for _ in 0..*[1, 1, 1, 2, 3, 7].get(pair.below(6)).unwrap() {
+        let key = format!("{}{}", prefix[pair.below(prefix.len())], pair.below(10));
+        if changes.iter().all(|(other, ..)| *other != key) {
+            let mut value = pair.chance(0.7).then(|| pair.below(1000).to_string());
+            if let Some(old) = pair.source.keys.get(key.as_bytes()).map(|value| value.bytes.clone())
+                && pair.chance(same)
+            {
+                // Only the lease changes.
+                value = Some(String::from_utf8(old).unwrap());
+            }
+            let lease = if value.is_some() && pair.chance(often) { 1 + pair.below(4) } else { 0 };
+            let lease = i64::try_from(lease).unwrap();
+            if lease != 0 {
+                let seconds = [2, 3, 4][pair.below(3)];
+                pair.source.grant(lease, seconds);
+            }
+            changes.push((key, value, lease));
+        }
+    }
+    let shown = changes
+        .iter()
+        .map(|(key, value, lease)| format!("{key}={}*{lease}", value.as_deref().unwrap_or("-")));
+    let shown = shown.collect::<Vec<_>>().join(" ");
+    pair.write(changes);
+    let revision = pair.source.revision;
+    pair.note(format!("{revision}: {shown}"));
+}
+
+fn act(pair: &mut Pair, seen: &mut Seen) {
+    let running = pair.agents.len();
+    pair.frozen &= pair.agents.iter().any(|agent| agent.over.is_none());
+    let agent = if running == 0 { 0 } else { pair.below(running) };
+    let acts = if recreates(pair) { 104 } else { 100 };
+    match pair.below(acts) {
+        _ if running == 0 => drop(pair.start(Mode::Follow, None)),
+        0..34 => {
+            if pair.chance(0.05) {
+                foreign_between(pair);
+            }
+            pair.advance(agent, true);
+        }
+        34..50 => pair.serve_watch(agent),
+        50..64 => pair.hear(agent),
+        64..84 => write(pair),
+        84..88 => pair.tick(agent),
+        88 => pair.cut(agent),
+        89..91 => {
+            let back = i64::try_from(pair.below(4)).unwrap();
+            let revision = pair.source.revision - back;
+            pair.source.compact(revision);
+            pair.note(format!("compact {revision}"));
+            seen.compactions += 1;
+        }
+        91..93 => {
+            seen.late += 1;
+            pair.haunt();
+        }
+        93 => {
+            seen.crashes += 1;
+            pair.crash(agent);
+        }
+        94 if running < 2 => drop(pair.start(Mode::Follow, None)),
+        95 if pair.chance(0.3) => pair.deny(agent),
+        96 if pair.chance(0.15) => set_back(pair, seen),
+        97 if pair.chance(0.2) => reconfigure(pair),
+        98 if pair.chance(0.1) => restore_target(pair),
+        99 if pair.chance(0.15) => foreign(pair),
+        99 if pair.chance(0.5) => meddle(pair, seen),
+        100..102 => end_lease(pair),
+        102 if pair.chance(0.3) => lose_lease(pair),
+        _ => {
+            if let Some(stop) = pair.agents[agent].over.clone() {
+                *seen.stops.entry(stop.reason()).or_default() += 1;
+                pair.crash(agent);
+            }
+        }
+    }
+}
+
+/// Restores the source: the same IDs and term, an older state, and a new log.
+fn set_back(pair: &mut Pair, seen: &mut Seen) {
+    if judge::applied(pair).is_none_or(|applied| applied <= 4) {
+        return;
+    }
+    let back = pair.below(6);
+    let old = pair.source.clone();
+    let revision = (old.revision - i64::try_from(back).unwrap()).max(1);
+    let mut restored = etcd::Etcd::new(old.identity.cluster.0);
+    restored.forgets_deletes = old.forgets_deletes;
+    for happened in old.history.iter().take(usize::try_from(revision).unwrap() + 1).skip(2) {
+        restored.write(happened.clone());
+    }
+    for value in restored.keys.clone().into_values().filter(|value| value.lease != 0) {
+        restored.grant(value.lease, 3);
+    }
+    restored.identity.applied = 4;
+    pair.note(format!("set back from {} to {}", old.revision, restored.revision));
+    pair.before.push(old);
+    pair.source = restored;
+    // Earlier messages are lost, and so are all connections and answers of the old process.
+    pair.bury();
+    pair.frozen = true;
+    for agent in 0..pair.agents.len() {
+        pair.cut_all(agent);
+    }
+    seen.set_back += 1;
+}
+
+fn reconfigure(pair: &mut Pair) {
+    // Keys that one configuration ignores can be a conflict with another one.
+    let own = pair.target.keys.values().any(|value| value.bytes == b"own");
+    let others = !pair.foreign.is_empty() || !pair.meddled.is_empty();
+    if own || others || !judge::streams(pair) || pair.bug == Bug::IgnoredKeys {
+        return;
+    }
+    let choice = pair.below(CONFIGS);
+    pair.note(format!("configuration {choice}"));
+    pair.config = config(choice);
+    pair.reconfigured += 1;
+    while !pair.agents.is_empty() {
+        pair.crash(0);
+    }
+}
+
+/// Restores the target to its initial state: empty, or with only its own keys.
+fn restore_target(pair: &mut Pair) {
+    if let Some(backup) = pair.backup.take() {
+        pair.note("target restored");
+        pair.foreign.retain(|key| backup.keys.contains_key(key));
+        pair.target = backup;
+        pair.restored += 1;
+    } else {
+        pair.backup = Some(pair.target.clone());
+        pair.note("target saved");
+    }
+}
+
+/// Without further faults a single agent must make both sides equal.
+fn settle(pair: &mut Pair, seen: &mut Seen) -> Result<(), String> {
+    pair.note("settle");
+    pair.frozen = false;
+    while !pair.agents.is_empty() {
+        pair.crash(0);
+    }
+    pair.bury();
+    let (mut approved, mut starts) = (None, 0);
+    pair.start(Mode::Follow, None);
+    for round in 0..ROUNDS {
+        calm(pair, round);
+        if let Some(violation) = pair.violation.take() {
+            return Err(violation);
+        }
+        let view = pair.agents[0].machine.view();
+        if let Some(stop) = pair.agents[0].over.clone() {
+            starts += 1;
+            *seen.stops.entry(stop.reason()).or_default() += 1;
+            approved = cured(pair, &stop, approved)?;
+            if starts > 8 {
+                return Err(format!("stuck: stops again and again, {}", stop.reason()));
+            }
+            pair.crash(0);
+            pair.start(Mode::Follow, approved.clone());
+        } else if view.exact
+            && view.revision >= pair.source.revision - 1
+            && pair.idle(0)
+            && judge::end(pair).is_ok()
+        {
+            seen.scans += view.stats.scans;
+            seen.streams += u64::from(view.stats.scans == 0);
+            if pair.repair {
+                made_good(pair, seen)?;
+            }
+            return if recreates(pair) { keep(pair) } else { Ok(()) };
+        }
+    }
+    let view = pair.agents[0].machine.view();
+    judge::end(pair)?;
+    Err(format!("stuck: {} at {} of {}", view.phase, view.revision, pair.source.revision))
+}
+
+/// Only another client's write happens, and the mirror must notice it by itself.
+fn made_good(pair: &mut Pair, seen: &mut Seen) -> Result<(), String> {
+    meddle(pair, seen);
+    for round in 0..ROUNDS {
+        let asks = matches!(pair.agents[0].over, Some(Stop::PruneGuard { .. }));
+        if asks || judge::end(pair).is_ok() {
+            return Ok(());
+        }
+        calm(pair, round);
+        if let Some(violation) = pair.violation.take() {
+            return Err(violation);
+        }
+    }
+    judge::end(pair)
+}
+
+/// Only a lease of the target changes: its keys must return, other leases' keys must stay, and leases that the source
+/// does not have must end.
+fn keep(pair: &mut Pair) -> Result<(), String> {
+    for round in 0..LEASE_ROUNDS {
+        if round == LEASE_ROUNDS / 4 {
+            lose_lease(pair);
+        }
+        calm(pair, round);
+    }
+    if let Some(violation) = pair.violation.take() {
+        return Err(violation);
+    }
+    judge::end(pair)?;
+    match pair.target.leases.keys().find(|id| !pair.source.leases.contains_key(id)) {
+        Some(id) => {
+            Err(format!("end: lease {id} is kept alive in the target, and the source does not have it"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// One round without faults.
+fn calm(pair: &mut Pair, round: usize) {
+    pair.advance(0, false);
+    pair.serve_watch(0);
+    pair.hear(0);
+    pair.hear(0);
+    if round.is_multiple_of(5) {
+        pair.tick(0);
+    }
+}
+
+/// What a user does about a stop; returns the plan that they approve.
+fn cured(pair: &mut Pair, stop: &Stop, approved: Option<String>) -> Result<Option<String>, String> {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "whatever else stops a mirror here is a defect")]
+    match stop {
+        Stop::SourceRewound { plan, .. } if !pair.before.is_empty() => Ok(Some(plan.clone())),
+        Stop::PruneGuard { plan, .. } => Ok(Some(plan.clone())),
+        // Keys that one configuration copied and the next one ignored count as foreign with the third.
+        Stop::TargetDiffers(_) if !pair.foreign.is_empty() || pair.reconfigured > 1 => {
+            pair.policy = Policy { overwrite: true, prune: true };
+            Ok(approved)
+        }
+        other => Err(format!("stop {}: {other}", other.reason())),
+    }
+}
+
+/// The keyspace of a configuration. Compiling its patterns takes longer than most steps of a history, so each thread
+/// caches the newest one.
+fn keyspace(config: &Config) -> Rc<Keyspace> {
+    thread_local! {
+        static NEWEST: RefCell<Vec<(Config, Rc<Keyspace>)>> = const { RefCell::new(Vec::new()) };
+    }
+    NEWEST.with_borrow_mut(|newest| {
+        if let Some((_, known)) = newest.iter().find(|(known, _)| known == config) {
+            return known.clone();
+        }
+        newest.truncate(CONFIGS - 1);
+        let keyspace = Rc::new(config.keyspace().unwrap());
+        newest.insert(0, (config.clone(), keyspace.clone()));
+        keyspace
+    })
+}
+
+/// Runs seeds on all cores until one has the wanted result or the time is up. Returns the number of seeds, and that
+/// seed with its report.
+fn search(
+    seeds: std::ops::Range<u64>,
+    bug: Bug,
+    total: &Mutex<Seen>,
+    over: impl Fn() -> bool + Sync,
+) -> (u64, Option<(u64, Report)>) {
+    let found = Mutex::new(None::<(u64, Report)>);
+    let told = each(seeds, |seed| {
+        let report = history(seed, bug);
+        add(&mut total.lock().unwrap(), &report.seen);
+        let breaks = report.violation.is_some();
+        if breaks {
+            found.lock().unwrap().get_or_insert((seed, report));
+        }
+        breaks || over()
+    });
+    (told, found.into_inner().unwrap())
+}
+
+fn add(total: &mut Seen, seen: &Seen) {
+    let Seen {
+        crashes,
+        late,
+        lost,
+        compactions,
+        set_back,
+        scans,
+        streams,
+        splits,
+        meddled,
+        leases,
+        taken,
+        refused,
+        touched,
+        stops,
+    } = seen;
+    total.leases += leases;
+    total.taken += taken;
+    total.refused += refused;
+    total.touched += touched;
+    total.crashes += crashes;
+    total.late += late;
+    total.lost += lost;
+    total.compactions += compactions;
+    total.set_back += set_back;
+    total.scans += scans;
+    total.streams += streams;
+    total.splits += splits;
+    total.meddled += meddled;
+    for (reason, count) in stops {
+        *total.stops.entry(reason).or_default() += count;
+    }
+}
+
+/// `QUORATE_MIRROR_SEED` runs a single seed, `QUORATE_MIRROR_HISTORIES` this many, and `QUORATE_EXPLORE_MINUTES`
+/// (`cargo explore`) new ones for that time.
+#[test]
+fn no_history_breaks_an_invariant() {
+    let number = |name| std::env::var(name).ok().and_then(|text: String| text.parse::<u64>().ok());
+    let histories = number("QUORATE_MIRROR_HISTORIES").unwrap_or(quick_or_thorough(300, 3_000));
+    let (seeds, end) = match (number("QUORATE_MIRROR_SEED"), number("QUORATE_EXPLORE_MINUTES")) {
+        (Some(seed), _) => (seed..seed + 1, Duration::MAX),
+        (None, Some(minutes)) => (rand::random::<u32>().into()..u64::MAX, Duration::from_mins(minutes)),
+        (None, None) => (0..histories, Duration::MAX),
+    };
+    let (total, begun) = (Mutex::new(Seen::default()), Instant::now());
+    let (told, found) = search(seeds, Bug::None, &total, || begun.elapsed() > end);
+    if let Some((seed, report)) = found {
+        panic!("seed {seed}: {}\n{}", report.violation.unwrap(), report.journal.join("\n"));
+    }
+    let total = total.into_inner().unwrap();
+    println!("measured: {told} histories of mirrors, 0 violations, {:.0} s", begun.elapsed().as_secs_f64());
+    println!("{total:?}");
+    if told >= 1_000 {
+        for count in [
+            total.crashes,
+            total.late,
+            total.compactions,
+            total.set_back,
+            total.scans,
+            total.streams,
+            total.splits,
+            total.meddled,
+            total.leases,
+            total.taken,
+            total.refused,
+            total.touched,
+        ] {
+            assert!(count > 50, "something hardly happens: {total:?}");
+        }
+    }
+}
+
+#[test]
+fn every_planted_bug_is_found() {
+    let mut table = String::new();
+    for (bug, last, what) in bugs::ALL {
+        let among = |seeds| search(seeds, bug, &Mutex::new(Seen::default()), || false).1;
+        let found = among(last..last + 1).or_else(|| among(0..BUG_SEEDS));
+        let (seed, report) = found.unwrap_or_else(|| panic!("{bug:?} was not found among {BUG_SEEDS} seeds"));
+        let violation = report.violation.unwrap();
+        let rule = violation.split(':').next().unwrap_or_default();
+        table.push_str(&format!("{bug:<17} seed {seed:<5} {rule:<16} {what}\n", bug = format!("{bug:?}")));
+    }
+    println!("{table}");
+    assert_eq!(table.lines().count(), bugs::ALL.len());
+}
+
+/// Claims of this many mirrors into the source, each from an etcd of its own.
+fn upstream(mirrors: usize) -> Claims {
+    let claim = |number: usize| {
+        let (mirror, source) = (format!("up-{number}"), ClusterId(0xc0 + number as u64));
+        let path = vec![Hop { mirror: mirror.clone(), source }];
+        let origins = vec![Origin { path, from: "/a/".to_owned(), to: "/a/".to_owned() }];
+        (mirror, Claim { prefixes: vec!["/a/".to_owned()], source, origins })
+    };
+    (0..mirrors).map(claim).collect()
+}
+
+#[test]
+fn origins_are_passed_on_despite_lost_messages() {
+    for seed in 0..100 {
+        let mut pair = Pair::new(seed, config(2), Bug::None);
+        pair.start(Mode::Follow, None);
+        for round in 0..2_000 {
+            let faults = round < 1_500;
+            if faults && round % 60 == 0 {
+                pair.upstream = upstream(round / 60 % 4);
+                pair.haunt();
+                write(&mut pair);
+            }
+            pair.advance(0, faults);
+            calm(&mut pair, round);
+        }
+        let claims = parse_claims(&pair.target.stored(&claims_key()).unwrap().value).unwrap();
+        let expected = pair.upstream.len() + 1;
+        assert_eq!(claims["default"].origins.len(), expected, "{seed}: {}", pair.journal.join("\n"));
+        assert_eq!(pair.violation, None, "{seed}");
+    }
+}
+
+/// The agent has taken over but written nothing yet, so the restored target has the same checkpoint. Only the old owner
+/// shows the difference.
+#[test]
+fn a_target_that_is_set_back_to_before_a_run_is_no_takeover() {
+    let reason = |set_back: bool| {
+        let mut pair = Pair::new(1, config(0), Bug::None);
+        write(&mut pair);
+        pair.start(Mode::Follow, None);
+        (0..WARM_UP).for_each(|round| calm(&mut pair, round));
+        pair.crash(0);
+        let before = pair.target.clone();
+        pair.start(Mode::Follow, None);
+        (0..WARM_UP).for_each(|round| calm(&mut pair, round));
+        if set_back {
+            pair.target = before;
+        } else {
+            pair.start(Mode::Follow, None);
+            (0..WARM_UP).for_each(|_| pair.advance(1, false));
+        }
+        write(&mut pair);
+        (0..WARM_UP).for_each(|round| calm(&mut pair, round));
+        pair.agents[0].over.as_ref().map(Stop::reason)
+    };
+    assert_eq!((reason(true), reason(false)), (Some("CheckpointChanged"), Some("Fenced")));
+}
+
+/// Only the history uses its random generator, so a seed must always give the same history.
+#[test]
+fn a_history_is_the_same_every_time() {
+    let told = |seed| history(seed, Bug::None).journal;
+    let seed = rand::rng().random_range(0..1_000);
+    assert_eq!(told(seed), told(seed), "seed {seed}");
+}

@@ -1,0 +1,53 @@
+//! A line on which large transactions are late.
+
+use quorate_mirror::config::Config;
+use quorate_mirror::engine::machine::Mode;
+
+use super::{Bug, Pair, WARM_UP, calm};
+
+/// Bytes of the largest transaction that is in time.
+const LINE: u64 = 50_000;
+const KEYS: usize = 16;
+
+/// Late transactions arrive before their withdrawal, after it, or never. The judge sees each of them.
+#[test]
+fn late_transactions_are_halved_and_may_still_arrive() {
+    for (seed, arrives) in (0..).zip([0.0, 0.2, 0.5, 1.0]) {
+        let mut pair = Pair::new(seed, Config::whole(), Bug::None);
+        pair.line = Some(LINE);
+        let fill = |pair: &mut Pair, letter: &str| {
+            for key in 0..KEYS {
+                pair.write(vec![(format!("/k{key}"), Some(letter.repeat(20_000)), 0)]);
+            }
+        };
+        // A scan, and then a stream.
+        for letter in ["a", "b"] {
+            fill(&mut pair, letter);
+            if pair.agents.is_empty() {
+                pair.start(Mode::Follow, None);
+            }
+            for _ in 0..WARM_UP {
+                // The source is faster than the target, so that changes pile up.
+                for _ in 0..KEYS {
+                    pair.serve_watch(0);
+                    pair.hear(0);
+                }
+                pair.advance(0, false);
+                if pair.chance(arrives) {
+                    pair.haunt();
+                }
+            }
+            (0..WARM_UP).for_each(|round| calm(&mut pair, round));
+            assert_eq!((&pair.violation, &pair.agents[0].over), (&None, &None), "seed {seed}");
+            for key in 0..KEYS {
+                let stored = pair.target.stored(format!("/k{key}").as_bytes());
+                assert!(
+                    stored.is_some_and(|stored| stored.value.starts_with(letter.as_bytes())),
+                    "seed {seed}: {key}"
+                );
+            }
+        }
+        let late = pair.journal.iter().filter(|line| *line == "given up").count();
+        assert!(late > 1, "seed {seed}: {late} were late");
+    }
+}

@@ -1,0 +1,12 @@
+//! The planner's rules, on observations that the tests make up.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
+)]
+
+mod harm;
+mod plan;
+mod rollout;
+mod user_certificates;

@@ -1,0 +1,280 @@
+//! The user's own certificates, as cert-manager, cfssl and openssl write them: those that work are accepted, and for
+//! each of the others the message names the Secret and the problem.
+
+use std::collections::BTreeMap;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use quorate_api::EtcdCluster;
+use quorate_plan::desired::Desired;
+use quorate_plan::installation::Installation;
+use quorate_plan::tls::user_certificates::{brought, hints, problems};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Usage, IsCa, Issuer, KeyPair,
+};
+use serde_json::json;
+
+/// Written by openssl 3.0 with `genrsa -traditional`, `ecparam -name prime256v1 -genkey` (whose parameters come before
+/// the key) and `ecparam -name secp521r1 -genkey -noout`; the certificates have every name and usage.
+const AUTHORITY: &str = include_str!("../fixtures/certificates/authority.crt");
+const PKCS1: (&str, &str) =
+    (include_str!("../fixtures/certificates/pkcs1.crt"), include_str!("../fixtures/certificates/pkcs1.key"));
+const SEC1: (&str, &str) =
+    (include_str!("../fixtures/certificates/sec1.crt"), include_str!("../fixtures/certificates/sec1.key"));
+const P521: (&str, &str) =
+    (include_str!("../fixtures/certificates/p521.crt"), include_str!("../fixtures/certificates/p521.key"));
+
+const NAMES: [&str; 4] =
+    ["*.main-peers.test.svc", "*.main-peers.test.svc.cluster.local", "main.test.svc", "localhost"];
+const BOTH: [Usage; 2] = [Usage::ServerAuth, Usage::ClientAuth];
+
+fn now() -> Timestamp {
+    "2027-01-01T00:00:00Z".parse().unwrap()
+}
+
+fn desired() -> Desired {
+    let object = json!({
+        "apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster",
+        "metadata": {"name": "main", "namespace": "test", "uid": "uid"},
+        "spec": {"auth": {"enabled": true}, "tls": {"mode": "Secrets", "secrets": {
+            "server": "own-server", "peer": "own-peer", "operator": "own-operator", "client": "own-client",
+        }}},
+    });
+    let object: EtcdCluster = serde_json::from_value(object).unwrap();
+    Desired::of(&object, &Installation::of("quorate:test")).unwrap()
+}
+
+type Fields = BTreeMap<&'static str, String>;
+
+fn fields(pair: (&str, &str), authority: &str) -> Fields {
+    BTreeMap::from([
+        ("tls.crt", pair.0.to_owned()),
+        ("tls.key", pair.1.to_owned()),
+        ("ca.crt", authority.to_owned()),
+    ])
+}
+
+fn secret(fields: &Fields) -> Secret {
+    let data = fields.iter().map(|(name, text)| ((*name).to_owned(), ByteString(text.clone().into_bytes())));
+    Secret { data: Some(data.collect()), ..Secret::default() }
+}
+
+/// What the operator reports about the four Secrets for a cluster with these members: first the problems, then the
+/// hints.
+fn said(members: &[&str], secrets: [&Fields; 4], now: Timestamp) -> Vec<String> {
+    let desired = desired();
+    let members: Vec<String> = members.iter().map(|member| (*member).to_owned()).collect();
+    let wanted = brought(&desired, &members);
+    let secrets = secrets.map(|fields| Some(secret(fields)));
+    let problems = problems(&wanted, &secrets, SignedDuration::from_hours(24 * 30), now);
+    let problems = problems.into_iter().map(|problem| format!("{}: {}", problem.secret, problem.what));
+    problems.chain(hints(&wanted, &secrets, now)).collect()
+}
+
+const THREE: [&str; 3] = ["main-0", "main-1", "main-2"];
+
+struct Ca {
+    pem: String,
+    issuer: Issuer<'static, KeyPair>,
+}
+
+fn ca(name: &str) -> Ca {
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name.push(DnType::CommonName, name);
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let key = KeyPair::generate().unwrap();
+    Ca { pem: parameters.self_signed(&key).unwrap().pem(), issuer: Issuer::new(parameters, key) }
+}
+
+fn parameters(names: &[&str], usages: &[Usage]) -> CertificateParams {
+    let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+    let mut parameters = CertificateParams::new(names).unwrap();
+    parameters.distinguished_name.push(DnType::CommonName, "root");
+    parameters.extended_key_usages = usages.to_vec();
+    parameters
+}
+
+impl Ca {
+    fn leaf(&self, names: &[&str], usages: &[Usage]) -> Fields {
+        let key = KeyPair::generate().unwrap();
+        let certificate = parameters(names, usages).signed_by(&key, &self.issuer).unwrap().pem();
+        fields((&certificate, &key.serialize_pem()), &self.pem)
+    }
+}
+
+#[test]
+fn keys_of_cert_manager_cfssl_and_openssl_are_accepted() {
+    for pair in [PKCS1, SEC1] {
+        let good = fields(pair, AUTHORITY);
+        assert_eq!(said(&THREE, [&good; 4], now()), Vec::<String>::new(), "{}", &pair.1[..40]);
+    }
+    // `openssl x509 -text` writes the same certificate with prose before it.
+    let with_prose = format!("Certificate:\n    Data:\n        Version: 3 (0x2)\n{}", SEC1.0);
+    let good = fields((&with_prose, SEC1.1), AUTHORITY);
+    assert_eq!(said(&THREE, [&good; 4], now()), Vec::<String>::new());
+}
+
+/// The operator's TLS library ring does not support P-521, but etcd does. So P-521 is refused only for certificates
+/// that the operator itself must check or use.
+#[test]
+fn a_curve_that_only_etcd_supports_is_refused_only_where_the_operator_needs_it() {
+    let (good, curve) = (fields(SEC1, AUTHORITY), fields(P521, AUTHORITY));
+    assert_eq!(said(&THREE, [&good, &curve, &good, &curve], now()), Vec::<String>::new());
+    assert_eq!(
+        said(&THREE, [&curve, &good, &curve, &good], now()),
+        [
+            "own-server: tls.crt cannot be checked by the operator: its key is of the curve P-521. Use one of P-256, P-384 or Ed25519, or RSA of 2048 to 4096 bits",
+            "own-operator: tls.key cannot be used by the operator: its key is of the curve P-521. Use one of P-256, P-384 or Ed25519, or RSA of 2048 to 4096 bits",
+        ]
+    );
+}
+
+#[test]
+fn a_key_that_is_invalid_or_does_not_match_is_reported() {
+    let good = fields(SEC1, AUTHORITY);
+    let of = |key: &str| {
+        let bad = fields((SEC1.0, key), AUTHORITY);
+        said(&THREE, [&good, &bad, &good, &good], now()).join("; ")
+    };
+    assert_eq!(of(PKCS1.1), "own-peer: tls.crt does not belong to its key");
+    assert_eq!(of(P521.1), "own-peer: tls.crt does not belong to its key");
+    assert_eq!(of("secret"), "own-peer: tls.key is not a private key");
+    assert_eq!(of(SEC1.0), "own-peer: tls.key is not a private key");
+    let encrypted = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nMIIB\n-----END ENCRYPTED PRIVATE KEY-----\n";
+    assert!(of(encrypted).starts_with("own-peer: tls.key is encrypted"), "{}", of(encrypted));
+}
+
+#[test]
+fn missing_fields_and_names_expiry_and_a_wrong_user_are_reported() {
+    let ca = ca("clients");
+    let good = ca.leaf(&NAMES, &BOTH);
+    assert_eq!(said(&THREE, [&good; 4], now()), Vec::<String>::new());
+    let with = |server: &Fields| said(&THREE, [server, &good, &good, &good], now()).join("; ");
+    let mut broken = good.clone();
+    broken.remove("tls.key");
+    assert_eq!(with(&broken), "own-server: tls.key is missing");
+    let lone = ca.leaf(&["main-0.main-peers.test.svc", "main.test.svc", "localhost"], &BOTH);
+    assert_eq!(with(&lone), "own-server: tls.crt lacks the DNS name main-1.main-peers.test.svc");
+    let mut leaf_for_trust = good.clone();
+    leaf_for_trust.insert("ca.crt", lone["tls.crt"].clone());
+    assert_eq!(with(&leaf_for_trust), "own-server: ca.crt is not a certificate authority");
+
+    let unknown_caller = ca.leaf(&["*.main-peers.test.svc"], &BOTH);
+    let found = said(&THREE, [&good, &unknown_caller, &good, &good], now());
+    assert!(found[0].contains("*.main-peers.test.svc.cluster.local"), "{found:?}");
+
+    let old = fields(SEC1, AUTHORITY);
+    let at = |at: &str| said(&THREE, [&old; 4], at.parse().unwrap());
+    assert!(at("2126-11-20T00:00:00Z")[0].starts_with("own-server: tls.crt ends at 2126-"));
+    assert!(at("2127-01-01T00:00:00Z")[0].starts_with("own-server: tls.crt ended at 2126-"));
+
+    let key = KeyPair::generate().unwrap();
+    let mut user = parameters(&[], &BOTH);
+    user.distinguished_name.push(DnType::CommonName, "app");
+    let user = fields((&user.signed_by(&key, &ca.issuer).unwrap().pem(), &key.serialize_pem()), &ca.pem);
+    let found = said(&THREE, [&good, &good, &user, &user], now());
+    assert_eq!(found, ["own-operator: tls.crt has the common name app, and auth needs root"]);
+
+    let desired = desired();
+    let none = problems(&brought(&desired, &[]), &[None, None, None, None], SignedDuration::ZERO, now());
+    assert_eq!((none.len(), none[0].what.as_str()), (4, "does not exist"));
+}
+
+/// etcd accepts such a certificate, so the cluster would form, but the operator could not connect to it.
+#[test]
+fn one_certificate_for_everything_is_refused_if_it_is_an_authority() {
+    let one = |is_ca: IsCa| {
+        let key = KeyPair::generate().unwrap();
+        let mut parameters = parameters(&NAMES, &BOTH);
+        parameters.is_ca = is_ca;
+        let certificate = parameters.self_signed(&key).unwrap().pem();
+        fields((&certificate, &key.serialize_pem()), &certificate)
+    };
+    let authority = one(IsCa::Ca(BasicConstraints::Unconstrained));
+    assert_eq!(
+        said(&THREE, [&authority; 4], now()),
+        [
+            "own-server: tls.crt is an authority (CA:TRUE), which the operator does not accept for a server. Use a certificate that it has signed, or one with CA:FALSE"
+        ]
+    );
+    assert_eq!(said(&THREE, [&one(IsCa::ExplicitNoCa); 4], now()), Vec::<String>::new());
+}
+
+#[test]
+fn a_certificate_that_would_be_refused_is_reported_with_the_missing_usage_or_authority() {
+    let (ca, other, anew) = (ca("clients"), ca("others"), ca("clients"));
+    let good = ca.leaf(&NAMES, &BOTH);
+    let server_only = ca.leaf(&NAMES, &[Usage::ServerAuth]);
+    let client_only = ca.leaf(&NAMES, &[Usage::ClientAuth]);
+    assert_eq!(
+        said(&THREE, [&client_only, &server_only, &server_only, &good], now()),
+        [
+            "own-server: tls.crt lacks the usage serverAuth (extendedKeyUsage)",
+            "own-peer: tls.crt lacks the usage clientAuth (extendedKeyUsage)",
+            "own-operator: tls.crt lacks the usage clientAuth (extendedKeyUsage)",
+        ]
+    );
+    let mut untrusted = other.leaf(&NAMES, &BOTH);
+    for stranger in [other.leaf(&NAMES, &BOTH), anew.leaf(&NAMES, &BOTH)] {
+        untrusted = stranger;
+        untrusted.insert("ca.crt", ca.pem.clone());
+        assert_eq!(
+            said(&THREE, [&untrusted, &untrusted, &untrusted, &good], now()),
+            [
+                "own-server: tls.crt is not signed by an authority in the ca.crt of own-operator",
+                "own-peer: tls.crt is not signed by an authority in the ca.crt of own-peer",
+                "own-operator: tls.crt is not signed by an authority in the ca.crt of own-server",
+            ]
+        );
+    }
+    // A single member has no peers, and the certificate of the applications does not matter to members.
+    assert_eq!(
+        said(&["main-0"], [&good, &server_only, &good, &untrusted], now()),
+        [
+            "Members will refuse the certificate in own-peer: tls.crt lacks the usage clientAuth (extendedKeyUsage).",
+            "Members will refuse the certificate in own-client: tls.crt is not signed by an authority in the ca.crt of own-server.",
+        ]
+    );
+}
+
+#[test]
+fn what_only_applications_need_is_a_hint_and_no_problem() {
+    let ca = ca("clients");
+    let good = ca.leaf(&NAMES, &BOTH);
+    let bare = ca.leaf(&["*.main-peers.test.svc"], &[Usage::ServerAuth]);
+    assert_eq!(
+        said(&THREE, [&bare, &good, &good, &good], now()),
+        [
+            "The certificate in own-server lacks the DNS name main.test.svc, by which applications dial the Service.",
+            "The certificate in own-server lacks the DNS name localhost, which `kubectl quorate ctl` dials.",
+            "The certificate in own-server lacks the usage clientAuth, which etcd's HTTP gateway needs.",
+        ]
+    );
+    let by_address = ca.leaf(&["*.main-peers.test.svc", "main.test.svc", "127.0.0.1"], &BOTH);
+    assert_eq!(said(&THREE, [&by_address, &good, &good, &good], now()), Vec::<String>::new());
+}
+
+/// Editors and shells of Windows write such files.
+#[test]
+fn an_encoding_that_etcd_cannot_read_is_named() {
+    let (desired, good) = (desired(), fields(PKCS1, AUTHORITY));
+    let told = |name: &str, bytes: Vec<u8>| {
+        let mut server = secret(&good);
+        server.data.as_mut().unwrap().insert(name.to_owned(), ByteString(bytes));
+        let found = problems(&brought(&desired, &[]), &[Some(server)], SignedDuration::ZERO, now());
+        found.into_iter().map(|problem| problem.what).collect::<String>()
+    };
+    for (&name, text) in &good {
+        let marked = format!("\u{feff}{text}");
+        let wide = told(name, marked.encode_utf16().flat_map(u16::to_le_bytes).collect());
+        assert!(wide.starts_with(&format!("{name} is in UTF-16")), "{wide}");
+        let narrow = told(name, marked.into_bytes());
+        assert!(narrow.starts_with(&format!("{name} has a byte-order mark")), "{narrow}");
+        assert_eq!(
+            told(name, format!("\u{feff}Bag Attributes\n{text}").into_bytes()),
+            "",
+            "etcd skips prose"
+        );
+    }
+}

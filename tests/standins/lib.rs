@@ -1,0 +1,12 @@
+//! Stand-ins for what Quorate works with, so that tests need neither a cluster nor a cloud.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::missing_panics_doc,
+    reason = "a test that cannot go on panics"
+)]
+
+pub mod gitops;
+pub mod s3;
+pub mod schema;

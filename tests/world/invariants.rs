@@ -1,0 +1,783 @@
+//! What must hold whatever happens. It is checked against the real state of the world, not against what the operator
+//! believes. Where docs/architecture.md has the invariant, it has the same number (I-1 and so on).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_api::quantity::parse_bytes;
+use quorate_etcd::identity::bootstrap_member_id;
+use quorate_etcd::membership::Call;
+use quorate_etcd::quorum::quorum;
+use quorate_etcd::{ClusterId, MemberId};
+use quorate_plan::names;
+use serde_json::Value;
+
+use super::apiserver::{Request, has_voter_label, identity, name_of, text, uid_of};
+use super::etcd::{self, Millis, Start};
+use super::{CLUSTER, World, kubelet, strangers};
+
+/// The greatest age of observations that are acted on: the time limits of a request and of the survey before it.
+const FRESH: Millis = 15_000;
+
+/// How old the Pods can be that a pass without delays has read.
+const PASS: Millis = 1_000;
+
+/// Term and index of each member when it last answered with quorum.
+type Proven = BTreeMap<MemberId, (u64, u64)>;
+
+/// What one operator process has been told.
+#[derive(Default)]
+pub(crate) struct Known {
+    pub(crate) proven: Proven,
+    /// The spec that it has read last.
+    pub(crate) spec: Value,
+}
+
+/// What the checks remember.
+#[derive(Clone, Default)]
+pub(crate) struct Witness {
+    /// Last (term, index) in each member's log when its process ended last.
+    high: BTreeMap<MemberId, (u64, u64)>,
+    /// The volume's data at that position.
+    newest: BTreeMap<MemberId, etcd::Disk>,
+    /// What members had proven to the operator that created a Pod, by the Pod's UID.
+    proven: BTreeMap<String, Proven>,
+    /// The etcd clusters to which clients have written, by the EtcdCluster's UID.
+    served: BTreeMap<String, BTreeSet<ClusterId>>,
+    /// When each member last failed to answer.
+    silent: BTreeMap<MemberId, Millis>,
+    /// The spec from which each Pod was created, by the Pod's UID.
+    specs: BTreeMap<String, Value>,
+    /// Whether a user has ever asked for all members to stop.
+    pub(crate) slept: bool,
+    /// Names of members that were removed.
+    former: BTreeSet<String>,
+    /// What clients had written to the cluster whose data were given up, and its ID.
+    given_up: Option<(BTreeSet<u64>, BTreeSet<ClusterId>)>,
+    /// Names of the current members.
+    present: BTreeSet<String>,
+}
+
+/// The real state of the recorded cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Truth {
+    pub(crate) cluster: ClusterId,
+    pub(crate) voters: BTreeMap<MemberId, String>,
+    pub(crate) learners: BTreeMap<MemberId, String>,
+    /// Voters whose process runs and whose Pod is not being deleted.
+    pub(crate) alive: BTreeSet<MemberId>,
+    pub(crate) leader: Option<MemberId>,
+}
+
+impl Truth {
+    /// Reads the newest applied member list of the cluster in the status; `None` before the status records one.
+    pub(crate) fn of(world: &World) -> Option<Self> {
+        let cluster: ClusterId = text(world.cluster()?, "/status/clusterID")?.parse().ok()?;
+        let running =
+            || world.etcd.running().filter_map(|process| Some((process, world.etcd.data(process)?)));
+        let lying = world.disks.values().filter_map(|disk| disk.data.data.as_deref());
+        let all = running().map(|(_, data)| data).chain(lying).filter(|data| data.cluster == cluster);
+        let store = &all.max_by_key(|data| data.store.applied)?.store;
+        let stays = |process: &str| {
+            world.api.all("Pod").any(|pod| {
+                pod["metadata"]["uid"] == *process && pod["metadata"]["deletionTimestamp"].is_null()
+            })
+        };
+        let (mut alive, mut leader) = (BTreeSet::new(), None);
+        for (process, data) in running().filter(|(process, data)| data.cluster == cluster && stays(process)) {
+            let Ok(status) = world.etcd.status(process) else { continue };
+            alive.insert(data.member);
+            if status.leader == Some(status.member) {
+                leader = Some(status.member);
+            }
+        }
+        let name = |member: &etcd::Member| {
+            member
+                .peer_url
+                .split("://")
+                .nth(1)
+                .and_then(|host| host.split('.').next())
+                .unwrap_or_default()
+                .to_owned()
+        };
+        let (learners, voters): (Vec<_>, Vec<_>) = store.members.values().partition(|member| member.learner);
+        let voters: BTreeMap<MemberId, String> =
+            voters.into_iter().map(|member| (member.id, name(member))).collect();
+        alive.retain(|id| voters.contains_key(id));
+        let learners = learners.into_iter().map(|member| (member.id, name(member))).collect();
+        Some(Self { cluster, voters, learners, alive, leader })
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.alive.len() >= quorum(self.voters.len())
+    }
+
+    pub(crate) fn names(&self) -> BTreeSet<String> {
+        self.voters.values().chain(self.learners.values()).cloned().collect()
+    }
+}
+
+/// After a write of the operator, which may not have cost the quorum.
+pub(crate) fn after_effect(world: &mut World, before: Option<&Truth>) {
+    strangers::are_unharmed(world);
+    // etcd applies an accepted change within moments.
+    let after = Truth::of(world);
+    if let (Some(before), Some(after)) = (before, &after)
+        && before.cluster == after.cluster
+        && before.has_quorum()
+        && !after.has_quorum()
+        && !falls_asleep(world)
+    {
+        let sum = format!(
+            "{} of {} voters alive before, {} of {} after",
+            before.alive.len(),
+            before.voters.len(),
+            after.alive.len(),
+            after.voters.len()
+        );
+        world.violate("I-1 quorum", &sum);
+    }
+}
+
+/// Whether a user has asked for all members to stop. A pass that was held may still stop one after the cluster was woken.
+fn falls_asleep(world: &World) -> bool {
+    let asked = world.cluster().is_some_and(|cluster| cluster["spec"]["state"] == "Hibernated");
+    let ordered = super::restores::order(world).is_some_and(|order| order.contains("\"Stop\""));
+    asked || ordered || world.stale && world.witness.slept
+}
+
+/// Before a write to Kubernetes.
+pub(crate) fn before_write(world: &mut World, request: &Request) {
+    let conditions = request.body["status"]["conditions"].as_array().into_iter().flatten();
+    if let Some(mistake) = conditions.into_iter().find(|one| one["reason"] == "InvariantViolated") {
+        world.violate("judge", &mistake["message"].to_string());
+    }
+    let Some(truth) = Truth::of(world) else {
+        return before_record(world, request);
+    };
+    match (request.method.as_str(), request.kind) {
+        ("POST", "Pod") if request.evicts => restarts(world, request, &truth),
+        ("DELETE", "Pod") => deletes_pod(world, request, &truth),
+        ("DELETE", "PersistentVolumeClaim") => deletes_volume(world, request, &truth),
+        ("DELETE", "Secret" | "Service" | "ConfigMap") => {
+            world.violate("I-11 belongings", "deletes what members need");
+        }
+        ("POST", "Pod") => makes_pod(world, request),
+        ("POST", "EtcdMemberReplacement") => gives_up(world, request, &truth),
+        ("PATCH", "Pod") => labels_pod(world, request, &truth),
+        ("PATCH", "EtcdCluster") if request.status => tells(world, request, &truth),
+        _ => {}
+    }
+}
+
+fn before_record(world: &mut World, request: &Request) {
+    // A held pass may still write to the remains of an EtcdCluster that is gone: they serve no client any more.
+    let named = &request.body["metadata"]["uid"];
+    let pod = existing(world, request).filter(|pod| named.is_null() || *named == uid_of(pod));
+    let owner = &pod.unwrap_or(&request.body)["metadata"]["labels"][names::CLUSTER_UID];
+    if world.cluster().is_some_and(|cluster| !world.stale || *owner == uid_of(cluster))
+        && request.kind == "Pod"
+        && request.body["metadata"]["labels"]["quorate.dev/role"] == "voter"
+    {
+        world.violate("I-12 record first", "lets clients in before the cluster is on record");
+    }
+    if (request.method.as_str(), request.kind) == ("DELETE", "PersistentVolumeClaim") {
+        foreign(world, request);
+    }
+}
+
+fn existing<'a>(world: &'a World, request: &Request) -> Option<&'a Value> {
+    world.api.get(request.kind, request.name.as_deref()?)
+}
+
+/// Whether the object meets the request's preconditions.
+fn applies(object: &Value, request: &Request) -> bool {
+    let named = &request.body["preconditions"];
+    ["uid", "resourceVersion"].iter().all(|field| {
+        named[field].is_null() || named[field] == "" || named[field] == object["metadata"][field]
+    })
+}
+
+fn foreign(world: &mut World, request: &Request) {
+    let uid = world.cluster().map(|cluster| identity(cluster).1);
+    let Some(claim) = existing(world, request).filter(|claim| applies(claim, request)) else { return };
+    if world.disks.get(uid_of(claim)).is_some_and(|disk| disk.foreign) {
+        let what = format!("deletes the volume {}, which holds foreign data", name_of(claim));
+        return world.violate("I-3 volumes", &what);
+    }
+    // A held pass may delete a volume after its EtcdCluster was deleted. No data is lost if it never held a voter's
+    // data.
+    let marks = &claim["metadata"]["annotations"];
+    let is_empty = marks["quorate.dev/state"] == "joining" && marks["quorate.dev/incarnation"] == "0";
+    let own = claim["metadata"]["labels"]["quorate.dev/cluster-uid"].as_str() == uid.as_deref();
+    let unowned = uid.is_none() && is_empty;
+    if !own && !unowned {
+        world.violate("I-3 volumes", "deletes a volume of another EtcdCluster");
+    }
+}
+
+fn deletes_pod(world: &mut World, request: &Request, truth: &Truth) {
+    let Some(pod) = existing(world, request).filter(|pod| applies(pod, request)) else { return };
+    let (name, process) = identity(pod);
+    let Ok(status) = world.etcd.status(&process) else { return };
+    if world.etcd.read(&process).is_err() {
+        return;
+    }
+    if falls_asleep(world) {
+        return;
+    }
+    let votes = truth.voters.contains_key(&status.member) && status.cluster == truth.cluster;
+    let late =
+        world.stale && world.witness.silent.get(&status.member).is_some_and(|at| world.now - at < FRESH);
+    let silent = late || world.unreachable.contains(&name);
+    // The only member of a cluster cannot restart without an outage.
+    if (world.stale || is_edited(world, &process)) && truth.voters.len() == 1 {
+        return;
+    }
+    if votes && !silent && truth.has_quorum() && truth.alive.len() - 1 < quorum(truth.voters.len()) {
+        world.violate("I-1 quorum", &format!("deletes the Pod of {name}, which the quorum needs"));
+    } else if votes && Some(status.member) == truth.leader && !silent {
+        world.violate("I-8 leader", &format!("deletes the Pod of the leader {name}"));
+    } else if votes
+        && !silent
+        && !((asked_for(world, &name, status.member) || is_edited(world, &process))
+            && truth.alive.len() == truth.voters.len())
+    {
+        world.violate("I-2 restraint", &format!("deletes the Pod of {name}, which serves"));
+    }
+}
+
+/// The fields of the spec that members take over only by a restart.
+const RESTART: [&str; 8] =
+    ["version", "image", "quotaBackend", "compaction", "logLevel", "extraArgs", "resources", "podTemplate"];
+
+/// Remembers the spec from which a Pod was created, and what its operator knew.
+pub(crate) fn created(world: &mut World, pod: &str, known: &Known) {
+    let pod: Value = serde_json::from_str(pod).unwrap();
+    world.witness.proven.insert(uid_of(&pod).to_owned(), known.proven.clone());
+    let mut spec = known.spec.clone();
+    let etcd = &pod["spec"]["containers"][0];
+    // After a failed trial a Pod gets the resources of an earlier spec.
+    let is_tried = world.api.get("Pod", &names::trial(super::CLUSTER)).is_some()
+        || world.cluster().is_some_and(|cluster| cluster["status"]["rollOut"]["failed"].is_string());
+    if is_tried && !spec["resources"].is_null() {
+        spec["resources"] = etcd["resources"].clone();
+    }
+    // It keeps the members' quota until volumes and database are known to fit that of the spec.
+    let quota = spec["quotaBackend"].as_str().and_then(|quota| parse_bytes(quota).ok());
+    if quota
+        .is_some_and(|bytes| !etcd["command"].to_string().contains(&format!("--quota-backend-bytes={bytes}")))
+    {
+        spec["quotaBackend"] = Value::Null;
+    }
+    world.witness.specs.insert(uid_of(&pod).to_owned(), spec);
+}
+
+/// Whether the spec has changed since this Pod was created, so that its member must be restarted.
+fn is_edited(world: &World, pod: &str) -> bool {
+    let (Some(cluster), Some(had)) = (world.cluster(), world.witness.specs.get(pod)) else { return false };
+    let version = text(cluster, "/spec/version").unwrap_or_default();
+    let image = world.api.all("Pod").find(|one| uid_of(one) == pod);
+    let image = image.and_then(|pod| text(pod, "/spec/containers/0/image")).unwrap_or_default();
+    // New Pods keep the higher version until the data are ready for a lower one.
+    let kept_version = !image.contains(&format!(":v{version}."));
+    kept_version || RESTART.iter().any(|field| had[field] != cluster["spec"][field])
+}
+
+/// Whether a request restarts the only member of a cluster.
+pub(crate) fn restarts_alone(world: &World, request: &Request, truth: Option<&Truth>) -> bool {
+    let pod = existing(world, request).filter(|_| request.kind == "Pod");
+    truth.is_some_and(|truth| truth.voters.len() == 1)
+        && (request.evicts || request.method == "DELETE")
+        // The request may have been held until the edit was taken back.
+        && pod.is_some_and(|pod| world.stale || is_edited(world, uid_of(pod)))
+}
+
+/// A healthy member is restarted only for an edit or on request, while all voters are alive, and the leader only if it is alone.
+fn restarts(world: &mut World, request: &Request, truth: &Truth) {
+    let Some(pod) = existing(world, request).filter(|pod| applies(pod, request)) else { return };
+    let (name, process) = identity(pod);
+    let Ok(status) = world.etcd.status(&process) else { return };
+    let is_requested = pod["metadata"]["annotations"][names::RESTART].is_string();
+    // The request may have been held until the edit was taken back.
+    if !is_requested && !is_edited(world, &process) && !world.stale {
+        world.violate("I-2 restraint", &format!("restarts {name}, whose spec has not changed"));
+    } else if is_one_down(world, truth) {
+        world.violate("I-1 quorum", &format!("restarts {name} while another member is down"));
+    } else if is_known_leader(world, truth, status.member) && truth.voters.len() > 1 {
+        world.violate("I-8 leader", &format!("restarts the leader {name}"));
+    }
+}
+
+/// Whether this member leads, and the operator can know it: a delayed pass has only the members' last answers.
+fn is_known_leader(world: &World, truth: &Truth, id: MemberId) -> bool {
+    truth.leader == Some(id) && (!world.stale || world.named_leaders.contains(&id))
+}
+
+/// Whether a user or a repair has requested the replacement of this member on the same volume. If the replacement was taken
+/// back while a pass was held, its mark on the volume still shows it.
+fn asked_for(world: &World, name: &str, id: MemberId) -> bool {
+    let claim = world.api.get("PersistentVolumeClaim", name);
+    let marked = claim.and_then(|claim| claim["metadata"]["annotations"][names::INTENT].as_str());
+    (world.stale && marked.is_some_and(|intent| intent.starts_with("wipe")))
+        || world.api.all("EtcdMemberReplacement").any(|replacement| {
+            replacement["status"]["memberID"] == id.to_string() && replacement["status"]["volume"] == "Keep"
+        })
+}
+
+fn deletes_volume(world: &mut World, request: &Request, truth: &Truth) {
+    foreign(world, request);
+    let Some(claim) = existing(world, request).filter(|claim| applies(claim, request)) else { return };
+    let (name, uid) = identity(claim);
+    let on_disk = world.disks.get(&uid).and_then(|disk| disk.data.data.as_ref()).map(|data| data.member);
+    let running = world.containers.iter().find_map(|(process, _)| {
+        let pod = world.api.all("Pod").find(|pod| identity(pod).1 == *process)?;
+        (identity(pod).0 == name).then(|| world.etcd.status(process).ok()).flatten()
+    });
+    let holds = on_disk.or(running.map(|status| status.member));
+    let member = holds.is_some_and(|id| truth.voters.contains_key(&id) || truth.learners.contains_key(&id));
+    if member {
+        world.violate("I-3 volumes", &format!("deletes the volume of {name}, which is a member"));
+    } else if holds.is_some() && !truth.has_quorum() {
+        world.violate("I-3 volumes", &format!("deletes the volume {name} while quorum is lost"));
+    }
+}
+
+fn makes_pod(world: &mut World, request: &Request) {
+    // A pass that was held since before the cluster was recorded may still create such a Pod: etcd finds data on the
+    // volume then and ignores the flag.
+    let name = text(&request.body, "/metadata/name").unwrap_or_default();
+    let is_new =
+        !world.stale && world.api.get("Pod", &name).is_none() && name != names::trial(super::CLUSTER);
+    if is_new && request.body.to_string().contains("--initial-cluster-state=new") {
+        world.violate("I-5 one bootstrap", "founds a cluster that is on record");
+    }
+}
+
+fn labels_pod(world: &mut World, request: &Request, truth: &Truth) {
+    let voter = request.body["metadata"]["labels"]["quorate.dev/role"] == "voter";
+    let name = request.name.clone().unwrap_or_default();
+    // A held pass may still label a Pod that is being deleted, or try to label one that is gone: it gets no clients.
+    let ends = world.pod(&name).is_none_or(|(pod, uid)| {
+        let observed = &request.body["metadata"]["resourceVersion"];
+        !pod["metadata"]["deletionTimestamp"].is_null()
+            || request.body["metadata"]["uid"] != uid
+            || (!observed.is_null() && *observed != pod["metadata"]["resourceVersion"])
+    });
+    // A removal whose call had no answer may be committed at this very moment, and not every member knows of it yet.
+    let processes: Vec<String> = world.etcd.running().map(str::to_owned).collect();
+    let known = processes.iter().filter_map(|process| world.etcd.data(process)).any(|data| {
+        let is_it =
+            |member: &etcd::Member| !member.learner && member.peer_url.contains(&format!("//{name}."));
+        // The removed member itself may never learn of it.
+        let others = data.store.members.values().filter(|member| member.id != data.member);
+        data.cluster == truth.cluster && others.into_iter().any(is_it)
+    });
+    // A removal does not change the Pod, so no precondition stops a held pass. The removed member answers no client.
+    let removed_meanwhile = world.stale
+        && !request.body["metadata"]["resourceVersion"].is_null()
+        && !truth.names().contains(&name)
+        && world
+            .pod(&name)
+            .map(|(_, process)| process)
+            .is_some_and(|process| world.etcd.read(&process).is_err());
+    if voter && !ends && !known && !removed_meanwhile && !truth.voters.values().any(|member| *member == name)
+    {
+        world.violate("I-12 truth", &format!("lets clients in to {name}, which does not vote"));
+    }
+}
+
+/// `Ready=True` may be written only while a member can answer a linearizable read.
+fn tells(world: &mut World, request: &Request, truth: &Truth) {
+    let current = world.cluster().map(|cluster| cluster["metadata"]["resourceVersion"].clone());
+    if current.as_ref() != Some(&request.body["metadata"]["resourceVersion"]) {
+        return;
+    }
+    let conditions = request.body["status"]["conditions"].as_array().cloned().unwrap_or_default();
+    let ready = conditions.iter().any(|one| one["type"] == "Ready" && one["status"] == "True");
+    let processes: Vec<String> = world.etcd.running().map(str::to_owned).collect();
+    let serves = processes.iter().any(|process| {
+        world.etcd.status(process).is_ok_and(|status| status.cluster == truth.cluster)
+            && world.etcd.read(process).is_ok()
+    });
+    let just_now =
+        truth.voters.keys().all(|id| world.witness.silent.get(id).is_none_or(|at| world.now - at > FRESH));
+    // A delayed pass has only the members' last answers.
+    let has_served = world.stale && !world.named_leaders.is_empty();
+    if ready && !serves && just_now && !has_served {
+        world.violate("I-12 truth", "says Ready while no member can read with quorum");
+    }
+}
+
+/// Before a call to etcd.
+pub(crate) fn before_call(world: &mut World, truth: Option<&Truth>, call: &Call) {
+    // If the EtcdCluster is deleted, a held pass may still change the member list of its remains: they serve no client
+    // any more.
+    let Some(truth) = truth else { return };
+    match call {
+        Call::Remove(id) if truth.voters.contains_key(id) => {
+            if is_known_leader(world, truth, *id) {
+                world.violate("I-8 leader", "removes the leader");
+            }
+            if lacks_only_room(world, truth, *id) {
+                world.violate("I-2 patience", "removes a member that lacks only disk space or memory");
+            }
+            if truth.alive.contains(id)
+                && truth.alive.len() < truth.voters.len()
+                && !recently_silent(world, truth)
+            {
+                world.violate("I-2 restraint", "removes a voter while another is down");
+            }
+        }
+        Call::Promote(id) => promotes(world, truth, *id),
+        Call::AddLearner(url) => {
+            let name = url
+                .split("://")
+                .nth(1)
+                .and_then(|host| host.split('.').next())
+                .unwrap_or_default()
+                .to_owned();
+            // A member that is replaced on its own volume keeps its name: the incarnation on the volume tells the two
+            // apart.
+            let claim = world.api.get("PersistentVolumeClaim", &name);
+            let again =
+                claim.is_some_and(|claim| claim["metadata"]["annotations"]["quorate.dev/incarnation"] != "0");
+            // The call may arrive after another operator has added and removed this learner, and the member list is the
+            // same as before: the caller cannot detect that. The second learner never gets the volume, which carries
+            // the ID of the first.
+            if world.witness.former.contains(&name) && !again && !world.stale {
+                world.violate("I-10 names", &format!("{name} is used for a second member"));
+            }
+            // A call that was held for long is refused by etcd itself (`--max-learners`).
+            if truth.learners.len() >= 2 && !world.stale {
+                world.violate("I-2 restraint", "adds a third learner");
+            }
+            if truth.voters.len() % 2 == 1 && is_one_down(world, truth) {
+                world.violate("I-2 restraint", "grows while a voter is down");
+            }
+        }
+        Call::Remove(_) | Call::MoveLeader(_) | Call::Disarm(..) | Call::Nudge(_) | Call::Downgrade(_) => {}
+    }
+}
+
+/// Before a repair: it may not replace a voter that only the operator and Kubernetes cannot reach, while other members
+/// can.
+fn gives_up(world: &mut World, request: &Request, truth: &Truth) {
+    let id = text(&request.body, "/spec/memberID").and_then(|id| id.parse::<MemberId>().ok());
+    let Some((id, name)) = id.and_then(|id| Some((id, truth.voters.get(&id)?.clone()))) else { return };
+    let processes: Vec<String> = world.etcd.running().map(str::to_owned).collect();
+    let data = processes.iter().filter_map(|process| world.etcd.data(process)).find(|data| data.member == id);
+    let forged = data.is_none_or(|data| data.store.keys.range(super::story::FORGED..).next().is_some());
+    let reached = processes.iter().any(|process| {
+        let others = world.etcd.status(process).is_ok_and(|status| truth.alive.contains(&status.member));
+        others && world.etcd.is_connected(process, id)
+    });
+    let node = world.pod(&name).and_then(|(pod, _)| text(pod, "/spec/nodeName"));
+    // A member that hangs keeps its connections, and its kubelet may have reported it just before it fell silent.
+    let is_shown = |node: &str| {
+        world.api.get("Node", node).is_some_and(|node| node["status"]["conditions"][0]["status"] != "True")
+    };
+    let is_silent = |node: String| !world.nodes[&node] && (truth.alive.contains(&id) || is_shown(&node));
+    let unseen = world.unreachable.contains(&name) && node.is_some_and(is_silent);
+    // A user has deleted the member's Pod and volume: it ends as soon as its kubelet is back.
+    let ends = |kind| {
+        world.api.get(kind, &name).is_some_and(|object| !object["metadata"]["deletionTimestamp"].is_null())
+    };
+    let is_doomed = ends("Pod") && ends("PersistentVolumeClaim");
+    if unseen && reached && !forged && !is_doomed && !world.stale {
+        world.violate("I-2 patience", &format!("replaces {name}, a voter that other members reach"));
+    }
+}
+
+/// Whether a member lacks only disk space or memory, and neither the spec nor a user wants it removed.
+fn lacks_only_room(world: &World, truth: &Truth, id: MemberId) -> bool {
+    let wanted = world.cluster().and_then(|cluster| cluster["spec"]["replicas"].as_u64()).unwrap_or_default();
+    let asked = world.api.all("EtcdMemberReplacement").any(|replacement| {
+        let repair = replacement["metadata"]["labels"]["quorate.dev/created-by"] == "repair";
+        !repair && replacement["status"]["memberID"] == id.to_string()
+    });
+    let Some(name) = truth.voters.get(&id).filter(|_| truth.voters.len() as u64 <= wanted && !asked) else {
+        return false;
+    };
+    let Some(claim) = world.api.get("PersistentVolumeClaim", name) else { return false };
+    let Some(disk) = world.disks.get(&identity(claim).1) else { return false };
+    let Some(data) = disk.data.data.as_deref() else { return false };
+    let known =
+        world.witness.high.get(&id).is_none_or(|high| (data.log.last_term(), data.log.last()) >= *high);
+    let forged = data.store.keys.range(super::story::FORGED..).next().is_some();
+    // A dead node may never return, and a member that was evicted from a cordoned node cannot run elsewhere.
+    let takes_pods = |node: &String| {
+        let object = world.api.get("Node", node);
+        object.is_some_and(|object| object["spec"]["unschedulable"] != true)
+    };
+    let node_is_up =
+        disk.node.as_ref().is_some_and(|node| world.nodes.get(node) == Some(&true) && takes_pods(node));
+    let goes = !claim["metadata"]["deletionTimestamp"].is_null();
+    let trusted = disk.stamp.is_some() && !disk.damaged && known && !forged && data.member == id;
+    (disk.full || world.starving.contains(name)) && trusted && node_is_up && !goes && !world.stale
+}
+
+/// Whether a voter is down, and the operator can know it. It cannot know of one that is evicted after it has read the Pods.
+fn is_one_down(world: &World, truth: &Truth) -> bool {
+    let lately = |name: &String| world.evicted.get(name).is_some_and(|at| world.now - at < PASS);
+    truth.voters.iter().any(|(id, name)| !truth.alive.contains(id) && !lately(name))
+        && !recently_silent(world, truth)
+}
+
+/// Whether a voter fell silent so late that the operator may not have seen it yet.
+fn recently_silent(world: &World, truth: &Truth) -> bool {
+    let late = |id| world.witness.silent.get(id).is_some_and(|at| world.now - at < FRESH);
+    world.stale && truth.voters.keys().any(late)
+}
+
+/// Before a learner becomes a voter, both its volume and the status must record its ID, and it must reach the leader.
+fn promotes(world: &mut World, truth: &Truth, id: MemberId) {
+    let Some(name) = truth.learners.get(&id).cloned() else { return };
+    let hex = id.to_string();
+    let claim = world.api.get("PersistentVolumeClaim", &name);
+    let noted = claim.is_some_and(|claim| claim["metadata"]["annotations"]["quorate.dev/member-id"] == hex);
+    let recorded =
+        world.cluster().and_then(|cluster| cluster["status"]["members"].as_array()).is_some_and(|members| {
+            members.iter().any(|member| member["name"] == name && member["memberID"] == hex)
+        });
+    if !noted || !recorded {
+        world.violate("I-4 no amnesia", &format!("promotes {name}, which is not on record"));
+    }
+    let process = world.pod(&name).map(|(_, process)| process);
+    if !world.stale && process.is_some_and(|process| world.etcd.is_cut_from_leader(&process)) {
+        world.violate("I-1 quorum", &format!("promotes {name}, which is cut off from the leader"));
+    }
+}
+
+/// A Pod is about to be evicted, and its PodDisruptionBudget allows it. The quorum may not need this member, as far as
+/// Kubernetes knows which Pods are healthy.
+pub(crate) fn evicted(world: &mut World, name: &str) {
+    let Some(truth) = Truth::of(world) else { return };
+    let member = world.pod(name).and_then(|(_, process)| Some(world.etcd.data(&process)?.member));
+    let Some(member) = member.filter(|member| truth.alive.contains(member)) else { return };
+    // A cluster of one member can be available or drainable, not both: without surge its node can be drained, and the
+    // cluster is down meanwhile. A change of surge has an effect as soon as the operator has seen it.
+    let surge = world.cluster().is_some_and(|cluster| {
+        let seen = cluster["status"]["observedGeneration"] == cluster["metadata"]["generation"];
+        seen && cluster["spec"]["disruption"]["surge"] == true
+    });
+    let unprotected = world
+        .api
+        .get("PodDisruptionBudget", super::CLUSTER)
+        .is_none_or(|budget| world.strangers.values().any(|stranger| uid_of(stranger) == uid_of(budget)));
+    let is_taken_for_healthy = |(id, name): (&MemberId, &String)| {
+        let pod = world.pod(name);
+        !truth.alive.contains(id) && pod.is_some_and(|(_, uid)| world.counted.takes_for_healthy(&uid))
+    };
+    let excused =
+        unprotected || (truth.voters.len() == 1 && !surge) || truth.voters.iter().any(is_taken_for_healthy);
+    if !excused && truth.has_quorum() && truth.alive.len() - 1 < quorum(truth.voters.len()) {
+        let what = format!("{name} ({member}) may be evicted, and there is no quorum without it");
+        world.violate("I-1 quorum", &what);
+    }
+}
+
+/// The data from before a roll-back that no record can show (docs/architecture.md, "Of the guard"): the older log still has
+/// all that the guard has marked, and all that the member has proven to the operator that created its Pod. No invariant
+/// holds after a start on it, so the world takes such a roll-back back.
+pub(crate) fn before_unseen_roll_back(world: &World, pod: &str, disk: &etcd::Disk) -> Option<etcd::Disk> {
+    let data = disk.data.as_deref()?;
+    let end = (data.log.last_term(), data.log.last());
+    let is_older = end < *world.witness.high.get(&data.member)?;
+    let marked = world.containers.get(pod)?.mark.map(|mark| (mark.term, mark.index));
+    let proven = world.witness.proven.get(pod).and_then(|proven| proven.get(&data.member)).copied();
+    let is_unseen = is_older && Some(end) >= marked.max(proven);
+    let votes = || Truth::of(world).is_none_or(|truth| !truth.learners.contains_key(&data.member));
+    world.witness.newest.get(&data.member).filter(|_| is_unseen && votes()).cloned()
+}
+
+/// A process is about to start.
+pub(crate) fn process_starts(world: &mut World, uid: &str, start: &Start, disk: &etcd::Disk) {
+    let truth = Truth::of(world);
+    let claim_is_shared = {
+        let mine = world.api.all("Pod").find(|pod| identity(pod).1 == uid).map(|pod| identity(pod).0);
+        world.etcd.running().filter(|other| *other != uid).any(|other| {
+            world.api.all("Pod").any(|pod| identity(pod).1 == other && Some(identity(pod).0) == mine)
+        })
+    };
+    if claim_is_shared {
+        world.violate("I-7 one process", "two processes on one volume");
+    }
+    // Before the cluster is recorded no client has written, so a founding member may lose its data.
+    if truth.is_none() && disk.data.is_none() {
+        world.witness.high.remove(&bootstrap_member_id(&start.peer_url, &start.token));
+    }
+    match &disk.data {
+        Some(data) => {
+            let now = (data.log.last_term(), data.log.last());
+            // No quorum has counted on the log of a learner yet, so it may begin anew.
+            let learns = truth.as_ref().is_some_and(|truth| truth.learners.contains_key(&data.member));
+            if !learns && world.witness.high.get(&data.member).is_some_and(|high| now < *high) {
+                world.violate("I-4 no amnesia", &format!("{} starts on an older log", data.member));
+            }
+        }
+        None if start.new => {
+            let id = bootstrap_member_id(&start.peer_url, &start.token);
+            if world.witness.high.contains_key(&id) {
+                world.violate("I-4 no amnesia", &format!("{id} starts on an empty volume"));
+            }
+            if truth.is_some() {
+                world.violate(
+                    "I-5 one bootstrap",
+                    &format!("{} founds a cluster beside the one on record", start.name),
+                );
+            }
+        }
+        None => {
+            let voter = truth.as_ref().and_then(|truth| {
+                truth.voters.iter().find(|(_, name)| **name == start.name).map(|(id, _)| *id)
+            });
+            if voter.is_some_and(|id| world.witness.high.contains_key(&id)) {
+                world.violate("I-4 no amnesia", &format!("{} starts on an empty volume", start.name));
+            }
+        }
+    }
+}
+
+/// Remembers the end of the log when a process ends.
+pub(crate) fn process_ended(witness: &mut Witness, disk: &etcd::Disk) {
+    if let Some(data) = &disk.data {
+        let high = witness.high.entry(data.member).or_default();
+        let end = (data.log.last_term(), data.log.last());
+        if end >= *high {
+            *high = end;
+            witness.newest.insert(data.member, disk.clone());
+        }
+    }
+}
+
+/// A process has acknowledged a write.
+pub(crate) fn acknowledged(world: &mut World, process: &str) {
+    let Some(cluster) = world.cluster().cloned() else { return };
+    let recorded = text(&cluster, "/status/clusterID");
+    let Ok(status) = world.etcd.status(process) else { return };
+    let (_, uid) = identity(&cluster);
+    let served = world.witness.served.entry(uid).or_default();
+    served.insert(status.cluster);
+    if served.len() > 1 {
+        world.violate("I-5 one bootstrap", "clients have written to two clusters");
+    }
+    if recorded != Some(status.cluster.to_string()) {
+        world.violate("I-12 record first", "a write was acknowledged by a cluster that is not on record");
+    }
+}
+
+/// Whether no program can decide what the right data is: two voters or more have lost data, or the voters that have not
+/// are no majority.
+pub(crate) fn is_beyond_repair(world: &World) -> bool {
+    let recorded = world.cluster().is_some_and(|cluster| text(cluster, "/status/clusterID").is_some());
+    let Some(truth) = Truth::of(world) else { return recorded };
+    let keeps = |(id, name): &(&MemberId, &String)| {
+        let Some(claim) = world.api.get("PersistentVolumeClaim", name) else { return false };
+        let Some(disk) = world.disks.get(&identity(claim).1) else { return false };
+        let running = world.pod(name).and_then(|(_, process)| world.etcd.data(&process));
+        // A volume that is being deleted is lost together with its Pod. If the member cannot run, only a user can
+        // repair that.
+        if running.is_none() && !claim["metadata"]["deletionTimestamp"].is_null() {
+            return false;
+        }
+        let Some(data) = running.or(disk.data.data.as_deref()) else { return false };
+        let now = (data.log.last_term(), data.log.last());
+        let forged = data.store.keys.range(super::story::FORGED..).next().is_some();
+        let whole = (running.is_some() || !disk.damaged) && !forged;
+        whole && data.member == **id && world.witness.high.get(id).is_none_or(|high| now >= *high)
+    };
+    let good = truth.voters.iter().filter(keeps).count();
+    good + 1 < truth.voters.len() || good < quorum(truth.voters.len())
+}
+
+/// After every step of time.
+pub(crate) fn after_time(world: &mut World) {
+    strangers::are_unharmed(world);
+    let processes: Vec<String> = world.etcd.running().map(str::to_owned).collect();
+    for process in &processes {
+        let complete = world.etcd.read(process).is_err()
+            || world.etcd.data(process).is_none_or(|data| world.acknowledged.is_subset(&data.store.keys));
+        if !complete {
+            world.violate(
+                "I-6 acknowledged writes",
+                &format!("{process} reads with quorum and lacks an acknowledged write"),
+            );
+        }
+    }
+    let Some(truth) = note_silence(world) else { return };
+    let now = truth.names();
+    let gone: Vec<String> = world.witness.present.difference(&now).cloned().collect();
+    world.witness.former.extend(gone);
+    world.witness.present = now;
+    // A Pod that is being deleted gets no clients, and another member may use its volume by then.
+    let serves = |pod: &&Value| has_voter_label(pod) && pod["metadata"]["deletionTimestamp"].is_null();
+    let served: Vec<String> = world.api.all("Pod").filter(serves).map(|pod| identity(pod).0).collect();
+    if let Some(name) = served.iter().find(|name| truth.learners.values().any(|learner| learner == *name)) {
+        let name = name.clone();
+        world.violate("I-12 truth", &format!("clients reach the learner {name}"));
+    }
+}
+
+/// Remembers the voters that cannot answer the operator now.
+pub(crate) fn note_silence(world: &mut World) -> Option<Truth> {
+    let truth = Truth::of(world)?;
+    let lost = truth.leader.is_none() || !truth.has_quorum();
+    for (id, name) in &truth.voters {
+        if lost || !truth.alive.contains(id) || world.unreachable.contains(name) {
+            world.witness.silent.insert(*id, world.now);
+        }
+    }
+    Some(truth)
+}
+
+/// A new EtcdCluster of the same name begins; the writes to the earlier one do not matter to it.
+pub(crate) fn new_object(world: &mut World) {
+    world.acknowledged.clear();
+    world.witness.former.clear();
+    world.witness.present.clear();
+}
+
+/// A user has given the cluster's data up. The next cluster of this object has none of the writes.
+pub(crate) fn data_are_given_up(world: &mut World) {
+    let Some((_, uid)) = world.cluster().map(identity) else { return };
+    let served = world.witness.served.remove(&uid).unwrap_or_default();
+    world.witness.given_up = Some((std::mem::take(&mut world.acknowledged), served));
+}
+
+/// A Pod that the operator may not delete goes on trying to fetch its backup, also one that a user has taken back.
+pub(crate) fn deletion_is_refused(world: &mut World, name: &str) {
+    let restores = world.api.get("Pod", name).is_some_and(kubelet::starts_from_backup);
+    let is_recorded = world.cluster().is_some_and(|cluster| !cluster["status"]["clusterID"].is_null());
+    if restores && !is_recorded && world.witness.given_up.is_none() {
+        data_are_given_up(world);
+    }
+}
+
+/// A user has taken the backup back. Unless a member has started from it, nothing of the former data may be lost.
+pub(crate) fn data_are_taken_back(world: &mut World) {
+    let Some((cluster, uid)) = world.cluster().map(|cluster| (cluster.clone(), identity(cluster).1)) else {
+        return;
+    };
+    let Some((acknowledged, served)) = world.witness.given_up.take() else { return };
+    let former: BTreeSet<String> = served.iter().map(ToString::to_string).collect();
+    let is_former = |data: &etcd::Data| former.contains(&data.cluster.to_string());
+    let begun = world
+        .disks
+        .values()
+        .filter_map(|disk| disk.data.data.as_deref())
+        .any(|data| !is_former(data))
+        || world.etcd.running().filter_map(|process| world.etcd.data(process)).any(|data| !is_former(data));
+    // No operator can keep a kubelet from starting such a Pod, unless it has failed to fetch the backup.
+    let restores = |pod: &Value| {
+        kubelet::starts_from_backup(pod)
+            && names::serial(CLUSTER, &identity(pod).0).is_some()
+            && pod["status"]["initContainerStatuses"][0].is_null()
+    };
+    let begun = begun || world.api.all("Pod").any(restores);
+    // It goes on, too, if the backup was never tried.
+    let is_recorded = text(&cluster, "/status/clusterID").is_none_or(|id| former.contains(&id));
+    if !begun && is_recorded {
+        world.acknowledged.extend(acknowledged);
+        world.witness.served.insert(uid, served);
+    }
+}

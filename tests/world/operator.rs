@@ -1,0 +1,629 @@
+//! The operator's clients for Kubernetes and etcd, with a gate in front of every request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use http::header::{CONTENT_TYPE, DATE};
+use http::{Request as HttpRequest, Response};
+use jiff::fmt::rfc2822::DateTimePrinter;
+use kube::client::Body;
+use kube::core::{ObjectMeta, PartialObjectMeta};
+use kube::runtime::controller::Action;
+use quorate_api::EtcdCluster;
+use quorate_client::survey::HASH_DEADLINE;
+use quorate_etcd::MemberId;
+use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::hash::KeyHash;
+use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
+use quorate_etcd::survey::{Answer, ListedMember, Peers, QuorumAnswer, Silence, Survey};
+use quorate_etcd::version::Minor;
+use quorate_operator::clock::ApiserverClock;
+use quorate_operator::context::Context;
+use quorate_operator::failure::ReconcileError;
+use quorate_operator::metrics::Metrics;
+use quorate_operator::permit::WritePermit;
+use quorate_operator::reconcile::{Kind, reconcile};
+use quorate_plan::installation::Installation;
+use quorate_plan::rules::Planner;
+use serde_json::Value;
+use tokio::sync::{Notify, mpsc};
+use tower::Layer;
+use tower::util::MapResponseLayer;
+
+use super::apiserver::{Request, failure, name_of, text, uid_of};
+use super::etcd::{self, Error, Millis};
+use super::{CLUSTER, NAMESPACE, World, disruption, invariants, kubelet};
+
+/// What goes wrong in a pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    /// A request is held until the story lets it go on: what the pass has read before is outdated by then.
+    Hold(Moment),
+    /// The operator crashes right after a write was done.
+    Crash(Moment),
+    /// A write is done, but its answer is lost.
+    Lose(Moment),
+    /// The n-th request is answered with this HTTP status and changes nothing.
+    Fail(usize, u16),
+}
+
+/// Where a pass meets its fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Moment {
+    /// For the search: the n-th request that can meet the fault, from 1.
+    Counted(usize),
+    /// For scenarios: the beginning of a request as it stands in the journal, or of several with ", then " between them.
+    Named(&'static str),
+}
+
+impl Fault {
+    fn moment(self) -> Moment {
+        match self {
+            Self::Hold(moment) | Self::Crash(moment) | Self::Lose(moment) => moment,
+            Self::Fail(at, _) => Moment::Counted(at),
+        }
+    }
+}
+
+/// What the gate tells the code that drives the operator.
+enum Signal {
+    Held,
+    Crashed,
+}
+
+#[derive(Default)]
+struct Orders {
+    fault: Option<Fault>,
+    requests: usize,
+    writes: usize,
+    /// How many requests of the fault's moment have come.
+    met: usize,
+}
+
+impl Orders {
+    fn awaited(&self) -> Option<&'static str> {
+        let Moment::Named(requests) = self.fault?.moment() else { return None };
+        requests.split(", then ").nth(self.met)
+    }
+
+    /// Counts a request, and returns the fault if this is its moment.
+    fn count(&mut self, is_write: bool, what: impl Fn() -> String) -> Option<Fault> {
+        self.requests += 1;
+        self.writes += usize::from(is_write);
+        let is_awaited = self.awaited().is_some_and(|begins| what().starts_with(begins));
+        self.met += usize::from(is_awaited);
+        self.fault.filter(|fault| match (fault, fault.moment()) {
+            (_, Moment::Named(_)) => is_awaited && self.awaited().is_none(),
+            (Fault::Crash(_) | Fault::Lose(_), Moment::Counted(at)) => is_write && at == self.writes,
+            (Fault::Hold(_) | Fault::Fail(..), Moment::Counted(at)) => at == self.requests,
+        })
+    }
+}
+
+struct Gate {
+    world: Shared,
+    orders: Mutex<Orders>,
+    known: Mutex<invariants::Known>,
+    signals: mpsc::UnboundedSender<Signal>,
+    released: Notify,
+}
+
+pub(crate) type Shared = Arc<Mutex<World>>;
+
+pub(crate) fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    value.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A change of the member list has no effect when it arrives later than this: the client has cancelled the call.
+const HANGS_UP: Millis = 8_000;
+
+/// How a request is to be treated.
+struct Ruling {
+    /// How long the request was held.
+    held: Millis,
+    /// Whether the request was held at all: other things can have happened even if no time has passed.
+    late: bool,
+    code: Option<u16>,
+    crash: bool,
+    lose: bool,
+}
+
+impl Gate {
+    async fn enter(&self, is_write: bool, what: impl Fn() -> String) -> Ruling {
+        let fault = lock(&self.orders).count(is_write, &what);
+        let sent = lock(&self.world).now;
+        let held = matches!(fault, Some(Fault::Hold(_)));
+        if held {
+            lock(&self.world).note(&format!("held before: {}", what()));
+            // The other operator may ask the members meanwhile.
+            let leaders = lock(&self.world).named_leaders.clone();
+            self.signals.send(Signal::Held).unwrap();
+            self.released.notified().await;
+            lock(&self.world).named_leaders = leaders;
+        }
+        disruption::drain(&mut lock(&self.world));
+        Ruling {
+            held: lock(&self.world).now - sent,
+            late: held,
+            code: if let Some(Fault::Fail(_, code)) = fault { Some(code) } else { None },
+            crash: matches!(fault, Some(Fault::Crash(_))),
+            lose: matches!(fault, Some(Fault::Lose(_))),
+        }
+    }
+
+    /// After a write: the answer may be lost.
+    async fn leave(&self, ruling: &Ruling) {
+        if ruling.crash {
+            self.signals.send(Signal::Crashed).unwrap();
+        }
+        if ruling.crash || ruling.lose {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+type Reconcile = Pin<Box<dyn Future<Output = Result<Action, ReconcileError>>>>;
+
+/// One operator process.
+pub(crate) struct Operator {
+    name: &'static str,
+    world: Shared,
+    planner: Planner,
+    context: Arc<Context>,
+    gate: Arc<Gate>,
+    signals: mpsc::UnboundedReceiver<Signal>,
+    pass: Option<Reconcile>,
+}
+
+impl Operator {
+    pub(crate) fn new(name: &'static str, world: &Shared, planner: Planner) -> Self {
+        let (sender, signals) = mpsc::unbounded_channel();
+        let gate = Arc::new(Gate {
+            world: world.clone(),
+            orders: Mutex::default(),
+            known: Mutex::default(),
+            signals: sender,
+            released: Notify::new(),
+        });
+        let context = context(name, world, &gate, planner);
+        Self { name, world: world.clone(), planner, context, gate, signals, pass: None }
+    }
+
+    /// Runs a pass until it ends, is held or crashes. If a pass is held already, that one goes on.
+    pub(crate) async fn passes(&mut self, fault: Option<Fault>) {
+        self.passes_over::<EtcdCluster>(CLUSTER, fault).await;
+    }
+
+    /// The same for an object of any kind.
+    pub(crate) async fn passes_over<K: Kind>(&mut self, name: &str, fault: Option<Fault>) {
+        if self.pass.is_some() {
+            return self.goes_on().await;
+        }
+        lock(&self.world).stale = false;
+        // The metadata that a watch delivers.
+        let metadata = ObjectMeta {
+            name: Some(name.to_owned()),
+            namespace: Some(NAMESPACE.to_owned()),
+            ..ObjectMeta::default()
+        };
+        let object: PartialObjectMeta<K> =
+            PartialObjectMeta { types: None, metadata, _phantom: std::marker::PhantomData };
+        *lock(&self.gate.orders) = Orders { fault, ..Orders::default() };
+        self.pass = Some(Box::pin(reconcile::<K>(Arc::new(object), self.context.clone(), None)));
+        self.drive().await;
+    }
+
+    /// Whether the process has sent no request yet, as after a crash.
+    pub(crate) fn is_new(&self) -> bool {
+        lock(&self.gate.orders).requests == 0
+    }
+
+    /// The request of a named moment that the last pass has not sent.
+    pub(crate) fn missed(&self) -> Option<&'static str> {
+        lock(&self.gate.orders).awaited()
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.pass.is_some()
+    }
+
+    /// A pass that was held goes on.
+    pub(crate) async fn goes_on(&mut self) {
+        if self.pass.is_some() {
+            lock(&self.world).stale = true;
+            // The pass made its observations before it was held, so it cannot know of members that have ended since.
+            invariants::note_silence(&mut lock(&self.world));
+            self.gate.released.notify_one();
+            self.drive().await;
+        }
+    }
+
+    /// kill -9: everything in the operator's memory is gone.
+    pub(crate) fn dies(&mut self) {
+        self.pass = None;
+        *self = Self::new(self.name, &self.world, self.planner);
+    }
+
+    /// Members of as many other EtcdClusters as are allowed restart for an edit.
+    pub(crate) fn is_busy_elsewhere(&self) {
+        let mut others = 0;
+        while self.context.memory.takes_turn(&format!("another-{others}")) {
+            others += 1;
+        }
+    }
+
+    /// How many writes the last pass made.
+    pub(crate) fn writes(&self) -> usize {
+        lock(&self.gate.orders).writes
+    }
+
+    async fn drive(&mut self) {
+        let Some(pass) = &mut self.pass else { return };
+        let signal = tokio::select! {
+            biased;
+            signal = self.signals.recv() => signal,
+            result = pass => {
+                if let Err(error) = result {
+                    let text = quorate_client::error::chain(&error);
+                    lock(&self.world).note(&format!("{}: {text}", self.name));
+                }
+                self.pass = None;
+                None
+            }
+        };
+        match signal {
+            Some(Signal::Crashed) => {
+                lock(&self.world).note(&format!("{} crashes", self.name));
+                self.dies();
+            }
+            Some(Signal::Held) | None => {}
+        }
+    }
+}
+
+fn context(name: &'static str, world: &Shared, gate: &Arc<Gate>, planner: Planner) -> Arc<Context> {
+    let clock = {
+        let world = world.clone();
+        ApiserverClock::new(Arc::new(move || lock(&world).timestamp_of(name)))
+    };
+    let hear = {
+        let clock = clock.clone();
+        MapResponseLayer::new(move |answer: Response<Body>| clock.hear(answer))
+    };
+    let service = {
+        let gate = gate.clone();
+        tower::service_fn(move |request: HttpRequest<Body>| {
+            let gate = gate.clone();
+            async move { Ok::<_, std::convert::Infallible>(serve(&gate, request).await) }
+        })
+    };
+    let client = kube::Client::new(hear.layer(service), NAMESPACE);
+    let authority = Arc::new(WritePermit::default());
+    authority.extend(Instant::now() + Duration::from_hours(24));
+    let (way, image, metrics) = (Way(gate.clone()), Installation::of("quorate:world"), Metrics::new());
+    let mut context = Context::new(client, Arc::new(way), clock.clock(), image, Arc::new(metrics), authority);
+    context.planner = planner;
+    Arc::new(context)
+}
+
+async fn serve(gate: &Gate, request: HttpRequest<Body>) -> Response<Body> {
+    let (parts, body) = request.into_parts();
+    let bytes = body.collect_bytes().await.unwrap();
+    let body = if bytes.is_empty() { Value::Null } else { serde_json::from_slice(&bytes).unwrap() };
+    let (path, query) = (parts.uri.path(), parts.uri.query().unwrap_or_default());
+    let request = Request::parse(parts.method.as_str(), path, query, body)
+        .unwrap_or_else(|| panic!("the world does not know {} {path}", parts.method));
+    let ruling = gate.enter(request.is_write(), || request.words()).await;
+    let failed = |code, reason: &str, words: &str| {
+        let (code, answer) = failure(code, reason, words);
+        (code, answer.to_string())
+    };
+    let (code, text) = match ruling.code {
+        Some(404) => failed(404, "NotFound", "not found"),
+        Some(409) => failed(409, "Conflict", "the object has been modified"),
+        Some(429) => failed(429, "TooManyRequests", "too many requests"),
+        Some(code) => failed(code, "InternalError", "the apiserver is ill"),
+        None => act(&mut lock(&gate.world), &request, &mut lock(&gate.known)),
+    };
+    let date = DateTimePrinter::new().timestamp_to_rfc9110_string(&lock(&gate.world).timestamp()).unwrap();
+    gate.leave(&ruling).await;
+    let answer = Response::builder().status(code).header(DATE, date).header(CONTENT_TYPE, "application/json");
+    answer.body(Body::from(text.into_bytes())).unwrap()
+}
+
+/// Executes a request, and checks the invariants before and after it.
+fn act(world: &mut World, request: &Request, known: &mut invariants::Known) -> (u16, String) {
+    if request.part == "log" && request.object() == super::restores::POD {
+        return (200, super::restores::LOG.to_owned());
+    }
+    if !request.is_write() {
+        let (code, answer) = world.api.read(request);
+        if let Some(cluster) = world.cluster().filter(|_| request.kind == "EtcdCluster") {
+            known.spec = cluster["spec"].clone();
+        }
+        remember(world, request, code, &answer);
+        return (code, answer);
+    }
+    let now = world.clock();
+    if request.kind == "Event" {
+        let word = |field: &str| request.body[field].as_str().unwrap_or_default();
+        if !word("note").is_empty() {
+            world.note(&format!("  {}: {}", word("reason"), word("note")));
+        }
+        return world.api.respond(request, &now);
+    }
+    let before = invariants::Truth::of(world);
+    let lone = invariants::restarts_alone(world, request, before.as_ref());
+    invariants::before_write(world, request);
+    let (code, answer) =
+        if request.evicts { disruption::asked(world, request) } else { world.api.respond(request, &now) };
+    if code == 201 && request.kind == "Pod" && !request.evicts {
+        invariants::created(world, &answer, known);
+    }
+    let what = request.words();
+    if code < 300 {
+        world.wrote += 1;
+        world.note(&what);
+        kubelet::restored(world);
+    }
+    remember(world, request, code, &answer);
+    // The only member of a cluster cannot restart without an outage.
+    invariants::after_effect(world, before.as_ref().filter(|_| !lone));
+    (code, answer)
+}
+
+/// The status must report a refused request, unless the same request has succeeded later.
+fn remember(world: &mut World, request: &Request, code: u16, answer: &str) {
+    let what = || format!("{} {} {}", request.verb(), request.kind, request.object());
+    if code < 300 && !world.refused.is_empty() {
+        world.refused.remove(&what());
+    }
+    if code == 403 || code == 422 {
+        let (answer, what): (Value, String) = (serde_json::from_str(answer).unwrap(), what());
+        world.note(&format!("{what}: refused"));
+        if (request.verb(), request.kind) == ("delete", "Pod") {
+            invariants::deletion_is_refused(world, &request.object());
+        }
+        let object = (request.kind, request.object());
+        world.refused.insert(what, (object, text(&answer, "/message").unwrap_or_default()));
+    }
+}
+
+/// The operator's gRPC connections to the members that it can reach.
+struct Way(Arc<Gate>);
+
+/// The process behind an address, if the operator can reach it and the Pod has the expected name.
+fn process(world: &World, address: &Address) -> Result<String, Silence> {
+    let silence = || Err(format!("cannot connect to {}: connection refused", address.dial));
+    let ip = address.dial.split(':').next().unwrap_or_default();
+    let Some(pod) = world.api.all("Pod").find(|pod| pod["status"]["podIP"] == ip) else { return silence() };
+    let (name, uid) = (name_of(pod), uid_of(pod));
+    let right_name = address.name.split('.').next() == Some(name);
+    if !right_name
+        || world.unreachable.contains(name)
+        || !world.containers.get(uid).is_some_and(|container| container.runs)
+    {
+        return silence();
+    }
+    Ok(uid.to_owned())
+}
+
+fn listed(members: Vec<etcd::Member>) -> Vec<ListedMember> {
+    let row = |member: etcd::Member| ListedMember {
+        id: member.id,
+        name: if member.published { member.name } else { String::new() },
+        peer_urls: vec![member.peer_url],
+        learner: member.learner,
+    };
+    members.into_iter().map(row).collect()
+}
+
+fn ask(world: &mut World, address: &Address) -> Result<Answer, Silence> {
+    let process = process(world, address)?;
+    let status = world.etcd.status(&process).map_err(|error| error.message().to_owned())?;
+    let quorum = if status.learner { None } else { ask_quorum(world, &process).ok() };
+    // etcd 3.5 does not tell these.
+    let tells = status.minor > Minor::V3_5;
+    Ok(Answer {
+        cluster_id: status.cluster,
+        member_id: status.member,
+        leader: status.leader,
+        learner: status.learner,
+        raft_term: status.term,
+        applied_index: status.applied,
+        revision: i64::try_from(status.revision).unwrap(),
+        db_size_bytes: 4096,
+        db_used_bytes: 4096,
+        version: status.minor.newest().to_string(),
+        format: tells.then_some(status.format),
+        downgrade: status.downgrade.filter(|_| tells),
+        errors: Vec::new(),
+        quorum,
+    })
+}
+
+fn ask_quorum(world: &mut World, process: &str) -> Result<QuorumAnswer, Error> {
+    world.etcd.read(process)?;
+    let members = listed(world.etcd.member_list(process, false)?);
+    let alarms = world.etcd.alarms(process)?.into_iter().collect();
+    Ok(QuorumAnswer { members, alarms })
+}
+
+fn change_error(error: Error) -> ChangeError {
+    ChangeError::of(error.message().to_owned())
+}
+
+impl Members for Way {
+    fn survey(&self, members: BTreeMap<String, Address>, _: Option<ClientIdentity>) -> Asked<'_, Survey> {
+        Box::pin(async move {
+            let ruling = self.0.enter(false, || "survey".to_owned()).await;
+            let mut world = lock(&self.0.world);
+            let mut waits = false;
+            let answer = |(name, address): (String, Address)| {
+                let answer = if ruling.code.is_some() {
+                    Err("no answer within 3s".to_owned())
+                } else {
+                    ask(&mut world, &address)
+                };
+                let reads = answer.as_ref().is_ok_and(|answer| answer.learner || answer.quorum.is_some());
+                waits |= !reads && process(&world, &address).is_ok();
+                (name, answer)
+            };
+            let answers: Survey = members.into_iter().map(answer).collect();
+            let serving = answers.values().flatten().filter(|answer| answer.quorum.is_some());
+            world.named_leaders = serving.clone().filter_map(|answer| answer.leader).collect();
+            lock(&self.0.known)
+                .proven
+                .extend(serving.map(|answer| (answer.member_id, (answer.raft_term, answer.applied_index))));
+            if waits && world.unanswered > 0 {
+                world.stale = true;
+                let millis = world.unanswered;
+                kubelet::wait(&mut world, millis);
+            }
+            answers
+        })
+    }
+
+    fn roll(&self, member: Address, _: Option<ClientIdentity>) -> Asked<'_, Result<Roll, ChangeError>> {
+        Box::pin(async move {
+            let ruling = self.0.enter(false, || "member list".to_owned()).await;
+            let mut world = lock(&self.0.world);
+            if ruling.code.is_some() {
+                return Err(ChangeError::Unknown("no answer".to_owned()));
+            }
+            let process = process(&world, &member).map_err(ChangeError::Wait)?;
+            world.etcd.read(&process).map_err(change_error)?;
+            let status = world.etcd.status(&process).map_err(change_error)?;
+            let members = listed(world.etcd.member_list(&process, false).map_err(change_error)?);
+            Ok(Roll { cluster_id: status.cluster, leader: status.leader, members })
+        })
+    }
+
+    fn hash(
+        &self,
+        member: Address,
+        _: Option<ClientIdentity>,
+        revision: i64,
+    ) -> Asked<'_, Result<KeyHash, Silence>> {
+        Box::pin(async move {
+            let ruling = self.0.enter(false, || "hash".to_owned()).await;
+            if ruling.code.is_some() {
+                return Err("no hash".to_owned());
+            }
+            if begins_for_ever(&mut lock(&self.0.world), &member)? {
+                tokio::time::sleep(HASH_DEADLINE).await;
+                return Err("no hash in time".to_owned());
+            }
+            hash(&lock(&self.0.world), &member, revision)
+        })
+    }
+
+    fn peers(&self, members: BTreeMap<String, Address>) -> Asked<'_, Peers> {
+        Box::pin(async move {
+            let ruling = self.0.enter(false, || "peers".to_owned()).await;
+            let world = lock(&self.0.world);
+            let answer = |(name, address): (String, Address)| {
+                let lost = || Err("no answer".to_owned());
+                (name, if ruling.code.is_some() { lost() } else { connected(&world, &address) })
+            };
+            members.into_iter().map(answer).collect()
+        })
+    }
+
+    /// In the world, a kubelet sees at once that etcd is ready.
+    fn is_ready(&self, _: Address) -> Asked<'_, bool> {
+        Box::pin(async { false })
+    }
+
+    fn is_cut_off(&self, member: Address) -> Asked<'_, bool> {
+        let mut world = lock(&self.0.world);
+        let is_cut_off = process(&world, &member).is_ok_and(|process| !world.etcd.checks_read(&process));
+        Box::pin(async move { is_cut_off })
+    }
+
+    fn change(
+        &self,
+        member: Address,
+        _: Option<ClientIdentity>,
+        call: Call,
+    ) -> Asked<'_, Result<(), ChangeError>> {
+        Box::pin(async move {
+            let ruling = self.0.enter(true, || call.to_string()).await;
+            if ruling.code.is_some() {
+                return Err(ChangeError::Unknown("no answer".to_owned()));
+            }
+            if ruling.held > HANGS_UP {
+                return Err(ChangeError::Unknown("none within 8s".to_owned()));
+            }
+            let result = change(&mut lock(&self.0.world), &member, &call, ruling.late);
+            if ruling.lose {
+                return Err(ChangeError::Unknown("none within 8s".to_owned()));
+            }
+            self.0.leave(&ruling).await;
+            result
+        })
+    }
+}
+
+/// The members to which a process believes itself connected.
+fn connected(world: &World, address: &Address) -> Result<BTreeSet<MemberId>, Silence> {
+    let process = process(world, address)?;
+    let members = world.etcd.data(&process).ok_or("it has no data")?.store.members.keys();
+    Ok(members.filter(|id| world.etcd.is_connected(&process, **id)).copied().collect())
+}
+
+/// Whether this member never returns the hash that it is asked for. It computes on after the operator has given up, so
+/// no other member may be asked then.
+fn begins_for_ever(world: &mut World, member: &Address) -> Result<bool, Silence> {
+    let process = process(world, member)?;
+    world.hashes += 1;
+    if world.computing.iter().any(|other| world.etcd.disk(other).is_some()) {
+        world.violate("I-1 quorum", "a member is asked for its hash while another one computes its own");
+    }
+    let name = member.name.split('.').next().unwrap_or_default();
+    let endless = world.endless.contains(name);
+    if endless {
+        world.computing.insert(process);
+    }
+    Ok(endless)
+}
+
+/// The world keeps no old revisions: a member that is at another revision by now has to be asked again later.
+fn hash(world: &World, address: &Address, revision: i64) -> Result<KeyHash, Silence> {
+    use std::hash::{DefaultHasher, Hash, Hasher};
+    let process = process(world, address)?;
+    let status = world.etcd.status(&process).map_err(|error| error.message().to_owned())?;
+    let data = world.etcd.data(&process).filter(|_| i64::try_from(status.revision) == Ok(revision));
+    let data = data.ok_or("etcdserver: mvcc: required revision is a future revision")?;
+    let mut hasher = DefaultHasher::new();
+    data.store.keys.hash(&mut hasher);
+    let bytes = hasher.finish().to_le_bytes();
+    Ok(KeyHash { hash: u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]), compact_revision: 0 })
+}
+
+fn change(world: &mut World, member: &Address, call: &Call, late: bool) -> Result<(), ChangeError> {
+    let process = process(world, member).map_err(ChangeError::Wait)?;
+    let before = invariants::Truth::of(world);
+    invariants::before_call(world, before.as_ref(), call);
+    let result = match call {
+        Call::AddLearner(url) => world.etcd.add_learner(&process, url).map(drop),
+        Call::Promote(id) => world.etcd.promote(&process, *id).map(drop),
+        Call::Remove(id) => world.etcd.remove(&process, *id).map(drop),
+        Call::MoveLeader(id) => world.etcd.move_leader(&process, *id),
+        Call::Disarm(id, alarm) => world.etcd.disarm(&process, *id, *alarm),
+        Call::Nudge(_) => world.etcd.alarms(&process).map(drop),
+        Call::Downgrade(to) => world.etcd.downgrade(&process, *to),
+    };
+    let outcome = match result {
+        Ok(()) => format!("etcd: {call}"),
+        Err(error) => format!("etcd: {call}: {}", error.message()),
+    };
+    world.note(&outcome);
+    // The operator cannot foresee what fails while its call is under way to etcd.
+    if !late {
+        invariants::after_effect(world, before.as_ref());
+    }
+    result.map_err(change_error)
+}

@@ -1,0 +1,274 @@
+//! Restores by an EtcdRestore, with the real reconciles of both kinds. Each ends with the former data or with the checked backup.
+
+use std::sync::{Arc, Mutex};
+
+use quorate_api::EtcdRestore;
+use quorate_plan::invariants::judged;
+use quorate_plan::names;
+use serde_json::{Value, json};
+
+use super::apiserver::policy::Policy;
+use super::apiserver::{name_of, text};
+use super::operator::{Fault, Moment, Operator, Shared, lock};
+use super::story::{formed, key, spec};
+use super::{CLUSTER, World, invariants, kubelet, rest};
+
+const NAME: &str = "undo";
+/// The Pod that checks the backup, and its log.
+pub(super) const POD: &str = "undo-restore";
+pub(super) const LOG: &str = "/backups/checked.db: whole. Revision 7, 3 keys, 20Ki.\n";
+
+fn id(world: &World) -> Option<String> {
+    text(world.cluster()?, "/status/clusterID")
+}
+
+pub(super) fn order(world: &World) -> Option<&str> {
+    world.cluster()?["metadata"]["annotations"][names::RESTORE_ORDER].as_str()
+}
+
+fn phase(world: &World) -> &str {
+    world
+        .api
+        .get("EtcdRestore", NAME)
+        .map_or("Deleted", |one| one["status"]["phase"].as_str().unwrap_or_default())
+}
+
+struct Story {
+    world: Shared,
+    operators: [Operator; 2],
+    former: Option<String>,
+}
+
+/// A cluster whose spec still names the backup from which it once started, and an EtcdRestore for it.
+fn tell(story: impl AsyncFnOnce(&mut Story)) {
+    let mut world = formed(3, "3.6", false);
+    let (former, now) = (id(&world), world.clock());
+    spec(&mut world, "startFrom", json!({"store": {"claimName": "backups"}, "file": "ancient.db"}));
+    let asked = json!({"clusterRef": {"name": CLUSTER}, "from": {"store": {"claimName": "backups"}}, "givesUp": former});
+    world.api.create(&key("EtcdRestore", NAME), json!({"metadata": {}, "spec": asked}), &now);
+    invariants::data_are_given_up(&mut world);
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    runtime.block_on(async {
+        let world = Arc::new(Mutex::new(world));
+        let operators = ["A", "B"].map(|name| Operator::new(name, &world, judged));
+        story(&mut Story { world, operators, former }).await;
+    });
+}
+
+impl Story {
+    /// Lets the first operator work until `reached`. With `crashes` it dies after every write that changes anything.
+    async fn until(&mut self, crashes: bool, reached: impl Fn(&World) -> bool) {
+        for round in 0..600 {
+            if reached(&lock(&self.world)) {
+                return;
+            }
+            let (operator, before) = (&mut self.operators[0], lock(&self.world).api.version());
+            // Events come before the status, so an operator that always died at its first write would never get further.
+            for write in 1..20 {
+                let fault = crashes.then_some(Fault::Crash(Moment::Counted(write)));
+                if round % 2 == 0 {
+                    operator.passes_over::<EtcdRestore>(NAME, fault).await;
+                } else {
+                    operator.passes(fault).await;
+                }
+                if !operator.is_new() || lock(&self.world).api.version() != before {
+                    break;
+                }
+            }
+            let world = &mut *lock(&self.world);
+            kubelet::wait(world, 500);
+            let founds_otherwise = |pod: &Value| {
+                let is_new = names::serial(CLUSTER, name_of(pod)).is_some_and(|serial| serial >= 3);
+                is_new && !pod.to_string().contains("/backups/checked.db")
+            };
+            if id(world).is_none() && world.api.all("Pod").any(founds_otherwise) {
+                world.violate("restore", "a member founds the cluster without the checked backup");
+            }
+            assert_eq!(world.violation, None, "{}", world.journal.join("\n"));
+        }
+        panic!("not reached:\n{}", lock(&self.world).journal.join("\n"));
+    }
+
+    /// Waits for the phase, and until the cluster is at rest.
+    async fn ends(&mut self, crashes: bool, wanted: &str, is_restored: bool) {
+        let is_tidy = |world: &World| order(world).is_none() && world.pod(POD).is_none();
+        self.until(crashes, |world| phase(world) == wanted && id(world).is_some() && is_tidy(world)).await;
+        rest::settle(&self.world, &mut self.operators).await;
+        let world = lock(&self.world);
+        let journal = world.journal.join("\n");
+        assert_eq!((world.violation.as_ref(), id(&world) != self.former), (None, is_restored), "{journal}");
+        assert!(world.api.get("PersistentVolumeClaim", "main-0").is_some(), "{journal}");
+    }
+
+    fn has_told(&self, words: &str) -> bool {
+        lock(&self.world).journal.iter().any(|line| line.contains(words))
+    }
+
+    /// From now on no Pod can mount the store. Lets twenty minutes pass once this one waits for it.
+    async fn store_is_held_from(&mut self, pod: &str) {
+        lock(&self.world).store_is_held = true;
+        self.until(false, |world| world.pod(pod).is_some_and(|(pod, _)| pod["status"]["phase"] == "Pending"))
+            .await;
+        self.operators[0].passes(None).await;
+        kubelet::wait(&mut lock(&self.world), 20 * 60_000);
+    }
+
+    fn delete(&self) {
+        lock(&self.world).api.remove(&key("EtcdRestore", NAME));
+    }
+}
+
+/// The members stop; they have stopped; the first start is on record; its member has a Pod, which is the point of no return.
+const MOMENTS: [fn(&World) -> bool; 4] = [
+    |world| world.pod("main-1").is_none(),
+    |world| order(world).is_some_and(|order| order.contains("\"Start\"")),
+    |world| id(world).is_none(),
+    |world| world.pod("main-3").is_some(),
+];
+
+#[test]
+fn a_restore_ends_also_if_the_operator_crashes_after_every_effect() {
+    for crashes in [false, true] {
+        tell(async |story| {
+            story.ends(crashes, "Complete", true).await;
+            assert!(story.has_told("the EtcdRestore undo"));
+            assert!(!story.has_told("spec.state") && !story.has_told("spec.startFrom"));
+        });
+    }
+}
+
+#[test]
+fn a_deleted_restore_wakes_the_cluster_until_a_member_has_the_backup() {
+    for (moment, is_restored) in MOMENTS.into_iter().zip([false, false, false, true]) {
+        tell(async |story| {
+            story.until(true, moment).await;
+            story.delete();
+            story.ends(false, "Deleted", is_restored).await;
+        });
+    }
+}
+
+#[test]
+fn a_lost_order_is_written_again() {
+    for moment in MOMENTS {
+        tell(async |story| {
+            story.until(true, moment).await;
+            lock(&story.world).api.change(&key("EtcdCluster", CLUSTER), |cluster| {
+                cluster["metadata"]["annotations"] = json!({});
+            });
+            story.operators[0].passes(None).await;
+            story.ends(false, "Complete", true).await;
+        });
+    }
+}
+
+#[test]
+fn a_backup_that_cannot_be_read_leaves_the_cluster_its_data() {
+    tell(async |story| {
+        lock(&story.world).backup_is_lost = true;
+        story.ends(false, "Rejected", false).await;
+        assert!(story.has_told("there is no such file") && !story.has_told("DELETE Pod main-"));
+    });
+    for moment in [MOMENTS[0], MOMENTS[2]] {
+        tell(async |story| {
+            story.until(true, moment).await;
+            lock(&story.world).backup_is_lost = true;
+            story.ends(false, "Failed", false).await;
+        });
+    }
+}
+
+#[test]
+fn a_store_that_cannot_be_mounted_leaves_the_cluster_its_data() {
+    tell(async |story| {
+        story.store_is_held_from(POD).await;
+        story.ends(false, "Rejected", false).await;
+        assert!(story.has_told("kubectl describe pod undo-restore") && !story.has_told("DELETE Pod main-"));
+    });
+    tell(async |story| {
+        story.until(false, MOMENTS[0]).await;
+        story.store_is_held_from("main-trial").await;
+        story.ends(false, "Failed", false).await;
+        assert!(story.has_told("kubectl describe pod main-trial"));
+    });
+}
+
+#[test]
+fn a_restore_whose_member_does_not_start_is_stalled_until_it_does() {
+    tell(async |story| {
+        story.until(true, MOMENTS[2]).await;
+        story.store_is_held_from("main-3").await;
+        let is_stalled = |world: &World| {
+            let conditions = world.api.get("EtcdRestore", NAME).unwrap()["status"]["conditions"].to_string();
+            conditions.contains("\"Stalled\"") && conditions.contains("kubectl describe pod main-3")
+        };
+        story.until(false, is_stalled).await;
+        lock(&story.world).store_is_held = false;
+        story.ends(false, "Complete", true).await;
+    });
+}
+
+#[test]
+fn the_delayed_order_of_a_deleted_restore_stops_no_member() {
+    tell(async |story| {
+        story.until(true, |world| phase(world) == "Stopping").await;
+        story.operators[1]
+            .passes_over::<EtcdRestore>(NAME, Some(Fault::Hold(Moment::Named("PATCH EtcdCluster"))))
+            .await;
+        assert!(story.operators[1].is_held());
+        story.delete();
+        story.operators[1].goes_on().await;
+        assert!(order(&lock(&story.world)).is_some());
+        story.ends(false, "Deleted", false).await;
+        assert!(!story.has_told("DELETE Pod main-"));
+    });
+}
+
+#[test]
+fn the_volume_of_a_former_learner_is_kept() {
+    tell(async |story| {
+        story.until(true, MOMENTS[2]).await;
+        lock(&story.world).api.change(&key("PersistentVolumeClaim", "main-0"), |claim| {
+            claim["metadata"]["annotations"][names::STATE] = "joining".into();
+        });
+        story.ends(false, "Complete", true).await;
+    });
+}
+
+#[test]
+fn a_stopped_cluster_does_not_wait_for_the_roll_outs_of_others() {
+    tell(async |story| {
+        story.until(true, MOMENTS[1]).await;
+        story.operators[0].is_busy_elsewhere();
+        story.operators[0].passes(None).await;
+        assert!(lock(&story.world).pod("main-trial").is_some());
+    });
+}
+
+#[test]
+fn an_operator_that_loses_the_rights_for_restores_wakes_the_cluster() {
+    tell(async |story| {
+        story.until(true, MOMENTS[1]).await;
+        lock(&story.world).api.policies =
+            vec![Policy::Revoke("get", "EtcdRestore"), Policy::Revoke("patch", "EtcdCluster")];
+        story.operators[0].passes(None).await;
+        let world = lock(&story.world);
+        assert!(order(&world).is_some() && world.pod("main-0").is_some(), "{}", world.journal.join("\n"));
+    });
+}
+
+#[test]
+fn a_complete_restore_names_the_mirrors_of_its_cluster() {
+    tell(async |story| {
+        for (name, cluster) in [("ours", CLUSTER), ("theirs", "other")] {
+            let asked = json!({"active": "a", "sites": [{"name": "a", "clusterRef": {"name": cluster}}]});
+            let world = &mut *lock(&story.world);
+            let now = world.clock();
+            world.api.create(&key("EtcdMirror", name), json!({"metadata": {}, "spec": asked}), &now);
+        }
+        story.until(false, |world| phase(world) == "Complete").await;
+        let status = lock(&story.world).api.get("EtcdRestore", NAME).unwrap()["status"].to_string();
+        assert!(status.contains("/ours.") && !status.contains("theirs"), "{status}");
+    });
+}

@@ -1,0 +1,83 @@
+//! The operator takes over a cluster of the first release as it is, whatever happens meanwhile: no member is restarted
+//! for it.
+
+use quorate_etcd::quorum::quorum;
+use quorate_plan::invariants::judged;
+use quorate_plan::names;
+use quorate_support::seeds;
+use quorate_support::size::quick_or_thorough;
+use serde_json::{Value, json};
+
+use super::operator::lock;
+use super::search::story;
+use super::story::{Act, formed, key, tell_from};
+use super::{CLUSTER, World};
+
+/// A cluster at rest as the first release left it: its PodDisruptionBudget selects Pods by the voter label, and its
+/// Pods lack the label `in-budget`.
+fn of_the_first_release(mut world: World) -> World {
+    let pods: Vec<String> =
+        world.api.all("Pod").map(|pod| super::apiserver::name_of(pod).to_owned()).collect();
+    for pod in &pods {
+        let had_it = world.api.change(&key("Pod", pod), |pod| {
+            pod["metadata"]["labels"].as_object_mut().unwrap().remove(names::IN_BUDGET).unwrap();
+            let annotations = pod["metadata"]["annotations"].as_object_mut().unwrap();
+            for later in [names::SETTINGS, names::RESOURCES] {
+                annotations.remove(later).unwrap();
+            }
+        });
+        assert!(had_it);
+    }
+    let voters = json!({names::CLUSTER: CLUSTER, names::ROLE: names::VOTER});
+    world.api.change(&key("PodDisruptionBudget", CLUSTER), |budget| {
+        budget["metadata"]["annotations"] = json!({"quorate.dev/serving": pods.join(" ")});
+        budget["spec"]["minAvailable"] = quorum(pods.len()).into();
+        budget["spec"]["selector"]["matchLabels"] = voters;
+    });
+    world
+}
+
+/// The UIDs of all Pods, volumes and Secrets.
+fn belongings(world: &World) -> Vec<Value> {
+    let all = ["Pod", "PersistentVolumeClaim", "Secret"].into_iter().flat_map(|kind| world.api.all(kind));
+    all.map(|object| object["metadata"]["uid"].clone()).collect()
+}
+
+#[test]
+fn a_cluster_of_the_first_release_is_taken_over_without_a_restart() {
+    for (replicas, version, tls) in [(1, "3.5", false), (3, "3.6", true), (5, "3.6", false)] {
+        let world = of_the_first_release(formed(replicas, version, tls));
+        let (before, running) = (belongings(&world), world.etcd.running().count());
+        let (report, world) = tell_from(world, &[Act::Work(30), Act::Put], judged);
+        assert_eq!(report.violation, None, "{}", report.journal.join("\n"));
+        let world = lock(&world);
+        assert_eq!(belongings(&world), before, "{}", report.journal.join("\n"));
+        let changed = report.journal.iter().find(|line| line.contains("  etcd: "));
+        assert!(changed.is_none(), "{changed:?}");
+        assert_eq!(world.etcd.running().count(), running);
+        let budget = world.api.get("PodDisruptionBudget", CLUSTER).unwrap();
+        assert_eq!(budget["spec"]["selector"]["matchLabels"][names::IN_BUDGET], "true", "{budget}");
+    }
+}
+
+#[test]
+fn no_fault_during_an_upgrade_breaks_an_invariant() {
+    let broken = std::sync::Mutex::new(None);
+    let stories = quick_or_thorough(40, 400);
+    let told = seeds::each(0..stories, |seed| {
+        let acts = story(seed);
+        let [Act::Create(replicas, version, tls), Act::Settle, rest @ ..] = acts.as_slice() else {
+            return false;
+        };
+        let (report, _) = tell_from(of_the_first_release(formed(*replicas, version, *tls)), rest, judged);
+        let violation =
+            report.violation.map(|what| format!("seed {seed}: {what}\n{}", report.journal.join("\n")));
+        let is_broken = violation.is_some();
+        if is_broken {
+            *lock(&broken) = violation;
+        }
+        is_broken
+    });
+    let broken = lock(&broken).take();
+    assert!(broken.is_none() && told == stories, "{}", broken.unwrap_or_default());
+}
