@@ -7,6 +7,7 @@ pub mod backup;
 pub mod cluster;
 pub mod condition;
 mod crd;
+pub mod db_usage;
 pub mod duration;
 pub mod mirror;
 mod mirror_rules;

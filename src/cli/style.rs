@@ -155,16 +155,6 @@ pub(crate) fn grouped(number: i64) -> String {
     if number < 0 { format!("-{text}") } else { text }
 }
 
-/// Parses a formatted size such as `1.7Gi` or `1024`. The result is only precise enough for a progress bar.
-pub(crate) fn bytes(quantity: &str) -> Option<f64> {
-    const UNITS: [(&str, i32); 4] = [("Ki", 10), ("Mi", 20), ("Gi", 30), ("Ti", 40)];
-    let found =
-        UNITS.iter().find_map(|(unit, power)| Some((quantity.strip_suffix(unit)?, 2_f64.powi(*power))));
-    let (number, factor) = found.unwrap_or((quantity, 1.0));
-    let number: f64 = number.trim().parse().ok()?;
-    (number.is_finite() && number >= 0.0).then_some(number * factor)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -174,16 +164,6 @@ mod tests {
         assert_eq!(grouped(18_233_412), "18,233,412");
         assert_eq!(grouped(-100), "-100");
         assert_eq!(grouped(i64::MIN), "-9,223,372,036,854,775,808");
-    }
-
-    #[test]
-    fn quantities_are_read_in_every_unit() {
-        assert_eq!(bytes("2Gi"), Some(2_147_483_648.0));
-        assert_eq!(bytes("1.5Ki"), Some(1536.0));
-        assert_eq!(bytes("17"), Some(17.0));
-        for wrong in ["", "Gi", "-1Gi", "NaN", "inf", "many"] {
-            assert_eq!(bytes(wrong), None, "{wrong}");
-        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Clusters as text: details of one, an overview of many, and a line for a change. Pure.
 
+use quorate_api::db_usage::DbUsage;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
 use quorate_api::cluster::MemberStatus;
@@ -9,15 +10,15 @@ use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 use quorate_etcd::version::Version;
 
 use super::summary::{HEALTHY, State, Summary, Voters, find, judge, votes};
-use crate::style::{Cell, Ink, Style, bytes, grouped, harmless, table};
+use crate::style::{Cell, Ink, Style, grouped, harmless, table};
 
 /// Width of the labels.
 const LABEL: usize = 10;
 
 /// Details of one cluster, with a line about its backups. Lines without data are left out.
 pub(super) fn picture(cluster: &EtcdCluster, backups: Option<&str>, style: &Style) -> String {
-    let verdict = judge(cluster);
-    let mut text = header(cluster, &verdict, style);
+    let summary = judge(cluster);
+    let mut text = header(cluster, &summary, style);
     text.push('\n');
     let unknown = EtcdClusterStatus::default();
     let status = cluster.status.as_ref().unwrap_or(&unknown);
@@ -39,7 +40,7 @@ pub(super) fn picture(cluster: &EtcdCluster, backups: Option<&str>, style: &Styl
         text.push_str(&members(status, style));
     }
     text.push('\n');
-    text.push_str(&advice(cluster, status, &verdict, style));
+    text.push_str(&advice(cluster, status, &summary, style));
     text
 }
 
@@ -47,14 +48,14 @@ pub(super) fn picture(cluster: &EtcdCluster, backups: Option<&str>, style: &Styl
 pub(super) fn overview(clusters: &[EtcdCluster], with_namespace: bool, style: &Style) -> String {
     let mut judged: Vec<(Summary, &EtcdCluster)> =
         clusters.iter().map(|cluster| (judge(cluster), cluster)).collect();
-    judged.sort_by_key(|(verdict, cluster)| (verdict.state, cluster.namespace(), cluster.name_any()));
+    judged.sort_by_key(|(summary, cluster)| (summary.state, cluster.namespace(), cluster.name_any()));
     let mut titles = vec!["NAMESPACE", "NAME", "STATE", "MEMBERS", "LEADER", "VERSION", "DB", "AGE", "WHAT"];
     if !with_namespace {
         titles.remove(0);
     }
     let mut rows: Vec<Vec<Cell>> = vec![headings(&titles, style)];
-    for (verdict, cluster) in judged {
-        let mut row = overview_row(cluster, &verdict, style);
+    for (summary, cluster) in judged {
+        let mut row = overview_row(cluster, &summary, style);
         if with_namespace {
             row.insert(0, (cluster.namespace().unwrap_or_default(), Ink::Plain));
         }
@@ -65,13 +66,13 @@ pub(super) fn overview(clusters: &[EtcdCluster], with_namespace: bool, style: &S
 
 /// One line about a changed cluster. It has no time, so that repeated lines can be recognised.
 pub(super) fn line(cluster: &EtcdCluster) -> String {
-    let verdict = judge(cluster);
+    let summary = judge(cluster);
     let text = format!(
         "{}/{} {} - {}",
         cluster.namespace().unwrap_or_default(),
         cluster.name_any(),
-        verdict.state.word(),
-        verdict.phrase
+        summary.state.word(),
+        summary.phrase
     );
     match cluster.status.as_ref().and_then(|status| abnormal(status).into_iter().next()) {
         Some(worst) => format!("{text}. {}", sentence(worst)),
@@ -115,15 +116,15 @@ fn age(cluster: &EtcdCluster, style: &Style) -> Option<String> {
     cluster.metadata.creation_timestamp.as_ref().map(|created| style.since(created.0))
 }
 
-fn header(cluster: &EtcdCluster, verdict: &Summary, style: &Style) -> String {
+fn header(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> String {
     let name = style.paint(&cluster.name_any(), Ink::Heading);
     let mut parts = vec![format!("{name} ({})", cluster.namespace().unwrap_or_default()), version(cluster)];
     if let Some(id) = cluster.cluster_id() {
         parts.push(format!("cluster {id}"));
     }
     parts.extend(age(cluster, style));
-    let state = format!("{} {}", style.symbol("●", "*"), verdict.state.word());
-    parts.push(format!("{} - {}", style.paint(&state, ink(verdict.state)), verdict.phrase));
+    let state = format!("{} {}", style.symbol("●", "*"), summary.state.word());
+    parts.push(format!("{} - {}", style.paint(&state, ink(summary.state)), summary.phrase));
     parts.join("  ")
 }
 
@@ -174,16 +175,7 @@ fn leader(status: &EtcdClusterStatus) -> Option<String> {
 
 fn db(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     let text = status.db.as_ref()?;
-    let Some((used, quota, percent)) = text.split_once('/').and_then(|(used, quota)| {
-        let (used_bytes, quota_bytes) = (bytes(used)?, bytes(quota).filter(|quota| *quota > 0.0)?);
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "a float to int cast saturates"
-        )]
-        let percent = (used_bytes * 100.0 / quota_bytes).round() as u64;
-        Some((used, quota, percent))
-    }) else {
+    let Some((DbUsage { used, quota }, percent)) = DbUsage::parse(text).and_then(|usage| Some((usage, usage.percent()?))) else {
         return Some(harmless(text));
     };
     let ink = match percent {
@@ -328,10 +320,10 @@ fn sentence(condition: &Condition) -> String {
 }
 
 /// All other problems, and what to do about the worst one.
-fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, verdict: &Summary, style: &Style) -> String {
+fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, style: &Style) -> String {
     let found = abnormal(status);
     let Some((worst, others)) = found.split_first() else {
-        return labelled("What now", &style.wrap(nothing_wrong(cluster, verdict), LABEL));
+        return labelled("What now", &style.wrap(nothing_wrong(cluster, summary), LABEL));
     };
     let mut text = String::new();
     for (place, condition) in others.iter().enumerate() {
@@ -346,8 +338,8 @@ fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, verdict: &Summary, 
     text
 }
 
-fn nothing_wrong(cluster: &EtcdCluster, verdict: &Summary) -> &'static str {
-    match verdict.state {
+fn nothing_wrong(cluster: &EtcdCluster, summary: &Summary) -> &'static str {
+    match summary.state {
         State::Pending if cluster.status.as_ref().is_none_or(|status| status.conditions.is_empty()) => {
             "Wait a few seconds. If it stays like this, the operator is not running: \
              kubectl get deployments -A -l app.kubernetes.io/name=quorate"
@@ -363,7 +355,7 @@ fn nothing_wrong(cluster: &EtcdCluster, verdict: &Summary) -> &'static str {
     }
 }
 
-fn overview_row(cluster: &EtcdCluster, verdict: &Summary, style: &Style) -> Vec<Cell> {
+fn overview_row(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> Vec<Cell> {
     let status = cluster.status.as_ref();
     let or_dash = |text: Option<String>| match text {
         Some(text) => (harmless(&text), Ink::Plain),
@@ -371,13 +363,13 @@ fn overview_row(cluster: &EtcdCluster, verdict: &Summary, style: &Style) -> Vec<
     };
     vec![
         (cluster.name_any(), Ink::Plain),
-        (verdict.state.word().to_owned(), ink(verdict.state)),
+        (summary.state.word().to_owned(), ink(summary.state)),
         or_dash(status.and_then(|status| status.ready.clone())),
         or_dash(status.and_then(|status| status.leader.clone())),
         (version(cluster), Ink::Plain),
         or_dash(status.and_then(|status| status.db.clone())),
         or_dash(age(cluster, style)),
-        (verdict.phrase.clone(), Ink::Plain),
+        (summary.phrase.clone(), Ink::Plain),
     ]
 }
 
