@@ -8,12 +8,15 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use serde::{Deserialize, Serialize};
 
-use crate::images::{Beside, Built};
+use crate::lifecycle::Blueprint;
 use crate::process::{finish, finish_aloud, wait};
 use crate::programs::{Extent, cache, checkout};
+use crate::root::{Root, User};
+use crate::session::{self, Job};
 use crate::state::{Cluster, Kind};
-use crate::{images, kind, lifecycle, programs, setup};
+use crate::{images, kind, programs, setup, workspace};
 
 /// Options of `cargo demo`.
 #[derive(clap::Args)]
@@ -36,6 +39,7 @@ pub(crate) const KIND_NAME: &str = "quorate-demo";
 const DEADLINE: Duration = Duration::from_mins(3);
 
 /// The cluster of the demo, and the programs that it uses.
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Place {
     /// Quorate's command line.
     quorate: PathBuf,
@@ -47,8 +51,8 @@ pub(crate) struct Place {
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    if options.kind {
-        kind::enter()?;
+    if !options.here {
+        Root::check_system()?;
     }
     let total = Instant::now();
     println!(
@@ -58,39 +62,62 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         println!(
             "It uses the cluster that KUBECONFIG names and makes the namespace quorate-system and the EtcdCluster main in it."
         );
-        Place::elsewhere(timed("Quorate's command line", || images::build(Beside::Nothing))?)
+        let place = Place::elsewhere(timed("Quorate's command line", workspace::build)?.quorate);
+        place.show()?;
+        place
     } else if options.kind {
         println!(
             "It uses kind and Docker: the kind cluster {KIND_NAME} is made if it does not exist. etcd and Quorate are built from source (once; some minutes)."
         );
-        on_kind(options.kind_image.as_deref(), Beside::Nothing)?
+        on_kind(options.kind_image.as_deref())?
     } else {
         println!(
             "It installs missing Debian packages, downloads Kubernetes 1.34, builds Quorate and what else a cluster of three nodes needs (once), starts it under /var/lib/quorate/{NAME} and leaves it running. Ctrl-C at any time; `cargo cluster down --name {NAME}` removes it."
         );
         built_in()?
     };
-    place.show()?;
     println!("\nTotal: {:.0} s", total.elapsed().as_secs_f64());
     place.how_to_go_on(options)
 }
 
 fn built_in() -> Result<Place> {
-    timed("packages", setup::ensure)?;
-    let kubernetes = timed("programs of the Kubernetes", || {
-        let kubernetes = programs::sooner()?;
-        programs::ensure_with(kubernetes, Extent::Demo)?;
-        Ok(kubernetes)
-    })?;
-    let built = timed("Quorate", || images::build(Beside::Nothing))?;
-    let kind = Kind { nodes: 3, default_back_off: true, kubernetes, ..Kind::default() };
-    let cluster = timed("a Kubernetes of three nodes", || lifecycle::up(NAME, kind, Extent::Demo))?;
-    timed("Quorate's image, loaded", || lifecycle::load(&cluster, &built))?;
-    Ok(Place::built_in(&cluster, built))
+    let root = timed("packages", setup::for_a_cluster)?;
+    // Both builds wait for downloads, and at times use one processor only.
+    let (blueprint, built) = std::thread::scope(|scope| {
+        let blueprint = scope.spawn(|| {
+            timed("programs of the Kubernetes", || {
+                let kubernetes = programs::sooner();
+                let kind = Kind { nodes: 3, default_back_off: true, kubernetes, ..Kind::default() };
+                Blueprint::build(NAME, kind, Extent::Demo)
+            })
+        });
+        let built = timed("Quorate", workspace::build);
+        (blueprint.join(), built)
+    });
+    let (blueprint, built) = (blueprint.map_err(|_| anyhow::anyhow!("building programs panicked"))??, built?);
+    let load = Job::Load { name: NAME.to_owned(), image: images::quorate(&built)? };
+    timed("a Kubernetes of three nodes", || session::run(&root, &Job::Up(blueprint)))?;
+    timed("Quorate's image, loaded", || session::run(&root, &load))?;
+    let place = Place::built_in(&Cluster::existing(NAME)?, built.quorate);
+    place.show()?;
+    Ok(place)
 }
 
-/// A kind cluster with the images of this checkout. It is created, with this image for its nodes, unless it exists.
-pub(crate) fn on_kind(image: Option<&str>, beside: Beside) -> Result<Place> {
+/// The machine's own Docker needs no root. That of `cargo cluster kind-image` is in a network that only root can enter.
+fn on_kind(image: Option<&str>) -> Result<Place> {
+    let root = kind::outside()?.map(|_| Root::obtain()).transpose()?;
+    if root.is_none() {
+        check_kind()?;
+    }
+    let demo = OnKind::build(image)?;
+    match root {
+        Some(root) => session::run(&root, &Job::KindDemo(demo.clone()))?,
+        None => demo.show()?,
+    }
+    Ok(demo.place)
+}
+
+fn check_kind() -> Result<()> {
     // Without `--client` kubectl would also ask the server of the current context.
     for (program, words) in
         [("docker", &["version"][..]), ("kind", &["version"]), ("kubectl", &["version", "--client"])]
@@ -99,46 +126,81 @@ pub(crate) fn on_kind(image: Option<&str>, beside: Beside) -> Result<Place> {
             format!("`cargo demo --kind` needs a working {program}; without it use `cargo demo`")
         })?;
     }
-    let programs = timed("etcd", || programs::ensure(Extent::Members))?;
-    let built = timed("Quorate", || images::build(beside))?;
-    // A separate file, because the user's current context may be any other cluster.
-    let kubeconfig = cache()?.join(format!("{KIND_NAME}.kubeconfig"));
-    let clusters = finish(Command::new("kind").args(["get", "clusters"]))?;
-    let mut create = Command::new("kind");
-    if clusters.lines().any(|name| name == KIND_NAME) {
-        create.args(["export", "kubeconfig"]);
-    } else {
-        create.args(["create", "cluster"]);
-        if let Some(image) = image {
-            create
-                .args(["--image", image, "--config"])
-                .arg(checkout()?.join("tests/cluster/kind/cluster.yaml"));
-        }
-    }
-    create.args(["--name", KIND_NAME, "--kubeconfig"]).arg(&kubeconfig);
-    timed("a cluster of kind", || finish_aloud("asking kind for it", &mut create))?;
-    timed("images, loaded", || lifecycle::load_into_kind(KIND_NAME, &programs, &built))?;
-    let etcdctl = Some(programs.join("etcd-3.6"));
-    Ok(Place { kubeconfig: Some(kubeconfig), etcdctl, ..Place::elsewhere(built) })
+    Ok(())
 }
 
-/// Runs the demo on a running cluster, as `cargo verify` does.
-pub(crate) fn show(cluster: &Cluster, built: Built) -> Result<()> {
-    Place::built_in(cluster, built).show()
+/// Everything that the demo on kind needs. The user builds it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct OnKind {
+    pub(crate) place: Place,
+    /// The image for the nodes; `None`: kind's own.
+    node_image: Option<String>,
+    images: Vec<PathBuf>,
+    kubeconfig: PathBuf,
+    owner: User,
+}
+
+impl OnKind {
+    pub(crate) fn build(node_image: Option<&str>) -> Result<Self> {
+        setup::for_building()?;
+        let programs = timed("etcd", || programs::ensure(None, Extent::Members))?;
+        let built = timed("Quorate", workspace::build)?;
+        let images = [images::etcds(&programs)?, vec![images::quorate(&built)?]].concat();
+        // A separate file, because the user's current context may be any other cluster.
+        let kubeconfig = cache()?.join(format!("{KIND_NAME}.kubeconfig"));
+        let place = Place {
+            kubeconfig: Some(kubeconfig.clone()),
+            etcdctl: Some(programs.join("etcd-3.6")),
+            ..Place::elsewhere(built.quorate)
+        };
+        Ok(Self {
+            place,
+            node_image: node_image.map(str::to_owned),
+            images,
+            kubeconfig,
+            owner: User::current()?,
+        })
+    }
+
+    /// Creates the kind cluster unless it exists, and loads the images.
+    pub(crate) fn up(&self) -> Result<()> {
+        check_kind()?;
+        let clusters = finish(Command::new("kind").args(["get", "clusters"]))?;
+        let mut create = Command::new("kind");
+        if clusters.lines().any(|name| name == KIND_NAME) {
+            create.args(["export", "kubeconfig"]);
+        } else {
+            create.args(["create", "cluster"]);
+            if let Some(image) = &self.node_image {
+                create
+                    .args(["--image", image, "--config"])
+                    .arg(checkout()?.join("tests/cluster/kind/cluster.yaml"));
+            }
+        }
+        create.args(["--name", KIND_NAME, "--kubeconfig"]).arg(&self.kubeconfig);
+        let created = timed("a cluster of kind", || finish_aloud("asking kind for it", &mut create));
+        created.and(self.owner.give(&self.kubeconfig))?;
+        timed("images, loaded", || kind::load(KIND_NAME, &self.images))
+    }
+
+    pub(crate) fn show(&self) -> Result<()> {
+        self.up()?;
+        self.place.show()
+    }
 }
 
 impl Place {
-    fn built_in(cluster: &Cluster, built: Built) -> Self {
+    pub(crate) fn built_in(cluster: &Cluster, quorate: PathBuf) -> Self {
         Self {
-            quorate: built.quorate,
+            quorate,
             kubectl: cluster.program("kubectl"),
             kubeconfig: Some(cluster.kubeconfig()),
             etcdctl: Some(cluster.program("etcd-3.6")),
         }
     }
 
-    fn elsewhere(built: Built) -> Self {
-        Self { quorate: built.quorate, kubectl: "kubectl".into(), kubeconfig: None, etcdctl: None }
+    fn elsewhere(quorate: PathBuf) -> Self {
+        Self { quorate, kubectl: "kubectl".into(), kubeconfig: None, etcdctl: None }
     }
 
     pub(crate) fn show(&self) -> Result<()> {

@@ -1,13 +1,15 @@
 //! `cargo faults` and `cargo chaos`: faults on a separate cluster. `tests/e2e/faults` contains the faults and the
-//! expected results. `cargo verify` runs a short form of the same stories.
+//! expected results. `cargo verify --full` runs a short form of the same stories.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 
 use crate::full::{MATRIX, commit};
+use crate::session::Job;
+use crate::stories::Plan;
 use crate::tally::Tally;
-use crate::verify::{Options, Setting, on_a_cluster};
+use crate::{process, session, setup};
 
 /// More than the whole matrix takes.
 const LONGEST: Duration = Duration::from_hours(3);
@@ -71,14 +73,13 @@ fn one_story(
     deadline: Duration,
     variables: &[(&str, String)],
 ) -> Result<()> {
+    let (root, stop) = (setup::for_a_cluster()?, process::stop_flag()?);
+    let mut plan = Plan::one_at_a_time(name, story, keep, deadline)?;
+    plan.arguments.push("--nocapture".to_owned());
+    plan.variables.push(("QUORATE_THOROUGH".to_owned(), "1".to_owned()));
+    plan.variables.extend(variables.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
     let mut tally = Tally::new();
-    let setting = Setting::prepare(&mut tally)?;
-    let cluster = format!("{name}-{}", std::process::id());
-    on_a_cluster(&cluster, &Options::keeping(keep), &mut tally, |cluster, tally| {
-        let mut command = setting.stories(cluster, 1);
-        command.args(["--exact", story, "--nocapture"]);
-        command.envs(variables.iter().map(|(name, value)| (name, value)));
-        tally.step(name, deadline, &setting.stop, &mut command)
-    })?;
+    let outcome = session::checks(&root, &Job::Stories(plan), &stop, &mut tally);
+    tally.ended(outcome);
     tally.report()
 }

@@ -10,11 +10,13 @@ use anyhow::{Context, Result, bail};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use crate::process::{cargo, read};
-use crate::programs::{cache, checkout, hex, short};
+use crate::process::run;
+use crate::programs::{cache, hex, short};
+use crate::workspace::Built;
 
 /// The image of the container that holds a Pod's network namespace.
 pub(crate) const PAUSE: &str = "local/pause:1";
+const BUSYBOX: &str = "/bin/busybox";
 const QUORATE: &str = "ghcr.io/quorate/quorate:v0.1.0";
 
 /// The contents of an image.
@@ -34,12 +36,18 @@ pub(crate) struct Image<'a> {
 
 /// The image that every Pod of the built-in cluster needs.
 pub(crate) fn pause() -> Result<PathBuf> {
+    // The image has no libraries. Debian's package busybox has the same path as busybox-static.
+    if run(&["ldd", BUSYBOX]).is_ok_and(|libraries| libraries.contains("=>")) {
+        bail!(
+            "{BUSYBOX} needs shared libraries, which a Pod does not have: install busybox-static in its place"
+        );
+    }
     let wait_for_ever =
         ["/bin/busybox", "sh", "-c", "trap 'exit 0' TERM INT; while :; do sleep 3600 & wait $!; done"];
     image(&Image {
         name: PAUSE,
         entrypoint: &wait_for_ever,
-        files: vec![(PathBuf::from("/bin/busybox"), "bin/busybox")],
+        files: vec![(PathBuf::from(BUSYBOX), "bin/busybox")],
         links: &[("bin/sleep", "busybox")],
         ..Image::default()
     })
@@ -83,60 +91,6 @@ pub(crate) fn quorate(built: &Built) -> Result<PathBuf> {
     })
 }
 
-/// What is built together with the programs for the image.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Beside {
-    /// Only the programs, which is the fastest.
-    Nothing,
-    /// The stories, too. Tests enable more features of the dependencies, and cargo compiles everything that uses those
-    /// once for each set of features. So if tests run as well, the programs are built with the same features.
-    Stories,
-}
-
-/// The programs of this checkout.
-pub(crate) struct Built {
-    pub(crate) quorate: PathBuf,
-    pub(crate) guard: PathBuf,
-}
-
-/// Builds the programs. cargo prints its own progress.
-pub(crate) fn build(beside: Beside) -> Result<Built> {
-    let mut command = cargo();
-    command.current_dir(checkout()?);
-    command.args(["build", "--locked", "--message-format=json-render-diagnostics", "--bins"]);
-    command.args(match beside {
-        Beside::Nothing => &["--package=quorate", "--package=quorate-guard"][..],
-        Beside::Stories => &["--workspace", "--test=e2e"],
-    });
-    let messages = read(&mut command)?;
-    Ok(Built {
-        quorate: executable(&messages, "bin", "quorate")?,
-        guard: executable(&messages, "bin", "quorate-guard")?,
-    })
-}
-
-/// The program of the tests in `tests/it`, as `cargo test --workspace` builds it.
-pub(crate) fn tests() -> Result<PathBuf> {
-    let mut command = cargo();
-    command.current_dir(checkout()?);
-    command.args(["test", "--locked", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]);
-    executable(&read(&mut command)?, "test", "it")
-}
-
-/// Finds a program in cargo's build messages.
-fn executable(messages: &str, kind: &str, name: &str) -> Result<PathBuf> {
-    let path = messages.lines().find_map(|line| {
-        let message: serde_json::Value = serde_json::from_str(line).ok()?;
-        let text = |path: &str| message.pointer(path).and_then(serde_json::Value::as_str);
-        let test = message.pointer("/profile/test")?.as_bool()?;
-        let is_it = text("/target/name") == Some(name)
-            && text("/target/kind/0") == Some(kind)
-            && test == (kind == "test");
-        text("/executable").filter(|_| is_it).map(PathBuf::from)
-    });
-    path.with_context(|| format!("cargo built no program {name}"))
-}
-
 /// Writes the image unless it exists; its file name is the hash of its contents. Clusters that start at the same time
 /// need the same images, so only one thread writes at a time.
 pub(crate) fn image(image: &Image) -> Result<PathBuf> {
@@ -163,7 +117,8 @@ pub(crate) fn image(image: &Image) -> Result<PathBuf> {
     Ok(file)
 }
 
-fn digest(path: &Path) -> Result<String> {
+/// The SHA-256 of a file.
+pub(crate) fn digest(path: &Path) -> Result<String> {
     let mut file =
         BufReader::new(File::open(path).with_context(|| format!("cannot read {}", path.display()))?);
     let mut hash = Sha256::new();

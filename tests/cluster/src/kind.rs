@@ -13,16 +13,24 @@ use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::images::{Beside, Image};
-use crate::process::{cargo, command, finish, finish_aloud, run, start, tail, wait};
+use crate::demo::OnKind;
+use crate::images::Image;
+use crate::kubernetes::Kubernetes;
+use crate::process::{aloud, command, finish, finish_aloud, run, start, tail, wait};
 use crate::programs::{Extent, cache, checkout, short};
+use crate::root::Root;
+use crate::selection::Selection;
+use crate::session::{self, Job};
 use crate::state::{Cluster, Kind, lock};
-use crate::{demo, images, lifecycle, network, node, programs, setup};
+use crate::tally::Tally;
+use crate::{demo, images, lifecycle, network, node, programs, setup, stories, workspace};
 
 /// The name of the cluster that contains the Docker started here.
 pub(crate) const NAME: &str = "kind";
@@ -58,23 +66,41 @@ const STORIES: [&str; 6] = [
 /// The network of the Pods on all nodes.
 const PODS: &str = "10.244.0.0/16";
 
-/// Builds the image for the nodes and loads it into Docker.
-pub(crate) fn image() -> Result<()> {
-    setup::ensure()?;
-    setup::install(&[("mmdebstrap", &["/usr/bin/mmdebstrap"])])?;
-    let programs = programs::ensure(Extent::Kind)?;
-    let archive = archive(&programs)?;
-    let mut load = match docker(&programs)? {
-        Some(docker) => inside(&docker, "docker"),
-        None => Command::new("docker"),
-    };
-    finish_aloud("loading the image into Docker", load.args(["load", "--input"]).arg(archive))?;
-    println!("cargo demo --kind --kind-image {IMAGE}");
+/// The image for the nodes.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct NodeImage {
+    pub(crate) programs: PathBuf,
+    archive: PathBuf,
+}
+
+impl NodeImage {
+    pub(crate) fn build(root: &Root) -> Result<Self> {
+        let programs = programs::ensure(Some(Kubernetes::Built), Extent::Kind)?;
+        Ok(Self { archive: archive(root, &programs)?, programs })
+    }
+
+    /// Loads it into Docker, as root.
+    pub(crate) fn load(&self) -> Result<()> {
+        let mut load = match docker(&self.programs)? {
+            Some(docker) => inside(&docker, "docker"),
+            None => Command::new("docker"),
+        };
+        finish_aloud("loading the image into Docker", load.args(["load", "--input"]).arg(&self.archive))?;
+        println!("cargo demo --kind --kind-image {IMAGE}");
+        Ok(())
+    }
+}
+
+/// Loads images into a kind cluster.
+pub(crate) fn load(name: &str, images: &[PathBuf]) -> Result<()> {
+    for image in images {
+        finish(Command::new("kind").args(["load", "image-archive", "--name", name]).arg(image))?;
+    }
     Ok(())
 }
 
 /// Builds the image's archive. It is large, so the previous one is deleted.
-fn archive(programs: &Path) -> Result<PathBuf> {
+fn archive(root: &Root, programs: &Path) -> Result<PathBuf> {
     let here = checkout()?.join("tests/cluster");
     let mut module = command(&["go", "mod", "download", "-json", "sigs.k8s.io/kind"]);
     let module: serde_json::Value =
@@ -89,7 +115,7 @@ fn archive(programs: &Path) -> Result<PathBuf> {
         files.insert(path.to_owned(), programs.join(path.rsplit('/').next().unwrap_or(path)));
     }
     files.insert("usr/bin/quorate-cluster".to_owned(), std::env::current_exe()?);
-    let debian = debian()?;
+    let debian = debian(root)?;
     for (number, image) in preloaded(programs, &debian)?.into_iter().enumerate() {
         files.insert(format!("kind/images/{number}.tar"), image);
     }
@@ -147,7 +173,7 @@ fn preloaded(programs: &Path, debian: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// The base system of a node. It has the same Debian release as this machine, since runc is linked with its libraries.
-fn debian() -> Result<PathBuf> {
+fn debian(root: &Root) -> Result<PathBuf> {
     let release = run(&["sh", "-c", ". /etc/os-release && echo $VERSION_CODENAME"])?;
     let packages = "--include=systemd-sysv,iptables,iproute2,mount";
     let words = ["--variant=apt", "--dpkgopt=force-unsafe-io", packages, NO_SERVICES, release.trim()];
@@ -155,8 +181,13 @@ fn debian() -> Result<PathBuf> {
     let file = cache()?.join(format!("images/{name}.tar"));
     if !file.exists() {
         let unfinished = cache()?.join(format!("images/{name}.unfinished.tar"));
-        let mut make = Command::new("mmdebstrap");
-        finish_aloud("making a Debian for nodes of kind", make.args(words).arg(&unfinished))?;
+        setup::install(root, &[("mmdebstrap", &["/usr/bin/mmdebstrap"])])?;
+        // It installs packages in a chroot, which takes root. The file is created here, so it belongs to the user.
+        fs::create_dir_all(cache()?.join("images"))?;
+        let mut make = root.command("mmdebstrap");
+        make.arg("--format=tar").args(words).stdout(fs::File::create(&unfinished)?);
+        eprintln!("making a Debian for nodes of kind …");
+        aloud("mmdebstrap", || finish(&mut make))?;
         fs::rename(unfinished, &file)?;
     }
     Ok(file)
@@ -167,7 +198,7 @@ fn docker(programs: &Path) -> Result<Option<Cluster>> {
     if works(Command::new("docker")) {
         return Ok(None);
     }
-    setup::install(&[("docker.io", &["/usr/bin/dockerd", "/usr/sbin/dockerd"])])?;
+    setup::install(&Root::obtain()?, &[("docker.io", &["/usr/bin/dockerd", "/usr/sbin/dockerd"])])?;
     if works(Command::new("docker")) {
         return Ok(None);
     }
@@ -228,7 +259,9 @@ pub(crate) fn way_in() -> Result<Option<String>> {
     let way = |docker: Cluster| {
         let (network, address, programs) =
             (docker.namespace(1), address(&docker), docker.programs.display().to_string());
-        format!("nsenter --net=/run/netns/{network} env DOCKER_HOST={address} PATH=$PATH:{programs} bash")
+        format!(
+            "sudo nsenter --net=/run/netns/{network} env DOCKER_HOST={address} PATH=$PATH:{programs} bash"
+        )
     };
     Ok(Cluster::load(NAME)?.map(way))
 }
@@ -238,44 +271,87 @@ pub(crate) fn path(programs: &Path) -> String {
     format!("{}:{}", std::env::var("PATH").unwrap_or_default(), programs.display())
 }
 
-/// Starts this program again inside the network of that Docker, if it runs and this process is not inside yet.
+/// The Docker started here, if it runs and this process is not inside its network yet.
+pub(crate) fn outside() -> Result<Option<Cluster>> {
+    Ok(Cluster::load(NAME)?.filter(|_| std::env::var_os("DOCKER_HOST").is_none()))
+}
+
+/// Starts this program again inside the network of that Docker, if necessary. That takes root.
 pub(crate) fn enter() -> Result<()> {
-    let docker = Cluster::load(NAME)?.filter(|_| std::env::var_os("DOCKER_HOST").is_none());
-    let Some(docker) = docker else { return Ok(()) };
+    let Some(docker) = outside()? else { return Ok(()) };
     let error = inside(&docker, std::env::current_exe()?).args(std::env::args_os().skip(1)).exec();
     Err(error).context("cannot enter the network of our Docker")
 }
 
-/// Runs the demo on a new kind cluster, then the main stories, and deletes the cluster unless a story fails.
-pub(crate) fn stories() -> Result<()> {
-    enter()?;
-    // An existing cluster may use another image, so it is deleted.
-    let delete = ["kind", "delete", "cluster", "--name", demo::KIND_NAME];
-    run(&delete)
-        .context("install Docker and kind, or run `cargo cluster kind-image`, which brings its own")?;
-    let place = demo::on_kind(Some(IMAGE), Beside::Stories)?;
-    let begun = Instant::now();
-    place.show()?;
-    println!("measured: the operator and a Ready EtcdCluster after {:.0} s", begun.elapsed().as_secs_f64());
-    // Stories connect to members directly from this machine.
-    let link = ["docker", "network", "inspect", "--format=br-{{slice .Id 0 12}}", "kind"];
-    run(&["ip", "route", "replace", PODS, "dev", run(&link)?.trim()])?;
-    let mut stories = cargo();
-    stories
-        .args(["test", "--locked", "--workspace", "--test", "e2e", "--", "--show-output", "--test-threads=3"])
-        .args(STORIES)
-        .current_dir(checkout()?);
-    let status = place.tell(&mut stories).status();
-    run(&["ip", "route", "del", PODS])?;
-    if !status?.success() {
-        bail!("a story failed on kind: what it saw is printed above; the cluster is still there");
+/// The demo and the main stories on kind.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Stories {
+    demo: OnKind,
+    program: PathBuf,
+    arguments: Vec<String>,
+}
+
+impl Stories {
+    pub(crate) fn build() -> Result<Self> {
+        let (demo, program) = (OnKind::build(Some(IMAGE))?, workspace::stories()?);
+        let arguments = Selection::list(&program)?.only(&STORIES)?.arguments()?;
+        Ok(Self { demo, program, arguments })
     }
-    run(&delete)?;
-    let folder = Path::new("/var/lib/quorate").join(NAME);
-    fs::remove_dir_all(folder.join("volumes"))?;
-    // The folder is empty only if the machine has its own Docker; otherwise it stays.
-    drop(fs::remove_dir(folder));
-    Ok(())
+
+    /// Runs them on a new kind cluster, as root, and deletes the cluster unless a story fails.
+    pub(crate) fn run(&self) -> Result<()> {
+        // An existing cluster may use another image, so it is deleted.
+        let delete = ["kind", "delete", "cluster", "--name", demo::KIND_NAME];
+        run(&delete)
+            .context("install Docker and kind, or run `cargo cluster kind-image`, which brings its own")?;
+        self.demo.up()?;
+        let begun = Instant::now();
+        self.demo.place.show()?;
+        println!(
+            "measured: the operator and a Ready EtcdCluster after {:.0} s",
+            begun.elapsed().as_secs_f64()
+        );
+        // Stories connect to members directly from this machine.
+        let link = ["docker", "network", "inspect", "--format=br-{{slice .Id 0 12}}", "kind"];
+        run(&["ip", "route", "replace", PODS, "dev", run(&link)?.trim()])?;
+        let mut stories = stories::command(&self.program)?;
+        stories.arg("--test-threads=3").args(&self.arguments);
+        let status = self.demo.place.tell(&mut stories).status();
+        run(&["ip", "route", "del", PODS])?;
+        if !status?.success() {
+            bail!("a story failed on kind: what it saw is printed above; the cluster is still there");
+        }
+        run(&delete)?;
+        let folder = Path::new("/var/lib/quorate").join(NAME);
+        fs::remove_dir_all(folder.join("volumes"))?;
+        // The folder is empty only if the machine has its own Docker; otherwise it stays.
+        drop(fs::remove_dir(folder));
+        Ok(())
+    }
+}
+
+/// The part `kind` of `cargo verify --full`: both of the above, and then nothing must be left.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Part {
+    pub(crate) image: NodeImage,
+    pub(crate) stories: Stories,
+    pub(crate) deadline: Duration,
+    pub(crate) keep: bool,
+}
+
+impl Part {
+    /// Runs as root. Each step is a process, since the second one moves into the network that the first one creates.
+    pub(crate) fn run(&self, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
+        let (image, stories) = (Job::KindImage(self.image.clone()), Job::KindStories(self.stories.clone()));
+        stories::cleaning_up(&[NAME], self.keep, tally, |tally| {
+            for (name, job) in [("an image for kind", image), ("demo and stories on kind", stories)] {
+                let mut command = session::command(&Root::obtain()?, &job)?;
+                command.env("QUORATE_FULL", "1").env("PATH", path(&self.image.programs));
+                tally.step(name, self.deadline, stop, &mut command)?;
+            }
+            Ok(())
+        })
+    }
 }
 
 #[cfg(test)]

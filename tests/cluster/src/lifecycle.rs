@@ -3,56 +3,77 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use serde::{Deserialize, Serialize};
 
 use crate::control_plane::{self, kubectl};
-use crate::images::Built;
-use crate::process::{find, finish, in_control_group, kill, marked, run, tail, wait};
+use crate::process::{find, in_control_group, kill, marked, run, tail, wait};
 use crate::programs::Extent;
-use crate::state::{Cluster, Kind, lock};
+use crate::root::User;
+use crate::state::{Cluster, Kind, check_name, lock};
 use crate::{certificates, disk, images, kind, network, node, programs, storage};
 
 /// The time limit for nodes to join.
 const DEADLINE: Duration = Duration::from_mins(2);
 
-/// Starts a cluster with the programs of this extent. If it runs already, it stays as it is and gets what it lacks of
-/// them. If it is only partly up, it is removed first.
-pub(crate) fn up(name: &str, kind: Kind, extent: Extent) -> Result<Cluster> {
+/// Everything that root needs to start a cluster. The user builds it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Blueprint {
+    pub(crate) name: String,
+    pub(crate) kind: Kind,
+    pub(crate) programs: PathBuf,
+    /// The images that every node has from the start.
+    images: Vec<PathBuf>,
+    /// The only one besides root who can read the kubeconfig.
+    owner: User,
+}
+
+impl Blueprint {
+    /// Builds the programs of this extent, and their images. A cluster that runs already keeps its Kubernetes.
+    pub(crate) fn build(name: &str, mut kind: Kind, extent: Extent) -> Result<Self> {
+        check_name(name)?;
+        kind.check()?;
+        if let Some(cluster) = Cluster::load(name)?.filter(is_up) {
+            kind.kubernetes = cluster.kind.kubernetes;
+        }
+        let programs = programs::ensure(Some(kind.kubernetes), extent)?;
+        let images = [vec![images::pause()?], images::etcds(&programs)?].concat();
+        Ok(Self { name: name.to_owned(), kind, programs, images, owner: User::current()? })
+    }
+}
+
+/// Starts a cluster. If it runs already, it stays as it is and gets the programs that it lacks. If it is only partly
+/// up, it is removed first.
+pub(crate) fn up(blueprint: &Blueprint) -> Result<Cluster> {
+    let Blueprint { name, kind, programs, images, owner } = blueprint;
     let _lock = lock(name)?;
     if let Some(mut cluster) = Cluster::load(name)? {
         if is_up(&cluster) {
             eprintln!("the cluster {name} is up already");
-            let programs = programs::ensure_with(cluster.kind.kubernetes, extent)?;
-            if cluster.programs != programs {
-                load_into_nodes(&cluster, &first_images(&programs)?)?;
-                cluster.programs = programs;
+            if cluster.programs != *programs && cluster.kind.kubernetes == kind.kubernetes {
+                load(&cluster, images)?;
+                cluster.programs.clone_from(programs);
                 cluster.save()?;
             }
+            owner.give(&cluster.kubeconfig())?;
             return Ok(cluster);
         }
         eprintln!("what is left of the cluster {name} is taken down first");
         remove(&cluster)?;
     }
-    let programs = programs::ensure_with(kind.kubernetes, extent)?;
-    let images = first_images(&programs)?;
     let begun = Instant::now();
-    let cluster = Cluster::create(name, kind, programs)?;
-    start(&cluster, &images)?;
+    let cluster = Cluster::create(name, *kind, programs.clone())?;
+    certificates::make(&cluster)?;
+    owner.give(&cluster.kubeconfig())?;
+    start(&cluster, images)?;
     let (nodes, seconds) = (cluster.kind.nodes, begun.elapsed().as_secs_f64());
     eprintln!("the cluster {name} of {nodes} nodes is up after {seconds:.1} s");
     Ok(cluster)
 }
 
-/// The images that every node has from the start.
-fn first_images(programs: &Path) -> Result<Vec<PathBuf>> {
-    Ok([vec![images::pause()?], images::etcds(programs)?].concat())
-}
-
 fn start(cluster: &Cluster, images: &[PathBuf]) -> Result<()> {
-    certificates::make(cluster)?;
     network::up(cluster)?;
     storage::prepare(cluster)?;
     // The nodes load their images while the control plane starts, and join as soon as they can.
@@ -142,12 +163,8 @@ fn remove_control_group(group: &Path) {
     drop(fs::remove_dir(group));
 }
 
-/// Loads the image of this checkout's programs into every node.
-pub(crate) fn load(cluster: &Cluster, built: &Built) -> Result<()> {
-    load_into_nodes(cluster, &[images::quorate(built)?])
-}
-
-fn load_into_nodes(cluster: &Cluster, images: &[PathBuf]) -> Result<()> {
+/// Loads images into every node.
+pub(crate) fn load(cluster: &Cluster, images: &[PathBuf]) -> Result<()> {
     std::thread::scope(|scope| {
         let load = |number| images.iter().try_for_each(|image| node::import(cluster, number, image));
         let loads: Vec<_> = cluster.node_numbers().map(|number| scope.spawn(move || load(number))).collect();
@@ -156,16 +173,6 @@ fn load_into_nodes(cluster: &Cluster, images: &[PathBuf]) -> Result<()> {
         }
         Ok(())
     })
-}
-
-/// Loads the images into a cluster of kind.
-pub(crate) fn load_into_kind(name: &str, programs: &Path, built: &Built) -> Result<()> {
-    let mut images = images::etcds(programs)?;
-    images.push(images::quorate(built)?);
-    for image in images {
-        finish(Command::new("kind").args(["load", "image-archive", "--name", name]).arg(image))?;
-    }
-    Ok(())
 }
 
 /// Everything that running clusters create on a machine: processes, mounts, namespaces, links, control groups, folders.

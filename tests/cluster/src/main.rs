@@ -3,6 +3,9 @@
 //! The control plane runs as processes on the host. Each node is a network namespace with its own containerd, kubelet
 //! and kube-proxy. Everything is built from the Go modules that `programs/` pins, but for Kubernetes 1.34.
 //!
+//! The user builds and downloads everything. Only what creates or changes a cluster runs as root, see [`root`] and
+//! [`session`].
+//!
 //! The reasons for some decisions:
 //! - The controller manager and the scheduler start after the apiserver is ready. Before that their rights do not
 //!   exist, and they would end.
@@ -24,6 +27,7 @@ mod certificates;
 mod control_plane;
 mod demo;
 mod disk;
+mod explore;
 mod faults;
 mod faulty;
 mod full;
@@ -34,23 +38,33 @@ mod lifecycle;
 mod network;
 mod node;
 mod packages;
+mod parts;
 mod process;
 mod programs;
 mod rights;
+mod root;
+mod selection;
+mod session;
 mod setup;
 mod state;
 mod storage;
+mod stories;
 mod tally;
 mod target;
+mod thorough;
+mod tiers;
 mod verify;
+mod workspace;
 
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
 
-use images::Beside;
+use lifecycle::Blueprint;
 use programs::Extent;
+use root::Root;
+use session::Job;
 use state::{Cluster, Kind};
 
 /// A real Kubernetes without Docker, for demo and tests.
@@ -91,7 +105,7 @@ enum Command {
     Status,
     /// Install what the machine lacks, or say what to install.
     Setup,
-    /// Build all programs and print their folder.
+    /// Provide the programs that ignored tests need, and print their directory. Needs no root.
     Programs,
     /// Build the image of this checkout and load it into every node.
     Load {
@@ -100,10 +114,21 @@ enum Command {
         /// Load all images into this kind cluster instead.
         #[arg(long)]
         kind: Option<String>,
-        /// Build `cargo e2e` too, with whose features the programs are then compiled: not twice.
+        /// Build the stories, too.
         #[arg(long)]
         stories: bool,
     },
+    /// Load this checkout's image into a running cluster, and run stories there.
+    Stories {
+        #[command(flatten)]
+        name: Name,
+        /// The beginnings of the stories' names, such as heal:: or sizes::three.
+        #[arg(required = true)]
+        filters: Vec<String>,
+    },
+    /// Do a job as root; started by the other commands.
+    #[command(hide = true)]
+    Session(session::Options),
     /// Cut a node's power.
     KillNode(Node),
     /// Start the node again.
@@ -158,7 +183,7 @@ enum Command {
     Rights(Name),
     /// Show Quorate on a separate cluster.
     Demo(demo::Options),
-    /// Run every check.
+    /// Run the main tests and stories; with --full, all.
     Verify(verify::Options),
     /// Search the simulated clusters and mirrors for broken invariants, with new seeds.
     Explore {
@@ -190,6 +215,7 @@ fn run(command: Command) -> Result<()> {
     let builds = matches!(
         command,
         Command::Load { .. }
+            | Command::Stories { .. }
             | Command::Demo(_)
             | Command::Verify(_)
             | Command::Explore { .. }
@@ -200,44 +226,50 @@ fn run(command: Command) -> Result<()> {
     let _target = if builds { target::claim()? } else { None };
     match command {
         Command::Status => println!("{}", lifecycle::status()?),
-        Command::Setup => setup::ensure()?,
+        Command::Setup => drop(setup::for_a_cluster()?),
         Command::Programs => {
-            setup::ensure()?;
-            println!("{}", programs::ensure(Extent::Tests)?.display());
+            setup::for_building()?;
+            println!("{}", programs::for_tests()?.display());
         }
-        Command::Up { name, kind } => {
-            setup::ensure()?;
-            let cluster = lifecycle::up(&name.name, kind, Extent::Tests)?;
-            println!("export KUBECONFIG={}", cluster.kubeconfig().display());
+        Command::Up { name: Name { name }, kind } => {
+            let root = setup::for_a_cluster()?;
+            session::run(&root, &Job::Up(Blueprint::build(&name, kind, Extent::Tests)?))?;
+            println!("export KUBECONFIG={}", Cluster::existing(&name)?.kubeconfig().display());
         }
-        Command::Down(name) => lifecycle::down(&name.name)?,
-        Command::Load { name, kind, stories } => {
-            let built = images::build(if stories { Beside::Stories } else { Beside::Nothing })?;
-            match kind {
-                Some(kind) => lifecycle::load_into_kind(&kind, &programs::ensure(Extent::Members)?, &built)?,
-                None => lifecycle::load(&existing(&name)?, &built)?,
+        Command::Down(Name { name }) => {
+            state::check_name(&name)?;
+            if Cluster::load(&name)?.is_none() {
+                eprintln!("there is no cluster {name}");
+            } else {
+                Root::obtain()?.again()?;
+                lifecycle::down(&name)?;
             }
         }
-        Command::KillNode(node) => faults::kill_node(&existing(&node.name)?, node.node)?,
-        Command::RestartNode(node) => faults::restart_node(&existing(&node.name)?, node.node)?,
-        Command::RestartKubelet(node) => faults::restart_kubelet(&existing(&node.name)?, node.node)?,
-        Command::Cut(node) => faults::cut(&existing(&node.name)?, node.node)?,
-        Command::Heal(node) => faults::heal(&existing(&node.name)?, node.node)?,
-        Command::Slow { node, rate } => faults::slow(&existing(&node.name)?, node.node, &rate)?,
-        Command::Lossy { node, percent } => faults::lossy(&existing(&node.name)?, node.node, percent)?,
-        Command::Masquerade(node) => faults::masquerade(&existing(&node.name)?, node.node)?,
-        Command::Provision { name, unlimited } => storage::provision(&existing(&name)?, unlimited),
-        Command::StopApiserver(name) => control_plane::stop_apiserver(&existing(&name)?)?,
-        Command::StartApiserver(name) => control_plane::apiserver(&existing(&name)?)?,
-        Command::RestartApiserver(name) => faults::restart_apiserver(&existing(&name)?)?,
+        Command::Load { name, kind, stories } => load(name.name, kind, stories)?,
+        Command::Stories { name, filters } => stories::on_running(&name.name, &filters)?,
+        Command::Session(options) => session::serve(&options)?,
+        Command::KillNode(node) => faults::kill_node(&as_root(&node.name)?, node.node)?,
+        Command::RestartNode(node) => faults::restart_node(&as_root(&node.name)?, node.node)?,
+        Command::RestartKubelet(node) => faults::restart_kubelet(&as_root(&node.name)?, node.node)?,
+        Command::Cut(node) => faults::cut(&as_root(&node.name)?, node.node)?,
+        Command::Heal(node) => faults::heal(&as_root(&node.name)?, node.node)?,
+        Command::Slow { node, rate } => faults::slow(&as_root(&node.name)?, node.node, &rate)?,
+        Command::Lossy { node, percent } => faults::lossy(&as_root(&node.name)?, node.node, percent)?,
+        Command::Masquerade(node) => faults::masquerade(&as_root(&node.name)?, node.node)?,
+        Command::Provision { name, unlimited } => {
+            storage::provision(&Cluster::existing(&name.name)?, unlimited);
+        }
+        Command::StopApiserver(name) => control_plane::stop_apiserver(&as_root(&name)?)?,
+        Command::StartApiserver(name) => control_plane::apiserver(&as_root(&name)?)?,
+        Command::RestartApiserver(name) => faults::restart_apiserver(&as_root(&name)?)?,
         Command::Audit { name, options } => {
-            for line in audit::lines(&existing(&name)?, &options)? {
+            for line in audit::lines(&as_root(&name)?, &options)? {
                 println!("{line}");
             }
         }
         Command::Rights(name) => {
             let mut rights = rights::Rights::default();
-            rights.note(&existing(&name)?)?;
+            rights.note(&as_root(&name)?)?;
             let (given, unused) = rights.unused();
             println!("{given} rights, {} of them never used", unused.len());
             for right in unused {
@@ -246,32 +278,40 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Demo(options) => demo::run(&options)?,
         Command::Verify(options) => verify::run(&options)?,
-        Command::Explore { minutes } => explore(minutes)?,
-        Command::KindImage => kind::image()?,
-        Command::KindStories => kind::stories()?,
+        Command::Explore { minutes } => explore::run(minutes)?,
+        Command::KindImage => {
+            let root = setup::for_a_cluster()?;
+            session::run(&root, &Job::KindImage(kind::NodeImage::build(&root)?))?;
+        }
+        Command::KindStories => {
+            let root = Root::obtain()?;
+            session::run(&root, &Job::KindStories(kind::Stories::build()?))?;
+        }
         Command::Faults(options) => faulty::matrix(&options)?,
         Command::Chaos(options) => faulty::chaos(&options)?,
     }
     Ok(())
 }
 
-/// Runs the searches of `cargo verify` at the same time. They read their time limit from the environment.
-fn explore(minutes: u64) -> Result<()> {
-    let searches = ["world::search::no_schedule", "mirror::model::no_history"];
-    let words = [&["test", "--locked", "--test", "it", "--", "--nocapture"][..], &searches].concat();
-    let status = process::cargo()
-        .args(words)
-        .env("QUORATE_EXPLORE_MINUTES", minutes.to_string())
-        .current_dir(programs::checkout()?)
-        .status()?;
-    if !status.success() {
-        anyhow::bail!("an invariant is broken: what led to it is printed above");
+fn load(name: String, kind: Option<String>, stories: bool) -> Result<()> {
+    let image = || {
+        if stories {
+            workspace::stories()?;
+        }
+        images::quorate(&workspace::build()?)
+    };
+    if let Some(kind) = kind {
+        let etcds = images::etcds(&programs::ensure(None, Extent::Members)?)?;
+        return kind::load(&kind, &[etcds, vec![image()?]].concat());
     }
-    Ok(())
+    Cluster::existing(&name)?;
+    let root = Root::obtain()?;
+    session::run(&root, &Job::Load { name, image: image()? })
 }
 
-fn existing(name: &Name) -> Result<Cluster> {
-    let name = &name.name;
-    Cluster::load(name)?
-        .with_context(|| format!("there is no cluster {name}; `cargo cluster up --name {name}` makes one"))
+/// The cluster, for a command that builds nothing and so can run as root altogether.
+fn as_root(name: &Name) -> Result<Cluster> {
+    let cluster = Cluster::existing(&name.name)?;
+    Root::obtain()?.again()?;
+    Ok(cluster)
 }

@@ -17,7 +17,8 @@ pub(crate) fn has_ipv6() -> bool {
 /// Creates the whole network.
 pub(crate) fn up(cluster: &Cluster) -> Result<()> {
     let (bridge, gateway) = (cluster.bridge(), cluster.gateway().to_string());
-    run(&["ip", "link", "add", &bridge, "type", "bridge"]).context("cannot make a bridge: are you root?")?;
+    run(&["ip", "link", "add", &bridge, "type", "bridge"])
+        .context("cannot make a bridge, which needs CAP_NET_ADMIN")?;
     run(&address(cluster, cluster.gateway(), &bridge).each_ref().map(String::as_str))?;
     run(&["ip", "link", "set", &bridge, "up"])?;
     // All addresses are unique. Without this, the kernel would look for a second owner of each IPv6 address first, which

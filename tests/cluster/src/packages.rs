@@ -1,4 +1,4 @@
-//! Programs that are downloaded from conda-forge, which takes seconds where a build takes minutes.
+//! Programs that are downloaded, which takes seconds where a build takes minutes. None of this needs root.
 
 use std::fs;
 use std::path::Path;
@@ -6,6 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
+use crate::images;
 use crate::process::{aloud, finish};
 
 const FOLDER: &str = "https://conda.anaconda.org/conda-forge/linux-64";
@@ -45,20 +46,52 @@ pub(crate) const HELM: &[Package] = &[Package {
     programs: &["bin/helm"],
 }];
 
-/// A package is a zip archive, and its programs are in a compressed tar archive in it.
-const UNPACK: &str = "unzip -p \"$0\" 'pkg-*' | tar --extract --zstd --strip-components=1 \"$@\"";
+pub(crate) const ACTIONLINT: &[Package] = &[Package {
+    file: "actionlint-1.7.12-h8bc977c_0.conda",
+    digest: "1fff5ee0d83045ef90104ca83f52b4c44feb4ab2036fc7903fe9733f50721209",
+    programs: &["bin/actionlint"],
+}];
 
-/// Downloads the programs of these packages into a folder.
-pub(crate) fn download(packages: &[Package], folder: &Path) -> Result<()> {
-    if cfg!(not(target_arch = "x86_64")) {
-        bail!("the packages are for x86-64 only");
+/// conda-forge has no promtool, and to build it takes longer than all tests. So apt downloads it, with package lists of
+/// its own, and checks it against the distribution's signature. Nothing is installed, which would also start a
+/// Prometheus. Since Debian 13 promtool has a package of its own. Hooks of `update` may fail without root.
+const PROMTOOL: &str = r#"
+mkdir -p apt/lists/partial
+cd apt
+get() { timeout 300 apt-get -qq -o "Dir::State::lists=$PWD/lists" -o "Dir::Cache=$PWD" "$@"; }
+get update || true
+get download promtool || get download prometheus
+dpkg-deb --extract ./*.deb files
+mv files/usr/bin/promtool ..
+cd ..
+rm -r apt
+"#;
+
+/// Downloads promtool into a directory.
+pub(crate) fn promtool(directory: &Path) -> Result<()> {
+    if !Path::new("/usr/bin/apt-get").exists() {
+        bail!("this machine has no apt-get");
     }
+    eprintln!("downloading promtool …");
+    aloud("downloading", || finish(Command::new("sh").args(["-ec", PROMTOOL]).current_dir(directory)))?;
+    Ok(())
+}
+
+/// Fails on a machine that cannot run the packages.
+pub(crate) fn check_machine() -> Result<()> {
+    if cfg!(not(all(target_os = "linux", target_arch = "x86_64"))) {
+        bail!("the packages are for Linux on x86-64 only");
+    }
+    Ok(())
+}
+
+/// Downloads the programs of these packages into a directory. `unpack` is the program in `programs/unpack`.
+pub(crate) fn download(packages: &[Package], unpack: &Path, folder: &Path) -> Result<()> {
     for package in packages {
         eprintln!("downloading {} …", package.file);
         let file = folder.join(package.file);
         aloud("downloading", || fetch(&format!("{FOLDER}/{}", package.file), package.digest, &file))?;
-        let mut unpack = Command::new("sh");
-        finish(unpack.args(["-c", UNPACK]).arg(&file).args(package.programs).current_dir(folder))?;
+        finish(Command::new(unpack).arg(&file).args(package.programs).current_dir(folder))?;
         fs::remove_file(file)?;
     }
     Ok(())
@@ -76,8 +109,7 @@ fn fetch(url: &str, digest: &str, file: &Path) -> Result<()> {
     if !output.status.success() {
         bail!("{url}: {}", String::from_utf8_lossy(&output.stderr).trim());
     }
-    let found = finish(Command::new("sha256sum").arg(file))?;
-    let found = found.split(' ').next().unwrap_or_default();
+    let found = images::digest(file)?;
     if found != digest {
         bail!("{url} is refused: its SHA-256 is {found}, not {digest}");
     }

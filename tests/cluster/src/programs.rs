@@ -1,5 +1,5 @@
-//! Kubernetes, containerd, etcd and other programs, built from the Go modules in `programs/`. Kubernetes and Helm can also
-//! be downloaded, see [`packages`].
+//! Kubernetes, containerd, etcd and other programs, built from the Go modules in `programs/`. Some can
+//! also be downloaded, see [`packages`].
 //!
 //! Each module is built once, into a folder whose name is the hash of all its sources. It is built in a temporary
 //! folder and then renamed, under a lock, so an incomplete build is never used.
@@ -8,14 +8,15 @@ use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
 
 use crate::kubernetes::Kubernetes;
 use crate::packages::{self, Package};
-use crate::process::{finish, finish_aloud};
+use crate::process::{finish, finish_aloud, wait};
+use crate::setup;
 
 /// A Go module in `programs/`, and the programs that are built from it.
 struct Module {
@@ -28,22 +29,34 @@ struct Module {
     flags: &'static [&'static str],
     /// Whether it needs a C compiler.
     c: bool,
-    /// The first extent that includes this module.
-    extent: Extent,
+    /// The extents that include this module.
+    extents: &'static [Extent],
 }
 
-/// Which programs are needed. Each extent includes the ones before.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// Which programs are needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
     /// The programs of a member with the default version.
     Members,
-    /// Also Kubernetes.
+    /// Those, and a cluster.
     Demo,
-    /// Also the other versions of etcd, and Helm.
+    /// Those, Helm and promtool.
+    Verify,
+    /// Those, and the other versions of etcd.
     Tests,
-    /// Also kind, and what its nodes need besides Kubernetes.
+    /// Those, kind, and what its nodes need besides Kubernetes.
     Kind,
+    /// What tests need that run without a cluster: every etcd, Helm, promtool and kube-apiserver.
+    WithoutCluster,
 }
+
+const ALWAYS: &[Extent] =
+    &[Extent::Members, Extent::Demo, Extent::Verify, Extent::Tests, Extent::Kind, Extent::WithoutCluster];
+const CLUSTER: &[Extent] = &[Extent::Demo, Extent::Verify, Extent::Tests, Extent::Kind];
+const APISERVER: &[Extent] =
+    &[Extent::Demo, Extent::Verify, Extent::Tests, Extent::Kind, Extent::WithoutCluster];
+const MAIN_TESTS: &[Extent] = &[Extent::Verify, Extent::Tests, Extent::Kind, Extent::WithoutCluster];
+const ALL_TESTS: &[Extent] = &[Extent::Tests, Extent::Kind, Extent::WithoutCluster];
 
 const SMALL: &[&str] = &["-ldflags", "-s -w"];
 /// kubectl and the kubelet complain if a program does not know its version.
@@ -62,7 +75,7 @@ const MODULES: &[Module] = &[
         packages: &["github.com/opencontainers/runc"],
         flags: RUNC,
         c: true,
-        extent: Extent::Demo,
+        extents: CLUSTER,
     },
     Module {
         name: "cni",
@@ -75,11 +88,11 @@ const MODULES: &[Module] = &[
         ],
         flags: SMALL,
         c: false,
-        extent: Extent::Demo,
+        extents: CLUSTER,
     },
-    etcd("etcd-3.6", Extent::Members),
-    etcd("etcd-3.5", Extent::Tests),
-    etcd("etcd-3.7", Extent::Tests),
+    etcd("etcd-3.6", ALWAYS),
+    etcd("etcd-3.5", ALL_TESTS),
+    etcd("etcd-3.7", ALL_TESTS),
     Module {
         name: "containerd",
         apart: false,
@@ -90,7 +103,7 @@ const MODULES: &[Module] = &[
         ],
         flags: SMALL,
         c: false,
-        extent: Extent::Demo,
+        extents: CLUSTER,
     },
     Module {
         name: "kubernetes",
@@ -105,17 +118,17 @@ const MODULES: &[Module] = &[
         ],
         flags: KUBERNETES,
         c: false,
-        extent: Extent::Demo,
+        extents: APISERVER,
     },
     // After Kubernetes, and its go.mod names the same versions of their libraries: Go has compiled them by then.
-    Module { name: "coredns", apart: false, packages: &["."], flags: SMALL, c: false, extent: Extent::Demo },
+    Module { name: "coredns", apart: false, packages: &["."], flags: SMALL, c: false, extents: CLUSTER },
     Module {
         name: "helm",
         apart: false,
         packages: &["helm.sh/helm/v4/cmd/helm"],
         flags: SMALL,
         c: false,
-        extent: Extent::Tests,
+        extents: MAIN_TESTS,
     },
     Module {
         name: "kubernetes",
@@ -123,7 +136,7 @@ const MODULES: &[Module] = &[
         packages: &["k8s.io/kubernetes/cmd/kubeadm"],
         flags: KUBERNETES,
         c: false,
-        extent: Extent::Kind,
+        extents: &[Extent::Kind],
     },
     Module {
         name: "kind",
@@ -131,25 +144,30 @@ const MODULES: &[Module] = &[
         packages: &["sigs.k8s.io/kind"],
         flags: SMALL,
         c: false,
-        extent: Extent::Kind,
+        extents: &[Extent::Kind],
     },
 ];
 
-const fn etcd(name: &'static str, extent: Extent) -> Module {
+/// It is needed only to download the others.
+const UNPACK: Module =
+    Module { name: "unpack", apart: false, packages: &["."], flags: SMALL, c: false, extents: &[] };
+
+const fn etcd(name: &'static str, extents: &'static [Extent]) -> Module {
     Module {
         name,
         apart: true,
         packages: &["go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/etcdctl/v3", "go.etcd.io/etcd/etcdutl/v3"],
         flags: SMALL,
         c: false,
-        extent,
+        extents,
     }
 }
 
 /// The cache folder, outside the checkout. Everything in it can be built again.
 pub(crate) fn cache() -> Result<PathBuf> {
     if let Some(path) = std::env::var_os("QUORATE_CACHE") {
-        return Ok(path.into());
+        // Root and the cluster's programs get paths in it, and run in other directories.
+        return Ok(std::path::absolute(path)?);
     }
     let home = std::env::var_os("HOME")
         .context("neither QUORATE_CACHE nor HOME is set: where is the cache to be?")?;
@@ -162,71 +180,99 @@ pub(crate) fn checkout() -> Result<PathBuf> {
     here.canonicalize().with_context(|| format!("the checkout {} is gone", here.display()))
 }
 
-/// Builds the missing programs. Returns the folder with all programs of this extent.
-pub(crate) fn ensure(extent: Extent) -> Result<PathBuf> {
-    ensure_with(Kubernetes::Built, extent)
+/// Builds the missing programs. Returns the directory with all programs of this extent; `None`: without Kubernetes.
+pub(crate) fn ensure(kubernetes: Option<Kubernetes>, extent: Extent) -> Result<PathBuf> {
+    let (cache, go) = (cache()?, go()?);
+    let mut parts = Vec::new();
+    for module in MODULES.iter().filter(|module| module.extents.contains(&extent)) {
+        let programs = match (module.name, kubernetes) {
+            ("kubernetes", None) => continue,
+            ("kubernetes", Some(Kubernetes::Downloaded)) => download(packages::KUBERNETES)?,
+            ("helm", _) => helm(&cache, module, &go)?,
+            _ => build(&cache, module, &go)?,
+        };
+        parts.push((if module.apart { module.name } else { "" }, programs));
+    }
+    if MAIN_TESTS.contains(&extent) && !setup::is_on_path("promtool") {
+        match once(cache.join("programs/promtool"), packages::promtool) {
+            Ok(programs) => parts.push(("", programs)),
+            Err(error) => eprintln!(
+                "promtool cannot be downloaded, and the tests of alerts fail without it; install Prometheus: {error:#}"
+            ),
+        }
+    }
+    view(&cache, &parts)
 }
 
-/// The same, with this version of Kubernetes.
-pub(crate) fn ensure_with(kubernetes: Kubernetes, extent: Extent) -> Result<PathBuf> {
-    let (cache, _lock) = locked()?;
-    let go = finish(Command::new("go").arg("version"))?;
-    let wanted = MODULES.iter().filter(|module| module.extent <= extent);
-    let folder = |module: &Module| match (module.name, kubernetes) {
-        ("kubernetes", Kubernetes::Downloaded) => download(&cache, packages::KUBERNETES),
-        ("helm", _) => helm(&cache, module, &go),
-        _ => build(&cache, module, &go),
-    };
-    let built: Vec<(&Module, PathBuf)> =
-        wanted.map(|module| Ok((module, folder(module)?))).collect::<Result<_>>()?;
-    view(&cache, &built)
+/// Provides the programs for tests without a cluster, in the directory where these look for them. Returns it.
+pub(crate) fn for_tests() -> Result<PathBuf> {
+    let kubernetes = download(packages::KUBERNETES).map(|_| Kubernetes::Downloaded).inspect_err(|error| {
+        eprintln!(
+            "Kubernetes cannot be downloaded, and tests that need kube-apiserver fail without it: {error:#}"
+        );
+    });
+    let programs = ensure(kubernetes.ok(), Extent::WithoutCluster)?;
+    // Tests may be running, so the link is replaced in one step.
+    let (link, unfinished) = (cache()?.join("bin"), cache()?.join(format!("bin.{}", std::process::id())));
+    symlink(programs, &unfinished)?;
+    fs::rename(unfinished, &link).with_context(|| format!("cannot replace {}", link.display()))?;
+    Ok(link)
 }
 
 /// The version of Kubernetes whose programs are there sooner: 1.34 or, where it cannot be downloaded, 1.36.
-pub(crate) fn sooner() -> Result<Kubernetes> {
-    let (cache, _lock) = locked()?;
-    if let Err(error) = download(&cache, packages::KUBERNETES) {
+pub(crate) fn sooner() -> Kubernetes {
+    if let Err(error) = download(packages::KUBERNETES) {
         eprintln!("Kubernetes 1.34 cannot be downloaded, so 1.36 is used, built from source: {error:#}");
-        return Ok(Kubernetes::Built);
+        return Kubernetes::Built;
     }
-    Ok(Kubernetes::Downloaded)
+    Kubernetes::Downloaded
 }
 
-/// The cache folder, and the lock on its programs, which lasts until the file is dropped.
-fn locked() -> Result<(PathBuf, File)> {
-    let cache = cache()?;
-    fs::create_dir_all(cache.join("programs"))?;
-    let lock = File::create(cache.join("programs/.lock"))?;
-    lock.lock().context("cannot lock the cache")?;
-    Ok((cache, lock))
+fn go() -> Result<String> {
+    finish(Command::new("go").arg("version"))
 }
 
-/// Makes a folder unless it exists. `fill` gets a temporary folder, which is then renamed.
-fn once(folder: PathBuf, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
-    if !folder.exists() {
-        let unfinished = folder.with_extension("unfinished");
+/// Makes a directory unless it exists. `fill` gets a temporary directory, which is then renamed.
+fn once(directory: PathBuf, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+    // Before the lock, so that a run which has all it needs does not wait for the builds of another one.
+    if directory.exists() {
+        return Ok(directory);
+    }
+    let programs = cache()?.join("programs");
+    fs::create_dir_all(&programs).with_context(|| format!("cannot create {}", programs.display()))?;
+    let lock = File::create(programs.join(".lock")).context("cannot lock the cache")?;
+    if lock.try_lock().is_err() {
+        eprintln!("waiting for another run that builds programs …");
+        wait("the other run has built its programs", Duration::from_hours(2), || Ok(lock.try_lock().ok()))?;
+    }
+    if !directory.exists() {
+        let unfinished = directory.with_extension("unfinished");
         if unfinished.exists() {
             fs::remove_dir_all(&unfinished)?;
         }
         fs::create_dir_all(&unfinished)?;
         fill(&unfinished)?;
-        fs::rename(&unfinished, &folder)?;
+        fs::rename(&unfinished, &directory)?;
     }
-    Ok(folder)
+    Ok(directory)
 }
 
-/// Downloads these packages unless that was done before. Returns the folder with their programs.
-fn download(cache: &Path, wanted: &[Package]) -> Result<PathBuf> {
-    let key = short(Sha256::new_with_prefix(format!("{wanted:?}")));
-    once(cache.join("programs").join(format!("downloaded-{key}")), |folder| {
-        packages::download(wanted, folder)
-    })
+/// Downloads these packages unless that was done before. Returns the directory with their programs.
+pub(crate) fn download(wanted: &[Package]) -> Result<PathBuf> {
+    packages::check_machine()?;
+    let (cache, key) = (cache()?, short(Sha256::new_with_prefix(format!("{wanted:?}"))));
+    let directory = cache.join("programs").join(format!("downloaded-{key}"));
+    if directory.exists() {
+        return Ok(directory);
+    }
+    let unpack = build(&cache, &UNPACK, &go()?)?.join(UNPACK.name);
+    once(directory, |directory| packages::download(wanted, &unpack, directory))
 }
 
 /// Downloads Helm or, where that is impossible, builds it.
 fn helm(cache: &Path, module: &Module, go: &str) -> Result<PathBuf> {
     if !place(cache, module, go)?.exists() {
-        match download(cache, packages::HELM) {
+        match download(packages::HELM) {
             Ok(folder) => return Ok(folder),
             Err(error) => eprintln!("Helm cannot be downloaded, so it is built from source: {error:#}"),
         }
@@ -295,15 +341,15 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |text, byte| text + &format!("{byte:02x}"))
 }
 
-/// Creates a folder with links to all programs.
-fn view(cache: &Path, built: &[(&Module, PathBuf)]) -> Result<PathBuf> {
+/// Creates a directory with links to all programs, each in the subdirectory that is given with it.
+fn view(cache: &Path, built: &[(&str, PathBuf)]) -> Result<PathBuf> {
     let mut hash = Sha256::new();
     for (_, folder) in built {
         hash.update(folder.as_os_str().as_encoded_bytes());
     }
     once(cache.join(format!("bin-{}", short(hash))), |view| {
-        for (module, folder) in built {
-            let place = if module.apart { view.join(module.name) } else { view.to_owned() };
+        for (subdirectory, folder) in built {
+            let place = view.join(subdirectory);
             fs::create_dir_all(&place)?;
             for program in fs::read_dir(folder)?.flatten() {
                 symlink(program.path(), place.join(program.file_name()))?;

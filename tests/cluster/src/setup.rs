@@ -6,17 +6,17 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 use crate::process::{aloud, finish};
+use crate::root::{Root, User};
 
 /// The oldest Go that builds the programs in `programs/`.
 const GO: (u32, u32) = (1, 26);
 
-/// Debian packages, each with the files that show that it is installed.
-const PACKAGES: &[(&str, &[&str])] = &[
+/// The Debian packages that a cluster needs, each with the files that show that it is installed.
+const CLUSTER: &[(&str, &[&str])] = &[
+    // These three build runc.
     ("gcc", &["/usr/bin/gcc"]),
     ("libc6-dev", &["/usr/include/stdio.h"]),
     ("libseccomp-dev", &["/usr/include/seccomp.h"]),
-    ("protobuf-compiler", &["/usr/bin/protoc"]),
-    ("libprotobuf-dev", &["/usr/include/google/protobuf/descriptor.proto"]),
     ("iptables", &["/usr/sbin/iptables", "/sbin/iptables"]),
     ("conntrack", &["/usr/sbin/conntrack"]),
     ("iproute2", &["/usr/sbin/ip", "/sbin/ip", "/usr/bin/ip", "/bin/ip"]),
@@ -24,31 +24,41 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("util-linux", &["/usr/bin/nsenter"]),
     ("mount", &["/usr/sbin/losetup", "/sbin/losetup"]),
     ("e2fsprogs", &["/usr/sbin/mkfs.ext4", "/sbin/mkfs.ext4"]),
-    // promtool tests the alerts.
-    ("prometheus", &["/usr/bin/promtool", "/usr/local/bin/promtool"]),
     ("busybox-static", &["/bin/busybox", "/usr/bin/busybox"]),
-    ("ca-certificates", &["/etc/ssl/certs/ca-certificates.crt"]),
-    // These three download Kubernetes 1.34.
-    ("curl", &["/usr/bin/curl"]),
-    ("unzip", &["/usr/bin/unzip"]),
-    ("zstd", &["/usr/bin/zstd"]),
 ];
 
-/// Installs what is missing, or fails with its name.
-pub(crate) fn ensure() -> Result<()> {
-    let user = finish(Command::new("id").arg("-u"))?;
-    if user.trim() != "0" {
-        bail!(
-            "this makes network namespaces, mounts and control groups, so it must run as root: use sudo, or a virtual machine"
-        );
-    }
+/// What the downloads need. Whoever has installed Rust with rustup has it.
+const CURL: &[(&str, &[&str])] = &[("ca-certificates", &[]), ("curl", &[])];
+
+/// Checks what builds and downloads need. It never asks for root.
+pub(crate) fn for_building() -> Result<()> {
     check_go()?;
-    install(PACKAGES)
+    if is_on_path("curl") {
+        return Ok(());
+    }
+    if !User::current()?.is_root() {
+        bail!("there is no `curl` on the PATH, and it downloads Kubernetes and Helm: install it");
+    }
+    install(&Root::obtain()?, CURL)
+}
+
+/// Checks that too, obtains root, and installs what a cluster lacks.
+pub(crate) fn for_a_cluster() -> Result<Root> {
+    Root::check_system()?;
+    for_building()?;
+    let root = Root::obtain()?;
+    install(&root, CLUSTER)?;
+    Ok(root)
+}
+
+pub(crate) fn is_on_path(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|directory| directory.join(program).is_file())
 }
 
 /// Installs the missing ones of these Debian packages, or fails with their names. The files show whether a package is
 /// installed.
-pub(crate) fn install(packages: &[(&str, &[&str])]) -> Result<()> {
+pub(crate) fn install(root: &Root, packages: &[(&str, &[&str])]) -> Result<()> {
     let missing: Vec<&str> = packages
         .iter()
         .filter(|(_, files)| !files.iter().any(|file| Path::new(file).exists()))
@@ -62,14 +72,20 @@ pub(crate) fn install(packages: &[(&str, &[&str])]) -> Result<()> {
         bail!("this machine lacks what Debian calls {list}: install it with your system's package manager");
     }
     eprintln!("installing {list} with apt-get …");
-    let apt =
-        |words: &[&str]| finish(Command::new("apt-get").env("DEBIAN_FRONTEND", "noninteractive").args(words));
+    let apt = |words: &[&str]| {
+        let mut command = root.command("env");
+        finish(
+            command
+                .args(["DEBIAN_FRONTEND=noninteractive", "apt-get", "-o", "DPkg::Lock::Timeout=300"])
+                .args(words),
+        )
+    };
     let install = || {
         apt(&["update"])?;
         apt(&[&["install", "--yes", "--no-install-recommends"], missing.as_slice()].concat())
     };
     aloud("installing", install).with_context(|| {
-        format!("cannot install {list}: run `apt-get update && apt-get install {list}` yourself")
+        format!("cannot install {list}: run `apt-get update && apt-get install {list}` as root")
     })?;
     Ok(())
 }

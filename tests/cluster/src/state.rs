@@ -21,7 +21,7 @@ const RUN: &str = "/run/quorate";
 const SERVICES: u8 = 15;
 
 /// The properties of a cluster.
-#[derive(clap::Args, Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
+#[derive(clap::Args, Clone, Copy, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
 pub(crate) struct Kind {
     /// Number of nodes.
     #[arg(long, default_value_t = 3)]
@@ -42,6 +42,15 @@ pub(crate) struct Kind {
     #[arg(long)]
     #[serde(default)]
     pub(crate) ipv6: bool,
+}
+
+impl Kind {
+    pub(crate) fn check(self) -> Result<()> {
+        if self.nodes == 0 || self.nodes > MOST_NODES {
+            bail!("--nodes must be between 1 and {MOST_NODES}");
+        }
+        Ok(())
+    }
 }
 
 /// A cluster: its name, and the slot that determines its addresses.
@@ -85,11 +94,16 @@ impl Cluster {
         }
     }
 
+    /// The cluster with this name, or an error that says how to make it.
+    pub(crate) fn existing(name: &str) -> Result<Self> {
+        Self::load(name)?.with_context(|| {
+            format!("there is no cluster {name}; `cargo cluster up --name {name}` makes one")
+        })
+    }
+
     /// Records a new cluster with a free slot, before anything of it is started.
     pub(crate) fn create(name: &str, kind: Kind, programs: PathBuf) -> Result<Self> {
-        if kind.nodes == 0 || kind.nodes > MOST_NODES {
-            bail!("--nodes must be between 1 and {MOST_NODES}");
-        }
+        kind.check()?;
         // Two clusters that start at the same time must not get the same slot. The folder itself serves as the lock.
         let all = File::open(RUN)?;
         all.lock()?;
@@ -220,14 +234,20 @@ impl Cluster {
     }
 }
 
-/// Makes sure that only one `up` or `down` of a cluster runs at a time.
-pub(crate) fn lock(name: &str) -> Result<Lock> {
+/// The name becomes a part of paths that root creates and removes.
+pub(crate) fn check_name(name: &str) -> Result<()> {
     if name.is_empty()
         || name.len() > 30
         || !name.chars().all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-')
     {
         bail!("--name must be 1 to 30 lower-case letters, digits and hyphens");
     }
+    Ok(())
+}
+
+/// Makes sure that only one `up` or `down` of a cluster runs at a time.
+pub(crate) fn lock(name: &str) -> Result<Lock> {
+    check_name(name)?;
     fs::create_dir_all(RUN)?;
     let path = Path::new(RUN).join(format!(".{name}.lock"));
     let file = File::create(&path)?;
@@ -248,12 +268,7 @@ mod tests {
     fn two_clusters_share_no_address() {
         for ipv6 in [false, true] {
             let kind = Kind { nodes: MOST_NODES, ipv6, ..Kind::default() };
-            let cluster = |slot| Cluster {
-                name: format!("c{slot}"),
-                slot,
-                kind: kind.clone(),
-                programs: PathBuf::new(),
-            };
+            let cluster = |slot| Cluster { name: format!("c{slot}"), slot, kind, programs: PathBuf::new() };
             let all: Vec<String> = (0..SLOTS)
                 .map(cluster)
                 .flat_map(|cluster| {

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use serde::{Deserialize, Serialize};
 
 use crate::process::run;
 use crate::programs::checkout;
@@ -15,7 +16,9 @@ use crate::programs::checkout;
 /// A line of a test's output with this beginning is printed in the report even if the test passes.
 const MEASURED: &str = "measured: ";
 
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Tally {
+    #[serde(skip, default = "Instant::now")]
     begun: Instant,
     steps: Vec<Step>,
     /// The measurements of the tests.
@@ -24,6 +27,7 @@ pub(crate) struct Tally {
     pub(crate) failures: Vec<String>,
 }
 
+#[derive(Serialize, Deserialize)]
 struct Step {
     name: String,
     /// The time from the beginning of the run to the beginning of the step.
@@ -58,7 +62,7 @@ struct Processors {
 }
 
 /// The average number of busy processors, and of those that the host withheld.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 struct Load {
     busy: f64,
     withheld: f64,
@@ -115,6 +119,35 @@ impl Tally {
         self.steps.push(Step { name: name.to_owned(), after, time, load: None, passed, failed });
     }
 
+    /// Adds the steps of another tally, whose times count from `begun`.
+    pub(crate) fn include(&mut self, other: Self, begun: Instant) {
+        let later = begun.duration_since(self.begun);
+        self.steps.extend(other.steps.into_iter().map(|step| Step { after: step.after + later, ..step }));
+        self.measured.extend(other.measured);
+        self.failures.extend(other.failures);
+    }
+
+    /// Does some work as one check.
+    pub(crate) fn check(&mut self, name: &str, work: impl FnOnce() -> Result<()>) {
+        let begun = Beginning::now();
+        let outcome = work();
+        self.done(name, &begun, if outcome.is_ok() { (1, 0) } else { (0, 1) });
+        if let Err(error) = outcome {
+            self.failed(format!("{name}: {error:#}"));
+        }
+    }
+
+    /// Counts the error that has ended a run as a failed check, so that the report is not lost with it.
+    pub(crate) fn ended(&mut self, outcome: Result<()>) {
+        if outcome.is_err() {
+            self.check("the run has ended early", || outcome);
+        }
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.sums().1 > 0
+    }
+
     /// Prints a failure at once, and again in the report.
     pub(crate) fn failed(&mut self, what: String) {
         println!("{what}");
@@ -165,38 +198,40 @@ impl Tally {
             (_, passed, failed) => (passed, failed),
         };
         self.done(name, &begun, counts);
+        if !status.success() && told.failures.is_empty() {
+            self.failures.push(name.to_owned());
+        }
         self.measured.extend(told.measured);
         self.failures.extend(told.failures);
         Ok(())
     }
 
-    /// Runs two commands at the same time, each as a step.
+    /// Runs commands at the same time, each as a step.
     pub(crate) fn steps_at_once(
         &mut self,
         deadline: Duration,
         stop: &AtomicBool,
-        [(name, command), (other_name, other)]: [(&str, &mut Command); 2],
+        steps: &mut [(&str, Command)],
     ) -> Result<()> {
+        let Some(((name, command), others)) = steps.split_first_mut() else { return Ok(()) };
         self.at_once(
             |tally| tally.step(name, deadline, stop, command),
-            |tally| tally.step(other_name, deadline, stop, other),
+            |tally| tally.steps_at_once(deadline, stop, others),
         )
     }
 
     /// Does two pieces of work at the same time, each with steps of its own.
-    pub(crate) fn at_once(
+    pub(crate) fn at_once<T: Send>(
         &mut self,
         first: impl FnOnce(&mut Self) -> Result<()>,
-        second: impl FnOnce(&mut Self) -> Result<()> + Send,
-    ) -> Result<()> {
+        second: impl FnOnce(&mut Self) -> Result<T> + Send,
+    ) -> Result<T> {
         let mut other = Self { begun: self.begun, ..Self::new() };
         let (first, second) = std::thread::scope(|scope| {
             let second = scope.spawn(|| second(&mut other));
             (first(self), second.join())
         });
-        self.steps.extend(other.steps);
-        self.measured.extend(other.measured);
-        self.failures.extend(other.failures);
+        self.include(other, self.begun);
         first.and(second.map_err(|_| anyhow::anyhow!("a step panicked"))?)
     }
 

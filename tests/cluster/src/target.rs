@@ -12,14 +12,8 @@ use anyhow::{Context, Result, bail};
 
 use crate::programs::checkout;
 
-/// `cargo verify` sets this variable for the runs that it starts itself, since they share its folder.
-pub(crate) const CLAIMED: &str = "QUORATE_TARGET_CLAIMED";
-
 /// Begins a run of cargo commands. The folder belongs to this run until the returned lock is dropped.
 pub(crate) fn claim() -> Result<Option<File>> {
-    if std::env::var_os(CLAIMED).is_some() {
-        return Ok(None);
-    }
     let checkout = checkout()?;
     // The checkout in which `cargo run` was called. This program may have been built from another one.
     let called_in = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);

@@ -1,0 +1,50 @@
+# Every night: the parts of `cargo verify --full`, each on a machine of its own.
+name: nightly
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  full:
+    strategy:
+      fail-fast: false
+      matrix:
+        # A test compares this list with tests/cluster/src/parts.rs.
+        part:
+          - thorough-tests
+          - thorough-stories
+          - kind
+          - quiet-clusters
+          - many-at-once
+          - every-revision
+          - roll-outs
+          - lost-quorum
+          - buckets
+          - scaling
+          - certificates
+          - schedules
+          - arbitrary-pictures
+          - mirror-cases
+    runs-on: ubuntu-24.04
+    # The longest part may take 100 minutes, after an hour of builds with empty caches.
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/cluster
+        with:
+          cache: full
+          # One part saves the programs for all. This one builds those that most of them need.
+          save: ${{ matrix.part == 'thorough-stories' }}
+      - name: Install Azurite
+        if: matrix.part == 'buckets'
+        run: |
+          npm install --prefix "$RUNNER_TEMP/azurite" azurite@3.37.0
+          echo "QUORATE_AZURITE=$RUNNER_TEMP/azurite/node_modules/.bin/azurite-blob" >> "$GITHUB_ENV"
+      - run: cargo verify --full --part ${{ matrix.part }}
+      - name: Show the part's row of docs/full.md
+        if: ${{ !cancelled() }}
+        run: grep -e '^| part |' -e '^|---' -e '^| ${{ matrix.part }} |' docs/full.md >> "$GITHUB_STEP_SUMMARY"

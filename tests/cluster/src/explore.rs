@@ -1,0 +1,32 @@
+//! `cargo explore`: searches the simulated clusters and mirrors for broken invariants, with new seeds.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+
+use crate::tally::Tally;
+use crate::{process, workspace};
+
+/// The test target and the filter of each search.
+const SEARCHES: [(&str, &str); 2] = [("world", "search::no_schedule"), ("model", "no_history")];
+/// The time that a search may need beyond its own limit, to shrink what it has found.
+const BESIDES: Duration = Duration::from_mins(30);
+
+/// Runs the searches at the same time. They read their time limit from the environment.
+pub(crate) fn run(minutes: u64) -> Result<()> {
+    let mut steps = Vec::new();
+    for (target, filter) in SEARCHES {
+        let mut command = workspace::test(Some(target))?;
+        command.args(["--include-ignored", "--nocapture"]);
+        command.args(workspace::list(target)?.only(&[filter])?.arguments()?);
+        command.env("QUORATE_EXPLORE_MINUTES", minutes.to_string()).env("QUORATE_THOROUGH", "1");
+        steps.push((target, command));
+    }
+    let deadline = Duration::from_secs(minutes.saturating_mul(60)).saturating_add(BESIDES);
+    let mut tally = Tally::new();
+    tally.steps_at_once(deadline, &*process::stop_flag()?, &mut steps)?;
+    if tally.has_failed() {
+        bail!("an invariant is broken: what led to it is printed above");
+    }
+    Ok(())
+}

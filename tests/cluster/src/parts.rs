@@ -1,0 +1,237 @@
+//! The parts of `cargo verify --full`. The long ones run the same tests as the others, but with QUORATE_FULL=1 these
+//! use larger numbers. A filter is the beginning of a test's name, and one that matches no test fails its part.
+
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+
+use crate::programs::{self, Extent};
+use crate::session::{self, Job};
+use crate::stories::Plan;
+use crate::tally::Tally;
+use crate::{kind, setup, thorough, workspace};
+
+/// These stories have no short form.
+pub(crate) const BUCKETS: &str = "buckets::";
+
+/// The group of the parts that run every test once, with the usual numbers.
+pub(crate) const THOROUGH: &str = "thorough";
+
+/// That group first, then the long parts, the shortest first. `.github/workflows/nightly.yaml` lists them, too.
+pub(crate) const PARTS: &[Part] = &[
+    Part {
+        name: "thorough-tests",
+        shows: "format, lints, and every test that needs no cluster, with etcd 3.5, 3.6 and 3.7",
+        run: Run::ThoroughTests,
+        variables: &[],
+        minutes: 60,
+    },
+    Part {
+        name: "thorough-stories",
+        shows: "all stories but those of buckets, on Kubernetes 1.34 with IPv6 and on 1.36; the operator uses each of \
+                its permissions; the demo",
+        run: Run::ThoroughStories,
+        variables: &[],
+        minutes: 90,
+    },
+    Part {
+        name: "kind",
+        shows: "an image of kind's nodes is made without a registry; the demo and the main stories pass on kind",
+        run: Run::Kind,
+        variables: &[],
+        minutes: 60,
+    },
+    Part {
+        name: "quiet-clusters",
+        shows: "10 clusters for 5 minutes: no write to the apiserver but the lease; the operator below 64 MiB",
+        run: Run::Stories("quiet::"),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "many-at-once",
+        shows: "20 clusters applied at once are Ready; one bad object never stops the others",
+        run: Run::Stories("many::"),
+        variables: &[],
+        minutes: 45,
+    },
+    Part {
+        name: "every-revision",
+        shows: "1,000 random revisions of each etcd come back from a backup and the changes, with etcd's own hash",
+        run: Run::Tests("it", &["moments::every_revision"]),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "roll-outs",
+        shows: "3.5→3.7→3.5 under load, with a drain and operators killed every 2 s; a full database under load",
+        run: Run::Stories("rollout::"),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "lost-quorum",
+        shows: "3 of 5 members are lost for good under load, and the cluster goes on from the data of the others",
+        run: Run::Stories("lost_quorum::"),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "buckets",
+        shows: "backup, drill, new cluster, in place and one prefix, with the source's HashKV: s3:// on 3.5 and gs:// on 3.7 \
+                against s3s-fs, az:// on 3.6 against Azurite",
+        run: Run::Stories(BUCKETS),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "scaling",
+        shows: "1→3→5→3→1 and 3→7→3 under a writer, operators killed after 1 to 5 s again and again: every acknowledged key is there",
+        run: Run::Stories("scaling::"),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "certificates",
+        shows: "certificates that live for minutes are renewed, and authorities replaced, under load",
+        run: Run::Stories("certificates::"),
+        variables: &[],
+        minutes: 60,
+    },
+    Part {
+        name: "schedules",
+        shows: "200,000 seeded schedules of the simulated world break no invariant",
+        run: Run::Tests("world", &["search::"]),
+        variables: &[("QUORATE_SCHEDULES", "200000")],
+        minutes: 90,
+    },
+    Part {
+        name: "arbitrary-pictures",
+        shows: "the planner breaks no invariant on any of them, and each planted bug is found",
+        run: Run::Tests("plan", &["plan::"]),
+        variables: &[],
+        minutes: 60,
+    },
+    Part {
+        name: "mirror-cases",
+        shows: "a mirror between real etcds, killed 1,000 times, silent for an hour, behind a slow target for ten minutes, \
+                with a million keys: nothing is lost, repeated or written without need",
+        run: Run::Tests(
+            "it",
+            &["mirror::kills::", "mirror::links::connections_on_which_nothing_is_said", "mirror::scans::"],
+        ),
+        variables: &[],
+        minutes: 100,
+    },
+];
+
+pub(crate) struct Part {
+    pub(crate) name: &'static str,
+    /// The text in the table.
+    pub(crate) shows: &'static str,
+    run: Run,
+    /// Variables of a long part, besides QUORATE_FULL=1.
+    variables: &'static [(&'static str, &'static str)],
+    /// The time limit for each step.
+    minutes: u64,
+}
+
+enum Run {
+    ThoroughTests,
+    ThoroughStories,
+    /// The stories of this filter, one at a time, on a separate cluster.
+    Stories(&'static str),
+    /// The same as `cargo cluster kind-image` and `kind-stories`.
+    Kind,
+    /// The tests of these filters in a test target, without a cluster.
+    Tests(&'static str, &'static [&'static str]),
+}
+
+/// The parts that `--part` names. Spaces count as hyphens, since the names used to have them.
+pub(crate) fn named(name: &str) -> Result<Vec<&'static Part>> {
+    let wanted = name.replace(' ', "-");
+    let is_named = |part: &&Part| part.name == wanted || (wanted == THOROUGH && part.is_thorough());
+    let parts: Vec<_> = PARTS.iter().filter(is_named).collect();
+    if parts.is_empty() {
+        let names: Vec<_> = PARTS.iter().map(|part| part.name).collect();
+        bail!("there is no part {name}; there are: {THOROUGH} (the next two), {}", names.join(", "));
+    }
+    Ok(parts)
+}
+
+impl Part {
+    pub(crate) fn is_thorough(&self) -> bool {
+        matches!(self.run, Run::ThoroughTests | Run::ThoroughStories)
+    }
+
+    pub(crate) fn needs_a_cluster(&self) -> bool {
+        !matches!(self.run, Run::ThoroughTests | Run::Tests(..))
+    }
+
+    pub(crate) fn run(&self, keep: bool, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
+        let deadline = Duration::from_mins(self.minutes);
+        let variables = [("QUORATE_FULL", "1")].into_iter().chain(self.variables.iter().copied());
+        match self.run {
+            Run::ThoroughTests => thorough::tests(deadline, stop, tally),
+            Run::ThoroughStories => {
+                let root = setup::for_a_cluster()?;
+                session::checks(&root, &Job::Stories(thorough::stories(keep, deadline)?), stop, tally)
+            }
+            Run::Stories(filter) => {
+                let root = setup::for_a_cluster()?;
+                let mut plan = Plan::one_at_a_time("full", filter, keep, deadline)?;
+                plan.variables.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+                session::checks(&root, &Job::Stories(plan), stop, tally)
+            }
+            Run::Kind => {
+                let root = setup::for_a_cluster()?;
+                let (stories, image) = (kind::Stories::build()?, kind::NodeImage::build(&root)?);
+                session::checks(
+                    &root,
+                    &Job::KindPart(kind::Part { image, stories, deadline, keep }),
+                    stop,
+                    tally,
+                )
+            }
+            Run::Tests(target, filters) => {
+                let guard = workspace::build()?.guard;
+                let names = workspace::list(target)?.only(filters)?;
+                let mut command = workspace::test(Some(target))?;
+                command.args(["--include-ignored", "--show-output"]).args(names.arguments()?);
+                command.env("QUORATE_BIN", programs::ensure(None, Extent::WithoutCluster)?);
+                tally.step(self.name, deadline, stop, command.env("QUORATE_GUARD", guard).envs(variables))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::{PARTS, THOROUGH, named};
+
+    #[test]
+    fn every_part_has_a_unique_name() {
+        let names: BTreeSet<_> = PARTS.iter().map(|part| part.name).chain([THOROUGH]).collect();
+        assert_eq!(names.len(), PARTS.len() + 1);
+        assert!(names.iter().all(|name| !name.contains(' ')));
+    }
+
+    #[test]
+    fn a_name_selects_a_part_or_the_group() {
+        let names = |name| named(name).unwrap().iter().map(|part| part.name).collect::<Vec<_>>();
+        assert_eq!(names("many at once"), ["many-at-once"]);
+        assert_eq!(names("thorough"), ["thorough-tests", "thorough-stories"]);
+        assert!(named("many").is_err());
+    }
+
+    #[test]
+    fn every_part_runs_every_night() {
+        let workflow = include_str!("../../../.github/workflows/nightly.yaml");
+        let matrix = workflow.lines().map(str::trim).skip_while(|line| *line != "part:").skip(1);
+        let listed: Vec<_> = matrix.map_while(|line| line.strip_prefix("- ")).collect();
+        assert_eq!(listed, PARTS.iter().map(|part| part.name).collect::<Vec<_>>());
+    }
+}

@@ -1,0 +1,255 @@
+//! Runs stories on clusters of their own. The user builds a [`Plan`], and root carries it out.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use serde::{Deserialize, Serialize};
+
+use crate::demo::Place;
+use crate::full::MATRIX;
+use crate::kubernetes::Kubernetes;
+use crate::lifecycle::{self, Blueprint};
+use crate::programs::{Extent, checkout};
+use crate::rights::Rights;
+use crate::root::{Root, User};
+use crate::selection::Selection;
+use crate::session::{self, Job};
+use crate::state::{Cluster, Kind};
+use crate::tally::{Beginning, Tally};
+use crate::{images, process, workspace};
+
+/// One node more than most clusters have members: if a node dies, its member can move to another.
+const NODES: u8 = 4;
+
+/// How many stories may run at the same time. They see to it themselves that the processors are not too busy for that
+/// (`Turn` in tests/e2e/support.rs).
+const THREADS: u8 = 6;
+
+/// Everything that root needs to run stories.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Plan {
+    /// The program with the stories.
+    pub(crate) program: PathBuf,
+    /// Quorate's command line.
+    pub(crate) quorate: PathBuf,
+    /// Quorate's image.
+    pub(crate) image: PathBuf,
+    /// They run at the same time.
+    pub(crate) stages: Vec<Stage>,
+    pub(crate) threads: u8,
+    /// Further arguments for the test harness.
+    pub(crate) arguments: Vec<String>,
+    pub(crate) variables: Vec<(String, String)>,
+    /// The time limit for the stories.
+    pub(crate) deadline: Duration,
+    /// Whether the operator must have used each of its permissions in the end.
+    pub(crate) permissions: bool,
+    /// Whether the steps of the demo follow, on the last cluster.
+    pub(crate) demo: bool,
+    /// Whether the clusters stay after a failure.
+    pub(crate) keep: bool,
+    pub(crate) owner: User,
+}
+
+/// A cluster and its stories.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Stage {
+    blueprint: Blueprint,
+    /// The name of the step.
+    step: String,
+    /// The arguments that select the stories.
+    stories: Vec<String>,
+}
+
+impl Stage {
+    /// Builds what a cluster for stories needs. Its name is unique, so that several runs do not disturb each other.
+    pub(crate) fn cluster(name: &str, kind: Kind, extent: Extent) -> Result<Blueprint> {
+        Blueprint::build(&format!("{name}-{}", std::process::id()), Kind { nodes: NODES, ..kind }, extent)
+    }
+
+    pub(crate) fn new(step: &str, blueprint: Blueprint, stories: Selection) -> Result<Self> {
+        Ok(Self { blueprint, step: step.to_owned(), stories: stories.arguments()? })
+    }
+}
+
+impl Plan {
+    /// Builds the stories and Quorate's image, for a plan that has no stages yet.
+    pub(crate) fn build(keep: bool, deadline: Duration) -> Result<Self> {
+        let (program, built) = (workspace::stories()?, workspace::build()?);
+        Ok(Self {
+            program,
+            image: images::quorate(&built)?,
+            quorate: built.quorate,
+            stages: Vec::new(),
+            threads: THREADS,
+            arguments: Vec::new(),
+            variables: Vec::new(),
+            deadline,
+            permissions: false,
+            demo: false,
+            keep,
+            owner: User::current()?,
+        })
+    }
+
+    /// A plan for long stories, each of which needs the whole machine.
+    pub(crate) fn one_at_a_time(name: &str, filter: &str, keep: bool, deadline: Duration) -> Result<Self> {
+        let plan = Self::build(keep, deadline)?;
+        let stories = Selection::list(&plan.program)?.only(&[filter])?;
+        let kind = Kind { kubernetes: Kubernetes::Built, ..Kind::default() };
+        let stage = Stage::new(filter, Stage::cluster(name, kind, Extent::Tests)?, stories)?;
+        Ok(Self { stages: vec![stage], threads: 1, ..plan })
+    }
+
+    /// Starts the clusters, runs the stories and removes the clusters, as root.
+    pub(crate) fn run(&self, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
+        let names: Vec<&str> = self.stages.iter().map(|stage| stage.blueprint.name.as_str()).collect();
+        cleaning_up(&names, self.keep, tally, |tally| {
+            let clusters: Vec<Cluster> =
+                self.stages.iter().map(|stage| self.up(&stage.blueprint, tally)).collect::<Result<_>>()?;
+            let steps = self.stages.iter().zip(&clusters);
+            let steps =
+                steps.map(|(stage, cluster)| (stage.step.as_str(), cluster, stage.stories.as_slice()));
+            self.stories(steps, stop, tally)?;
+            if self.permissions {
+                all_permissions_are_used(&clusters, tally)?;
+            }
+            if let Some(cluster) = clusters.last().filter(|_| self.demo) {
+                tally.check("demo, warm", || Place::built_in(cluster, self.quorate.clone()).show());
+            }
+            Ok(())
+        })
+    }
+
+    /// Runs stories on a cluster that is up and stays, as root.
+    pub(crate) fn run_on(&self, name: &str, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
+        let cluster = Cluster::existing(name)?;
+        lifecycle::load(&cluster, std::slice::from_ref(&self.image))?;
+        self.stories([("stories", &cluster, [].as_slice())].into_iter(), stop, tally)
+    }
+
+    fn up(&self, blueprint: &Blueprint, tally: &mut Tally) -> Result<Cluster> {
+        let begun = Beginning::now();
+        let cluster = lifecycle::up(blueprint)?;
+        lifecycle::load(&cluster, std::slice::from_ref(&self.image))?;
+        let Kind { nodes, strict_owners, kubernetes, ipv6, .. } = cluster.kind;
+        let rules = if strict_owners { "strict " } else { "" };
+        let family = if ipv6 { " with IPv6 only" } else { "" };
+        tally.done(&format!("a {rules}Kubernetes {kubernetes} of {nodes} nodes{family}"), &begun, (1, 0));
+        Ok(cluster)
+    }
+
+    /// Runs steps at the same time. Each has a name, a cluster, and the arguments that select its stories.
+    fn stories<'a>(
+        &self,
+        steps: impl Iterator<Item = (&'a str, &'a Cluster, &'a [String])>,
+        stop: &AtomicBool,
+        tally: &mut Tally,
+    ) -> Result<()> {
+        if stop.load(Ordering::Relaxed) {
+            bail!("stopped before the stories");
+        }
+        let (tool, path) = (Root::obtain()?.tool, std::env::var("PATH").unwrap_or_default());
+        let mut commands = Vec::new();
+        for (step, cluster, stories) in steps {
+            let (programs, etcd) = (cluster.programs.display(), cluster.program("etcd-3.6"));
+            let mut command = command(&self.program)?;
+            command
+                .arg(format!("--test-threads={}", self.threads))
+                .args(&self.arguments)
+                .args(stories)
+                .envs(self.variables.iter().cloned())
+                .env("QUORATE_BIN", &cluster.programs)
+                .env("KUBECONFIG", cluster.kubeconfig())
+                .env("QUORATE_CLUSTER", &cluster.name)
+                .env("QUORATE_CLUSTER_TOOL", &tool)
+                .env("PATH", format!("{programs}:{}:{path}", etcd.display()));
+            commands.push((step, command));
+        }
+        let outcome = tally.steps_at_once(self.deadline, stop, &mut commands);
+        // The only file in the checkout that a story writes.
+        outcome.and(self.owner.give(&checkout()?.join(MATRIX)))
+    }
+}
+
+/// `cargo cluster stories`
+pub(crate) fn on_running(name: &str, filters: &[String]) -> Result<()> {
+    Cluster::existing(name)?;
+    let (root, stop) = (Root::obtain()?, process::stop_flag()?);
+    let mut plan = Plan::build(false, Duration::from_hours(3))?;
+    plan.arguments = Selection::list(&plan.program)?.only(filters)?.arguments()?;
+    let mut tally = Tally::new();
+    let outcome = session::checks(&root, &Job::StoriesOn { name: name.to_owned(), plan }, &stop, &mut tally);
+    tally.ended(outcome);
+    tally.report()
+}
+
+/// The program with the stories, in the directory and with the variable that `cargo test` would give it.
+pub(crate) fn command(program: &Path) -> Result<Command> {
+    let mut command = Command::new(program);
+    command.current_dir(checkout()?).env("CARGO_MANIFEST_DIR", checkout()?);
+    command.args(["--include-ignored", "--show-output"]);
+    Ok(command)
+}
+
+/// Does some work that starts clusters with these names, removes the clusters, and checks that nothing is left of them.
+pub(crate) fn cleaning_up(
+    names: &[&str],
+    keep: bool,
+    tally: &mut Tally,
+    work: impl FnOnce(&mut Tally) -> Result<()>,
+) -> Result<()> {
+    let before = lifecycle::traces();
+    let outcome = work(tally);
+    if keep && (outcome.is_err() || tally.has_failed()) {
+        for name in names {
+            println!("kept: the cluster {name}; `cargo cluster down --name {name}` takes it away");
+        }
+        return outcome;
+    }
+    let begun = Beginning::now();
+    for name in names {
+        lifecycle::down(name)?;
+    }
+    nothing_is_left(names, &begun, &before, tally);
+    outcome
+}
+
+/// After all stories the operator must have used each of its permissions.
+fn all_permissions_are_used(clusters: &[Cluster], tally: &mut Tally) -> Result<()> {
+    let begun = Beginning::now();
+    let mut permissions = Rights::default();
+    for cluster in clusters {
+        permissions.note(cluster)?;
+    }
+    let (given, unused) = permissions.unused();
+    for permission in &unused {
+        tally.failed(format!("the permission {permission} is never used"));
+    }
+    tally.measured.push(format!("{given} permissions of the operator, {} of them never used", unused.len()));
+    let used = u64::from(given > unused.len());
+    tally.done("permissions are used", &begun, (used, u64::try_from(unused.len())?));
+    Ok(())
+}
+
+/// After `down` the machine must have nothing that it did not have before `up`.
+fn nothing_is_left(names: &[&str], begun: &Beginning, before: &BTreeSet<String>, tally: &mut Tally) {
+    // Sockets and processes do not carry a cluster's name, so this check is impossible while another cluster runs. The
+    // remains of the clusters in `names` do not prevent it.
+    let clusters = Cluster::all().unwrap_or_default();
+    if let Some(other) = clusters.iter().find(|cluster| !names.contains(&cluster.name.as_str())) {
+        println!("what is left behind is not looked for: the cluster {} is up, too", other.name);
+        return;
+    }
+    let after = lifecycle::traces();
+    let left: Vec<_> = after.difference(before).collect();
+    for trace in &left {
+        tally.failed(format!("{trace} is left behind"));
+    }
+    let counts = if left.is_empty() { (1, 0) } else { (0, 1) };
+    tally.done("down, nothing left behind", begun, counts);
+}

@@ -1,0 +1,89 @@
+//! The group `thorough` of `cargo verify --full`: every test and story once, with all versions of etcd and Kubernetes.
+
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::kubernetes::Kubernetes;
+use crate::parts::BUCKETS;
+use crate::programs::{self, Extent};
+use crate::selection::Selection;
+use crate::state::Kind;
+use crate::stories::{Plan, Stage};
+use crate::tally::Tally;
+use crate::{network, process, verify, workspace};
+
+/// Stories for a cluster that requires more permissions, as OpenShift does: those that disturb the whole Kubernetes cluster,
+/// and those about how Quorate is installed, starts and heals. That cluster has the older Kubernetes and only IPv6,
+/// too. Many of them run alone and wait most of the time.
+const STRICT: [&str; 11] = [
+    "alone::",
+    "alone_chart::",
+    "backup::",
+    "bootstrap::",
+    "heal::",
+    "install::",
+    "lost_quorum::",
+    "many::",
+    "nodes::",
+    "quiet::",
+    "sizes::",
+];
+
+/// This test uses all processors for minutes, so it runs beside the others, which leave some of them idle.
+const SEARCH: &str = "search::no_schedule_breaks_an_invariant";
+
+/// Format, lints, and all tests that need no cluster.
+pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
+    let compile = |tally: &mut Tally| {
+        verify::format(stop, tally)?;
+        tally.step("lints", deadline, stop, process::cargo().arg("lint"))?;
+        verify::compile(stop, tally)
+    };
+    let programs = tally.at_once(compile, |tally| {
+        verify::programs(tally, || programs::ensure(Some(programs::sooner()), Extent::WithoutCluster))
+    })?;
+    verify::workflows(stop, tally)?;
+    let guard = workspace::build()?.guard;
+    let mut tests = workspace::test(None)?;
+    tests.args(verify::WAITING).args(["--skip", SEARCH]);
+    let mut search = process::command(&["nice", "-n", "19"]);
+    search
+        .arg(workspace::test_program("world")?)
+        .args(workspace::list("world")?.only(&[SEARCH])?.arguments()?);
+    let mut steps = [("tests", tests), ("search, beside them", search)];
+    for (_, command) in &mut steps {
+        command.args(["--include-ignored", "--show-output"]);
+        command.env("QUORATE_THOROUGH", "1").env("QUORATE_BIN", &programs).env("QUORATE_GUARD", &guard);
+    }
+    tally.steps_at_once(deadline, stop, &mut steps)
+}
+
+/// The stories, on two clusters at the same time: where one waits for something, the other uses the processors.
+pub(crate) fn stories(keep: bool, deadline: Duration) -> Result<Plan> {
+    let mut plan = Plan::build(keep, deadline)?;
+    let all = Selection::list(&plan.program)?.except(&[BUCKETS])?;
+    let (some, others) = (all.only(&STRICT)?, all.except(&STRICT)?);
+    let strict = Kind {
+        strict_owners: true,
+        ipv6: network::has_ipv6(),
+        kubernetes: programs::sooner(),
+        ..Kind::default()
+    };
+    let usual = Kind { kubernetes: Kubernetes::Built, ..Kind::default() };
+    plan.stages = vec![
+        Stage::new(
+            "stories on the strict one",
+            Stage::cluster("verify-strict", strict, Extent::Tests)?,
+            some,
+        )?,
+        Stage::new(
+            "all other stories, beside them",
+            Stage::cluster("verify", usual, Extent::Tests)?,
+            others,
+        )?,
+    ];
+    plan.variables.push(("QUORATE_THOROUGH".to_owned(), "1".to_owned()));
+    Ok(Plan { permissions: true, demo: true, ..plan })
+}

@@ -1,0 +1,62 @@
+//! What `cargo verify` runs besides `cargo test`. It must stay within a quarter of an hour on two cores; everything
+//! else belongs to `cargo verify --full`.
+//!
+//! A filter is the beginning of a test's name. One that matches no test fails the run.
+
+/// Tests of one test target. Of those that match, the ones run that `cargo test` ignores.
+pub(crate) struct Tests {
+    pub(crate) target: &'static str,
+    pub(crate) only: &'static [&'static str],
+    pub(crate) except: &'static [&'static str],
+}
+
+/// The main tests that need a program, such as etcd or Helm.
+pub(crate) const TESTS: &[Tests] = &[
+    Tests {
+        target: "it",
+        only: &[
+            // What is installed
+            "alerts::",
+            "chart::",
+            "gitops::",
+            // Compare members
+            "hashes::",
+            // Back up and restore
+            "backup::",
+            "moments::every_revision",
+            // Mirror
+            "mirror::copies::",
+            "mirror::foreign::",
+            "mirror::judge::",
+            "mirror::keys::",
+            "mirror::kills::kills_at_any_moment",
+            "mirror::switch::sites_are_switched_under_load",
+        ],
+        except: &["backup::a_bucket_", "backup::a_backup_that_is_killed_after_any_request"],
+    },
+    Tests { target: "guard", only: &["refusals::", "rollback::", "wipes::"], except: &[] },
+];
+
+/// The stories, on one Kubernetes 1.34.
+pub(crate) const STORIES: &[&str] = &[
+    // Create
+    "sizes::three_members_of_3_6",
+    "readme::",
+    "bad_input::the_apiserver_refuses",
+    // Scale
+    "scaling::from_3_to_5_to_3_members",
+    // Heal
+    "heal::a_member_with_a_wiped_volume",
+    "heal::two_wiped_members",
+    "recovery::pods_that_are_deleted",
+    // Replace
+    "replace::every_member_is_replaced",
+    // Roll out
+    "rollout::an_edit_reaches_every_member",
+    "rollout::an_edit_that_etcd_refuses",
+    // Back up and restore
+    "backup::a_new_cluster_starts",
+    "backup::an_etcd_restore_puts",
+    // Mirror
+    "mirror::a_cluster_is_mirrored",
+];
