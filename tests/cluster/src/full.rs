@@ -1,8 +1,8 @@
 //! `cargo verify --full`: runs the [`PARTS`], which take hours.
 //!
-//! A part that has passed is recorded in the cache with a hash of the
-//! checkout's content and does not run again for the same content, so an interrupted run continues where it stopped.
-//! The result of each part is written to `docs/full.md` at once.
+//! A part that has passed is recorded in the cache with a hash of the checkout's content and does not run again for the
+//! same content, so an interrupted run continues where it stopped. The result of each part is written to `docs/full.md`
+//! at once.
 
 use std::fmt::Write;
 use std::fs;

@@ -10,9 +10,9 @@ use std::io::{BufRead, BufReader, IsTerminal};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -23,6 +23,8 @@ const MARK: &str = "QUORATE_TEST_CLUSTER_MARK";
 const PULSE: Duration = Duration::from_secs(10);
 /// The number of output lines in the error of a failed command.
 const LAST_WORDS: usize = 40;
+
+static STOP: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 pub(crate) fn command<S: AsRef<OsStr>>(words: &[S]) -> Command {
     let mut words = words.iter();
@@ -129,13 +131,21 @@ pub(crate) fn cargo() -> Command {
     command
 }
 
-/// A flag that Ctrl-C and SIGTERM set, in place of ending this program, so that a run can clean up.
+/// From now on Ctrl-C and SIGTERM set the returned flag in place of ending this program, so that a run can clean up.
 pub(crate) fn stop_flag() -> Result<Arc<AtomicBool>> {
-    let stop = Arc::new(AtomicBool::new(false));
+    let stop = Arc::clone(&STOP);
     for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
         signal_hook::flag::register(signal, stop.clone())?;
     }
     Ok(stop)
+}
+
+/// Fails once the user has stopped the run.
+pub(crate) fn check_not_stopped() -> Result<()> {
+    if STOP.load(Ordering::Relaxed) {
+        bail!("the run was stopped");
+    }
+    Ok(())
 }
 
 /// Starts a program that outlives this one: with its own process group, a log file and the mark.

@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 
 use crate::kubernetes::Kubernetes;
 use crate::packages::{self, Package};
-use crate::process::{finish, finish_aloud, wait};
+use crate::process::{check_not_stopped, finish, finish_aloud, wait};
 use crate::setup;
 
 /// A Go module in `programs/`, and the programs that are built from it.
@@ -238,12 +238,16 @@ fn once(directory: PathBuf, fill: impl FnOnce(&Path) -> Result<()>) -> Result<Pa
     if directory.exists() {
         return Ok(directory);
     }
+    // A download that Ctrl-C has ended must not lead to a build in its place.
+    check_not_stopped()?;
     let programs = cache()?.join("programs");
     fs::create_dir_all(&programs).with_context(|| format!("cannot create {}", programs.display()))?;
     let lock = File::create(programs.join(".lock")).context("cannot lock the cache")?;
     if lock.try_lock().is_err() {
         eprintln!("waiting for another run that builds programs …");
-        wait("the other run has built its programs", Duration::from_hours(2), || Ok(lock.try_lock().ok()))?;
+        wait("the other run has built its programs", Duration::from_hours(2), || {
+            check_not_stopped().map(|()| lock.try_lock().ok())
+        })?;
     }
     if !directory.exists() {
         let unfinished = directory.with_extension("unfinished");

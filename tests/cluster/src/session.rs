@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::demo::OnKind;
 use crate::kind;
 use crate::lifecycle::{self, Blueprint};
-use crate::process::{stop_flag, wait};
+use crate::process::{check_not_stopped, stop_flag, wait};
 use crate::programs::cache;
 use crate::root::Root;
 use crate::state::Cluster;
@@ -80,9 +80,7 @@ pub(crate) fn run(root: &Root, job: &Job) -> Result<()> {
 
 /// Does a job with checks, and adds them to the tally.
 pub(crate) fn checks(root: &Root, job: &Job, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
-    if stop.load(Ordering::Relaxed) {
-        bail!("stopped before the stories");
-    }
+    check_not_stopped()?;
     let file = cache()?.join(format!("report-{}.json", std::process::id()));
     // Created here, so that it is the user's.
     File::create(&file).with_context(|| format!("cannot write {}", file.display()))?;

@@ -27,7 +27,7 @@ const CLUSTER: &[(&str, &[&str])] = &[
     ("busybox-static", &["/bin/busybox", "/usr/bin/busybox"]),
 ];
 
-/// What the downloads need. Whoever has installed Rust with rustup has it.
+/// What the downloads need. Most machines have it, since rustup's installer does too.
 const CURL: &[(&str, &[&str])] = &[("ca-certificates", &[]), ("curl", &[])];
 
 /// Checks what builds and downloads need. It never asks for root.

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::demo::Place;
@@ -150,9 +150,7 @@ impl Plan {
         stop: &AtomicBool,
         tally: &mut Tally,
     ) -> Result<()> {
-        if stop.load(Ordering::Relaxed) {
-            bail!("stopped before the stories");
-        }
+        process::check_not_stopped()?;
         let (tool, path) = (Root::obtain()?.tool, std::env::var("PATH").unwrap_or_default());
         let mut commands = Vec::new();
         for (step, cluster, stories) in steps {

@@ -3,7 +3,7 @@
 //!
 //! A filter is the beginning of a test's name. One that matches no test fails the run.
 
-/// Tests of one test target. Of those that match, the ones run that `cargo test` ignores.
+/// Filters for one test target. A test that `cargo test` has run already does not run again.
 pub(crate) struct Tests {
     pub(crate) target: &'static str,
     pub(crate) only: &'static [&'static str],
