@@ -60,7 +60,6 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
-
 use lifecycle::Blueprint;
 use programs::Extent;
 use root::Root;
