@@ -69,6 +69,7 @@ pub(crate) async fn fill(etcd: &Etcd) {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_snapshot_is_proven_by_the_hash_of_another_member() {
     for minor in minors() {
         let etcd = Etcd::start(Settings::of(minor).members(3)).await;
@@ -125,6 +126,7 @@ async fn a_snapshot_is_proven_by_the_hash_of_another_member() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn the_last_member_still_gives_its_data_and_etcds_own_program_restores_them() {
     let mut etcd = Etcd::start(Settings::of("3.6").members(3)).await;
     fill(&etcd).await;
@@ -141,6 +143,7 @@ async fn the_last_member_still_gives_its_data_and_etcds_own_program_restores_the
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn the_commands_of_the_manual_open_a_backup_without_quorate() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/backup.md")).unwrap();
     let (_, section) = page.split_once("\n## Without Quorate\n").unwrap();
@@ -181,6 +184,7 @@ async fn the_commands_of_the_manual_open_a_backup_without_quorate() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_deleted_prefix_comes_back_and_newer_keys_stay() {
     let etcd = Etcd::start(Settings::of("3.6")).await;
     fill(&etcd).await;
@@ -218,6 +222,7 @@ async fn a_deleted_prefix_comes_back_and_newer_keys_stay() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn what_is_no_whole_snapshot_is_refused_with_the_reason() {
     let etcd = Etcd::start(Settings::of("3.7")).await;
     fill(&etcd).await;
@@ -256,6 +261,7 @@ async fn what_is_no_whole_snapshot_is_refused_with_the_reason() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_killed_backup_leaves_all_others_whole() {
     let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     etcd.fill("/large/", 2_000, 10_000).await;
@@ -284,6 +290,7 @@ async fn a_killed_backup_leaves_all_others_whole() {
 
 /// A user who can read the folder reads no value without the key.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn an_encrypted_backup_needs_its_key() {
     let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     etcd.fill("/secret/", 300, 1000).await;
@@ -317,6 +324,7 @@ async fn an_encrypted_backup_needs_its_key() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_lasting_backup_outlives_the_regular_ones() {
     let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     etcd.put("/a", "1").await;
@@ -333,6 +341,7 @@ async fn a_lasting_backup_outlives_the_regular_ones() {
 
 /// A damaged tree whose checksum is right, as from a faulty machine: no panic, and no endless walk.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn damaged_pages_end_in_an_error() {
     use quorate_backup::bolt::{Database, Pages};
     use quorate_backup::contents::Contents;
@@ -390,6 +399,7 @@ fn with_credentials(settings: &[(&str, &str)], arguments: &[&str]) -> (Option<i3
 
 /// Google's XML API takes the same requests as S3, so one server stands for both.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_bucket_is_used_like_a_folder() {
     let etcd = Etcd::start(Settings::of("3.6")).await;
     fill(&etcd).await;
@@ -453,6 +463,7 @@ async fn a_bucket_is_used_like_a_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_bucket_that_refuses_is_quoted_and_keeps_its_backups() {
     let (etcd, root) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     let folder = root.path().join("backups");
@@ -485,6 +496,7 @@ async fn a_bucket_that_refuses_is_quoted_and_keeps_its_backups() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_backup_that_is_killed_after_any_request_leaves_a_whole_one_in_the_bucket() {
     let (etcd, first) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     assert_eq!(save(&etcd, first.path()).0, Some(0));
@@ -536,6 +548,7 @@ async fn a_backup_that_is_killed_after_any_request_leaves_a_whole_one_in_the_buc
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_backup_that_a_wrong_clock_has_named_is_not_taken_for_the_newest() {
     let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     assert_eq!(save(&etcd, folder.path()).0, Some(0));
@@ -550,6 +563,7 @@ async fn a_backup_that_a_wrong_clock_has_named_is_not_taken_for_the_newest() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_full_volume_is_told_and_keeps_no_half_file() {
     let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     etcd.fill("/large/", 100, 1000).await;

@@ -99,6 +99,7 @@ fn install_yaml_begins_with_the_crds() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn install_yaml_ends_with_the_chart_rendered_with_its_defaults() {
     let operator = template(&["--set=crds.enabled=false,createNamespace=true"]).unwrap();
     assert!(operator.starts_with(RENDERED), "{operator}");
@@ -115,6 +116,7 @@ fn definitions() -> String {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn helm_keeps_the_crds_unless_told_otherwise() {
     let name = "CustomResourceDefinition etcdclusters.quorate.dev";
     let mut kept = objects(&[]).remove(name).unwrap();
@@ -126,6 +128,7 @@ fn helm_keeps_the_crds_unless_told_otherwise() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn helm_lint_finds_no_fault() {
     let chart = path("deploy/chart").display().to_string();
     let said = helm(&["lint", "--strict", &chart]).unwrap();
@@ -135,6 +138,7 @@ fn helm_lint_finds_no_fault() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn an_invalid_value_is_refused() {
     for wrong in [
         "replicas=3",
@@ -161,6 +165,7 @@ fn an_invalid_value_is_refused() {
 
 /// Each documented value must change the rendered chart.
 #[test]
+#[ignore = "needs Helm"]
 fn every_value_has_an_effect() {
     let plain = template(&[]).unwrap();
     let values = [
@@ -215,6 +220,7 @@ fn every_value_has_an_effect() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn operator_members_and_agents_keep_to_the_same_architectures() {
     let all = objects(&[]);
     let operator = &all["Deployment quorate-system quorate-operator"]["spec"]["template"];
@@ -233,6 +239,7 @@ fn operator_members_and_agents_keep_to_the_same_architectures() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn operator_and_guard_come_from_one_image() {
     let deployment = objects(&["--set=image.repository=registry.example/q,image.tag=v9"])
         .remove("Deployment quorate-system quorate-operator")
@@ -243,6 +250,7 @@ fn operator_and_guard_come_from_one_image() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn an_operator_for_certain_namespaces_has_rights_only_there() {
     let all = objects(&[]);
     let some = objects(&["--set=watchNamespaces={team-a,team-b}"]);
@@ -276,6 +284,7 @@ fn an_operator_for_certain_namespaces_has_rights_only_there() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn no_right_of_the_operator_has_a_wildcard() {
     for (name, object) in objects(&[]).into_iter().filter(|(name, _)| name.contains("Role ")) {
         assert!(!object["rules"].to_string().contains('*'), "{name}: {}", object["rules"]);
@@ -283,6 +292,7 @@ fn no_right_of_the_operator_has_a_wildcard() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn monitoring_objects_are_rendered_only_if_their_kinds_exist() {
     let made = |arguments: &[&str]| -> Vec<String> {
         let of_prometheus = |object: &Value| object["apiVersion"] == "monitoring.coreos.com/v1";
@@ -308,6 +318,7 @@ fn monitoring_objects_are_rendered_only_if_their_kinds_exist() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_config_map_for_grafana_contains_the_whole_dashboard() {
     let name = "ConfigMap quorate-system quorate-dashboards";
     assert!(!objects(&[]).contains_key(name));
@@ -322,6 +333,7 @@ fn the_config_map_for_grafana_contains_the_whole_dashboard() {
 
 /// The PodMonitors select the labels and ports that members, operator and agents really have.
 #[test]
+#[ignore = "needs Helm"]
 fn pod_monitors_select_existing_labels_and_ports() {
     let all = objects(&[POD_MONITOR]);
     let deployment = all["Deployment quorate-system quorate-operator"].pointer("/spec/template").unwrap();

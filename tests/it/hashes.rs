@@ -46,6 +46,7 @@ async fn compared_at_last(etcd: &Etcd) -> (Hashes, Comparison) {
 /// A member that did the compaction remembers another hash for that revision than a member computes that was restarted
 /// afterwards.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn idle_members_can_be_compared_after_a_compaction_and_a_restart() {
     for minor in minors() {
         let mut etcd = Etcd::start(Settings::of(minor).members(3)).await;

@@ -225,12 +225,14 @@ fn the_changes_are_checked(etcd: &Etcd, folder: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn every_revision_comes_back_as_the_source_had_it() {
     futures::future::join_all(minors().map(every_moment_of)).await;
 }
 
 /// Two of them, both killed again and again, while etcd discards its history every second, and after that damaged files.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn what_is_kept_is_right_whatever_happens_to_the_followers() {
     let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     let random = &mut StdRng::seed_from_u64(22);
@@ -291,6 +293,7 @@ async fn what_is_kept_is_right_whatever_happens_to_the_followers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_deleted_prefix_comes_back_as_it_was_at_a_time() {
     let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     etcd.put("/other", "1").await;
@@ -322,6 +325,7 @@ async fn a_deleted_prefix_comes_back_as_it_was_at_a_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_follower_goes_on_after_it_was_cut_off_from_etcd_and_from_the_store() {
     let (etcd, root) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     let [folder, away, errors] = ["store", "away", "errors"].map(|name| root.path().join(name));
@@ -358,6 +362,7 @@ async fn a_follower_goes_on_after_it_was_cut_off_from_etcd_and_from_the_store() 
 
 /// etcd is restored under its old ID, and passes the last kept revision before the follower is back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn changes_of_two_histories_are_not_mixed() {
     let (mut etcd, root) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     let folder = root.path();
@@ -410,6 +415,7 @@ async fn kill_at_request(etcd: &Etcd, root: &Path, last: usize, takes_effect: bo
 /// A follower leaves nothing behind but its files. So wherever it ends, that is the same as before or after one of its requests
 /// to the store: the list, the snapshot, its manifest, and the files with changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn the_next_follower_goes_on_wherever_the_last_one_has_ended() {
     let etcd = Etcd::start(Settings::of("3.6")).await;
     let mut client = etcd.client().await;

@@ -111,6 +111,7 @@ async fn no_space(client: &mut Client, action: AlarmAction, member: u64) {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn leases_users_and_an_alarm_come_back_under_the_same_minor_and_the_next() {
     for (at, minor) in MINORS.into_iter().enumerate() {
         let mut etcd = Etcd::start(Settings::of(minor).tls()).await;
@@ -174,6 +175,7 @@ async fn leases_users_and_an_alarm_come_back_under_the_same_minor_and_the_next()
 
 /// The restored member has the address at which the others still look for their former peer.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_majority_that_comes_back_after_a_restore_does_not_mix_with_it() {
     let addresses = [(); 3].map(|()| own_addresses());
     let peers = addresses.map(|[_, peer]| peer);
@@ -255,6 +257,7 @@ async fn apiserver(etcd: &str, folder: &Path) -> (Running, kube::Client) {
 
 /// Neither the apiserver nor its client is restarted. Both have seen revisions that the backup lacks.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn an_informer_of_kubernetes_lists_again_after_a_restore() {
     let (addresses, folder, store) = (own_addresses(), TempDir::new().unwrap(), TempDir::new().unwrap());
     let backups = store.path().to_str().unwrap();
@@ -302,6 +305,7 @@ async fn an_informer_of_kubernetes_lists_again_after_a_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_member_that_is_cut_off_from_a_living_majority_gives_no_backup() {
     let addresses = [(); 3].map(|()| own_addresses());
     // The members have not bound their ports yet, so a proxy could get one of them.

@@ -110,6 +110,7 @@ fn failure(message: &str) -> Option<Failure> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn failures_of_real_etcds_are_classified() {
     on_every_minor(|minor| {
         let reports = Reports { minor, taken: Mutex::default() };

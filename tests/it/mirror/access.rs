@@ -38,6 +38,7 @@ pub(super) fn flags(source: &NamedTempFile, target: &NamedTempFile) -> [String; 
 
 /// Case 22: tokens that expire after two seconds, new users, and a changed password.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn tokens_end_and_passwords_change_without_an_end_of_the_mirror() {
     let settings = || Settings::of("3.6").flag("auth-token-ttl", 2);
     let mut pair = Pair::start(settings(), settings()).await;
@@ -71,6 +72,7 @@ async fn tokens_end_and_passwords_change_without_an_end_of_the_mirror() {
 /// Case 22: every new user invalidates the existing signed tokens. Users are added at every point of a reconnect: while
 /// the mirror samples the source, opens its watch, reads and writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn signed_tokens_that_end_at_any_point_are_asked_for_anew() {
     let settings = || Settings::of("3.6").signed_tokens(2);
     let mut pair = Pair::start(settings(), settings()).await;
@@ -111,6 +113,7 @@ async fn signed_tokens_that_end_at_any_point_are_asked_for_anew() {
 
 /// Case 23.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn certificates_are_renewed_under_a_running_mirror() {
     let settings = || Settings::of("3.6").tls();
     let pair = Pair::start(settings(), settings()).await;
@@ -139,6 +142,7 @@ async fn certificates_are_renewed_under_a_running_mirror() {
 
 /// Case 23: an unknown CA, or a user that does not exist, is reported, and the mirror waits for the correction.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_wrong_authority_is_said_and_can_be_cured() {
     let settings = || Settings::of("3.6").tls();
     let pair = Pair::start(settings(), settings()).await;
@@ -157,6 +161,7 @@ async fn a_wrong_authority_is_said_and_can_be_cured() {
 
 /// As etcdctl does: auth may be switched off in an emergency, and on again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_user_does_no_harm_where_auth_is_off() {
     let mut pair = Pair::of("3.6").await;
     let all = || vec![Permission::read_write("").with_all_keys()];
@@ -176,6 +181,7 @@ async fn a_user_does_no_harm_where_auth_is_off() {
 
 /// A service tries again and again; a run that is to end must not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_run_that_is_to_end_says_what_was_denied() {
     let mut pair = Pair::start(Settings::of("3.6"), Settings::of("3.6").tls()).await;
     user(&mut pair.source.etcd, vec![Permission::read_write("").with_all_keys()]).await;
@@ -224,6 +230,7 @@ async fn a_run_that_is_to_end_says_what_was_denied() {
 
 /// Whatever stands between may end every connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_run_that_is_to_end_does_so_if_nothing_comes_through() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k", 1_000, 100).await;
@@ -235,6 +242,7 @@ async fn a_run_that_is_to_end_does_so_if_nothing_comes_through() {
 
 /// Such as a balancer that speaks HTTP/1.1 to its clients.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_run_that_is_to_end_does_so_before_a_proxy_of_another_protocol() {
     let mut pair = Pair::of("3.6").await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -102,6 +102,7 @@ pub(super) fn problem(status: &AgentStatus) -> Option<ProblemReason> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn an_agent_mirrors_by_its_file_and_follows_it() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k/", 300, 10).await;
@@ -136,6 +137,7 @@ async fn an_agent_mirrors_by_its_file_and_follows_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn an_agent_reports_an_invalid_file_and_continues_after_the_correction() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.put("/k", "source").await;
@@ -175,6 +177,7 @@ async fn an_agent_reports_an_invalid_file_and_continues_after_the_correction() {
 
 /// All that users on hosts have for their monitoring.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn an_agent_that_copies_nothing_does_not_look_healthy() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.put("/k", "1").await;
@@ -221,6 +224,7 @@ async fn goes_on_saying(agent: &Mirror, reason: ProblemReason) {
 
 /// Case 26: the target can be read all the time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_target_that_takes_no_writes_is_told_until_it_does() {
     let target = Settings::of("3.6").flag("quota-backend-bytes", 16 << 20);
     let mut pair = Pair::start(Settings::of("3.6"), target).await;
@@ -253,6 +257,7 @@ async fn a_target_that_takes_no_writes_is_told_until_it_does() {
 
 /// Case 29: changes that only the lost site has must not be overwritten.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn after_a_promotion_by_hand_nothing_is_copied_either_way() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k/", 20, 10).await;
@@ -280,6 +285,7 @@ async fn after_a_promotion_by_hand_nothing_is_copied_either_way() {
 
 /// Case 28, with writers that a user stops.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn the_sites_are_switched_and_switched_back() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k/", 300, 10).await;
@@ -330,6 +336,7 @@ async fn the_sites_are_switched_and_switched_back() {
 
 /// Case 28: a user's confirmation is valid for one switch only, and the agent checks it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn stopped_writers_are_confirmed_for_one_switch_and_checked() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k/", 50, 10).await;
@@ -376,6 +383,7 @@ async fn stopped_writers_are_confirmed_for_one_switch_and_checked() {
 /// A restarted agent must not repeat the scan that its file requests, because that would undo other clients' later
 /// writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_scan_that_was_asked_for_once_is_done_once() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k/", 50, 10).await;
@@ -398,6 +406,7 @@ async fn a_scan_that_was_asked_for_once_is_done_once() {
 
 /// Two Kubernetes clusters whose EtcdMirrors name different sites.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn two_files_that_differ_do_not_switch_the_sites_to_and_fro() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k/", 20, 10).await;
@@ -436,6 +445,7 @@ async fn two_files_that_differ_do_not_switch_the_sites_to_and_fro() {
 
 /// etcd's own records decide: a change of the file alone never swaps source and target.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn an_agent_that_is_told_the_other_direction_writes_nothing() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k/", 20, 10).await;
@@ -462,6 +472,7 @@ async fn an_agent_that_is_told_the_other_direction_writes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn how_much_history_is_gone_is_known_of_every_minor() {
     for minor in minors() {
         let source = Side::start(Settings::of(minor)).await;
@@ -481,6 +492,7 @@ async fn how_much_history_is_gone_is_known_of_every_minor() {
 
 /// The follower is lost, and a new etcd takes its place.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_new_follower_in_the_place_of_a_lost_one_gets_a_first_sync() {
     let mut pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k/", 50, 10).await;
@@ -511,6 +523,7 @@ async fn a_new_follower_in_the_place_of_a_lost_one_gets_a_first_sync() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_failed_srv_lookup_leaves_the_other_endpoints() {
     let side = Side::start(Settings::of("3.6")).await;
     // The name is too long for DNS, so no server is asked.
@@ -524,6 +537,7 @@ async fn a_failed_srv_lookup_leaves_the_other_endpoints() {
 
 /// With a narrow role each prefix has a watch of its own, as each window of a long history has.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn watches_that_wait_for_the_target_do_not_make_the_source_look_silent() {
     const PREFIXES: [&str; 4] = ["/a/", "/b/", "/c/", "/d/"];
     let mut pair = Pair::of("3.6").await;
@@ -559,6 +573,7 @@ async fn watches_that_wait_for_the_target_do_not_make_the_source_look_silent() {
 
 /// A switch may copy the rest in this way, and its status is made from the report.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_run_that_has_caught_up_reports_no_problem() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.put("/k", "1").await;

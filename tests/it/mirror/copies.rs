@@ -28,6 +28,7 @@ fn at_target(verb: &str, target: &Side) -> Ended {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_copy_is_made_followed_and_taken_up_again_after_a_kill_and_a_compaction() {
     let Pair { source, target } = &Pair::of("3.6").await;
     let flags = ["--prefix", "/a/", "--target-prefix", "/b/"];
@@ -58,6 +59,7 @@ async fn a_copy_is_made_followed_and_taken_up_again_after_a_kill_and_a_compactio
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn keys_that_only_the_target_has_are_not_changed_without_permission() {
     let Pair { source, target } = &Pair::of("3.6").await;
     for (side, key, value) in [
@@ -85,6 +87,7 @@ async fn keys_that_only_the_target_has_are_not_changed_without_permission() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_promoted_target_is_left_alone_and_says_how_far_it_had_come() {
     let Pair { source, target } = &Pair::of("3.6").await;
     source.etcd.fill("/k", 100, 10).await;
@@ -105,6 +108,7 @@ async fn a_promoted_target_is_left_alone_and_says_how_far_it_had_come() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_wider_prefix_is_one_edit() {
     let Pair { source, target } = &Pair::of("3.6").await;
     source.etcd.fill("/catalogs/k", 200, 10).await;
@@ -125,6 +129,7 @@ async fn a_wider_prefix_is_one_edit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn ranges_that_overlap_and_sides_that_are_one_are_refused() {
     let Pair { source, target } = &Pair::of("3.6").await;
     source.etcd.put("/a/b", "1").await;
@@ -137,6 +142,7 @@ async fn ranges_that_overlap_and_sides_that_are_one_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn the_newer_of_two_agents_goes_on_and_the_older_ends() {
     let Pair { source, target } = &Pair::of("3.6").await;
     source.etcd.put("/a", "1").await;
@@ -155,6 +161,7 @@ async fn the_newer_of_two_agents_goes_on_and_the_older_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn distance_to_the_target_does_not_set_the_rate() {
     let Pair { source, target } = &Pair::of("3.6").await;
     target.distance(Duration::from_millis(30));
@@ -169,6 +176,7 @@ async fn distance_to_the_target_does_not_set_the_rate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn what_it_does_can_be_seen() {
     let Pair { source, target } = &Pair::of("3.6").await;
     source.etcd.fill("/k", 10, 10).await;

@@ -21,6 +21,7 @@ async fn judged(id: &str, prefix: &str, source: (&Etcd, &Recorder), target: (&Et
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn mirrors_in_both_directions_of_disjoint_prefixes_leave_each_other_alone() {
     let Pair { source: here, target: there } = Pair::of("3.6").await;
     let recorded = [here.etcd.record().await, there.etcd.record().await];
@@ -50,6 +51,7 @@ async fn mirrors_in_both_directions_of_disjoint_prefixes_leave_each_other_alone(
 
 /// Keys that arrive in one cluster are copied on from there, and each copy is exact.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn mirrors_in_a_chain_copy_to_its_end() {
     let start = || Side::start(Settings::of("3.6"));
     let (first, second, third) = tokio::join!(start(), start(), start());
@@ -104,6 +106,7 @@ fn at(target: &Side, verb: &str, id: &str) -> Output {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn the_mirror_that_would_close_a_circle_is_refused_until_another_one_is_no_more() {
     let [a, b, c] = three().await;
     a.etcd.fill("/k/", 20, 10).await;
@@ -142,6 +145,7 @@ async fn the_mirror_that_would_close_a_circle_is_refused_until_another_one_is_no
 
 /// No mirror sees the circle at its start, but it must still end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_circle_that_begins_everywhere_at_once_stops() {
     let [a, b, c] = three().await;
     let sides = [&a, &b, &c];
@@ -166,6 +170,7 @@ async fn heads(sides: [&Side; 3]) -> [i64; 3] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn the_way_back_is_refused_until_the_way_there_was_promoted() {
     let Pair { source: here, target: there } = Pair::of("3.6").await;
     here.etcd.fill("/k/", 20, 10).await;
@@ -184,6 +189,7 @@ async fn the_way_back_is_refused_until_the_way_there_was_promoted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn mirrors_of_which_none_leads_back_are_no_circle() {
     let [a, b, c] = three().await;
     let sides = [&a, &b, &c];

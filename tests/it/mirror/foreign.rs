@@ -24,6 +24,7 @@ async fn counts(mirror: &Mirror, writes: f64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn writes_of_others_are_counted_and_what_is_not_mirrored_is_none() {
     for version in minors() {
         let Pair { source, target } = Pair::of(version).await;
@@ -55,6 +56,7 @@ async fn writes_of_others_are_counted_and_what_is_not_mirrored_is_none() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn writes_of_others_are_made_good_where_that_is_asked_for() {
     let Pair { source, target } = Pair::of("3.6").await;
     source.etcd.fill("/a/", 300, 10).await;
@@ -122,6 +124,7 @@ async fn met(version: &'static str, end: &str, flags: &[&str]) -> Ended {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_first_sync_overwrites_nothing_that_comes_while_it_runs() {
     for version in minors() {
         let said = met(version, "", &["--once"]).await;

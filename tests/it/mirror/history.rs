@@ -105,6 +105,7 @@ async fn is_caught_up_with(minor: &'static str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn old_history_arrives_in_order_and_complete_from_every_release() {
     for minor in minors() {
         is_caught_up_with(minor).await;
@@ -113,6 +114,7 @@ async fn old_history_arrives_in_order_and_complete_from_every_release() {
 
 /// A window ends by later events, but here there are none.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_history_whose_end_is_others_is_caught_up_with() {
     let pair = Pair::of("3.6").await;
     let Pair { source, target } = &pair;
@@ -128,6 +130,7 @@ async fn a_history_whose_end_is_others_is_caught_up_with() {
 
 /// If history is compacted while it is read, the mirror needs a scan, as always.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn history_that_goes_away_while_it_is_read_costs_a_scan() {
     let pair = Pair::of("3.6").await;
     let Pair { source, target } = &pair;
@@ -145,6 +148,7 @@ async fn history_that_goes_away_while_it_is_read_costs_a_scan() {
 
 /// With growing values, the memory for waiting changes must still be limited.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn waiting_changes_are_limited_by_bytes_too() {
     let pair = Pair::of("3.6").await;
     let Pair { source, target } = &pair;
@@ -167,6 +171,7 @@ async fn waiting_changes_are_limited_by_bytes_too() {
 /// The etcds of this test do send them, so the test checks that the mirror does not rely on such a watch alone: it must
 /// compare both sides.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_delete_in_the_revision_of_a_compaction_is_not_left_to_a_watch() {
     let pair = Pair::of("3.6").await;
     let reached = leave(&pair, &[]).await;

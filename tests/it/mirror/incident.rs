@@ -184,6 +184,7 @@ async fn own_locks(target: &Side) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_quiet_prefix_keeps_its_place_during_the_writes_of_others() {
     let start = || Side::start(Settings::of("3.6"));
     let (source, narrow, whole) = tokio::join!(start(), start(), start());
@@ -267,6 +268,7 @@ async fn level_within(target: &Side, revision: i64) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_mirror_that_was_down_for_the_whole_gap_writes_only_what_differs() {
     let start = || Side::start(Settings::of("3.6"));
     let (source, target) = tokio::join!(start(), start());
@@ -305,6 +307,7 @@ async fn a_mirror_that_was_down_for_the_whole_gap_writes_only_what_differs() {
 /// The prefix changes from `/catalogs` to `/` while all clients write: one edit, and then a scan that leaves equal keys
 /// alone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn the_prefix_is_changed_without_a_freeze_of_writes() {
     let start = || Side::start(Settings::of("3.6"));
     let (source, target) = tokio::join!(start(), start());
@@ -342,6 +345,7 @@ async fn the_prefix_is_changed_without_a_freeze_of_writes() {
 
 /// Its checkpoint must move although no key of the prefix changes, and survive a kill.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_quiet_prefix_beside_a_busy_one_keeps_its_place_in_the_history() {
     let start = || Side::start(Settings::of("3.6"));
     let (source, target) = tokio::join!(start(), start());

@@ -10,6 +10,7 @@ use super::{Mirror, alike, ended, held, level};
 
 /// Case 5: a suspended agent continues beside its successor.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn an_agent_that_wakes_up_beside_its_successor_writes_nothing() {
     let pair = Pair::of("3.6").await;
     let recorded = [pair.source.etcd.record().await, pair.target.etcd.record().await];
@@ -40,6 +41,7 @@ async fn an_agent_that_wakes_up_beside_its_successor_writes_nothing() {
 /// Cases 9 and 10: changes that etcd refuses in one transaction, and changes that it accepts but applies in another
 /// order.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn changes_of_one_key_that_meet_in_one_transaction_end_as_the_last_of_them() {
     let pair = Pair::of("3.6").await;
     let recorded = [pair.source.etcd.record().await, pair.target.etcd.record().await];
@@ -76,6 +78,7 @@ async fn changes_of_one_key_that_meet_in_one_transaction_end_as_the_last_of_them
 
 /// Case 20.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn patterns_match_whole_names_in_bytes_and_can_be_changed() {
     let pair = Pair::of("3.6").await;
     let etcd = &pair.source.etcd;
@@ -104,6 +107,7 @@ async fn patterns_match_whole_names_in_bytes_and_can_be_changed() {
 
 /// Case 21.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn mappings_that_cannot_be_are_refused_and_a_nameless_key_is_named() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.put("/a/", "nameless").await;
@@ -125,6 +129,7 @@ async fn mappings_that_cannot_be_are_refused_and_a_nameless_key_is_named() {
 
 /// Part of case 27.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn keys_with_leases_are_parked_or_left_out_and_go_when_their_lease_ends() {
     let pair = Pair::start(Settings::of("3.6"), Settings::of("3.6").members(1)).await;
     let mut source = pair.source.client().await;

@@ -196,6 +196,7 @@ async fn rounds(life: Life, count: u64) -> Sum {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn an_agent_that_is_killed_at_any_point_loses_and_repeats_nothing() {
     let times = if full() { 10 } else { 1 };
     // All at the same time, because they mostly wait.
@@ -224,6 +225,7 @@ async fn an_agent_that_is_killed_at_any_point_loses_and_repeats_nothing() {
 
 /// While a client writes all the time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn kills_at_any_moment_lose_and_repeat_nothing() {
     let Pair { source, target } = &Pair::of("3.6").await;
     let mut client = source.client().await;

@@ -67,6 +67,7 @@ async fn has_lease(side: &Side, key: &str, lease: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_lease_is_the_same_on_both_sides_and_takes_its_keys_along_on_both() {
     for minor in minors() {
         let pair = Pair::of(minor).await;
@@ -97,6 +98,7 @@ async fn a_lease_is_the_same_on_both_sides_and_takes_its_keys_along_on_both() {
 
 /// Another lease policy is another configuration: parked keys get the lease that they have in the source.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn keys_that_were_parked_get_their_leases_and_are_parked_again() {
     let pair = Pair::of("3.6").await;
     let lease = pair.source.client().await.lease_grant(600, None).await.unwrap().id();
@@ -117,6 +119,7 @@ async fn keys_that_were_parked_get_their_leases_and_are_parked_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_lease_that_a_client_revokes_in_the_target_returns_with_its_keys() {
     let pair = Pair::of("3.6").await;
     let owner = Owner::of(&pair.source, SHORT).await;
@@ -142,6 +145,7 @@ async fn a_lease_that_a_client_revokes_in_the_target_returns_with_its_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn keys_that_ended_while_no_mirror_ran_come_back() {
     let pair = Pair::of("3.6").await;
     let owner = Owner::of(&pair.source, SHORT).await;
@@ -169,6 +173,7 @@ async fn keys_that_ended_while_no_mirror_ran_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn leases_of_the_target_outlive_a_cut_from_the_source() {
     let pair = Pair::of("3.6").await;
     let owner = Owner::of(&pair.source, SHORT).await;
@@ -191,6 +196,7 @@ async fn leases_of_the_target_outlive_a_cut_from_the_source() {
 
 /// Other clients have leases that the mirror's user may not inspect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_user_that_may_write_mirrored_keys_can_do_all_that_leases_need() {
     let mut pair = Pair::of("3.6").await;
     for side in [&pair.source, &pair.target] {
@@ -220,6 +226,7 @@ async fn a_user_that_may_write_mirrored_keys_can_do_all_that_leases_need() {
 
 /// After a promotion leases are kept alive only by their owners, under the same IDs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_promoted_target_keeps_the_keys_whose_owners_come_over() {
     let pair = Pair::of("3.6").await;
     let (comes, stays) = (Owner::of(&pair.source, SHORT).await, Owner::of(&pair.source, SHORT).await);
@@ -245,6 +252,7 @@ async fn a_promoted_target_keeps_the_keys_whose_owners_come_over() {
 
 /// v0.1.0 has attached all leased keys to one lease: more than etcd's client reads in one answer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn all_leased_keys_expire_after_a_promotion_however_many_there_are() {
     const KEYS: usize = 44_000;
     let pair = Pair::of("3.6").await;

@@ -37,6 +37,7 @@ fn puts(prefix: &str, count: usize, value: &str) -> Vec<TxnOp> {
 
 /// Case 8.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_revision_of_any_size_arrives_whole_or_says_how_far_it_is() {
     let settings = Settings::of("3.6").flag("max-txn-ops", 10_000);
     let pair = Pair::start(settings, Settings::of("3.6")).await;
@@ -67,6 +68,7 @@ async fn a_revision_of_any_size_arrives_whole_or_says_how_far_it_is() {
 
 /// Cases 7 and 13: the answer with such a revision is fragmented, and the connection is cut in the middle.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_range_deleted_in_one_revision_survives_cuts_in_the_middle_of_it() {
     let pair = Pair::of("3.6").await;
     let recorded = Recorded::start(&pair).await;
@@ -87,6 +89,7 @@ async fn a_range_deleted_in_one_revision_survives_cuts_in_the_middle_of_it() {
 
 /// Case 11, with crashes on the way.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_history_to_catch_up_with_is_taken_up_where_it_was_left() {
     let pair = Pair::of("3.6").await;
     let recorded = Recorded::start(&pair).await;
@@ -123,6 +126,7 @@ async fn a_history_to_catch_up_with_is_taken_up_where_it_was_left() {
 
 /// Case 12: etcd sends a thousand revisions in one answer, whatever their size.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_history_of_large_values_is_caught_up_with_in_bounded_memory() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.put("/first", "1").await;
@@ -144,6 +148,7 @@ async fn a_history_of_large_values_is_caught_up_with_in_bounded_memory() {
 
 /// Case 14.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_target_that_takes_less_than_the_source_gets_less_at_once() {
     let target = Settings::of("3.6").flag("max-txn-ops", 16).flag("max-request-bytes", 64 << 10);
     let pair = Pair::start(Settings::of("3.6"), target).await;
@@ -168,6 +173,7 @@ async fn a_target_that_takes_less_than_the_source_gets_less_at_once() {
 
 /// Case 14, with a single revision that is too large for one transaction of that target.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_target_with_small_limits_gets_a_large_delete_in_parts() {
     let target = Settings::of("3.6").flag("max-txn-ops", 16).flag("max-request-bytes", 64 << 10);
     let Pair { source, target } = &Pair::start(Settings::of("3.6"), target).await;
@@ -188,6 +194,7 @@ async fn a_target_with_small_limits_gets_a_large_delete_in_parts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_delete_of_ten_thousand_keys_is_one_revision_and_arrives() {
     let Pair { source, target } = &Pair::of("3.6").await;
     source.etcd.fill("/k", 10_000, 20).await;
@@ -201,6 +208,7 @@ async fn a_delete_of_ten_thousand_keys_is_one_revision_and_arrives() {
 
 /// Case 18: the source's history is compacted all the time during a long first sync.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_first_sync_ends_although_history_is_discarded_all_the_time() {
     let pair = Pair::of("3.6").await;
     let recorded = Recorded::start(&pair).await;
@@ -226,6 +234,7 @@ async fn a_first_sync_ends_although_history_is_discarded_all_the_time() {
 
 /// Case 26.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_target_without_space_is_waited_for() {
     let target = Settings::of("3.6").flag("quota-backend-bytes", 16 << 20);
     let mut pair = Pair::start(Settings::of("3.6"), target).await;
@@ -246,6 +255,7 @@ async fn a_target_without_space_is_waited_for() {
 
 /// Case 26: a source that refuses puts can still be mirrored.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_source_without_space_is_copied_all_the_same() {
     let source = Settings::of("3.6").flag("quota-backend-bytes", 16 << 20);
     let pair = Pair::start(source, Settings::of("3.6")).await;
@@ -279,6 +289,7 @@ async fn a_source_without_space_is_copied_all_the_same() {
 
 /// Answers of etcd would be larger than 64 MiB.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn large_values_are_compared_in_smaller_pages() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/small/", 300, 10).await;
@@ -289,6 +300,7 @@ async fn large_values_are_compared_in_smaller_pages() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn the_advice_for_a_value_at_the_limit_of_both_sides_helps() {
     let limited = |kib: usize| Settings::of("3.6").flag("max-request-bytes", kib << 10);
     let (pair, raised) = tokio::join!(Pair::start(limited(64), limited(64)), Side::start(limited(128)));
@@ -299,6 +311,7 @@ async fn the_advice_for_a_value_at_the_limit_of_both_sides_helps() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_comparison_at_a_compacted_revision_says_what_to_do() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.put("/k", "1").await;

@@ -82,6 +82,7 @@ async fn a_write_arrives(pair: &Pair) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn connections_that_are_cut_all_the_time_lose_nothing() {
     let mut pair = Pair::of("3.6").await;
     under_load(&mut pair, async |pair| {
@@ -98,6 +99,7 @@ async fn connections_that_are_cut_all_the_time_lose_nothing() {
 
 /// Case 6: the target executes a transaction, but the answer is lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn an_answer_that_is_lost_is_no_second_transaction() {
     let mut pair = Pair::of("3.6").await;
     under_load(&mut pair, async |pair| {
@@ -114,6 +116,7 @@ async fn an_answer_that_is_lost_is_no_second_transaction() {
 
 /// Case 6: the leader is suspended, and later continues with its old requests.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_leader_that_stands_still_for_a_while_does_not_do_things_twice() {
     let mut pair = Pair::start(Settings::of("3.6"), Settings::of("3.6").members(3)).await;
     // The recorder uses the first member, so that one is never suspended.
@@ -135,6 +138,7 @@ async fn a_leader_that_stands_still_for_a_while_does_not_do_things_twice() {
 
 /// Case 6: the leader dies with a transaction that it has not replicated yet, or whose answer is lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_leader_that_dies_in_the_middle_of_a_transaction_takes_nothing_along() {
     let mut pair = Pair::start(Settings::of("3.6"), Settings::of("3.6").members(3)).await;
     // The recorder uses the first member, so that one is never killed, and the mirror does not use it.
@@ -193,6 +197,7 @@ async fn lead(side: &Side, member: usize) {
 /// Case 6: a transaction arrives so late that the mirror has already repeated it through another endpoint, and written
 /// more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_transaction_that_comes_after_its_own_repetition_changes_nothing() {
     let pair = Pair::start(Settings::of("3.6"), Settings::of("3.6").members(3)).await;
     let recorded = [pair.source.etcd.record().await, pair.target.etcd.record().await];
@@ -258,6 +263,7 @@ async fn leader(side: &Side) -> usize {
 
 /// Case 24.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn connections_that_only_look_alive_are_given_up() {
     let mut pair = Pair::of("3.6").await;
     under_load(&mut pair, async |pair| {
@@ -282,6 +288,7 @@ async fn connections_that_only_look_alive_are_given_up() {
 
 /// Case 24: one side at a time, first cut and then silent for ever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn ways_that_break_or_fall_silent_are_left_for_new_ones() {
     let Pair { source, target } = &Pair::of("3.6").await;
     let _mirror = Mirror::start(source, target, &[]);
@@ -312,6 +319,7 @@ async fn ways_that_break_or_fall_silent_are_left_for_new_ones() {
 
 /// Case 24: no client writes for a long time, and no connection may be closed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn connections_on_which_nothing_is_said_for_long_stay_and_work() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k", 100, 10).await;
@@ -335,6 +343,7 @@ async fn connections_on_which_nothing_is_said_for_long_stay_and_work() {
 
 /// Case 25: one of three members is unreachable, and then another one is down.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn one_of_three_endpoints_that_cannot_be_reached_does_not_matter() {
     let three = || Settings::of("3.6").members(3);
     let mut pair = Pair::start(three(), three()).await;

@@ -129,6 +129,7 @@ async fn closed() -> (Side, Relay) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn sides_that_tell_their_status_to_root_only_are_mirrored_and_switched() {
     let ((source, _one), (target, _other)) = tokio::join!(closed(), closed());
     let pair = Pair { source, target };
@@ -156,6 +157,7 @@ async fn sides_that_tell_their_status_to_root_only_are_mirrored_and_switched() {
 
 /// etcd walks its index for a range whatever the limit, and loads all values to filter them by revision.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn neither_looks_nor_a_switch_ask_the_source_for_costly_reads() {
     let ((source, relay), target) = tokio::join!(closed(), Side::start(Settings::of("3.6")));
     let pair = Pair { source, target };
@@ -176,6 +178,7 @@ async fn neither_looks_nor_a_switch_ask_the_source_for_costly_reads() {
 
 /// The newest revisions of the source change no mirrored key, and its answers about progress do not count.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_run_that_is_to_end_ends_at_a_source_that_is_too_old_for_its_progress() {
     let pair = Pair::of("3.6").await;
     let version = pair.source.client().await.status().await.unwrap().version().to_owned();
@@ -195,6 +198,7 @@ async fn a_run_that_is_to_end_ends_at_a_source_that_is_too_old_for_its_progress(
 
 /// Two prefixes, and a role that may not read the keys between them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn several_prefixes_with_a_narrow_role_are_followed_or_refused_by_an_old_source() {
     use etcd_client::Permission;
     let mut pair = Pair::of("3.6").await;
@@ -232,6 +236,7 @@ impl Drop for GrpcProxy {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_grpc_proxy_before_the_source_is_named() {
     let mut pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k/", 10, 10).await;

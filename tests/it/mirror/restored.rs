@@ -16,6 +16,7 @@ fn plan(said: &str) -> String {
 
 /// Cases 15 and 16: a mirror stops if the source has less than it has already copied, whatever the reason.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_source_that_was_set_back_is_not_copied_unasked() {
     for how in ["set back", "restored", "restored above the checkpoint", "restored with a bump", "emptied"] {
         let mut pair = Pair::of("3.6").await;
@@ -68,6 +69,7 @@ async fn a_source_that_was_set_back_is_not_copied_unasked() {
 
 /// The same while the mirror is running.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_source_that_is_set_back_under_a_running_mirror_stops_it() {
     let mut pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k", 200, 10).await;
@@ -84,6 +86,7 @@ async fn a_source_that_is_set_back_under_a_running_mirror_stops_it() {
 
 /// As if it had been made anew: most likely a mistake, or the wrong source.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn an_empty_source_deletes_nothing() {
     let Pair { source, target } = &Pair::of("3.6").await;
     source.etcd.fill("/k", 50, 10).await;
@@ -104,6 +107,7 @@ async fn an_empty_source_deletes_nothing() {
 
 /// Case 17: the checkpoint is restored together with its data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_target_that_is_set_back_gets_what_it_lost_with_and_without_a_running_mirror() {
     let mut pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k", 200, 10).await;
@@ -130,6 +134,7 @@ async fn a_target_that_is_set_back_gets_what_it_lost_with_and_without_a_running_
 
 /// Case 32, with and without a running mirror.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_mirror_does_not_continue_from_an_edited_checkpoint() {
     let pair = Pair::of("3.6").await;
     let key = MirrorId::new("default").unwrap().key("checkpoint");
@@ -181,6 +186,7 @@ async fn a_mirror_does_not_continue_from_an_edited_checkpoint() {
 
 /// Case 33: if the target was emptied, including the mirror's keys, it is not silently filled again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_target_that_loses_everything_under_a_running_mirror_stops_it() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k", 200, 10).await;
@@ -196,6 +202,7 @@ async fn a_target_that_loses_everything_under_a_running_mirror_stops_it() {
 
 /// Case 34.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn both_sides_are_upgraded_under_a_running_mirror() {
     let three = || Settings::of("3.5").members(3).flag("snapshot-count", 10);
     let mut pair = Pair::start(three(), three()).await;
@@ -221,6 +228,7 @@ async fn both_sides_are_upgraded_under_a_running_mirror() {
 
 /// Case 34: etcd before 3.4.31, 3.5.13 and 3.6.2 may report progress before it sends the events.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_source_too_old_for_its_progress_is_named_and_not_believed() {
     let pair = Pair::of("3.6").await;
     let version: &'static str =

@@ -51,6 +51,7 @@ impl Writer {
 
 /// Case 36.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_scan_writes_what_differs_and_nothing_else() {
     let keys: u32 = if full() { 1_000_000 } else { 100_000 };
     let start = || Side::start(Settings::of("3.6"));
@@ -88,6 +89,7 @@ fn rate(keys: u32, begun: Instant) -> String {
 
 /// Case 19: changes during a scan are not collected in memory, except those that wait to be read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_scan_beside_heavy_writes_keeps_nothing_of_them() {
     let pair = Pair::of("3.6").await;
     let recorded = [pair.source.etcd.record().await, pair.target.etcd.record().await];
@@ -127,6 +129,7 @@ async fn a_scan_beside_heavy_writes_keeps_nothing_of_them() {
 
 /// Case 35: the target is half as fast as the source's writes, with a delay of half a second, for a long time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_slow_target_slows_the_mirror_and_not_its_memory() {
     let length = Duration::from_secs(if full() { 600 } else { 20 });
     let pair = Pair::of("3.6").await;

@@ -147,6 +147,7 @@ async fn has_all(side: &Side, acknowledged: &BTreeSet<Vec<u8>>) {
 
 /// Case 28.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn sites_are_switched_under_load_and_no_acknowledged_write_is_lost() {
     let (pair, mut file) = guarded().await;
     let agent = Mirror::by_file(&file.path());
@@ -211,6 +212,7 @@ async fn far() -> (Pair, File, Mirror) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_cancelled_switch_restores_the_roles_and_copying_continues() {
     let (pair, mut file, agent) = far().await;
     let before = pair.source.etcd.permissions(WRITERS).await;
@@ -245,6 +247,7 @@ async fn a_cancelled_switch_restores_the_roles_and_copying_continues() {
 
 /// Writers wait for seconds, and then the switch waits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_follower_that_falls_silent_in_the_fence_does_not_keep_writers_out() {
     let (pair, mut file, agent) = far().await;
     let before = pair.source.etcd.permissions(WRITERS).await;
@@ -272,6 +275,7 @@ async fn a_follower_that_falls_silent_in_the_fence_does_not_keep_writers_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_file_that_cannot_continue_a_switch_lets_writers_in() {
     let with = async |edit: fn(&mut AgentConfig)| {
         let (pair, mut file, _agent) = far().await;
@@ -291,6 +295,7 @@ async fn a_file_that_cannot_continue_a_switch_lets_writers_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_promotion_by_hand_in_the_fence_leaves_the_old_site_fenced() {
     let (pair, mut file) = guarded().await;
     let agent = Mirror::by_file(&file.path());
@@ -310,6 +315,7 @@ async fn a_promotion_by_hand_in_the_fence_leaves_the_old_site_fenced() {
 
 /// Five is what the message of `TooFewOperations` asks for.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_target_with_five_operations_is_copied_to_and_compared() {
     let pair = Pair::start(Settings::of("3.6"), Settings::of("3.6").flag("max-txn-ops", 5)).await;
     pair.source.etcd.fill("/k/", 50, 10).await;
@@ -325,6 +331,7 @@ async fn a_target_with_five_operations_is_copied_to_and_compared() {
 
 /// What the target lacks is copied before writers are kept out, not meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_follower_that_is_far_behind_keeps_no_writer_out() {
     let (pair, mut file) = guarded().await;
     let agent = Mirror::by_file(&file.path());
@@ -351,6 +358,7 @@ async fn a_follower_that_is_far_behind_keeps_no_writer_out() {
 
 /// The switch lets them expire, but its agent may end before, or fail in that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn keys_that_had_a_lease_expire_also_if_the_switch_did_not_see_to_it() {
     let pair = Pair::of("3.6").await;
     let mut client = pair.source.client().await;
@@ -378,6 +386,7 @@ async fn keys_that_had_a_lease_expire_also_if_the_switch_did_not_see_to_it() {
 
 /// At every step before the promotion.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_switch_can_be_cancelled_at_every_step() {
     let (pair, mut file) = guarded().await;
     let before = pair.source.etcd.permissions(WRITERS).await;
@@ -429,6 +438,7 @@ fn access(side: &Side) -> Access {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_promotion_after_its_cancellation_has_no_effect() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.fill("/k/", 20, 10).await;
@@ -456,6 +466,7 @@ async fn a_promotion_after_its_cancellation_has_no_effect() {
 
 /// Case 4 for a switch: whenever the agent dies, the next one finishes its work.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn an_agent_that_is_killed_in_a_switch_leaves_nothing_half_done() {
     let (pair, mut file) = guarded().await;
     let mut agent = Some(Mirror::by_file(&file.path()));
@@ -512,6 +523,7 @@ fn mirror(pair: &Pair, file: &File, verb: &str) -> Output {
 
 /// Case 29.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn changes_that_only_a_lost_site_has_are_listed_before_it_follows() {
     let (pair, mut file) = guarded().await;
     let agent = Mirror::by_file(&file.path());
@@ -573,6 +585,7 @@ async fn changes_that_only_a_lost_site_has_are_listed_before_it_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_fence_that_would_not_hold_is_refused_and_takes_nothing() {
     let (pair, mut file) = guarded().await;
     let write = Permission::write("/k/sub/").with_prefix();
@@ -595,6 +608,7 @@ async fn a_fence_that_would_not_hold_is_refused_and_takes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn an_unfinished_switch_is_reported_until_it_is_done() {
     let (pair, mut file) = guarded().await;
     let agent = Mirror::by_file(&file.path());
@@ -661,6 +675,7 @@ fn writers(etcd: &Etcd, secrets: &TempDir) -> Writers {
 
 /// On every minor: all permissions are restored, wherever a crash happened.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn permissions_are_restored_exactly_after_every_crash() {
     for minor in minors() {
         let mut etcd = Etcd::start(Settings::of(minor)).await;
@@ -737,6 +752,7 @@ fn many() -> usize {
 
 /// How long writers are kept out must not depend on the number of keys, nor on the source's release.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn writers_wait_only_for_what_has_changed_since_the_comparison() {
     let (pair, mut file) = guarded().await;
     pair.source.etcd.fill("/k/many/", many(), 100).await;

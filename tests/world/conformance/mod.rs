@@ -588,6 +588,7 @@ fn the_model_answers_as_written() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn real_etcd_answers_as_written() {
     let folder = quorate_support::programs::directory();
     let expected = sequences();

@@ -14,6 +14,7 @@ use crate::programs::{on_every_minor, wait_until};
 use crate::writer::frames;
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_member_boots_and_restarts_as_the_same_and_its_end_is_reported() {
     on_every_minor(|minor| {
         let cluster = Cluster::new(minor, 1);
@@ -53,6 +54,7 @@ fn a_member_boots_and_restarts_as_the_same_and_its_end_is_reported() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_join_that_finds_no_peer_is_tried_again_until_one_answers() {
     let mut cluster = Cluster::new("3.6", 1);
     let (first, joiner) = (cluster.members[0].clone(), cluster.spare(1));
@@ -86,6 +88,7 @@ fn a_join_that_finds_no_peer_is_tried_again_until_one_answers() {
 /// etcd loses its publication only if a snapshot arrives at that very moment. Here its log line is held back instead,
 /// so every first start looks like that.
 #[test]
+#[ignore = "needs etcd"]
 fn a_new_member_that_got_a_snapshot_and_does_not_publish_itself_is_started_once_more() {
     on_every_minor(|minor| {
         let cluster = Cluster::new(minor, 1);
@@ -113,6 +116,7 @@ fn a_new_member_that_got_a_snapshot_and_does_not_publish_itself_is_started_once_
 
 /// Only etcd's log line and a database of that size matter here.
 #[test]
+#[ignore = "needs etcd"]
 fn a_member_with_a_large_database_is_not_started_once_more() {
     for (size, again) in [("1M", 1), ("600M", 0)] {
         let script = format!(
@@ -130,6 +134,7 @@ fn a_member_with_a_large_database_is_not_started_once_more() {
 
 /// Without the guard, etcd finds no members in such a log and waits for a leader for ever.
 #[test]
+#[ignore = "needs etcd"]
 fn a_boot_that_crashed_before_the_first_entry_is_tried_again() {
     on_every_minor(|minor| {
         let cluster = Cluster::new(minor, 1);
@@ -152,6 +157,7 @@ fn a_boot_that_crashed_before_the_first_entry_is_tried_again() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_is_not_started_before_its_own_name_resolves() {
     let cluster = Cluster::new("3.6", 1);
     let member = &cluster.members[0];
@@ -170,6 +176,7 @@ fn etcd_is_not_started_before_its_own_name_resolves() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_node_that_crashes_at_any_moment_of_a_first_boot_boots_in_the_end() {
     thread::scope(|scope| {
         // Two series at once: a boot takes about 300 ms.
@@ -195,6 +202,7 @@ fn crash_at_moments(moments: impl Iterator<Item = u64>) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_is_killed_before_the_grace_period_ends() {
     let cluster = Cluster::new("3.6", 1);
     // etcd gets 5 s less than the grace period, but at least one second.
@@ -207,6 +215,7 @@ fn etcd_is_killed_before_the_grace_period_ends() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn an_etcd_that_cannot_run_says_why_in_the_report() {
     let cluster = Cluster::new("3.6", 1);
     let member = &cluster.members[0];
@@ -224,6 +233,7 @@ fn an_etcd_that_cannot_run_says_why_in_the_report() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_command_line_that_etcd_refuses_is_not_tried_again() {
     on_every_minor(|minor| {
         for (flag, value, word) in [
@@ -240,6 +250,7 @@ fn a_command_line_that_etcd_refuses_is_not_tried_again() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_bad_environment_is_named_in_the_report() {
     let cluster = Cluster::new("3.6", 1);
     let ended = cluster.members[0].clone().variable("QUORATE_INCARNATION", "first").run();

@@ -112,6 +112,7 @@ fn padding(bytes: &[u8], frame: usize) -> usize {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn real_etcd_agrees() {
     on_every_minor(|minor| {
         let cluster = Cluster::new(minor, 1);

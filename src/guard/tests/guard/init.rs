@@ -56,6 +56,7 @@ fn state(process: i32) -> char {
 }
 
 #[test]
+#[ignore = "needs unshare"]
 fn as_process_1_it_reaps_orphans_and_still_sees_the_end_of_etcd() {
     let folder = TempDir::new().unwrap();
     let mut unshare = start_as_init(&folder);

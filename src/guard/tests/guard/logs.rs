@@ -36,6 +36,7 @@ fn segments(member: &Member) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_log_says_what_its_etcd_says_also_with_many_segments_and_after_a_purge() {
     on_every_minor(|minor| {
         let cluster = Cluster::new(minor, 1);
@@ -89,6 +90,7 @@ fn a_log_says_what_its_etcd_says_also_with_many_segments_and_after_a_purge() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_member_that_received_a_snapshot_has_a_gap_in_its_log_and_is_whole() {
     for (minor, flag) in [
         ("3.5", "experimental-snapshot-catchup-entries"),

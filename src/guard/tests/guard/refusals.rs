@@ -11,6 +11,7 @@ use crate::http;
 use crate::programs::{on_every_minor, wait_until};
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_volume_wiped_under_the_running_process_is_lost_data() {
     on_every_minor(|minor| {
         let cluster = Cluster::new(minor, 1);
@@ -31,6 +32,7 @@ fn a_volume_wiped_under_the_running_process_is_lost_data() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn every_part_of_the_data_that_is_missing_is_lost_data() {
     on_every_minor(|minor| {
         let cluster = Cluster::new(minor, 1);
@@ -62,6 +64,7 @@ fn every_part_of_the_data_that_is_missing_is_lost_data() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_second_guard_is_refused_while_guard_or_etcd_lives() {
     let cluster = Cluster::new("3.6", 1);
     // Its log bypasses the guard; otherwise its next line would kill it once the guard is gone.
@@ -83,6 +86,7 @@ fn a_second_guard_is_refused_while_guard_or_etcd_lives() {
 
 /// It would start on the empty volume of a trial, and change the members' data or not open them.
 #[test]
+#[ignore = "needs etcd"]
 fn an_etcd_of_another_minor_version_than_expected_is_not_started() {
     on_every_minor(|minor| {
         let cluster = Cluster::new(minor, 1);
@@ -97,6 +101,7 @@ fn an_etcd_of_another_minor_version_than_expected_is_not_started() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn data_of_another_member_are_foreign() {
     let cluster = Cluster::new("3.6", 3);
     let guards = cluster.start();
@@ -130,6 +135,7 @@ fn member_of<'a>(cluster: &'a Cluster, name: &str) -> &'a Member {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_volume_of_another_cluster_is_foreign_unless_it_is_adopted() {
     let cluster = Cluster::new("3.6", 1);
     let member = cluster.members[0].clone();
@@ -156,6 +162,7 @@ fn a_volume_of_another_cluster_is_foreign_unless_it_is_adopted() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn an_etcd_that_takes_another_identity_than_expected_is_stopped() {
     let cluster = Cluster::new("3.6", 1);
     let member = cluster.members[0].clone().variable("QUORATE_MEMBER_ID", "1");
@@ -165,6 +172,7 @@ fn an_etcd_that_takes_another_identity_than_expected_is_stopped() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn an_older_copy_of_the_data_is_rolled_back() {
     on_every_minor(|minor| {
         let cluster = Cluster::new(minor, 1);

@@ -33,6 +33,7 @@ fn backup(minor: &'static str) -> (Cluster, Member, PathBuf) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_member_starts_from_a_backup_once_and_with_the_ids_of_a_first_start() {
     on_every_minor(|minor| {
         let (cluster, member, snapshot) = backup(minor);
@@ -62,6 +63,7 @@ fn a_member_starts_from_a_backup_once_and_with_the_ids_of_a_first_start() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn without_a_whole_backup_no_member_starts_empty() {
     let (_cluster, member, snapshot) = backup("3.6");
     let whole = fs::read(&snapshot).unwrap();
@@ -80,6 +82,7 @@ fn without_a_whole_backup_no_member_starts_empty() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_node_that_crashes_at_any_moment_of_a_restore_has_all_keys_in_the_end() {
     thread::scope(|scope| {
         for offset in [0, 20] {

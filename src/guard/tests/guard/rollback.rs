@@ -66,6 +66,7 @@ fn assert_nothing_is_lost(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn nothing_acknowledged_is_lost_since_the_rolled_back_member_is_refused() {
     let (cluster, _) = roll_back("3.6");
     cluster.members[0].assert_refused("RolledBack");
@@ -73,6 +74,7 @@ fn nothing_acknowledged_is_lost_since_the_rolled_back_member_is_refused() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn nothing_acknowledged_is_lost_if_only_the_operator_remembers() {
     let (cluster, high_water) = roll_back("3.7");
     let member = cluster.members[0].clone().in_new_pod();
@@ -82,6 +84,7 @@ fn nothing_acknowledged_is_lost_if_only_the_operator_remembers() {
 
 /// Without the guard's marks the data must be lost, or the two tests above prove nothing.
 #[test]
+#[ignore = "needs etcd"]
 fn without_a_mark_all_that_was_acknowledged_is_lost() {
     let (cluster, _) = roll_back("3.6");
     let forgetful = cluster.members[0].clone().in_new_pod();

@@ -58,6 +58,7 @@ fn stopped(minor: &'static str) -> Cluster {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_write_above_the_survivors_commit_is_kept_and_the_old_majority_cannot_mix_in() {
     on_every_minor(|minor| {
         let cluster = Cluster::new(minor, 3);
@@ -101,6 +102,7 @@ fn a_write_above_the_survivors_commit_is_kept_and_the_old_majority_cannot_mix_in
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_single_member_with_a_damaged_or_missing_log_gives_its_database() {
     on_every_minor(|minor| {
         let cluster = stopped(minor);
@@ -122,6 +124,7 @@ fn a_single_member_with_a_damaged_or_missing_log_gives_its_database() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn no_member_starts_from_a_foreign_volume_or_a_bad_database_and_the_next_try_begins_anew() {
     let cluster = stopped("3.6");
     let survivor = &cluster.members[0];

@@ -42,6 +42,7 @@ fn started_as(incarnation: u32) -> impl Fn(&Value) -> bool {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_removed_member_is_wiped_and_comes_back_as_a_new_one() {
     let cluster = Cluster::new("3.6", 3);
     let mut guards = cluster.start();
@@ -89,6 +90,7 @@ fn a_removed_member_is_wiped_and_comes_back_as_a_new_one() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn old_data_go_when_their_time_is_over() {
     let cluster = Cluster::new("3.6", 1);
     let member = &cluster.members[0];
@@ -125,6 +127,7 @@ fn id_by_token(token: &'static str, member: &Member) -> String {
 
 /// A bootstrap that starts over with another token: wiped on a volume with data, and killed at many moments.
 #[test]
+#[ignore = "needs etcd"]
 fn a_node_that_crashes_at_any_moment_of_a_wipe_wipes_once() {
     let cluster = Cluster::new("3.6", 1);
     let member = &cluster.members[0];

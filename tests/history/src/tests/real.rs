@@ -183,6 +183,7 @@ fn is_good(history: &History) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn an_etcd_that_is_killed_and_started_again_keeps_its_promises() {
     let faults = async |cluster: &mut Cluster| {
         cluster.goes_on(0, 60).await;
@@ -214,6 +215,7 @@ async fn an_etcd_that_is_killed_and_started_again_keeps_its_promises() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn three_members_that_are_killed_in_turn_keep_their_promises() {
     let faults = async |cluster: &mut Cluster| {
         for (place, next) in [(0, 1), (1, 2), (2, 0)] {
@@ -248,6 +250,7 @@ async fn three_members_that_are_killed_in_turn_keep_their_promises() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn an_etcd_whose_volume_is_rolled_back_is_found() {
     let faults = async |cluster: &mut Cluster| {
         cluster.goes_on(0, 30).await;

@@ -20,6 +20,7 @@ async fn put(etcd: &Etcd, key: &str, value: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_pair_of_every_minor_is_two_clusters_at_a_distance() {
     for minor in minors() {
         let pair = Pair::of(minor).await;
@@ -41,6 +42,7 @@ async fn a_pair_of_every_minor_is_two_clusters_at_a_distance() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_cluster_of_three_lives_through_the_end_of_one() {
     let mut side = Side::start(Settings::of("3.6").members(3)).await;
     assert_eq!(side.endpoints().split(',').count(), 3);
@@ -56,6 +58,7 @@ async fn a_cluster_of_three_lives_through_the_end_of_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn flags_reach_the_etcd() {
     let etcd = Etcd::start(Settings::of("3.6").flag("max-txn-ops", 16)).await;
     let puts = |count: u32| {
@@ -68,6 +71,7 @@ async fn flags_reach_the_etcd() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn with_tls_only_its_clients_get_in_also_through_the_proxy() {
     let side = Side::start(Settings::of("3.6").tls()).await;
     assert!(side.endpoints().starts_with("https://"), "{}", side.endpoints());
@@ -82,6 +86,7 @@ async fn with_tls_only_its_clients_get_in_also_through_the_proxy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn with_auth_a_user_gets_what_its_role_permits() {
     let mut etcd = Etcd::start(Settings::of("3.6")).await;
     etcd.user("reader", "word", vec![Permission::read("a")]).await;
@@ -97,6 +102,7 @@ async fn with_auth_a_user_gets_what_its_role_permits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn data_can_be_set_back_restored_and_emptied_under_the_same_identity() {
     for minor in minors() {
         let mut etcd = Etcd::start(Settings::of(minor)).await;
@@ -126,6 +132,7 @@ async fn data_can_be_set_back_restored_and_emptied_under_the_same_identity() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_member_becomes_another_minor_with_its_data() {
     let mut etcd = Etcd::start(Settings::of("3.5").flag("snapshot-count", 10)).await;
     put(&etcd, "a", "1").await;
@@ -139,6 +146,7 @@ async fn a_member_becomes_another_minor_with_its_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_paused_member_answers_when_it_goes_on() {
     let etcd = Etcd::start(Settings::of("3.6")).await;
     let mut client = etcd.client().await;
@@ -153,6 +161,7 @@ async fn a_paused_member_answers_when_it_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn the_version_that_a_source_reports_can_be_an_old_one() {
     let side = Side::start(Settings::of("3.6")).await;
     let mut client = side.client().await;
