@@ -3,6 +3,7 @@
 //! **Invariants:** a key that another client has changed since it was compared is not written. Nothing is deleted.
 
 use etcd_client::{Client, Compare, CompareOp, Error, GetOptions, Txn, TxnOp};
+use quorate_etcd::error::EtcdError;
 
 use crate::bolt::Damage;
 use crate::contents::Keys;
@@ -62,7 +63,9 @@ pub async fn compare(
     loop {
         let options = GetOptions::new().with_range(end.clone()).with_limit(page);
         let answer = match client.get(from.clone(), Some(options)).await {
-            Err(Error::GRpcStatus(status)) if page > 1 && status.message().contains("message length") => {
+            Err(Error::GRpcStatus(status))
+                if page > 1 && EtcdError::of(status.message()) == Some(EtcdError::ResponseTooLarge) =>
+            {
                 page /= 2;
                 continue;
             }

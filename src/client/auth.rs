@@ -10,6 +10,7 @@ use etcd_client::{Client, Permission, UserAddOptions};
 use quorate_etcd::address::{Address, ClientIdentity};
 
 use crate::connect::{ConnectError, connect};
+use crate::error::{EtcdError, classify};
 
 /// How long all calls may take together.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -17,12 +18,6 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const ROOT: &str = "root";
 /// A user that is never created; see [`is_enabled`].
 const STRANGER: &str = "quorate-asks-whether-auth-is-on";
-/// etcd's answer while auth is off (`api/v3rpc/rpctypes/error.go`, `ErrGRPCAuthNotEnabled`).
-const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
-/// etcd's answer about a user that does not exist (`ErrGRPCUserNotFound`).
-const NO_SUCH_USER: &str = "etcdserver: user name not found";
-/// etcd's answer to a login of an unknown user while auth is on (`ErrGRPCAuthFailed`).
-const UNKNOWN_USER: &str = "etcdserver: authentication failed, invalid user ID or password";
 
 /// Auth could not be queried, enabled or disabled. Whether the change took effect is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -56,8 +51,8 @@ pub async fn is_enabled(address: &Address, identity: &ClientIdentity) -> Result<
 pub async fn is_on(client: &Client) -> Result<bool, etcd_client::Error> {
     match client.auth_client().authenticate(STRANGER.to_owned(), String::new()).await {
         Ok(_) => Ok(true),
-        Err(etcd_client::Error::GRpcStatus(status)) if status.message() == NOT_ENABLED => Ok(false),
-        Err(etcd_client::Error::GRpcStatus(status)) if status.message() == UNKNOWN_USER => Ok(true),
+        Err(error) if classify(&error) == Some(EtcdError::AuthNotEnabled) => Ok(false),
+        Err(error) if classify(&error) == Some(EtcdError::InvalidLogin) => Ok(true),
         Err(error) => Err(error),
     }
 }
@@ -68,7 +63,7 @@ pub async fn has_role(address: &Address, identity: &ClientIdentity, user: &str) 
         let client = connect(address, Some(identity)).await?;
         match client.auth_client().user_get(user).await {
             Ok(known) => Ok(!known.roles().is_empty()),
-            Err(etcd_client::Error::GRpcStatus(status)) if status.message() == NO_SUCH_USER => Ok(false),
+            Err(error) if classify(&error) == Some(EtcdError::UserNotFound) => Ok(false),
             Err(error) => Err(refused("show a user")(error)),
         }
     };

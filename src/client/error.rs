@@ -1,4 +1,11 @@
-//! Errors as text.
+//! The text and the kind of a client's errors.
+
+pub use quorate_etcd::error::EtcdError;
+
+/// The kind of the error, if it is one that callers handle specially.
+pub fn classify(error: &etcd_client::Error) -> Option<EtcdError> {
+    EtcdError::of(&words(error))
+}
 
 /// etcd's message, or the transport's. The `Display` of a gRPC status would add its code and nested causes.
 pub fn words(error: &etcd_client::Error) -> String {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 
 use crate::address::{Address, ClientIdentity};
+use crate::error::{EtcdError, is_from_server};
 use crate::hash::KeyHash;
 use crate::survey::{Alarm, ListedMember, Peers, Silence, Survey};
 use crate::version::Minor;
@@ -96,27 +97,15 @@ pub trait Members: Send + Sync {
     ) -> Asked<'_, Result<(), ChangeError>>;
 }
 
-/// Parts of etcd's refusals that pass by themselves (api/v3rpc/rpctypes/error.go).
-const PASSING: [&str; 7] = [
-    "unhealthy cluster",
-    "not enough started members",
-    "in sync with leader",
-    "too many learner members",
-    "no leader",
-    "leader changed",
-    "not leader",
-];
-
 impl ChangeError {
     /// Classifies an error text. Only an etcd error that is not a timeout is a definite "no".
-    pub fn of(words: String) -> Self {
-        let answered = words.starts_with("etcdserver: ") && !words.contains("timed out");
-        if PASSING.iter().any(|passing| words.contains(passing)) {
-            Self::Wait(words)
-        } else if answered {
-            Self::Refused(words)
-        } else {
-            Self::Unknown(words)
+    pub fn of(message: String) -> Self {
+        use EtcdError::{Leadership, LearnerNotReady, TimedOut, TooManyLearners, Unhealthy};
+        match EtcdError::of(&message) {
+            Some(Unhealthy | LearnerNotReady | TooManyLearners | Leadership) => Self::Wait(message),
+            Some(TimedOut) => Self::Unknown(message),
+            _ if is_from_server(&message) => Self::Refused(message),
+            _ => Self::Unknown(message),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use etcd_client::{Client, Error, GetOptions, Txn, TxnOp, TxnOpResponse};
 use futures::{StreamExt, TryStreamExt};
-use quorate_client::error::words;
+use quorate_client::error::{EtcdError, classify, words};
 
 use crate::client::connect::{Access, reach, told_of};
 use crate::client::source::PAGE_DEADLINE;
@@ -158,7 +158,7 @@ impl Stand {
             let (batch, later) = rest.split_at(size.min(rest.len()));
             match self.at_once(batch).await {
                 // The target has a small `--max-txn-ops`.
-                Err(error) if size > 1 && words(&error).contains("too many operations") => size /= 2,
+                Err(error) if size > 1 && classify(&error) == Some(EtcdError::TooManyOperations) => size /= 2,
                 answer => {
                     entries.extend(answer?);
                     rest = later;
@@ -302,7 +302,7 @@ async fn read(client: &Client, span: &Span, revision: i64, keys: usize) -> Resul
     let options = range(span, keys).with_revision(revision);
     match tokio::time::timeout(PAGE_DEADLINE, kv.get(span.start.clone(), Some(options))).await {
         Err(_) => Err(VerifyError(format!("{LATE} {}s", PAGE_DEADLINE.as_secs()))),
-        Ok(Err(error)) if words(&error).contains("compacted") => Err(VerifyError(format!(
+        Ok(Err(error)) if classify(&error) == Some(EtcdError::Compacted) => Err(VerifyError(format!(
             "revision {revision} was compacted before all keys were compared. Try again while the mirror runs; if it \
              happens again, raise the retention of both sides (--auto-compaction-retention)"
         ))),

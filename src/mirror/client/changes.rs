@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use etcd_client::{Client, Error, ResponseHeader, WatchOptions};
-use quorate_client::error::words;
+use quorate_client::error::{EtcdError, classify};
 
 use super::connect::{Access, reach, told_of};
 use super::target::within;
@@ -41,7 +41,7 @@ pub async fn changes(
     let client = reach(side).await.map_err(|error| error.to_string())?;
     match tokio::time::timeout(DEADLINE, read(&client, id, keyspace, since)).await {
         Err(_) => Ok(None),
-        Ok(Err(error)) if words(&error).contains("permission denied") => Ok(None),
+        Ok(Err(error)) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(None),
         Ok(changes) => changes.map_err(|error| told_of(side, &error)),
     }
 }
@@ -65,7 +65,8 @@ async fn read(
     while let Some(message) = stream.message().await? {
         let response = response_of(message);
         if let Some(canceled) = response.canceled {
-            let denied = canceled.compacted == 0 && !canceled.reason.contains("compacted");
+            let denied =
+                canceled.compacted == 0 && EtcdError::of(&canceled.reason) != Some(EtcdError::Compacted);
             return if denied { Err(Error::WatchError(canceled.reason)) } else { Ok(None) };
         }
         for event in response.events {

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use etcd_client::{Client, Error, GetOptions, WatchOptions};
+use quorate_client::error::{EtcdError, classify};
 
 use super::connect::{Access, Connection, reach, told};
 use super::target::{read_own, within};
@@ -43,8 +44,8 @@ async fn ask(client: &Client, key: Vec<u8>) -> Result<i64, Error> {
     let old = client.kv_client().get(key.clone(), Some(GetOptions::new().with_revision(FIRST))).await;
     match old {
         Ok(_) => return Ok(0),
-        Err(error) if says(&error, "future revision") => return Ok(0),
-        Err(error) if says(&error, "compacted") => {}
+        Err(error) if classify(&error) == Some(EtcdError::FutureRevision) => return Ok(0),
+        Err(error) if classify(&error) == Some(EtcdError::Compacted) => {}
         Err(error) => return Err(error),
     }
     let options = WatchOptions::new().with_start_revision(FIRST);
@@ -55,10 +56,6 @@ async fn ask(client: &Client, key: Vec<u8>) -> Result<i64, Error> {
         }
     }
     Err(Error::WatchError("the watch ended without a word of the compaction".to_owned()))
-}
-
-fn says(error: &Error, words: &str) -> bool {
-    matches!(error, Error::GRpcStatus(status) if status.message().contains(words))
 }
 
 /// Cluster ID and revision of both sides.

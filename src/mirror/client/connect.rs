@@ -11,7 +11,7 @@ use etcd_client::{
 };
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use quorate_client::error::words;
+use quorate_client::error::{EtcdError, classify, words};
 use tokio::sync::OnceCell;
 
 use super::credential_files::InvalidCredentialFile;
@@ -25,8 +25,6 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// How long the answer to a ping may take.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// etcd's answer to a login while auth is off.
-pub(crate) const NOT_ENABLED: &str = "authentication is not enabled";
 
 /// How to reach one side.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -152,7 +150,7 @@ async fn answering(access: &Access, member: &Member) -> Result<Client, SideConne
     match tokio::time::timeout(CONNECT_DEADLINE, read).await {
         Ok(Ok(_)) => Ok(client),
         // etcd checks permissions after the quorum read, so this error proves the quorum.
-        Ok(Err(Error::GRpcStatus(status))) if status.message().contains("permission denied") => Ok(client),
+        Ok(Err(error)) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(client),
         Ok(Err(error)) => Err(told(&error)),
         Err(_) => Err(told(&Error::Internal(format!("{LATE} {}s", CONNECT_DEADLINE.as_secs())))),
     }
@@ -161,7 +159,7 @@ async fn answering(access: &Access, member: &Member) -> Result<Client, SideConne
 /// The status of the member that answers. `None` if etcd tells it to root only: see [`quirks`](super::quirks).
 pub(crate) async fn status(client: &Client) -> Result<Option<StatusResponse>, Error> {
     match client.maintenance_client().status().await {
-        Err(Error::GRpcStatus(status)) if status.message().contains("permission denied") => Ok(None),
+        Err(error) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(None),
         answer => answer.map(Some),
     }
 }
@@ -214,7 +212,7 @@ async fn log_in(access: &Access, member: &Member) -> Result<Client, SideConnectE
     let known = options.clone().with_user(name, line(file).await?).with_auto_token_refresh(true);
     match dial(endpoint, known).await {
         // Like etcdctl: auth may be switched off in an emergency.
-        Err(SideConnectError(problem)) if problem.contains(NOT_ENABLED) => {
+        Err(SideConnectError(problem)) if EtcdError::of(&problem) == Some(EtcdError::AuthNotEnabled) => {
             tracing::info!("{endpoint}: auth is off, so no user is needed");
             dial(endpoint, options).await
         }

@@ -1,6 +1,8 @@
 //! Errors of a side that answers, and denies what the mirror needs. Trying again does not help until a user has changed
 //! something.
 
+use quorate_etcd::error::EtcdError;
+
 /// What is denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denial {
@@ -21,22 +23,23 @@ pub enum Denial {
 impl Denial {
     /// The denial in an error of etcd, of TLS or of HTTP.
     pub fn of(text: &str) -> Option<Self> {
-        const TABLE: [(&str, Denial); 13] = [
-            ("database space exceeded", Denial::Space),
-            ("permission denied", Denial::Permission),
-            ("authentication failed", Denial::Credentials),
-            ("user name is empty", Denial::Credentials),
-            ("invalid auth token", Denial::Credentials),
-            ("certificate", Denial::Certificate),
+        const OWN: [(&str, Denial); 2] = [
             ("is not a text file", Denial::Certificate),
-            // Of the server's TLS, which does not accept the client.
-            ("received fatal alert", Denial::Certificate),
-            ("HTTP/2 was not negotiated", Denial::Protocol),
-            ("frame with invalid size", Denial::Protocol),
             ("does not tell how far a watch is", Denial::Protocol),
-            ("No such file or directory", Denial::File),
-            ("Permission denied (os error 13)", Denial::File),
         ];
-        TABLE.iter().find(|(words, _)| text.contains(words)).map(|(_, denial)| *denial)
+        let own = || OWN.iter().find(|(part, _)| text.contains(part)).map(|(_, denial)| *denial);
+        Self::of_kind(EtcdError::of(text)).or_else(own)
+    }
+
+    pub(crate) fn of_kind(error: Option<EtcdError>) -> Option<Self> {
+        match error {
+            Some(EtcdError::NoSpace) => Some(Self::Space),
+            Some(EtcdError::PermissionDenied) => Some(Self::Permission),
+            Some(EtcdError::InvalidLogin | EtcdError::Unauthenticated) => Some(Self::Credentials),
+            Some(EtcdError::Certificate) => Some(Self::Certificate),
+            Some(EtcdError::NotHttp2) => Some(Self::Protocol),
+            Some(EtcdError::FileAccess) => Some(Self::File),
+            _ => None,
+        }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use etcd_client::{Client, Error, WatchOptions};
+use quorate_etcd::error::EtcdError;
 use tokio::time::MissedTickBehavior;
 
 use super::connect::status;
@@ -60,7 +61,8 @@ pub(crate) async fn look(
             return Err(Error::Internal("the watch has ended".to_owned()));
         };
         if message.canceled() {
-            let gone = message.compact_revision() > 0 || message.cancel_reason().contains("compacted");
+            let gone = message.compact_revision() > 0
+                || EtcdError::of(message.cancel_reason()) == Some(EtcdError::Compacted);
             return if gone { Ok(unknown) } else { Err(Error::Internal(message.cancel_reason().to_owned())) };
         }
         created += usize::from(message.created());

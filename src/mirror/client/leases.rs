@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use etcd_client::{Client, Error, GetOptions, LeaseClient, LeaseGrantOptions};
 use futures::StreamExt;
+use quorate_client::error::{EtcdError, classify};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
@@ -165,7 +166,9 @@ async fn grant(source: &Way, target: &Way, ids: Vec<i64>) -> Round<(i64, i64)> {
     let grant = |mut leases: LeaseClient, (id, seconds)| async move {
         match leases.grant(seconds, Some(LeaseGrantOptions::new().with_id(id))).await {
             Ok(granted) => Ok((id, granted.ttl())),
-            Err(error) if says(&error, "lease already exists") && renew(&mut leases, id).await? => {
+            Err(error)
+                if classify(&error) == Some(EtcdError::LeaseExists) && renew(&mut leases, id).await? =>
+            {
                 Ok((id, life(&mut leases, id).await?))
             }
             Err(error) => Err(error),
@@ -215,7 +218,7 @@ async fn look(source: &Way, key: Vec<u8>, ids: Vec<i64>) -> (Vec<i64>, i64, Opti
 async fn renew(leases: &mut LeaseClient, id: i64) -> Result<bool, Error> {
     match leases.keep_alive(id).await {
         Ok(_) => Ok(true),
-        Err(error) if says(&error, "lease not found") => Ok(false),
+        Err(error) if classify(&error) == Some(EtcdError::LeaseNotFound) => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -223,10 +226,4 @@ async fn renew(leases: &mut LeaseClient, id: i64) -> Result<bool, Error> {
 /// TTL of a lease; 0 if it does not exist. An expired lease whose keys are not deleted yet still exists.
 async fn life(leases: &mut LeaseClient, id: i64) -> Result<i64, Error> {
     Ok(leases.time_to_live(id, None).await?.granted_ttl().max(0))
-}
-
-/// Whether the error of etcd, or of its client, contains these words.
-fn says(error: &Error, words: &str) -> bool {
-    matches!(error, Error::GRpcStatus(status) if status.message().contains(words))
-        || matches!(error, Error::LeaseKeepAliveError(message) if message.contains(words))
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use etcd_client::{Compare, CompareOp, GetOptions, GetResponse, KvClient, StatusResponse, Txn, TxnOp};
 use quorate_etcd::ClusterId;
+use quorate_etcd::error::EtcdError;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
@@ -247,7 +248,7 @@ impl Line {
 fn permitted<T>(answer: Result<T, String>) -> Result<Option<T>, String> {
     match answer {
         Ok(answer) => Ok(Some(answer)),
-        Err(problem) if problem.contains("permission denied") => Ok(None),
+        Err(problem) if EtcdError::of(&problem) == Some(EtcdError::PermissionDenied) => Ok(None),
         Err(problem) => Err(problem),
     }
 }

@@ -7,6 +7,7 @@ use etcd_client::{
     Client, Compare, CompareOp, Error, GetOptions, LeaseGrantOptions, LeaseStatus, PutOptions, Txn, TxnOp,
 };
 use futures::{StreamExt, TryStreamExt};
+use quorate_client::error::{EtcdError, classify};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
@@ -135,7 +136,7 @@ async fn park(client: &Client, parking: Parking) -> Result<(), Error> {
         async move {
             let options = LeaseGrantOptions::new().with_id(id);
             match within(leases.grant(PARKING_SECONDS, Some(options))).await {
-                Err(Error::GRpcStatus(status)) if status.message().contains("lease already exists") => Ok(()),
+                Err(error) if classify(&error) == Some(EtcdError::LeaseExists) => Ok(()),
                 granted => granted.map(drop),
             }
         }
@@ -205,15 +206,12 @@ fn failure(lost: Event, problem: &str) -> Event {
 }
 
 fn refusal(problem: &str) -> Option<Refusal> {
-    const TABLE: [(&str, Refusal); 5] = [
-        ("too many operations in txn request", Refusal::TooManyOperations),
-        ("request is too large", Refusal::TooLarge),
-        ("received message larger than max", Refusal::TooLarge),
-        // Of a proxy such as nginx, which takes 1 MB by default.
-        ("HTTP status code 413", Refusal::TooLarge),
-        ("requested lease not found", Refusal::NoLease),
-    ];
-    TABLE.iter().find(|(words, _)| problem.contains(words)).map(|(_, refusal)| *refusal)
+    match EtcdError::of(problem) {
+        Some(EtcdError::TooManyOperations) => Some(Refusal::TooManyOperations),
+        Some(EtcdError::RequestTooLarge) => Some(Refusal::TooLarge),
+        Some(EtcdError::LeaseNotFound) => Some(Refusal::NoLease),
+        _ => None,
+    }
 }
 
 fn txn(transaction: Transaction, parking: Parking) -> Txn {

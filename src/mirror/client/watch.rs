@@ -6,6 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use etcd_client::{WatchOptions, WatchResponse};
+use quorate_etcd::error::EtcdError;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
@@ -51,7 +52,9 @@ impl Listener {
                 [span] => line.listen(&watch, span, asked, &heard).await,
                 spans => line.join(&watch, spans, asked, &heard).await,
             };
-            let denied = ended.as_ref().is_err_and(|problem| problem.contains("permission denied"));
+            let denied = ended
+                .as_ref()
+                .is_err_and(|problem| EtcdError::of(problem) == Some(EtcdError::PermissionDenied));
             let ending = if denied { Event::WatchDenied } else { Event::WatchEnded };
             drop(heard.send((ending(watch.number), ended.err())).await);
         });
@@ -138,7 +141,7 @@ impl Line {
             let Some(message) = message.map_err(|error| self.told(&error))? else { return Ok(()) };
             let response = response_of(message);
             if let Some(Canceled { compacted: 0, reason }) = &response.canceled
-                && !reason.contains("compacted")
+                && EtcdError::of(reason) != Some(EtcdError::Compacted)
             {
                 return Err(format!("the source ended the watch: {reason}"));
             }

@@ -1,6 +1,7 @@
 //! Requests and answers of etcd, and what the machine makes of them.
 
 use etcd_client::{GetOptions, GetResponse, KeyValue, TxnOpResponse, TxnResponse};
+use quorate_etcd::error::EtcdError;
 
 use crate::engine::machine::Event;
 use crate::engine::resync::{Page, PageEntry};
@@ -35,7 +36,7 @@ pub(crate) fn page_of(mut answer: GetResponse) -> Page {
 /// Whether fewer keys should be asked for: the answer was above the limit, which is tonic's message (its gRPC code is the
 /// same as that of a compaction), or it took too long.
 pub(crate) fn too_much(problem: &str) -> bool {
-    problem.contains("message length too large") || problem.contains(LATE)
+    EtcdError::of(problem) == Some(EtcdError::ResponseTooLarge) || problem.contains(LATE)
 }
 
 /// The beginning of the error for a request without an answer.

@@ -13,6 +13,7 @@ use etcd_client::{
 };
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::auth::is_on;
+use quorate_client::error::{EtcdError, classify};
 
 use super::fence::{Book, FenceRecord, Fenced, Grant, PermissionKind, Range, RevokedPermission};
 use crate::client::connect::{Access, UserName, line, reach, read, told_of};
@@ -247,7 +248,7 @@ async fn book(client: &Client, side: &Writers) -> Result<Book, FenceError> {
 /// Permissions of a role; `None` if the role does not exist.
 async fn grants(auth: &mut AuthClient, role: &str) -> Result<Option<Vec<Grant>>, Error> {
     match within(auth.role_get(role)).await {
-        Err(Error::GRpcStatus(status)) if status.message().contains("role name not found") => Ok(None),
+        Err(error) if classify(&error) == Some(EtcdError::RoleNotFound) => Ok(None),
         Err(error) => Err(error),
         Ok(answer) => Ok(Some(answer.permissions().iter().map(grant).collect())),
     }
@@ -350,7 +351,7 @@ async fn timed<T>(step: impl Future<Output = Result<T, FenceError>>) -> Result<T
 fn failed(root: &Access) -> impl Fn(Error) -> FenceError {
     |error| {
         let text = told_of(root, &error);
-        if text.contains("permission denied") {
+        if classify(&error) == Some(EtcdError::PermissionDenied) {
             return FenceError::Refused(format!("{text}: the user in fence.root lacks the role root"));
         }
         FenceError::Failed(text)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use etcd_client::{Client, Compare, CompareOp, Error, LeaseTimeToLiveOptions, PutOptions, Txn, TxnOp};
 use futures::{StreamExt, TryStreamExt};
-use quorate_client::error::words;
+use quorate_client::error::{EtcdError, classify, words};
 
 use super::permissions::give_back;
 use crate::client::connect::{Access, reach, told_of};
@@ -166,7 +166,7 @@ async fn expire_share(client: &Client, share: Vec<Parked>) -> Result<usize, Erro
         });
         let transaction = Txn::new().and_then(kept.collect::<Vec<_>>());
         match within(client.kv_client().txn(transaction)).await {
-            Err(error) if size > 1 && words(&error).contains("too many operations") => size /= 2,
+            Err(error) if size > 1 && classify(&error) == Some(EtcdError::TooManyOperations) => size /= 2,
             answer => {
                 answer?;
                 rest = later;

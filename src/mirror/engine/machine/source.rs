@@ -3,6 +3,8 @@
 //! Before each watch the machine takes a sample of the source on the connection that the watch will use. Only a
 //! linearizable read followed by the applied index tells a restored source from a member that lags behind.
 
+use quorate_etcd::error::EtcdError;
+
 use super::{
     Asked, Assembler, Canceled, Command, Event, Floor, Link, Machine, Response, Revision, SourceSample,
     Stage, Stop, Watchers, Why,
@@ -171,7 +173,7 @@ impl Machine {
         }
         self.unanswered &= response.created;
         if let Some(Canceled { compacted, reason }) = &response.canceled {
-            let gone = *compacted > 0 || reason.contains("compacted");
+            let gone = *compacted > 0 || EtcdError::of(reason) == Some(EtcdError::Compacted);
             self.on_source_silent();
             if gone {
                 self.compacted = true;
