@@ -1,8 +1,30 @@
-//! The last line of `backup fetch`, by which a restore learns from a Pod's log which backup was checked.
+//! How a restore learns which backup a Pod has checked: `backup fetch` writes a [`FetchReport`] as its termination message.
+
+use serde::{Deserialize, Serialize};
+
+/// Names the file for the report. It is no flag, because a Pod with the image of v0.1.0 would reject an unknown flag.
+pub const REPORT_VARIABLE: &str = "QUORATE_FETCH_REPORT";
 
 const WHOLE: &str = ": whole. ";
 
 /// A checked backup. "The newest" and a time may mean another state a moment later; a file and a revision do not.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FetchReport {
+    /// Absent if a revision or a time was asked for.
+    pub file: Option<String>,
+    /// Present if a revision or a time was asked for.
+    pub revision: Option<i64>,
+    /// A sentence with its revision, keys and size.
+    pub contents: String,
+}
+
+impl From<Fetched<'_>> for FetchReport {
+    fn from(Fetched { file, revision, contents }: Fetched<'_>) -> Self {
+        Self { file, revision, contents: contents.to_owned() }
+    }
+}
+
+/// A [`FetchReport`] as read from the log of a Pod of v0.1.0.
 #[derive(Debug)]
 pub struct Fetched<'a> {
     pub file: Option<String>,
@@ -11,12 +33,14 @@ pub struct Fetched<'a> {
     pub contents: &'a str,
 }
 
+/// The last line of the output. The operator and plugin of v0.1.0 parse it, so its form must stay.
 /// `what` is the path of a file, or begins like "Revision 7,".
 pub fn line(what: &str, contents: &str) -> String {
     format!("{what}{WHOLE}{contents}\n")
 }
 
 impl<'a> Fetched<'a> {
+    /// **For Pods of v0.1.0**, which write no report: parses their last [`line`].
     /// `is_moment`: a revision or a time was asked for.
     pub fn read(log: &'a str, is_moment: bool) -> Option<Self> {
         let (what, contents) = log.lines().rev().find_map(|line| line.rsplit_once(WHOLE))?;
@@ -26,5 +50,29 @@ impl<'a> Fetched<'a> {
             (Some(what.rsplit_once('/')?.1.to_owned()), None)
         };
         Some(Self { file, revision, contents })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CONTENTS: &str = "Revision 7, 3 keys, 20Ki.";
+
+    fn read(log: &str, is_moment: bool) -> Option<FetchReport> {
+        Fetched::read(log, is_moment).map(FetchReport::from)
+    }
+
+    #[test]
+    fn the_log_of_v0_1_0_is_read() {
+        let file = "/backups/a.db: whole. Revision 7, 3 keys, 20Ki.\n";
+        let expected =
+            FetchReport { file: Some("a.db".to_owned()), revision: None, contents: CONTENTS.to_owned() };
+        assert_eq!(read(file, false), Some(expected.clone()));
+        let moment =
+            "Revision 7, the last one that is kept, from /backups/a.db: whole. Revision 7, 3 keys, 20Ki.\n";
+        assert_eq!(read(moment, true), Some(FetchReport { file: None, revision: Some(7), ..expected }));
+        assert_eq!(read("Error: no backup\n", false), None);
+        assert_eq!(line("/backups/a.db", CONTENTS), file, "v0.1.0 reads this line");
     }
 }

@@ -13,7 +13,7 @@ use quorate_api::cluster::{ClusterState, OnDelete};
 use quorate_api::condition::{READY, is_true};
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, EtcdMirror};
-use quorate_backup::fetched::Fetched;
+use quorate_backup::fetched::{FetchReport, Fetched};
 use quorate_operator::mirror::observed::using;
 use serde_json::{Value, json};
 
@@ -128,9 +128,14 @@ impl Restore {
         let flags =
             ["/tmp/checked.db".to_owned(), format!("--for={version}")].into_iter().chain(moment).collect();
         terminal::print("First the backup is fetched and checked, in a Pod of its own.\n")?;
-        let (exit, line) = schedule.run_on(&["backup", "fetch"], file.as_deref(), flags).await?;
-        anyhow::ensure!(exit == Exit::Program(0), "the backup cannot be restored, and nothing was changed");
-        checked(&line, schedule.store(), by_revision, gives_up).context(
+        let pod = schedule.run_on(&["backup", "fetch"], file.as_deref(), flags).await?;
+        anyhow::ensure!(
+            pod.exit == Exit::Program(0),
+            "the backup cannot be restored, and nothing was changed"
+        );
+        let report = serde_json::from_str(&pod.termination_message).ok();
+        let report = report.or_else(|| Fetched::read(&pod.last_line, by_revision).map(FetchReport::from));
+        report.map(|report| checked(report, schedule.store(), gives_up)).context(
             "the answer of the Pod cannot be read; use kubectl quorate in the version of the operator",
         )
     }
@@ -287,18 +292,10 @@ fn requested(cluster: &EtcdCluster) -> Option<&StartFrom> {
     cluster.spec.start_from.as_ref().filter(|_| cluster.spec.state == ClusterState::Running)
 }
 
-fn checked(
-    line: &str,
-    store: &BackupStore,
-    by_revision: bool,
-    gives_up: &str,
-) -> Option<(StartFrom, String)> {
-    let Fetched { file, revision, contents } = Fetched::read(line, by_revision)?;
+fn checked(report: FetchReport, store: &BackupStore, gives_up: &str) -> (StartFrom, String) {
+    let FetchReport { file, revision, contents } = report;
     let gives_up = Some(gives_up.to_owned());
-    Some((
-        StartFrom { store: Some(store.clone()), file, revision, gives_up, ..StartFrom::default() },
-        contents.to_owned(),
-    ))
+    (StartFrom { store: Some(store.clone()), file, revision, gives_up, ..StartFrom::default() }, contents)
 }
 
 fn file_flag(file: &str) -> String {
@@ -399,7 +396,8 @@ mod tests {
 
     fn read(what: &str, by_revision: bool) -> StartFrom {
         let store = BackupStore { claim_name: Some("backups".to_owned()), ..BackupStore::default() };
-        checked(&format!("{what}: whole. Revision 7, 3 keys, 20Ki."), &store, by_revision, "a1").unwrap().0
+        let line = format!("{what}: whole. Revision 7, 3 keys, 20Ki.");
+        checked(Fetched::read(&line, by_revision).unwrap().into(), &store, "a1").0
     }
 
     fn from() -> StartFrom {
@@ -424,7 +422,7 @@ mod tests {
         assert_eq!(pin(&read("s3://b/it's.db", false)).unwrap(), r"--file='it'\''s.db'");
         let moment = read("Revision 7, the last one that is kept, from /backups/main.db", true);
         assert_eq!(pin(&moment).unwrap(), "--revision=7");
-        assert_eq!(checked("other words", &BackupStore::default(), false, "a1"), None);
+        assert!(Fetched::read("other words", false).is_none());
     }
 
     #[test]

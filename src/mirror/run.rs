@@ -1,6 +1,7 @@
 //! Runs the machine: sends its commands to both sides, returns their answers as events, and provides the clock.
 
 use std::convert::Infallible;
+use std::mem::discriminant;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -12,13 +13,14 @@ use tokio::time::MissedTickBehavior;
 use crate::client::compaction::{Heads, discarded, heads};
 use crate::client::connect::{Access, Connection};
 use crate::client::denial::Denial;
+use crate::client::error::{ErrorKind, RequestError};
 use crate::client::leases::Lessor;
 use crate::client::quirks::warnings;
 use crate::client::source::Source;
 use crate::client::target::Target;
-use crate::client::wire::{Came, LATE};
+use crate::client::wire::Came;
 use crate::engine::lag::Lag;
-use crate::engine::machine::{Command, Event, GapCheck, Machine, Mode, RunSettings, View};
+use crate::engine::machine::{Command, Event, GapCheck, Machine, Mode, Phase, RunSettings, View};
 use crate::engine::pace::{Pace, Pacer};
 use crate::keyspace::{InvalidKeyspace, Keyspace, Side};
 use crate::stop::Stop;
@@ -95,7 +97,7 @@ impl Report {
     /// at 0 a scan is needed. Absent if it is unknown, or during a scan.
     #[expect(clippy::cast_precision_loss, reason = "revisions are far below 2^53")]
     pub fn history_margin(&self) -> Option<f64> {
-        let view = self.view.as_ref().filter(|view| view.phase == "stream")?;
+        let view = self.view.as_ref().filter(|view| view.phase == Phase::Stream)?;
         let discarded = self.discarded?;
         let (left, kept) = ((view.revision - discarded).max(0), view.head - discarded);
         let all = view.revision >= view.head;
@@ -106,10 +108,20 @@ impl Report {
 /// A problem with one side.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
-    /// The error text.
+    /// The error text, with the endpoint.
     pub text: String,
+    /// The error text without the endpoint.
+    pub cause: String,
+    /// What the side denies, if retrying does not help.
+    pub denial: Option<Denial>,
     /// When it began.
     pub since: Instant,
+}
+
+impl Trouble {
+    pub(crate) fn new(error: RequestError, since: Instant) -> Self {
+        Self { text: error.to_string(), denial: error.denial(), cause: error.message, since }
+    }
 }
 
 /// The shared report of a running mirror.
@@ -161,7 +173,7 @@ fn mirror(order: RunRequest, board: Board) -> BoxFuture<'static, Result<Ended, I
 async fn turns(order: RunRequest, board: Board) -> Result<Ended, InvalidKeyspace> {
     let keyspace = order.settings.config.keyspace()?;
     let mut settings = order.settings.clone();
-    let (begun, mut wait, mut before) = (Instant::now(), LOOK_AGAIN, "");
+    let (begun, mut wait, mut before) = (Instant::now(), LOOK_AGAIN, None);
     let mut read_at: Option<Heads> = None;
     loop {
         settings.epoch = format!("{:032x}", rand::random::<u128>());
@@ -175,9 +187,9 @@ async fn turns(order: RunRequest, board: Board) -> Result<Ended, InvalidKeyspace
         if stop.is_final() || settings.mode != Mode::Follow {
             return Ok(Ended::Stopped(stop));
         }
-        let same = stop.reads_all() && before == stop.reason();
+        let same = stop.reads_all() && before == Some(discriminant(&stop));
         wait = if same { (wait * 2).min(LONGEST_PAUSE) } else { LOOK_AGAIN };
-        before = stop.reason();
+        before = Some(discriminant(&stop));
         tracing::warn!(reason = stop.reason(), "stopped, looks again in {} s: {stop}", wait.as_secs());
         let waited = async {
             tokio::time::sleep(wait).await;
@@ -243,7 +255,7 @@ struct Turn<'a> {
     refusals: u32,
     /// Whether the last request to the target was a write.
     writes: bool,
-    lease_problem: Option<String>,
+    lease_problem: Option<RequestError>,
     pacer: Pacer,
     told_version: bool,
     scans: bool,
@@ -336,15 +348,14 @@ impl<'a> Turn<'a> {
             ("target", &report.target_problem),
             ("target", &report.target_refusal),
         ];
-        let troubles =
-            troubles.into_iter().filter_map(|(side, trouble)| Some((side, &trouble.as_ref()?.text)));
+        let troubles = troubles.into_iter().filter_map(|(side, trouble)| Some((side, trouble.as_ref()?)));
         let mut troubles = troubles.peekable();
         if troubles.peek().is_none() {
             self.denied = None;
         }
-        let (side, text) = troubles.find(|(_, text)| Denial::of(text).is_some())?;
+        let (side, Trouble { text, denial, .. }) = troubles.find(|(_, trouble)| trouble.denial.is_some())?;
         let denied = self.denied.get_or_insert_with(Instant::now);
-        (denied.elapsed() >= patience).then(|| Stop::Denied(format!("{side}: {text}")))
+        (denied.elapsed() >= patience).then(|| Stop::Denied(format!("{side}: {text}"), *denial))
     }
 
     fn obey(&mut self, command: Command) -> Option<Stop> {
@@ -378,7 +389,7 @@ impl<'a> Turn<'a> {
     }
 
     /// Counts failures, so that the next attempts wait longer.
-    fn note(&mut self, event: &Event, problem: Option<String>) {
+    fn note(&mut self, event: &Event, problem: Option<RequestError>) {
         match event {
             Event::SourceSilent | Event::WatchEnded(_) | Event::WatchDenied(_) => {
                 self.source_failures += 1;
@@ -417,7 +428,7 @@ impl<'a> Turn<'a> {
                 tell_look(look);
             }
             Event::LookLost(_) => {
-                let problem = problem.unwrap_or_default();
+                let problem = problem.as_ref().map(ToString::to_string).unwrap_or_default();
                 tracing::warn!(
                     "cannot check yet whether other clients write to the target, retrying: {problem}"
                 );
@@ -428,7 +439,7 @@ impl<'a> Turn<'a> {
             Event::Lease(_, silent) => self.note_leases(*silent, problem),
             // The answer was too large, or this endpoint gives none.
             Event::TargetPageTooLarge(_)
-                if problem.as_ref().is_some_and(|problem| problem.contains(LATE)) =>
+                if problem.as_ref().is_some_and(|problem| problem.kind == ErrorKind::Timeout) =>
             {
                 self.target_failures += 1;
                 self.target.go_elsewhere();
@@ -449,19 +460,20 @@ impl<'a> Turn<'a> {
         }
     }
 
-    fn tell_source(&mut self, problem: Option<String>) {
-        let problem = problem.or_else(|| self.machine.is_unanswered().then(|| UNANSWERED.to_owned()));
+    fn tell_source(&mut self, problem: Option<RequestError>) {
+        let unanswered = || RequestError::new(ErrorKind::Denied(Denial::Protocol), UNANSWERED);
+        let problem = problem.or_else(|| self.machine.is_unanswered().then(unanswered));
         let mut report = self.board.read();
         tell(SOURCE, &mut report.source_problem, problem);
     }
 
-    fn tell_refusal(&mut self, problem: Option<String>) {
+    fn tell_refusal(&mut self, problem: Option<RequestError>) {
         let mut report = self.board.read();
         tell(WRITES, &mut report.target_refusal, problem);
     }
 
     /// Handles failures of lease requests. An unreachable source is reported by the other requests to it.
-    fn note_leases(&mut self, silent: Option<Side>, problem: Option<String>) {
+    fn note_leases(&mut self, silent: Option<Side>, problem: Option<RequestError>) {
         if let (Some(side), Some(problem)) = (silent, &problem) {
             tracing::debug!(?side, "leases: {problem}");
             self.lessor.go_elsewhere(side);
@@ -473,7 +485,7 @@ impl<'a> Turn<'a> {
         }
     }
 
-    fn tell_target(&mut self, problem: Option<String>) {
+    fn tell_target(&mut self, problem: Option<RequestError>) {
         let problem = problem.or_else(|| self.lease_problem.clone());
         let mut report = self.board.read();
         tell(TARGET, &mut report.target_problem, problem);
@@ -495,7 +507,7 @@ impl<'a> Turn<'a> {
         let reached = if view.exact { view.revision } else { 0 };
         self.lag.reached(reached);
         let now = self.begun.elapsed();
-        let scans = matches!(view.phase, "first" | "resync" | "counting");
+        let scans = matches!(view.phase, Phase::First | Phase::Resync | Phase::Counting);
         if scans && !std::mem::replace(&mut self.scans, scans) {
             self.count_source();
         }
@@ -530,10 +542,8 @@ impl Drop for Turn<'_> {
 }
 
 /// Logs a change of the state once. The same error from another endpoint is not logged again.
-fn tell((side, bad, good): Line, known: &mut Option<Trouble>, problem: Option<String>) {
-    let words = |text: &str| text.split_once(": ").map_or(text, |(_, words)| words).to_owned();
-    let before = known.as_ref().map(|trouble| words(&trouble.text));
-    if before == problem.as_deref().map(words) {
+fn tell((side, bad, good): Line, known: &mut Option<Trouble>, problem: Option<RequestError>) {
+    if known.as_ref().map(|trouble| &trouble.cause) == problem.as_ref().map(|error| &error.message) {
         return;
     }
     if let Some(problem) = &problem {
@@ -542,7 +552,7 @@ fn tell((side, bad, good): Line, known: &mut Option<Trouble>, problem: Option<St
         tracing::info!(side, "{good}");
     }
     let since = known.as_ref().map_or_else(Instant::now, |trouble| trouble.since);
-    *known = problem.map(|text| Trouble { text, since });
+    *known = problem.map(|error| Trouble::new(error, since));
 }
 
 fn tell_look(look: &GapCheck) {
@@ -587,9 +597,9 @@ mod tests {
             // The head is slightly older than the checkpoint.
             ((120, 110, 115), 0.0),
         ] {
-            assert_eq!(margin("stream", revisions), Some(expected), "{revisions:?}");
+            assert_eq!(margin(Phase::Stream, revisions), Some(expected), "{revisions:?}");
         }
-        assert_eq!(margin("resync", (0, 75, 100)), None, "a scan needs no history");
+        assert_eq!(margin(Phase::Resync, (0, 75, 100)), None, "a scan needs no history");
         assert_eq!(Report::default().history_margin(), None, "unknown is not all");
     }
 }

@@ -3,6 +3,7 @@
 use quorate_etcd::ClusterId;
 
 use crate::agent::status::Problem;
+use crate::client::denial::Denial;
 use crate::client::quirks::WITHOUT_QUIRKS;
 use crate::config::claims_key;
 use crate::engine::resync::Counts;
@@ -26,7 +27,7 @@ pub enum Stop {
     /// The target was promoted.
     Promoted,
     /// The keys `site` of both sides do not allow this direction.
-    Site(String),
+    Site(SiteConflict),
     /// Source and target are the same cluster.
     SameCluster(ClusterId),
     /// Another mirror writes to an overlapping key range.
@@ -94,12 +95,43 @@ pub enum Stop {
     /// Mirrored keys have more leases than one mirror can keep alive.
     TooManyLeases(usize),
     /// A side denies what the mirror needs, so that a run that is to end cannot.
-    Denied(String),
+    Denied(String, Option<Denial>),
     /// The user may watch the mapped ranges only one by one, and this release of the source does not tell whether the
     /// watches are level.
     Apart(String),
     /// An agent runs no engine: its file cannot be used, or a decision or the other site is missing.
     Agent(Problem),
+}
+
+/// Why the keys `site` do not allow this direction. The numbers are terms.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SiteConflict {
+    #[error("the source's key `site` is not as it was written: {0}")]
+    Damaged(String),
+    #[error(
+        "the source's key `site` is of term {source_term} and the target's of term {target_term}: a switch has not ended, or \
+         one side was restored. Nothing is copied until both agree"
+    )]
+    Terms { source_term: u64, target_term: u64 },
+    #[error("the target is the active site since term {0}: it is written to directly")]
+    TargetIsActive(u64),
+    #[error("the source is a follower since term {0}: writes go to the other site")]
+    SourceIsFollower(u64),
+    #[error(
+        "the target follows in term {0}, and the user's role may not read the source's key `site`; grant it to read \
+         /__quorate/mirror/"
+    )]
+    SourceKeyDenied(u64),
+    #[error(
+        "the target follows in term {0}, and the source has no key `site`: it is another cluster than the one of the \
+         switch, or was restored"
+    )]
+    SourceKeyMissing(u64),
+    #[error(
+        "the source is the active site of term {0}, and the target has no key `site`: it is another cluster than the \
+         follower, or was restored. If this is another mirror, give it an --id of its own"
+    )]
+    TargetKeyMissing(u64),
 }
 
 impl Stop {
@@ -125,7 +157,7 @@ impl Stop {
             Self::Nameless(_) => "EmptyKey",
             Self::TooFewOperations => "TooFewOperations",
             Self::TooManyLeases(_) => "TooManyLeases",
-            Self::Denied(_) => "Denied",
+            Self::Denied(..) => "Denied",
             Self::Apart(_) => "RoleTooNarrow",
             Self::Agent(_) => "AgentWaits",
         }
@@ -151,6 +183,26 @@ impl Stop {
 
 impl std::fmt::Display for Stop {
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.describe(to)?;
+        if let Self::SourceChanged { plan, .. } | Self::SourceRewound { plan, .. } = self {
+            write!(to, "; if that is meant, permit it with --resync={plan}")
+        } else if let Self::PruneGuard { plan, .. } = self {
+            write!(to, "; then permit it with --resync={plan}")
+        } else if let Self::Site(SiteConflict::TargetIsActive(_) | SiteConflict::SourceIsFollower(_)) = self {
+            write!(to, ". To mirror the other way, exchange --source and --target")
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl Stop {
+    /// The message without the flags that approve a plan or reverse the direction. An agent names its own remedy.
+    pub(crate) fn description(&self) -> impl std::fmt::Display {
+        std::fmt::from_fn(|to| self.describe(to))
+    }
+
+    fn describe(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Done => write!(to, "the target has what the source had"),
             Self::Counted { counts, plan } => {
@@ -207,22 +259,21 @@ impl std::fmt::Display for Stop {
                  with --initial-sync overwrite (other values) and --prune (keys that only the target has)",
                 counts.differing, counts.extra, counts.missing
             ),
-            Self::SourceChanged { stored, seen, counts, plan } => write!(
+            Self::SourceChanged { stored, seen, counts, .. } => write!(
                 to,
-                "the source is the cluster {seen}, but the target is a copy of {stored}. A scan would {}; if that is \
-                 meant, permit it with --resync={plan}",
+                "the source is the cluster {seen}, but the target is a copy of {stored}. A scan would {}",
                 work(*counts)
             ),
-            Self::SourceRewound { what, counts, plan } => write!(
+            Self::SourceRewound { what, counts, .. } => write!(
                 to,
                 "the source was restored to an older state: {what}. The target may have the only copy of the lost \
-                 data. A scan would {}; if that is meant, permit it with --resync={plan}",
+                 data. A scan would {}",
                 work(*counts)
             ),
-            Self::PruneGuard { counts, deleted, plan } => write!(
+            Self::PruneGuard { counts, deleted, .. } => write!(
                 to,
                 "a scan has deleted {deleted} keys and would {}: this is above the limit. Check that the source is the \
-                 right one; then permit it with --resync={plan}",
+                 right one",
                 work(*counts)
             ),
             Self::ValueTooLarge { key, bytes } if *key == claims_key() => write!(
@@ -252,7 +303,7 @@ impl std::fmt::Display for Stop {
                 "mirrored keys have {count} leases, more than one mirror can keep alive; ignore some of these keys, or \
                  do not recreate leases"
             ),
-            Self::Denied(problem) => write!(to, "{problem}"),
+            Self::Denied(problem, _) => write!(to, "{problem}"),
             Self::Agent(Problem { message, .. }) => write!(to, "{message}"),
             Self::Apart(version) => write!(
                 to,
@@ -266,4 +317,32 @@ impl std::fmt::Display for Stop {
 
 fn work(counts: Counts) -> String {
     format!("put {} keys, overwrite {} and delete {}", counts.missing, counts.differing, counts.extra)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_full_message_names_the_flags() {
+        let (counts, plan) = (Counts::default(), "ab".to_owned());
+        for (stop, remedy) in [
+            (
+                Stop::Site(SiteConflict::TargetIsActive(2)),
+                ". To mirror the other way, exchange --source and --target",
+            ),
+            (
+                Stop::PruneGuard { counts, deleted: 1, plan: plan.clone() },
+                "; then permit it with --resync=ab",
+            ),
+            (
+                Stop::SourceRewound { what: String::new(), counts, plan },
+                "; if that is meant, permit it with --resync=ab",
+            ),
+        ] {
+            let description = stop.description().to_string();
+            assert!(!description.contains("--"), "{description}");
+            assert_eq!(stop.to_string(), description + remedy);
+        }
+    }
 }

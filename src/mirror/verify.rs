@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use etcd_client::{Client, Error, GetOptions, Txn, TxnOp, TxnOpResponse};
 use futures::{StreamExt, TryStreamExt};
-use quorate_client::error::{EtcdError, classify, words};
+use quorate_client::error::{EtcdError, classify};
 
 use crate::client::connect::{Access, reach, told_of};
+use crate::client::error::{ErrorKind, RequestError};
 use crate::client::source::PAGE_DEADLINE;
 use crate::client::target::{read_own, within};
-use crate::client::wire::{LATE, PAGE_BYTES, page_of, range, too_much};
+use crate::client::wire::{PAGE_BYTES, page_of, range};
 use crate::config::{Config, MirrorId};
 use crate::engine::assembler::WatchEvent;
 use crate::engine::batch::KeyChange;
@@ -281,10 +282,16 @@ impl Both {
                     self.keys.store(page.next_size(keys, BYTES).min(Page::MOST_KEYS), Ordering::Relaxed);
                     return Ok(page);
                 }
-                Err(VerifyError(problem)) if keys > 1 && too_much(&problem) => {
+                Err(error) if keys > 1 && error.needs_smaller_page() => {
                     self.keys.store((keys / 4).max(1), Ordering::Relaxed);
                 }
-                Err(problem) => return Err(problem),
+                Err(error) if error.is(EtcdError::Compacted) => {
+                    return Err(VerifyError(format!(
+                        "revision {revision} was compacted before all keys were compared. Try again while the mirror runs; if it \
+                         happens again, raise the retention of both sides (--auto-compaction-retention)"
+                    )));
+                }
+                Err(error) => return Err(VerifyError(error.to_string())),
             }
         }
     }
@@ -297,15 +304,14 @@ fn bound(page: &Page, span: &Span) -> Option<Vec<u8>> {
     }
 }
 
-async fn read(client: &Client, span: &Span, revision: i64, keys: usize) -> Result<Page, VerifyError> {
+async fn read(client: &Client, span: &Span, revision: i64, keys: usize) -> Result<Page, RequestError> {
     let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
     let options = range(span, keys).with_revision(revision);
     match tokio::time::timeout(PAGE_DEADLINE, kv.get(span.start.clone(), Some(options))).await {
-        Err(_) => Err(VerifyError(format!("{LATE} {}s", PAGE_DEADLINE.as_secs()))),
-        Ok(Err(error)) if classify(&error) == Some(EtcdError::Compacted) => Err(VerifyError(format!(
-            "revision {revision} was compacted before all keys were compared. Try again while the mirror runs; if it \
-             happens again, raise the retention of both sides (--auto-compaction-retention)"
-        ))),
-        Ok(answer) => answer.map(page_of).map_err(|error: Error| VerifyError(words(&error))),
+        Err(_) => Err(RequestError::new(
+            ErrorKind::Timeout,
+            format!("no answer within {}s", PAGE_DEADLINE.as_secs()),
+        )),
+        Ok(answer) => answer.map(page_of).map_err(|error| RequestError::etcd(&error)),
     }
 }

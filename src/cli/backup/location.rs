@@ -108,7 +108,7 @@ impl Location {
     pub(crate) async fn newest(&self, when: &When) -> anyhow::Result<Local> {
         let Some(moment) = when.moment()? else { return self.fetch(&self.newest_name().await?).await };
         let mut file = tempfile::NamedTempFile::new().context("no file can be made")?;
-        let what = self.rebuild(moment, file.as_file_mut()).await?;
+        let (_, what) = self.rebuild(moment, file.as_file_mut()).await?;
         terminal::print(&format!("{what}.\n"))?;
         Ok(Local::made(file))
     }

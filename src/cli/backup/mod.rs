@@ -21,6 +21,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use location::{Location, StoreOptions};
 use quorate_api::quantity::format_bytes;
+use quorate_backup::fetched::{self, FetchReport, REPORT_VARIABLE};
 use quorate_backup::inspect::{Snapshot, Sum, examine, inspect};
 use quorate_backup::manifest::{Manifest, beside};
 use quorate_backup::save::{SaveError, save, while_syncing};
@@ -162,22 +163,25 @@ async fn bring(
     let mut part = folder.begin()?;
     let written = part.as_file().try_clone()?;
     let work = async {
-        let what = if let Some(moment) = when.moment()? {
-            from.rebuild(moment, part.as_file_mut()).await?
+        let (what, name, revision) = if let Some(moment) = when.moment()? {
+            let (revision, what) = from.rebuild(moment, part.as_file_mut()).await?;
+            (what, None, Some(revision))
         } else {
             let name = from.newest_name().await?;
-            if from_changes && let Some(what) = from.remake(&name, &mut part).await? {
+            let what = if from_changes && let Some(what) = from.remake(&name, &mut part).await? {
                 what
             } else {
                 let progress = Progress::new("read");
                 from.store.copy(&name, part.as_file_mut(), |done, all| progress.tell(done, all)).await?;
                 from.store.place(&name)
-            }
+            };
+            (what, Some(name), None)
         };
         let snapshot = inspect(part.path()).with_context(|| format!("{what} cannot be used"))?;
-        anyhow::Ok((what, snapshot))
+        let report = FetchReport { file: name, revision, contents: describe(&snapshot) };
+        anyhow::Ok((what, snapshot, report))
     };
-    let (what, snapshot) = while_syncing(written, work)
+    let (what, snapshot, report) = while_syncing(written, work)
         .await
         .with_context(|| format!("could not write {}", into.display()))??;
     if let (Some(wanted), Some(has)) = (version, snapshot.contents.minor) {
@@ -188,8 +192,11 @@ async fn bring(
         }
     }
     folder.keep(part, file, true, |_, _| ()).await?;
-    // `restore` reads this line from the log of a Pod.
-    terminal::print(&quorate_backup::fetched::line(&what, &describe(&snapshot)))?;
+    if let Some(path) = std::env::var_os(REPORT_VARIABLE).map(PathBuf::from) {
+        let text = serde_json::to_string(&report).context("could not write the report")?;
+        std::fs::write(&path, text).with_context(|| format!("could not write {}", path.display()))?;
+    }
+    terminal::print(&fetched::line(&what, &report.contents))?;
     Ok(Exit::Done)
 }
 

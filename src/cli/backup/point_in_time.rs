@@ -24,8 +24,8 @@ use crate::terminal;
 const KEPT: &str = "Revisions that can come back, and their times (UTC)";
 
 impl Location {
-    /// Makes the snapshot of a moment in an empty file. Returns what it is.
-    pub(super) async fn rebuild(&self, moment: Moment, into: &mut File) -> anyhow::Result<String> {
+    /// Makes the snapshot of a moment in an empty file. Returns its revision and a description.
+    pub(super) async fn rebuild(&self, moment: Moment, into: &mut File) -> anyhow::Result<(i64, String)> {
         if self.name.is_some() {
             let what = "name the folder or bucket, not a file, for a moment between two snapshots";
             return Err(Problem::Usage(what.to_owned()).into());
@@ -55,7 +55,7 @@ impl Location {
             Moment::Time(time) if passed => format!(", as at {} UTC", timeline::time(time)),
             Moment::Time(_) => ", the last one that is kept".to_owned(),
         };
-        Ok(format!("Revision {revision}{more}, from {}", self.store.place(&base.name)))
+        Ok((revision, format!("Revision {revision}{more}, from {}", self.store.place(&base.name))))
     }
 
     async fn make(

@@ -50,6 +50,13 @@ pub(crate) struct Schedule {
     task: Task,
 }
 
+/// How the Pod of a command has ended.
+pub(crate) struct PodResult {
+    pub(crate) exit: Exit,
+    pub(crate) termination_message: String,
+    pub(crate) last_line: String,
+}
+
 impl ClusterName {
     /// Shows what is kept. The EtcdCluster may be gone.
     pub(crate) async fn list(self) -> anyhow::Result<Exit> {
@@ -100,16 +107,16 @@ impl Schedule {
 
     /// Runs `quorate VERB STORE FLAGS`, prints its output and returns its exit code.
     async fn run(&self, verb: &[&str], flags: Vec<String>) -> anyhow::Result<Exit> {
-        Ok(self.run_on(verb, None, flags).await?.0)
+        Ok(self.run_on(verb, None, flags).await?.exit)
     }
 
-    /// The same for the store or one file in it. Also returns the last line of the output.
+    /// The same for the store or one file in it.
     pub(crate) async fn run_on(
         &self,
         verb: &[&str],
         file: Option<&str>,
         flags: Vec<String>,
-    ) -> anyhow::Result<(Exit, String)> {
+    ) -> anyhow::Result<PodResult> {
         let Self { host, task } = self;
         let verb = verb.iter().map(|word| (*word).to_owned());
         let arguments: Vec<String> =
@@ -141,7 +148,7 @@ impl Schedule {
         exit
     }
 
-    async fn show(&self, name: &str) -> anyhow::Result<(Exit, String)> {
+    async fn show(&self, name: &str) -> anyhow::Result<PodResult> {
         self.wait(name, "start", |pod| (pod.status.as_ref()?.phase.as_deref()? != "Pending").then_some(()))
             .await?;
         let (pods, all) = (self.pods(), LogParams { follow: true, ..LogParams::default() });
@@ -158,7 +165,8 @@ impl Schedule {
         // Higher codes are signals, and the command has said nothing of them.
         let own = u8::try_from(end.exit_code).ok().filter(|code| *code < 128);
         let killed = || format!("the Pod {name} was killed ({})", end.reason.clone().unwrap_or_default());
-        Ok((Exit::Program(own.ok_or_else(|| Problem::Other(killed()))?), last))
+        let exit = Exit::Program(own.ok_or_else(|| Problem::Other(killed()))?);
+        Ok(PodResult { exit, termination_message: end.message.unwrap_or_default(), last_line: last })
     }
 
     /// Waits until the Pod shows something, and says what holds it up.

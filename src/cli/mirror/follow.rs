@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use quorate_mirror::agent::run as agent;
 use quorate_mirror::agent::run::Agent;
 use quorate_mirror::client::connect::check_certificates;
-use quorate_mirror::engine::machine::{Mode, View};
+use quorate_mirror::engine::machine::{Mode, Phase, View};
 use quorate_mirror::engine::resync::Difference;
 use quorate_mirror::run::{Board, Ended, Report, RunRequest, Trouble, run};
 use quorate_mirror::serve::serve;
@@ -63,7 +63,7 @@ async fn given_up(after: Option<Duration>, stopped: impl Fn() -> Option<Stop>) -
 /// Resolves when the mirror has not come any further for so long, whatever the reason.
 async fn stuck(board: &Board, after: Duration) -> Stop {
     let (mut clock, mut since) = (tokio::time::interval(Duration::from_secs(1)), Instant::now());
-    let (mut before, mut why) = (None, String::new());
+    let (mut before, mut why, mut denial) = (None, String::new(), None);
     loop {
         clock.tick().await;
         let report = board.read();
@@ -72,10 +72,10 @@ async fn stuck(board: &Board, after: Duration) -> Stop {
             (before, since) = (at, Instant::now());
         }
         if let Some(trouble) = report.trouble() {
-            why = format!(": {}", trouble.text);
+            (why, denial) = (format!(": {}", trouble.text), trouble.denial);
         }
         if since.elapsed() >= after {
-            return Stop::Denied(format!("nothing has come through for {} s{why}", after.as_secs()));
+            return Stop::Denied(format!("nothing has come through for {} s{why}", after.as_secs()), denial);
         }
     }
 }
@@ -97,7 +97,7 @@ pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
     if meant.settings.mode != Mode::Follow {
         for access in [&meant.source, &meant.target] {
             if let Err(error) = check_certificates(access).await {
-                return Ok(stopped(&Stop::Denied(error.to_string())));
+                return Ok(stopped(&Stop::Denied(error.to_string(), None)));
             }
         }
     }
@@ -179,7 +179,7 @@ fn progress(done: u64, total: Option<u64>) -> String {
 fn state(view: &View, lag: Option<Duration>, keys: Option<u64>) -> String {
     let View { phase, revision, head, counts, stats, .. } = view;
     match *phase {
-        "stream" => {
+        Phase::Stream => {
             let behind = (head - revision).max(0);
             let lag = lag.map_or("unknown".to_owned(), |lag| format!("{:.1} s", lag.as_secs_f64()));
             format!(
@@ -187,7 +187,7 @@ fn state(view: &View, lag: Option<Duration>, keys: Option<u64>) -> String {
                 stats.operations
             )
         }
-        "first" | "resync" | "counting" => format!(
+        Phase::First | Phase::Resync | Phase::Counting => format!(
             "{phase}{}: {} keys equal, {} missing, {} differing, {} only in the target",
             progress(counts.equal + counts.missing + counts.differing, keys),
             counts.equal,
@@ -195,7 +195,7 @@ fn state(view: &View, lag: Option<Duration>, keys: Option<u64>) -> String {
             counts.differing,
             counts.extra
         ),
-        other => other.to_owned(),
+        Phase::Starting | Phase::Stopped => phase.to_string(),
     }
 }
 

@@ -56,7 +56,7 @@ fn stopped(stop: &Stop) -> Exit {
         Stop::ValueTooLarge { .. } | Stop::Nameless(_) | Stop::TooFewOperations | Stop::TooManyLeases(_) => {
             17
         }
-        Stop::Denied(_) | Stop::Apart(_) => 18,
+        Stop::Denied(..) | Stop::Apart(_) => 18,
         Stop::Agent(problem) => {
             terminal::complain(&format!("{}: {stop}", problem.reason));
             let is_of_sites =

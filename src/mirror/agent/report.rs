@@ -11,7 +11,7 @@ use super::status::{
     Verification, WaitingPlan,
 };
 use crate::client::denial::Denial;
-use crate::engine::machine::{Resynced, View};
+use crate::engine::machine::{Phase, Resynced, View};
 use crate::engine::resync::Counts;
 use crate::run::{Report, Trouble};
 use crate::stop::Stop;
@@ -109,11 +109,11 @@ fn phase(config: &AgentConfig, report: &Report, switching: bool, problem: bool) 
     if problem {
         return AgentPhase::Stopped;
     }
-    match report.view.as_ref().map_or("", |view| view.phase) {
-        "first" => AgentPhase::InitialSync,
-        "resync" => AgentPhase::Resyncing,
-        "stream" => AgentPhase::Streaming,
-        _ => AgentPhase::Starting,
+    match report.view.as_ref().map_or(Phase::Starting, |view| view.phase) {
+        Phase::First => AgentPhase::InitialSync,
+        Phase::Resync => AgentPhase::Resyncing,
+        Phase::Stream => AgentPhase::Streaming,
+        Phase::Starting | Phase::Counting | Phase::Stopped => AgentPhase::Starting,
     }
 }
 
@@ -126,7 +126,7 @@ fn numbers(status: &mut AgentStatus, config: &AgentConfig, report: &Report, view
     status.history_margin = report.history_margin();
     let Counts { equal, missing, differing, .. } = view.counts;
     let done = equal + missing + differing;
-    if matches!(view.phase, "first" | "resync") {
+    if matches!(view.phase, Phase::First | Phase::Resync) {
         status.scan = report.source_keys.map(|total| ScanProgress { done, total: total.max(done) });
     }
     status.counters = Counters {
@@ -153,7 +153,7 @@ fn seen(config: &AgentConfig, report: &Report) -> Vec<SiteSeen> {
     let refusal = report.target_refusal.as_ref();
     // A write without any answer is not a refusal.
     let silent =
-        report.target_problem.as_ref().or(refusal.filter(|trouble| refused(&trouble.text).is_none()));
+        report.target_problem.as_ref().or(refusal.filter(|trouble| refused(trouble.denial).is_none()));
     let site = |name: &String| {
         let is_source = *name == config.active;
         let (cluster, trouble) =
@@ -179,7 +179,10 @@ fn standing(config: &AgentConfig, report: &Report, now: Instant) -> Option<Probl
     }
     let lasting = |trouble: &Option<Trouble>, unreachable| {
         let trouble = trouble.as_ref().filter(|trouble| now.duration_since(trouble.since) >= PATIENCE)?;
-        Some(Problem { reason: refused(&trouble.text).unwrap_or(unreachable), message: trouble.text.clone() })
+        Some(Problem {
+            reason: refused(trouble.denial).unwrap_or(unreachable),
+            message: trouble.text.clone(),
+        })
     };
     lasting(&report.source_problem, ProblemReason::SourceUnreachable)
         .or_else(|| lasting(&report.target_problem, ProblemReason::TargetUnreachable))
@@ -188,7 +191,7 @@ fn standing(config: &AgentConfig, report: &Report, now: Instant) -> Option<Probl
 
 /// The target answers, but refuses writes.
 fn unwritable(config: &AgentConfig, trouble: &Trouble, now: Instant) -> Option<Problem> {
-    let reason = refused(&trouble.text);
+    let reason = refused(trouble.denial);
     let patience = if reason.is_some() { REFUSAL_PATIENCE } else { PATIENCE };
     if now.duration_since(trouble.since) < patience {
         return None;
@@ -242,8 +245,8 @@ fn foreign(config: &AgentConfig, report: &Report) -> Option<Problem> {
 }
 
 /// What a server denies that is reachable.
-fn refused(text: &str) -> Option<ProblemReason> {
-    Some(match Denial::of(text)? {
+fn refused(denial: Option<Denial>) -> Option<ProblemReason> {
+    Some(match denial? {
         Denial::Space => ProblemReason::TargetNoSpace,
         Denial::Permission => ProblemReason::PermissionDenied,
         Denial::Credentials => ProblemReason::CredentialsRefused,
@@ -271,7 +274,7 @@ pub fn reason(stop: &Stop) -> ProblemReason {
         Stop::Nameless(_) => ProblemReason::MappingInvalid,
         Stop::TooFewOperations => ProblemReason::TooFewOperations,
         Stop::TooManyLeases(_) => ProblemReason::TooManyLeases,
-        Stop::Denied(problem) => refused(problem).unwrap_or(ProblemReason::SourceUnreachable),
+        Stop::Denied(_, denial) => refused(*denial).unwrap_or(ProblemReason::SourceUnreachable),
         Stop::Apart(_) => ProblemReason::PermissionDenied,
         Stop::Agent(problem) => problem.reason,
     }
@@ -298,9 +301,7 @@ fn sentence(config: &AgentConfig, stop: &Stop) -> String {
             if config.is_in_kubernetes() { "initialSync: Overwrite" } else { "overwrite: true" }
         ),
         Stop::Site(why) => format!(
-            "{}. The file says that {} is active, but etcd's own records decide. Nothing is copied.",
-            // The rest is about flags.
-            why.split(". To mirror the other way").next().unwrap_or_default(),
+            "{why}. The file says that {} is active, but etcd's own records decide. Nothing is copied.",
             config.active
         ),
         Stop::Promoted => format!(
@@ -309,10 +310,7 @@ fn sentence(config: &AgentConfig, stop: &Stop) -> String {
             config.active
         ),
         Stop::SourceChanged { .. } | Stop::SourceRewound { .. } | Stop::PruneGuard { .. } => {
-            let text = stop.to_string();
-            let text =
-                text.split("; if that is meant").next().and_then(|text| text.split("; then permit").next());
-            format!("{}. If that is meant: {}.", text.unwrap_or_default(), approval(config))
+            format!("{}. If that is meant: {}.", stop.description(), approval(config))
         }
         Stop::Done
         | Stop::Counted { .. }
@@ -327,7 +325,7 @@ fn sentence(config: &AgentConfig, stop: &Stop) -> String {
         | Stop::Nameless(_)
         | Stop::TooFewOperations
         | Stop::TooManyLeases(_)
-        | Stop::Denied(_)
+        | Stop::Denied(..)
         | Stop::Apart(_)
         | Stop::Agent(_) => stop.to_string(),
     }
@@ -359,7 +357,7 @@ fn plan(stop: &Stop) -> Option<WaitingPlan> {
         | Stop::Nameless(_)
         | Stop::TooFewOperations
         | Stop::TooManyLeases(_)
-        | Stop::Denied(_)
+        | Stop::Denied(..)
         | Stop::Apart(_)
         | Stop::Agent(_) => None,
     }
@@ -370,6 +368,11 @@ mod tests {
     use quorate_etcd::ClusterId;
 
     use super::*;
+    use crate::client::error::{ErrorKind, RequestError};
+
+    fn trouble(message: &str, since: Instant) -> Trouble {
+        Trouble::new(RequestError::new(ErrorKind::of(message), message), since)
+    }
 
     fn config() -> AgentConfig {
         let text = r#"{"fingerprint": "f", "id": "default", "active": "a", "sites": [
@@ -385,7 +388,7 @@ mod tests {
     #[test]
     fn a_side_that_is_silent_for_a_moment_is_no_problem() {
         let since = Instant::now();
-        let silent = |text: &str| Some(Trouble { text: text.to_owned(), since });
+        let silent = |text: &str| Some(trouble(text, since));
         let report = Report { source_problem: silent("a:1: connection refused"), ..Report::default() };
         assert_eq!(said(&report, since), (AgentPhase::Starting, None));
         let later = since + PATIENCE;
@@ -404,9 +407,9 @@ mod tests {
     #[test]
     fn a_target_that_answers_and_takes_no_writes_is_a_problem() {
         let since = Instant::now();
-        let view = View { phase: "stream", clusters: (None, Some(ClusterId(1))), ..View::default() };
+        let view = View { phase: Phase::Stream, clusters: (None, Some(ClusterId(1))), ..View::default() };
         let refusing = |text: &str| Report {
-            target_refusal: Some(Trouble { text: text.to_owned(), since }),
+            target_refusal: Some(trouble(text, since)),
             view: Some(view.clone()),
             ..Report::default()
         };

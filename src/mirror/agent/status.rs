@@ -361,7 +361,7 @@ pub struct Switch {
 impl Switch {
     /// Whether the promotion is done and only the reversal is left.
     pub fn is_promoted(&self) -> bool {
-        self.result.is_none() && self.steps.last().is_some_and(|step| step.name == "Reverse")
+        self.result.is_none() && self.steps.last().is_some_and(|step| step.name == SwitchStep::REVERSE)
     }
 
     /// Ends the current step.
@@ -389,6 +389,11 @@ pub struct SwitchStep {
     /// When the next step began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Timestamp>,
+}
+
+impl SwitchStep {
+    /// Name of the step that follows the promotion.
+    pub const REVERSE: &str = "Reverse";
 }
 
 /// How a switch ended.

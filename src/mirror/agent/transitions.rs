@@ -18,7 +18,6 @@ use super::run::{Agent, COMPARE_AGAIN, RECORDS_AGAIN, Turned, record, settle};
 use super::status::{Problem, ProblemReason, Switch, SwitchResult, SwitchStep, WaitingPlan};
 use crate::client::changes;
 use crate::client::changes::Changes;
-use crate::client::denial::Denial;
 use crate::config::Leases;
 use crate::engine::assembler::WatchEvent;
 use crate::engine::machine::Mode;
@@ -233,7 +232,7 @@ impl Agent {
             tries += 1;
         };
         self.state().known.recorded = Some(to.to_owned());
-        self.step("Reverse");
+        self.step(SwitchStep::REVERSE);
         // The result does not matter here: the records say what is left to do.
         drop(welcome(old, &pair, to).await);
         let_expire(&pair, to).await;
@@ -327,7 +326,7 @@ impl Agent {
                 let denied = report
                     .target_refusal
                     .as_ref()
-                    .filter(|said| said.since.elapsed() >= REFUSED && Denial::of(&said.text).is_some());
+                    .filter(|said| said.since.elapsed() >= REFUSED && said.denial.is_some());
                 let stopped = report.stopped.as_ref().map(ToString::to_string);
                 if let Some(why) = stopped.or_else(|| denied.map(|said| said.text.clone())) {
                     return Err(refused(why));
@@ -403,7 +402,7 @@ impl Agent {
         let pair = pair(old, to).map_err(waits)?;
         self.begin(&old.active, to);
         if !self.state().known.switch.as_ref().is_some_and(Switch::is_promoted) {
-            self.step("Reverse");
+            self.step(SwitchStep::REVERSE);
         }
         let kept_out = welcome(old, &pair, to).await;
         let_expire(&pair, to).await;
@@ -470,7 +469,7 @@ impl Agent {
             self.state().known.plan = Some(plan);
             return Ok(Some((returned(old, &found, to), found.revision)));
         }
-        self.step("Reverse");
+        self.step(SwitchStep::REVERSE);
         let late = lost(&pair, &order, writers.as_ref(), found.revision, &old.active).await;
         let begins = Scan { approved: true, ..Scan::new(0) };
         reverse(&pair, term, to, begins).await?;

@@ -34,7 +34,7 @@ pub async fn discarded(
             connection.client(source, turn).await.map_err(|error| InspectError(error.to_string()))?;
         // A single key that the mirror's role may read.
         let key = keyspace.hull(Side::Source).start;
-        ask(&client, key).await.map_err(|error| InspectError(told(source, turn, &error)))
+        ask(&client, key).await.map_err(|error| InspectError(told(source, turn, &error).to_string()))
     };
     let late = || InspectError(format!("no answer within {} s", DEADLINE.as_secs()));
     tokio::time::timeout(DEADLINE, asked).await.map_err(|_| late())?

@@ -15,7 +15,8 @@ use quorate_client::error::{EtcdError, classify, words};
 use tokio::sync::OnceCell;
 
 use super::credential_files::InvalidCredentialFile;
-use super::wire::LATE;
+use super::denial::Denial;
+use super::error::{ErrorKind, RequestError};
 use super::{credential_files, discover};
 use crate::keyspace::OWN_KEYS;
 
@@ -62,6 +63,12 @@ struct Member {
 #[error("{0}")]
 pub struct SideConnectError(pub String);
 
+impl From<RequestError> for SideConnectError {
+    fn from(error: RequestError) -> Self {
+        Self(error.to_string())
+    }
+}
+
 /// A connection that is made by the first request that needs it.
 #[derive(Clone, Default)]
 pub struct Connection(Arc<OnceCell<Client>>);
@@ -69,6 +76,10 @@ pub struct Connection(Arc<OnceCell<Client>>);
 impl Connection {
     /// The client, connected if necessary.
     pub async fn client(&self, access: &Access, turn: usize) -> Result<Client, SideConnectError> {
+        Ok(self.get(access, turn).await?)
+    }
+
+    pub(crate) async fn get(&self, access: &Access, turn: usize) -> Result<Client, RequestError> {
         self.0.get_or_try_init(async || connect(access, turn).await).await.cloned()
     }
 }
@@ -83,12 +94,12 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    pub(crate) async fn client(&self) -> Result<Client, String> {
+    pub(crate) async fn client(&self) -> Result<Client, RequestError> {
         pass(self.wait).await;
-        self.connection.client(&self.access, self.turn).await.map_err(|error| error.to_string())
+        self.connection.get(&self.access, self.turn).await
     }
 
-    pub(crate) fn told(&self, error: &Error) -> String {
+    pub(crate) fn told(&self, error: &Error) -> RequestError {
         told(&self.access, self.turn, error)
     }
 
@@ -96,10 +107,9 @@ impl Line {
         &self,
         deadline: Duration,
         request: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, String> {
+    ) -> Result<T, RequestError> {
         let Ok(answer) = tokio::time::timeout(deadline, request).await else {
-            let late = Error::Internal(format!("{LATE} {}s", deadline.as_secs()));
-            return Err(self.told(&late));
+            return Err(RequestError::timeout(deadline).at(endpoint(&self.access, self.turn)));
         };
         answer.map_err(|error| self.told(&error))
     }
@@ -143,7 +153,6 @@ async fn first(
 
 /// A client of an endpoint that has a leader and a quorum.
 async fn answering(access: &Access, member: &Member) -> Result<Client, SideConnectError> {
-    let told = |error: &Error| SideConnectError(format!("{}: {}", member.url, words(error)));
     let client = log_in(access, member).await?;
     let mut kv = client.kv_client();
     let read = kv.get(OWN_KEYS, Some(GetOptions::new().with_keys_only()));
@@ -151,8 +160,8 @@ async fn answering(access: &Access, member: &Member) -> Result<Client, SideConne
         Ok(Ok(_)) => Ok(client),
         // etcd checks permissions after the quorum read, so this error proves the quorum.
         Ok(Err(error)) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(client),
-        Ok(Err(error)) => Err(told(&error)),
-        Err(_) => Err(told(&Error::Internal(format!("{LATE} {}s", CONNECT_DEADLINE.as_secs())))),
+        Ok(Err(error)) => Err(RequestError::etcd(&error).at(&member.url).into()),
+        Err(_) => Err(RequestError::timeout(CONNECT_DEADLINE).at(&member.url).into()),
     }
 }
 
@@ -165,22 +174,22 @@ pub(crate) async fn status(client: &Client) -> Result<Option<StatusResponse>, Er
 }
 
 /// The members behind an endpoint.
-async fn members(access: &Access, endpoint: &str) -> Result<Vec<Member>, SideConnectError> {
+async fn members(access: &Access, endpoint: &str) -> Result<Vec<Member>, RequestError> {
     let name = access.server_name.clone();
     let Some(domain) = discover::domain(endpoint) else {
         return Ok(vec![Member { url: endpoint.to_owned(), name }]);
     };
     let found = tokio::time::timeout(CONNECT_DEADLINE, discover::members(endpoint, domain)).await;
     let found = found.unwrap_or_else(|_| Err(format!("DNS was silent for {}s", CONNECT_DEADLINE.as_secs())));
-    let urls = found.map_err(|problem| SideConnectError(format!("{endpoint}: {problem}")))?;
+    let urls = found.map_err(|problem| RequestError::new(ErrorKind::Other, problem).at(endpoint))?;
     let name = name.unwrap_or_else(|| domain.to_owned());
     Ok(urls.into_iter().map(|url| Member { url, name: Some(name.clone()) }).collect())
 }
 
-/// Each turn takes the next endpoint, which is the one that [`told`] names. Each round through all endpoints takes the
+/// Each turn takes the next endpoint, which is the one that [`endpoint`] names. Each round through all endpoints takes the
 /// next member behind them.
-async fn connect(access: &Access, turn: usize) -> Result<Client, SideConnectError> {
-    let none = || SideConnectError("no endpoint was given".to_owned());
+async fn connect(access: &Access, turn: usize) -> Result<Client, RequestError> {
+    let none = || RequestError::new(ErrorKind::Other, "no endpoint was given");
     let count = access.endpoints.len().max(1);
     let endpoint = access.endpoints.get(turn % count).ok_or_else(none)?;
     let members = members(access, endpoint).await?;
@@ -190,10 +199,10 @@ async fn connect(access: &Access, turn: usize) -> Result<Client, SideConnectErro
 
 /// Checks that the files have certificates and a key, without a connection.
 pub async fn check_certificates(access: &Access) -> Result<(), SideConnectError> {
-    tls(access, None).await.map(drop)
+    Ok(tls(access, None).await.map(drop)?)
 }
 
-async fn log_in(access: &Access, member: &Member) -> Result<Client, SideConnectError> {
+async fn log_in(access: &Access, member: &Member) -> Result<Client, RequestError> {
     let endpoint = &member.url;
     let mut options = ConnectOptions::new()
         .with_connect_timeout(CONNECT_DEADLINE)
@@ -212,7 +221,7 @@ async fn log_in(access: &Access, member: &Member) -> Result<Client, SideConnectE
     let known = options.clone().with_user(name, line(file).await?).with_auto_token_refresh(true);
     match dial(endpoint, known).await {
         // Like etcdctl: auth may be switched off in an emergency.
-        Err(SideConnectError(problem)) if EtcdError::of(&problem) == Some(EtcdError::AuthNotEnabled) => {
+        Err(error) if error.is(EtcdError::AuthNotEnabled) => {
             tracing::info!("{endpoint}: auth is off, so no user is needed");
             dial(endpoint, options).await
         }
@@ -220,17 +229,18 @@ async fn log_in(access: &Access, member: &Member) -> Result<Client, SideConnectE
     }
 }
 
-async fn dial(endpoint: &str, options: ConnectOptions) -> Result<Client, SideConnectError> {
+async fn dial(endpoint: &str, options: ConnectOptions) -> Result<Client, RequestError> {
     match tokio::time::timeout(CONNECT_DEADLINE, Client::connect([endpoint], Some(options))).await {
         Err(_) => {
-            Err(SideConnectError(format!("{endpoint}: no connection within {}s", CONNECT_DEADLINE.as_secs())))
+            let message = format!("no connection within {}s", CONNECT_DEADLINE.as_secs());
+            Err(RequestError::new(ErrorKind::Other, message).at(endpoint))
         }
-        Ok(Err(error)) => Err(SideConnectError(format!("{endpoint}: {}", words(&error)))),
+        Ok(Err(error)) => Err(RequestError::etcd(&error).at(endpoint)),
         Ok(Ok(client)) => Ok(client),
     }
 }
 
-async fn tls(access: &Access, name: Option<&str>) -> Result<TlsOptions, SideConnectError> {
+async fn tls(access: &Access, name: Option<&str>) -> Result<TlsOptions, RequestError> {
     let mut tls = TlsOptions::new();
     if let Some(name) = name {
         tls = tls.domain_name(name);
@@ -248,28 +258,38 @@ async fn tls(access: &Access, name: Option<&str>) -> Result<TlsOptions, SideConn
 }
 
 /// Content of a file without the newline at its end.
-pub(crate) async fn line(file: &Path) -> Result<String, SideConnectError> {
+pub(crate) async fn line(file: &Path) -> Result<String, RequestError> {
     Ok(read(file, credential_files::text).await?.trim_end().to_owned())
 }
 
 pub(crate) async fn read(
     file: &Path,
     parse: fn(&[u8]) -> Result<String, InvalidCredentialFile>,
-) -> Result<String, SideConnectError> {
+) -> Result<String, RequestError> {
     let shown = file.display().to_string();
     let file = file.to_owned();
     let read = tokio::task::spawn_blocking(move || std::fs::read(file)).await;
-    match read {
-        Ok(Ok(bytes)) => parse(&bytes).map_err(|problem| SideConnectError(format!("{shown}: {problem}"))),
-        Ok(Err(error)) => Err(SideConnectError(format!("{shown}: {error}"))),
-        Err(error) => Err(SideConnectError(format!("{shown}: {error}"))),
-    }
+    let content = match read {
+        Ok(Ok(bytes)) => parse(&bytes).map_err(|problem| {
+            RequestError::new(ErrorKind::Denied(Denial::Certificate), problem.to_string())
+        }),
+        Ok(Err(error)) => {
+            let message = error.to_string();
+            Err(RequestError::new(ErrorKind::of(&message), message))
+        }
+        Err(error) => Err(RequestError::new(ErrorKind::Other, error.to_string())),
+    };
+    content.map_err(|error| error.at(&shown))
 }
 
-/// The error in one line, with the endpoint.
-pub(crate) fn told(access: &Access, turn: usize, error: &Error) -> String {
-    let endpoint = access.endpoints.get(turn % access.endpoints.len().max(1));
-    format!("{}: {}", endpoint.map_or("", String::as_str), words(error))
+/// The endpoint that this attempt uses.
+fn endpoint(access: &Access, turn: usize) -> &str {
+    access.endpoints.get(turn % access.endpoints.len().max(1)).map_or("", String::as_str)
+}
+
+/// The error, with the endpoint of this attempt.
+pub(crate) fn told(access: &Access, turn: usize, error: &Error) -> RequestError {
+    RequestError::etcd(error).at(endpoint(access, turn))
 }
 
 /// The error of a client from [`reach`], in one line.

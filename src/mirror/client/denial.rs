@@ -23,12 +23,7 @@ pub enum Denial {
 impl Denial {
     /// The denial in an error of etcd, of TLS or of HTTP.
     pub fn of(text: &str) -> Option<Self> {
-        const OWN: [(&str, Denial); 2] = [
-            ("is not a text file", Denial::Certificate),
-            ("does not tell how far a watch is", Denial::Protocol),
-        ];
-        let own = || OWN.iter().find(|(part, _)| text.contains(part)).map(|(_, denial)| *denial);
-        Self::of_kind(EtcdError::of(text)).or_else(own)
+        Self::of_kind(EtcdError::of(text))
     }
 
     pub(crate) fn of_kind(error: Option<EtcdError>) -> Option<Self> {

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
 use super::connect::{Access, Connection, told};
+use super::error::RequestError;
 use super::wire::Came;
 use crate::engine::machine::{Event, LeaseAnswer, LeaseRequest};
 use crate::keyspace::{Keyspace, Side};
@@ -43,7 +44,7 @@ struct Way {
 }
 
 /// The side that did not answer, and the error.
-type Failure = (Side, String);
+type Failure = (Side, RequestError);
 
 /// The answers, and the failure if some are missing.
 type Round<T> = (Vec<T>, Option<Failure>);
@@ -105,8 +106,8 @@ impl Lessor {
 
 impl Way {
     async fn client(&self) -> Result<Client, Failure> {
-        let client = self.connection.client(&self.access, self.turn).await;
-        client.map_err(|error| (self.side, error.to_string()))
+        let client = self.connection.get(&self.access, self.turn).await;
+        client.map_err(|error| (self.side, error))
     }
 
     fn failed(&self, error: &Error) -> Failure {

@@ -6,6 +6,7 @@ pub mod connect;
 pub mod credential_files;
 pub mod denial;
 pub mod discover;
+pub(crate) mod error;
 pub(crate) mod foreign_writes;
 pub(crate) mod leases;
 pub(crate) mod quirks;

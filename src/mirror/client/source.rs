@@ -11,9 +11,10 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
 use super::connect::{Access, Connection, Line, status};
+use super::error::{ErrorKind, RequestError};
 use super::target::counted;
 use super::watch::{ANSWERS, Listener, Watch};
-use super::wire::{Came, PAGE_BYTES, answer_of, page_of, range, too_much};
+use super::wire::{Came, PAGE_BYTES, answer_of, page_of, range};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Event, SeenSite, SourceSample, Watchers};
 use crate::engine::resync::Page;
@@ -124,7 +125,7 @@ impl Source {
         self.spawn(async move {
             match line.page(span, keys).await {
                 Ok(page) => (Event::SourcePage(number, page), None),
-                Err(problem) if too_much(&problem) => (Event::SourcePageTooLarge(number), None),
+                Err(problem) if problem.needs_smaller_page() => (Event::SourcePageTooLarge(number), None),
                 Err(problem) => (Event::SourceSilent, Some(problem)),
             }
         });
@@ -174,7 +175,7 @@ impl Source {
     }
 }
 
-fn came(sample: Result<SourceSample, String>) -> Came {
+fn came(sample: Result<SourceSample, RequestError>) -> Came {
     match sample {
         Ok(sample) => (Event::Sample(sample), None),
         Err(problem) => (Event::SourceSilent, Some(problem)),
@@ -184,14 +185,15 @@ fn came(sample: Result<SourceSample, String>) -> Came {
 impl Line {
     /// Begins with a linearizable read, so that the status after it on the same connection is just as current. It reads
     /// a single key: of a range, etcd would count all keys each time.
-    async fn sample(&self, key: Vec<u8>, site: Vec<u8>) -> Result<SourceSample, String> {
+    async fn sample(&self, key: Vec<u8>, site: Vec<u8>) -> Result<SourceSample, RequestError> {
         let client = self.client().await?;
         let mut kv = client.kv_client();
         let read = self.within(PROBE_DEADLINE, kv.get(key, Some(GetOptions::new().with_keys_only()))).await?;
         let (site, claims) = tokio::join!(self.site(kv.clone(), site), self.claims(kv));
         let (site, claims) = (site?, claims?);
         let status = self.within(PROBE_DEADLINE, status(&client)).await?;
-        let header = read.header().ok_or("an answer without a header")?;
+        let header =
+            read.header().ok_or_else(|| RequestError::new(ErrorKind::Other, "an answer without a header"))?;
         let identity = SourceIdentity {
             cluster: ClusterId(header.cluster_id()),
             term: status.as_ref().map_or(header.raft_term(), StatusResponse::raft_term),
@@ -201,7 +203,7 @@ impl Line {
         Ok(SourceSample { identity, head: header.revision(), site, claims, version })
     }
 
-    async fn site(&self, mut kv: KvClient, key: Vec<u8>) -> Result<SeenSite, String> {
+    async fn site(&self, mut kv: KvClient, key: Vec<u8>) -> Result<SeenSite, RequestError> {
         let read = permitted(self.within(PROBE_DEADLINE, kv.get(key, None)).await)?;
         let value = |read: GetResponse| read.kvs().first().map(|kv| kv.value().to_vec());
         Ok(read.map_or(SeenSite::Unreadable, |read| value(read).map_or(SeenSite::Absent, SeenSite::Value)))
@@ -209,7 +211,7 @@ impl Line {
 
     /// Claims of the mirrors that copy into the source, except promoted ones, which copy nothing any more. `None` if
     /// they cannot be read or come from a newer release.
-    async fn claims(&self, mut kv: KvClient) -> Result<Option<Claims>, String> {
+    async fn claims(&self, mut kv: KvClient) -> Result<Option<Claims>, RequestError> {
         let read = permitted(self.within(PROBE_DEADLINE, kv.get(claims_key(), None)).await)?;
         let Some(read) = read else { return Ok(None) };
         let Some(stored) = read.kvs().first() else { return Ok(Some(Claims::new())) };
@@ -230,14 +232,14 @@ impl Line {
     }
 
     /// Written only if the key does not exist: the first writer decides.
-    async fn write_site(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), String> {
+    async fn write_site(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), RequestError> {
         let client = self.client().await?;
         let absent = Compare::create_revision(key.clone(), CompareOp::Equal, 0);
         let transaction = Txn::new().when([absent]).and_then([TxnOp::put(key, value, None)]);
         self.within(PROBE_DEADLINE, client.kv_client().txn(transaction)).await.map(drop)
     }
 
-    async fn page(&self, span: Span, keys: usize) -> Result<Page, String> {
+    async fn page(&self, span: Span, keys: usize) -> Result<Page, RequestError> {
         let client = self.client().await?;
         let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
         self.within(PAGE_DEADLINE, kv.get(span.start.clone(), Some(range(&span, keys)))).await.map(page_of)
@@ -245,10 +247,10 @@ impl Line {
 }
 
 /// An answer; `None` if the user's role lacks the permission.
-fn permitted<T>(answer: Result<T, String>) -> Result<Option<T>, String> {
+fn permitted<T>(answer: Result<T, RequestError>) -> Result<Option<T>, RequestError> {
     match answer {
         Ok(answer) => Ok(Some(answer)),
-        Err(problem) if EtcdError::of(&problem) == Some(EtcdError::PermissionDenied) => Ok(None),
+        Err(problem) if problem.is(EtcdError::PermissionDenied) => Ok(None),
         Err(problem) => Err(problem),
     }
 }

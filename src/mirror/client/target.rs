@@ -12,8 +12,9 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
 use super::connect::{Access, Connection, Line};
+use super::error::{RequestError, timeout_error};
 use super::foreign_writes::look;
-use super::wire::{Came, LATE, PAGE_BYTES, answer_of, page_of, range, too_much};
+use super::wire::{Came, PAGE_BYTES, answer_of, page_of, range};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Command, Event, Own, Refusal};
 use crate::engine::transaction::{Guard, Lease, Node, Transaction};
@@ -21,7 +22,7 @@ use crate::keyspace::{Keyspace, Side, Span};
 use crate::store::holding_leases::Parking;
 
 /// Longer than etcd's own timeout (5 s plus two election timeouts), so that most outcomes are known.
-const DEADLINE: Duration = Duration::from_secs(12);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(12);
 /// Deadline of a page.
 const PAGE_DEADLINE: Duration = Duration::from_secs(30);
 /// The slowest line that is expected, in bytes a second: a transaction may take so much longer. A connection that is dead
@@ -162,7 +163,7 @@ async fn within_time<T>(
 ) -> Result<T, Error> {
     match tokio::time::timeout(deadline, request).await {
         Ok(answer) => answer,
-        Err(_) => Err(Error::Internal(format!("{LATE} {}s", deadline.as_secs()))),
+        Err(_) => Err(timeout_error(deadline)),
     }
 }
 
@@ -197,21 +198,23 @@ fn lost(command: &Command) -> Event {
 }
 
 /// The event for a failed request.
-fn failure(lost: Event, problem: &str) -> Event {
+fn failure(lost: Event, problem: &RequestError) -> Event {
     match (lost, refusal(problem)) {
-        (Event::TargetPageLost(number), _) if too_much(problem) => Event::TargetPageTooLarge(number),
+        (Event::TargetPageLost(number), _) if problem.needs_smaller_page() => {
+            Event::TargetPageTooLarge(number)
+        }
         (Event::TargetSilent, Some(refusal)) => Event::Refused(refusal),
         (lost, _) => lost,
     }
 }
 
-fn refusal(problem: &str) -> Option<Refusal> {
-    match EtcdError::of(problem) {
-        Some(EtcdError::TooManyOperations) => Some(Refusal::TooManyOperations),
-        Some(EtcdError::RequestTooLarge) => Some(Refusal::TooLarge),
-        Some(EtcdError::LeaseNotFound) => Some(Refusal::NoLease),
-        _ => None,
-    }
+fn refusal(problem: &RequestError) -> Option<Refusal> {
+    let refusals = [
+        (EtcdError::TooManyOperations, Refusal::TooManyOperations),
+        (EtcdError::RequestTooLarge, Refusal::TooLarge),
+        (EtcdError::LeaseNotFound, Refusal::NoLease),
+    ];
+    refusals.into_iter().find(|(error, _)| problem.is(*error)).map(|(_, refusal)| refusal)
 }
 
 fn txn(transaction: Transaction, parking: Parking) -> Txn {
@@ -256,7 +259,7 @@ mod tests {
 
     #[test]
     fn a_slow_line_gets_smaller_pages_and_more_time_for_transactions() {
-        let late = format!("{LATE} 30s");
+        let late = RequestError::timeout(PAGE_DEADLINE);
         assert_eq!(failure(Event::TargetPageLost(1), &late), Event::TargetPageTooLarge(1));
         assert_eq!(failure(Event::TargetSilent, &late), Event::TargetSilent, "it may still take effect");
         let put = Node::Put { key: b"k".to_vec(), value: vec![0; 1 << 20], lease: Lease::None };
@@ -266,7 +269,8 @@ mod tests {
 
     #[test]
     fn a_proxy_that_refuses_the_size_gets_a_smaller_transaction() {
-        let said = "grpc-status header missing, mapped from HTTP status code 413";
-        assert_eq!(failure(Event::TargetSilent, said), Event::Refused(Refusal::TooLarge));
+        let message = "grpc-status header missing, mapped from HTTP status code 413";
+        let error = RequestError::etcd(&Error::Internal(message.to_owned()));
+        assert_eq!(failure(Event::TargetSilent, &error), Event::Refused(Refusal::TooLarge));
     }
 }

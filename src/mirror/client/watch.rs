@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
 use super::connect::Line;
+use super::error::{ErrorKind, RequestError};
 use super::wire::{Came, WATCH_BYTES};
 use crate::engine::assembler::{Canceled, Response, WatchEvent};
 use crate::engine::batch::KeyChange;
@@ -52,9 +53,7 @@ impl Listener {
                 [span] => line.listen(&watch, span, asked, &heard).await,
                 spans => line.join(&watch, spans, asked, &heard).await,
             };
-            let denied = ended
-                .as_ref()
-                .is_err_and(|problem| EtcdError::of(problem) == Some(EtcdError::PermissionDenied));
+            let denied = ended.as_ref().is_err_and(|problem| problem.is(EtcdError::PermissionDenied));
             let ending = if denied { Event::WatchDenied } else { Event::WatchEnded };
             drop(heard.send((ending(watch.number), ended.err())).await);
         });
@@ -82,7 +81,7 @@ impl Line {
         spans: &[Span],
         mut asked: mpsc::Receiver<()>,
         heard: &mpsc::Sender<Came>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RequestError> {
         let start = |span: &Span| {
             let (say, said) = mpsc::channel(ANSWERS);
             let one = Watch { spans: vec![span.clone()], ..*watch };
@@ -124,7 +123,7 @@ impl Line {
         span: &Span,
         mut asked: mpsc::Receiver<()>,
         heard: &mpsc::Sender<Came>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RequestError> {
         let client = self.client().await?;
         let mut watches = client.watch_client().max_decoding_message_size(WATCH_BYTES);
         let opened = watches.watch(span.start.clone(), Some(options(span, watch.from)));
@@ -143,7 +142,8 @@ impl Line {
             if let Some(Canceled { compacted: 0, reason }) = &response.canceled
                 && EtcdError::of(reason) != Some(EtcdError::Compacted)
             {
-                return Err(format!("the source ended the watch: {reason}"));
+                let message = format!("the source ended the watch: {reason}");
+                return Err(RequestError::new(ErrorKind::of(reason), message));
             }
             room.send((Event::Watched(watch.number, response), None));
         }
@@ -156,7 +156,7 @@ impl Line {
         span: &Span,
         mut asked: mpsc::Receiver<()>,
         heard: &mpsc::Sender<Came>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RequestError> {
         let (say, mut said) = mpsc::channel(ANSWERS);
         let start = |(number, from)| {
             let window = Watch { number, from, spans: vec![span.clone()], windows: false };

@@ -1,8 +1,8 @@
 //! Requests and answers of etcd, and what the machine makes of them.
 
 use etcd_client::{GetOptions, GetResponse, KeyValue, TxnOpResponse, TxnResponse};
-use quorate_etcd::error::EtcdError;
 
+use super::error::RequestError;
 use crate::engine::machine::Event;
 use crate::engine::resync::{Page, PageEntry};
 use crate::engine::transaction::{Outcome, OwnKey, TxnAnswer};
@@ -14,8 +14,8 @@ pub(crate) const PAGE_BYTES: usize = 64 << 20;
 /// large.
 pub(crate) const WATCH_BYTES: usize = 1 << 30;
 
-/// The event for the machine, and the error text if the request failed.
-pub(crate) type Came = (Event, Option<String>);
+/// The event for the machine, and the error if the request failed.
+pub(crate) type Came = (Event, Option<RequestError>);
 
 /// Options for a linearizable read of a key range.
 pub(crate) fn range(span: &Span, keys: usize) -> GetOptions {
@@ -32,15 +32,6 @@ pub(crate) fn page_of(mut answer: GetResponse) -> Page {
     });
     Page { entries: entries.collect(), revision, more }
 }
-
-/// Whether fewer keys should be asked for: the answer was above the limit, which is tonic's message (its gRPC code is the
-/// same as that of a compaction), or it took too long.
-pub(crate) fn too_much(problem: &str) -> bool {
-    EtcdError::of(problem) == Some(EtcdError::ResponseTooLarge) || problem.contains(LATE)
-}
-
-/// The beginning of the error for a request without an answer.
-pub(crate) const LATE: &str = "no answer within";
 
 pub(crate) fn answer_of(answer: &TxnResponse) -> TxnAnswer {
     let results = answer.op_responses().into_iter().map(|result| match result {

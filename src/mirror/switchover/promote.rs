@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use etcd_client::{Client, Compare, CompareOp, Error, LeaseTimeToLiveOptions, PutOptions, Txn, TxnOp};
 use futures::{StreamExt, TryStreamExt};
-use quorate_client::error::{EtcdError, classify, words};
+use quorate_client::error::{EtcdError, classify};
 
 use super::permissions::give_back;
 use crate::client::connect::{Access, reach, told_of};
-use crate::client::target::{read_own, within};
-use crate::client::wire::{page_of, range, too_much};
+use crate::client::target::{DEADLINE, read_own, within};
+use crate::client::wire::{page_of, range};
 use crate::config::MirrorId;
 use crate::engine::machine::Own;
 use crate::engine::resync::PageEntry;
@@ -109,11 +109,12 @@ async fn take(client: &Client, id: &MirrorId, own: &Own) -> Result<(u64, i64, Op
 pub(crate) async fn expire(client: &Client, id: &MirrorId, spans: &[Span]) -> Result<usize, Error> {
     let parking = id.parking();
     let listed = futures::stream::iter(parking.all()).map(|lease| parked(client, lease));
-    let listed: Result<Vec<_>, Error> = listed.buffer_unordered(TOGETHER).try_collect().await;
+    let listed: Result<Vec<_>, ListError> = listed.buffer_unordered(TOGETHER).try_collect().await;
     let keys: Vec<Parked> = match listed {
         // One lease of v0.1.0 has all leased keys, which may be more than fit into an answer.
-        Err(error) if too_much(&words(&error)) => paged(client, parking, spans).await?,
-        listed => listed?.into_iter().flatten().collect(),
+        Err(ListError::TooManyKeys) => paged(client, parking, spans).await?,
+        Err(ListError::Other(error)) => return Err(error),
+        Ok(listed) => listed.into_iter().flatten().collect(),
     };
     let mut shares = BTreeMap::<i64, Vec<Parked>>::new();
     for parked in keys {
@@ -129,10 +130,22 @@ struct Parked {
     lease: i64,
 }
 
-async fn parked(client: &Client, lease: i64) -> Result<Vec<Parked>, Error> {
+enum ListError {
+    /// The list is too large for a response, or takes too long.
+    TooManyKeys,
+    Other(Error),
+}
+
+async fn parked(client: &Client, lease: i64) -> Result<Vec<Parked>, ListError> {
     let options = LeaseTimeToLiveOptions::new().with_keys();
-    let answer = within(client.lease_client().time_to_live(lease, Some(options))).await?;
-    Ok(answer.keys().iter().map(|key| Parked { key: key.clone(), lease }).collect())
+    let mut leases = client.lease_client();
+    match tokio::time::timeout(DEADLINE, leases.time_to_live(lease, Some(options))).await {
+        Ok(Ok(answer)) => Ok(answer.keys().iter().map(|key| Parked { key: key.clone(), lease }).collect()),
+        Ok(Err(error)) if classify(&error) != Some(EtcdError::ResponseTooLarge) => {
+            Err(ListError::Other(error))
+        }
+        Ok(Err(_)) | Err(_) => Err(ListError::TooManyKeys),
+    }
 }
 
 /// Finds the parked keys among all keys of these ranges.

@@ -2,6 +2,7 @@
 
 use quorate_api::EtcdCluster;
 use quorate_api::cluster::TlsMode;
+use quorate_backup::fetched::REPORT_VARIABLE;
 use quorate_etcd::flags::CLIENT_PORT;
 use quorate_plan::installation::Installation;
 use quorate_plan::manifests::backup_store::{StoreAccess, access, gather};
@@ -157,12 +158,21 @@ pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> O
     set("/spec/containers/0", "name", "command".into())?;
     // Kubernetes would put variables in the place of $(NAME).
     set("/spec/containers/0", "args", arguments.iter().map(|word| word.replace('$', "$$")).collect())?;
+    request_fetch_report(pod.pointer_mut("/spec/containers/0")?);
     // The certificate goes with the EtcdCluster, and then its backups are needed most.
     let volumes = pod.pointer_mut("/spec/volumes")?.as_array_mut()?;
     for volume in volumes.iter_mut().filter(|volume| volume["name"] == "tls") {
         volume.get_mut("secret")?.as_object_mut()?.insert("optional".to_owned(), true.into());
     }
     Some(pod)
+}
+
+/// Makes `backup fetch` in this container write its report as the termination message.
+pub(super) fn request_fetch_report(container: &mut Value) {
+    let variables = container.as_object_mut().map(|fields| fields.entry("env").or_insert_with(|| json!([])));
+    if let Some(Value::Array(variables)) = variables {
+        variables.push(json!({"name": REPORT_VARIABLE, "value": "/dev/termination-log"}));
+    }
 }
 
 /// The Pod without a name.

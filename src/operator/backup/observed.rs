@@ -5,8 +5,10 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_api::backup::BackupMade;
+use quorate_backup::fetched::FetchReport;
 use quorate_backup::manifest::Manifest;
 use quorate_plan::manifests::backup_store::words;
+use quorate_plan::manifests::restore;
 use quorate_plan::observed::member_pod::MemberPod;
 use serde_json::Value;
 
@@ -63,6 +65,13 @@ impl DrillPod {
         });
         let ended = all.filter_map(|one| Some(one.state?.terminated?.finished_at?.0)).max();
         Some(Self { pod: MemberPod::of(&pod, now), found, serves_since, ended })
+    }
+
+    /// Which backup the Pod has fetched. A Pod of v0.1.0 only logs that.
+    pub(super) fn fetch_report(&self) -> Option<FetchReport> {
+        let containers = self.found.pointer("/status/initContainerStatuses")?.as_array()?;
+        let fetch = containers.iter().find(|container| container["name"] == restore::CONTAINER)?;
+        serde_json::from_str(fetch.pointer("/state/terminated/message")?.as_str()?).ok()
     }
 }
 

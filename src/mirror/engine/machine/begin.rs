@@ -8,6 +8,7 @@ use crate::config::{Config, claims_key};
 use crate::engine::assembler::Assembler;
 use crate::engine::resync::owned_after;
 use crate::engine::transaction::{Guard, Lease, Node, OwnKey, Transaction, TxnAnswer};
+use crate::stop::SiteConflict;
 use crate::store::checkpoint::{
     Area, Checkpoint, FIRST_TERM, Owner, Position, Role, Scan, SiteRecord, SiteRole, SourceIdentity,
     Unreadable, digest,
@@ -101,14 +102,12 @@ impl Machine {
 
     /// Why the keys `site` of both sides do not allow this direction. If neither side has one, this is a mirror without
     /// sites.
-    pub(super) fn site_problem(&self, sample: &SourceSample) -> Option<String> {
+    pub(super) fn site_problem(&self, sample: &SourceSample) -> Option<SiteConflict> {
         let target = self.own.site.as_ref().and_then(|stored| SiteRecord::parse(&stored.value).ok());
         let source = match &sample.site {
             SeenSite::Value(value) => match SiteRecord::parse(value) {
                 Ok(site) => Some(site),
-                Err(problem) => {
-                    return Some(format!("the source's key `site` is not as it was written: {problem}"));
-                }
+                Err(problem) => return Some(SiteConflict::Damaged(problem.to_string())),
             },
             SeenSite::Absent | SeenSite::Unreadable => None,
         };
@@ -357,36 +356,20 @@ fn site_problem(
     source: Option<&SiteRecord>,
     target: Option<&SiteRecord>,
     unreadable: bool,
-) -> Option<String> {
+) -> Option<SiteConflict> {
     match (source, target) {
-        (Some(source), Some(target)) if source.term != target.term => Some(format!(
-            "the source's key `site` is of term {} and the target's of term {}: a switch has not ended, or one side was \
-             restored. Nothing is copied until both agree",
-            source.term, target.term
-        )),
-        (_, Some(SiteRecord { role: SiteRole::Active, term, .. })) => Some(format!(
-            "the target is the active site since term {term}: it is written to directly. To mirror the other way, exchange \
-             --source and --target"
-        )),
-        (Some(SiteRecord { role: SiteRole::Follower, term, .. }), _) => Some(format!(
-            "the source is a follower since term {term}: writes go to the other site. To mirror the other way, exchange \
-             --source and --target"
-        )),
-        (None, Some(target)) if unreadable => Some(format!(
-            "the target follows in term {}, and the user's role may not read the source's key `site`; grant it to read \
-             /__quorate/mirror/",
-            target.term
-        )),
-        (None, Some(target)) => Some(format!(
-            "the target follows in term {}, and the source has no key `site`: it is another cluster than the one of the \
-             switch, or was restored",
-            target.term
-        )),
-        (Some(source), None) => Some(format!(
-            "the source is the active site of term {}, and the target has no key `site`: it is another cluster than the \
-             follower, or was restored. If this is another mirror, give it an --id of its own",
-            source.term
-        )),
+        (Some(source), Some(target)) if source.term != target.term => {
+            Some(SiteConflict::Terms { source_term: source.term, target_term: target.term })
+        }
+        (_, Some(SiteRecord { role: SiteRole::Active, term, .. })) => {
+            Some(SiteConflict::TargetIsActive(*term))
+        }
+        (Some(SiteRecord { role: SiteRole::Follower, term, .. }), _) => {
+            Some(SiteConflict::SourceIsFollower(*term))
+        }
+        (None, Some(target)) if unreadable => Some(SiteConflict::SourceKeyDenied(target.term)),
+        (None, Some(target)) => Some(SiteConflict::SourceKeyMissing(target.term)),
+        (Some(source), None) => Some(SiteConflict::TargetKeyMissing(source.term)),
         (None, None) | (Some(_), Some(_)) => None,
     }
 }

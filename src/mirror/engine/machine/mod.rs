@@ -417,11 +417,40 @@ pub struct Resynced {
     pub deletes: u64,
 }
 
+/// What the machine is doing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    /// It reads its own keys, and takes over the target.
+    #[default]
+    Starting,
+    /// The initial sync.
+    First,
+    Resync,
+    /// It follows the source's changes.
+    Stream,
+    /// It counts differences, and writes nothing.
+    Counting,
+    Stopped,
+}
+
+/// The names in the output of `quorate mirror`.
+impl std::fmt::Display for Phase {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        to.pad(match self {
+            Self::Starting => "looking",
+            Self::First => "first",
+            Self::Resync => "resync",
+            Self::Stream => "stream",
+            Self::Counting => "counting",
+            Self::Stopped => "over",
+        })
+    }
+}
+
 /// The visible state of the machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    /// `looking`, `first`, `resync`, `stream`, `counting`, `over`.
-    pub phase: &'static str,
+    pub phase: Phase,
     /// The source revision that the target has; 0 if none is known.
     pub revision: i64,
     /// The newest known revision of the source.
@@ -537,10 +566,14 @@ impl Machine {
     /// The visible state.
     pub fn view(&self) -> View {
         let phase = match &self.stage {
-            Stage::Looking | Stage::Taking => "looking",
-            Stage::Counting(_) => "counting",
-            Stage::Over => "over",
-            Stage::Running => self.position.phase(),
+            Stage::Looking | Stage::Taking => Phase::Starting,
+            Stage::Counting(_) => Phase::Counting,
+            Stage::Over => Phase::Stopped,
+            Stage::Running => match self.position {
+                Position::First(_) => Phase::First,
+                Position::Resync(_) => Phase::Resync,
+                Position::Stream { .. } => Phase::Stream,
+            },
         };
         // The revision of such a scan says what was read, not what the target has.
         let unwritten =

@@ -258,14 +258,15 @@ pub(super) fn undercut(floor: Floor, sample: &SourceSample) -> Option<Why> {
     if stored.cluster != seen.cluster {
         return Some(Why::SourceChanged(stored.cluster, seen.cluster));
     }
-    let fallen = [
-        ("its revision", floor.head, sample.head),
-        ("its applied index", signed(stored.applied), signed(seen.applied)),
-        ("its term", signed(stored.term), signed(seen.term)),
+    // A source that does not report its applied index gives 0.
+    let applied = (signed(seen.applied) > 0)
+        .then(|| ("its applied index", signed(stored.applied), signed(seen.applied)));
+    let counters = [
+        Some(("its revision", floor.head, sample.head)),
+        applied,
+        Some(("its term", signed(stored.term), signed(seen.term))),
     ];
-    // An applied index that is not told says nothing.
-    let told = |what: &str, now: i64| now > 0 || what != "its applied index";
-    let fallen = fallen.into_iter().find(|(what, before, now)| now < before && told(what, *now));
+    let fallen = counters.into_iter().flatten().find(|(_, before, now)| now < before);
     fallen.map(|(what, before, now)| Why::SourceRewound(format!("{what} was {before} and is {now}")))
 }
 

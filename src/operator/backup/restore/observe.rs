@@ -69,7 +69,11 @@ pub(super) async fn observe(
     if let Some(source) = &restore.spec.from.schedule_ref {
         observed.schedule = named(context, task, &source.name).await?;
     }
-    if observed.check.as_ref().is_some_and(|check| check.serves_since.is_some()) {
+    if observed
+        .check
+        .as_ref()
+        .is_some_and(|check| check.serves_since.is_some() && check.fetch_report().is_none())
+    {
         let end =
             LogParams { container: Some(CONTAINER.to_owned()), tail_lines: Some(10), ..LogParams::default() };
         observed.log = Some(read("the log", pods.logs(&pod, &end)).await.map_err(|error| chain(&error)));

@@ -8,15 +8,17 @@ use quorate_api::condition::{PAUSED, READY, STALLED, is_true};
 use quorate_api::reason::Reason;
 use quorate_api::restore::{CheckedBackup, RestoreFrom, RestorePhase as Phase};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
-use quorate_backup::fetched::Fetched;
+use quorate_backup::fetched::{FetchReport, Fetched};
 use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
 use quorate_plan::installation::Installation;
 use quorate_plan::manifests::backup_store::mark;
 use quorate_plan::manifests::common::is_controlled_by;
+use quorate_plan::manifests::restore::CONTAINER;
 use quorate_plan::rules::trial::failure;
 use serde_json::Value;
 
 use crate::backup::drill;
+use crate::backup::manifests::request_fetch_report;
 use crate::backup::observed::DrillPod;
 use crate::backup::task::{Asks as _, Task};
 
@@ -39,7 +41,7 @@ pub(super) struct Observed {
     pub(super) schedule: Option<EtcdBackupSchedule>,
     /// The Pod with the name of the one that checks the backup.
     pub(super) check: Option<DrillPod>,
-    /// Once etcd serves there: the log of the container that has fetched the backup, or why it cannot be read.
+    /// Once etcd serves there, unless the Pod has a report: the log of the container that has fetched the backup, or why it cannot be read.
     pub(super) log: Option<Result<String, String>>,
 }
 
@@ -175,7 +177,7 @@ fn check(
     let Some(own) = own else {
         let pods = drill::pods(&task, &pod, cluster, installation, &from);
         return pods
-            .map(Next::Check)
+            .map(|pods| Next::Check(pods.map(with_fetch_report)))
             .ok_or_else(|| format!("The spec of {name} is invalid. Correct it as its status says"));
     };
     let waits =
@@ -195,13 +197,19 @@ fn check(
     if let Some(why) = shown.problem {
         return Err(unusable(&why));
     }
+    if let Some(report) = own.fetch_report() {
+        return Ok(Next::Pin(checked(report, store, now)));
+    }
     let unknown = format!("The log of the Pod {pod} does not say which backup was checked");
     match &observed.log {
         None => Ok(tries),
         Some(Err(why)) => {
             Ok(Next::Stall(Reason::ReconcileError, format!("{unknown}: {why}. It is read again.")))
         }
-        Some(Ok(log)) => checked(log, store, is_moment(asked), now).map(Next::Pin).ok_or(unknown),
+        Some(Ok(log)) => {
+            let fetched = Fetched::read(log, is_moment(asked)).ok_or(unknown)?;
+            Ok(Next::Pin(checked(fetched.into(), store, now)))
+        }
     }
 }
 
@@ -209,10 +217,17 @@ fn unusable(why: &str) -> String {
     format!("The backup cannot be restored: {}", why.trim_end_matches('.'))
 }
 
-fn checked(log: &str, store: BackupStore, is_moment: bool, now: Timestamp) -> Option<CheckedBackup> {
-    let Fetched { file, revision, contents } = Fetched::read(log, is_moment)?;
+fn with_fetch_report(mut pod: Value) -> Value {
+    let containers =
+        pod.pointer_mut("/spec/initContainers").and_then(Value::as_array_mut).into_iter().flatten();
+    containers.filter(|container| container["name"] == CONTAINER).for_each(request_fetch_report);
+    pod
+}
+
+fn checked(report: FetchReport, store: BackupStore, now: Timestamp) -> CheckedBackup {
+    let FetchReport { file, revision, contents } = report;
     let contents = contents.trim_end_matches('.').to_owned();
-    Some(CheckedBackup { store, file, revision, contents, checked: now.to_string() })
+    CheckedBackup { store, file, revision, contents, checked: now.to_string() }
 }
 
 /// After the backup has passed the check.

@@ -108,6 +108,26 @@ fn a_time_is_pinned_by_its_revision() {
 }
 
 #[test]
+fn a_backup_is_pinned_by_the_termination_message_without_the_log() {
+    let asked = restore(&json!({"store": store()}), &json!({}));
+    let Next::Check([mut pod, _]) = step(&asked, &usual(), 0) else { panic!("no Pod") };
+    assert!(pod["spec"]["initContainers"].to_string().contains(quorate_backup::fetched::REPORT_VARIABLE));
+    let report = json!({"file": "a.db", "contents": "Revision 7, 3 keys, 20Ki."}).to_string();
+    pod["metadata"]["creationTimestamp"] = json!(at(0));
+    pod["status"] = json!({
+        "phase": "Running",
+        "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": at(1)}],
+        "initContainerStatuses": [{
+            "name": quorate_plan::manifests::restore::CONTAINER, "image": "", "imageID": "", "ready": true, "restartCount": 0,
+            "state": {"terminated": {"exitCode": 0, "message": report}},
+        }],
+    });
+    let observed = Observed { check: DrillPod::of(pod, at(1)), ..usual() };
+    let Next::Pin(backup) = step(&asked, &observed, 1) else { panic!("not pinned") };
+    assert_eq!((backup.file.as_deref(), backup.revision), (Some("a.db"), None));
+}
+
+#[test]
 fn members_that_do_not_stop_and_a_restore_by_other_means_are_failures() {
     let backup = json!({"store": store(), "file": "a.db", "contents": "", "checked": at(0)});
     let checked = restore(&json!({"store": store()}), &json!({"phase": "Stopping", "backup": backup}));

@@ -1,0 +1,101 @@
+//! Why a request to one side has failed. Callers decide by the kind; the text is only shown.
+
+use std::time::Duration;
+
+use etcd_client::Error;
+use quorate_client::error::{EtcdError, words};
+
+use super::denial::Denial;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ErrorKind {
+    Etcd(EtcdError),
+    /// No response arrived before the mirror's own deadline.
+    Timeout,
+    /// A problem that the mirror has detected itself, and that a user has to solve.
+    Denied(Denial),
+    Other,
+}
+
+impl ErrorKind {
+    /// Classifies a message of etcd, of a library or of the operating system.
+    pub(crate) fn of(message: &str) -> Self {
+        EtcdError::of(message).map_or(Self::Other, Self::Etcd)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RequestError {
+    pub(crate) kind: ErrorKind,
+    /// The endpoint or file concerned.
+    pub(crate) location: Option<String>,
+    pub(crate) message: String,
+}
+
+impl RequestError {
+    pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self { kind, location: None, message: message.into() }
+    }
+
+    pub(crate) fn etcd(error: &Error) -> Self {
+        let message = words(error);
+        Self::new(ErrorKind::of(&message), message)
+    }
+
+    pub(crate) fn timeout(deadline: Duration) -> Self {
+        Self::new(ErrorKind::Timeout, words(&timeout_error(deadline)))
+    }
+
+    pub(crate) fn at(self, location: &str) -> Self {
+        Self { location: Some(location.to_owned()), ..self }
+    }
+
+    pub(crate) fn is(&self, error: EtcdError) -> bool {
+        self.kind == ErrorKind::Etcd(error)
+    }
+
+    /// Whether a read of fewer keys may succeed.
+    pub(crate) fn needs_smaller_page(&self) -> bool {
+        matches!(self.kind, ErrorKind::Timeout | ErrorKind::Etcd(EtcdError::ResponseTooLarge))
+    }
+
+    pub(crate) fn denial(&self) -> Option<Denial> {
+        match self.kind {
+            ErrorKind::Etcd(error) => Denial::of_kind(Some(error)),
+            ErrorKind::Denied(denial) => Some(denial),
+            ErrorKind::Timeout | ErrorKind::Other => None,
+        }
+    }
+}
+
+impl std::fmt::Display for RequestError {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.location {
+            Some(location) => write!(to, "{location}: {}", self.message),
+            None => to.write_str(&self.message),
+        }
+    }
+}
+
+/// A missed deadline as an error of the client, for callers that only report it.
+pub(crate) fn timeout_error(deadline: Duration) -> Error {
+    Error::Internal(format!("no answer within {}s", deadline.as_secs()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_keeps_its_text() {
+        let error = RequestError::timeout(Duration::from_secs(30)).at("http://a:1");
+        assert_eq!(error.to_string(), "http://a:1: internal error: no answer within 30s");
+        assert!(error.needs_smaller_page());
+    }
+
+    #[test]
+    fn the_endpoint_does_not_affect_the_kind() {
+        let error = RequestError::etcd(&Error::Internal("connection refused".to_owned()));
+        assert_eq!(error.at("https://certificates.example:2379").denial(), None);
+    }
+}
