@@ -101,7 +101,9 @@ pub mod mirror {
     }
 
     pub mod config {
-        pub use quorate_mirror::config::{InvalidMirrorId as InvalidId, *};
+        pub use quorate_mirror::config::{
+            InitialSyncPolicy as Policy, InvalidMirrorId as InvalidId, LeasePolicy as Leases, *,
+        };
     }
 
     pub mod connect {
@@ -152,9 +154,11 @@ pub mod operator {
 
     pub mod backup {
 
-        pub use quorate_operator::backup::{
-            manifests, metrics, observe, observed, reconcile, status, task, watch,
-        };
+        pub use quorate_operator::backup::{manifests, metrics, observe, observed, reconcile, task, watch};
+
+        pub mod status {
+            pub use quorate_operator::backup::status::{BackupFinding as Finding, *};
+        }
 
         pub mod drill {
             pub use quorate_operator::backup::drill::{DrillStep as Step, *};
@@ -258,7 +262,7 @@ pub mod operator {
         }
 
         pub mod plan {
-            pub use quorate_operator::mirror::plan::{MirrorWrite as Ensure, *};
+            pub use quorate_operator::mirror::plan::{MirrorFinding as Finding, MirrorWrite as Ensure, *};
         }
     }
 

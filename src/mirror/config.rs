@@ -57,7 +57,7 @@ pub fn claims_key() -> Vec<u8> {
 /// How keys with a lease are copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Leases {
+pub enum LeasePolicy {
     /// Copied with a parking lease that never ends instead of their own, so that a promotion finds them.
     #[default]
     Strip,
@@ -67,7 +67,7 @@ pub enum Leases {
     Recreate,
 }
 
-impl Leases {
+impl LeasePolicy {
     /// The lease of a key's copy, by the key's own lease; 0 if it has none.
     pub fn of(self, id: i64) -> Lease {
         match (self, id) {
@@ -98,14 +98,14 @@ pub struct Config {
     /// The side whose key names the patterns match.
     pub ignore_at: Side,
     /// How keys with a lease are copied.
-    pub leases: Leases,
+    pub leases: LeasePolicy,
 }
 
 impl Config {
     /// The whole keyspace under the same names.
     pub fn whole() -> Self {
         let all = Mapping { source: String::new(), target: String::new() };
-        Self { mappings: vec![all], ignore: Vec::new(), ignore_at: Side::Source, leases: Leases::Strip }
+        Self { mappings: vec![all], ignore: Vec::new(), ignore_at: Side::Source, leases: LeasePolicy::Strip }
     }
 
     /// Sorted and without duplicates, so that equal configurations are equal as text.
@@ -132,7 +132,7 @@ impl Config {
 /// What may happen to target keys that no mirror has written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Policy {
+pub struct InitialSyncPolicy {
     /// Whether keys that differ from the source may be overwritten.
     pub overwrite: bool,
     /// Whether keys that the source lacks may be deleted.

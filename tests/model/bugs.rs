@@ -1,7 +1,7 @@
 //! Mirrors that break an invariant: the real machine with wrappers around its events and commands. The search must find
 //! each bug, or its judge is useless. Each of them is a bug that a mirror once had, or that its design must prevent.
 
-use quorate_mirror::config::{Config, Leases, MirrorId};
+use quorate_mirror::config::{Config, LeasePolicy, MirrorId};
 use quorate_mirror::engine::assembler::{Response, STREAM};
 use quorate_mirror::engine::machine::{Command, Event, GapCheck, SourceSample};
 use quorate_mirror::engine::resync::Page;
@@ -110,7 +110,7 @@ impl Bug {
 
     /// The leases that it sees in the target.
     pub(super) fn leases_of(self, page: &mut Page, source: &Etcd, config: &Config) {
-        if self != Self::LeaseOrNone || config.leases != Leases::Recreate {
+        if self != Self::LeaseOrNone || config.leases != LeasePolicy::Recreate {
             return;
         }
         let keyspace = keyspace(config);

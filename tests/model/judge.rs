@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_mirror::config::{Config, Leases, MirrorId};
+use quorate_mirror::config::{Config, LeasePolicy, MirrorId};
 use quorate_mirror::engine::resync::Owned;
 use quorate_mirror::engine::transaction::Lease;
 use quorate_mirror::keyspace::{Fate, Keyspace, OWN_KEYS};
@@ -167,7 +167,7 @@ fn beside(pair: &Pair, target: &[u8]) -> bool {
 fn source(etcd: &Etcd, revision: i64, keyspace: &Keyspace, config: &Config, pair: &Pair) -> State {
     let copied = etcd.state_at(revision).into_iter().filter_map(|(key, (value, lease))| {
         let Fate::Mirrored(target) = keyspace.of_source(&key) else { return None };
-        let kept = !beside(pair, &target) && (lease == 0 || config.leases != Leases::Skip);
+        let kept = !beside(pair, &target) && (lease == 0 || config.leases != LeasePolicy::Skip);
         let lease = match config.leases.of(lease) {
             Lease::None => 0,
             Lease::Parking => parking().of(&target),

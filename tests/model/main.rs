@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 use bugs::Bug;
 use pair::Pair;
 use quorate_etcd::ClusterId;
-use quorate_mirror::config::{Config, Leases, Limits, Policy, claims_key};
+use quorate_mirror::config::{Config, InitialSyncPolicy, LeasePolicy, Limits, claims_key};
 use quorate_mirror::engine::machine::Mode;
 use quorate_mirror::keyspace::{Fate, Keyspace, Mapping, Side};
 use quorate_mirror::stop::Stop;
@@ -89,9 +89,13 @@ fn config(choice: usize) -> Config {
         2 => Config { mappings: vec![mapping("/a/", "/a/")], ..Config::whole() },
         3 => Config { mappings: vec![mapping("/a/", "/b/a/")], ignore: locks, ..Config::whole() },
         4 => Config { mappings: vec![mapping("/a/", "/z/"), mapping("/c/", "/b/")], ..Config::whole() },
-        5 => Config { leases: Leases::Skip, ..Config::whole() },
-        6 => Config { leases: Leases::Recreate, ..Config::whole() },
-        7 => Config { mappings: vec![mapping("/a/", "/b/a/")], leases: Leases::Recreate, ..Config::whole() },
+        5 => Config { leases: LeasePolicy::Skip, ..Config::whole() },
+        6 => Config { leases: LeasePolicy::Recreate, ..Config::whole() },
+        7 => Config {
+            mappings: vec![mapping("/a/", "/b/a/")],
+            leases: LeasePolicy::Recreate,
+            ..Config::whole()
+        },
         _ => Config {
             mappings: vec![mapping("/a/", "/a/")],
             ignore: ignoring(&["/a/k[0-3]"]),
@@ -157,8 +161,8 @@ fn furnish(pair: &mut Pair) {
     if pair.chance(0.12) {
         foreign(pair);
         pair.policy = match pair.below(3) {
-            0 => Policy { overwrite: true, prune: true },
-            _ => Policy::default(),
+            0 => InitialSyncPolicy { overwrite: true, prune: true },
+            _ => InitialSyncPolicy::default(),
         };
     }
 }
@@ -222,7 +226,7 @@ fn may_change(pair: &Pair) -> bool {
 }
 
 fn recreates(pair: &Pair) -> bool {
-    pair.config.leases == Leases::Recreate
+    pair.config.leases == LeasePolicy::Recreate
 }
 
 /// A lease of the source expires, because its owner is gone.
@@ -490,7 +494,7 @@ fn cured(pair: &mut Pair, stop: &Stop, approved: Option<String>) -> Result<Optio
         Stop::PruneGuard { plan, .. } => Ok(Some(plan.clone())),
         // Keys that one configuration copied and the next one ignored count as foreign with the third.
         Stop::TargetDiffers(_) if !pair.foreign.is_empty() || pair.reconfigured > 1 => {
-            pair.policy = Policy { overwrite: true, prune: true };
+            pair.policy = InitialSyncPolicy { overwrite: true, prune: true };
             Ok(approved)
         }
         other => Err(format!("stop {}: {other}", other.reason())),

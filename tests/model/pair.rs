@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use quorate_mirror::config::{Config, Limits, MirrorId, Policy, claims_key};
+use quorate_mirror::config::{Config, InitialSyncPolicy, Limits, MirrorId, claims_key};
 use quorate_mirror::engine::assembler::{Canceled, Response, STREAM, WatchEvent};
 use quorate_mirror::engine::batch::KeyChange;
 use quorate_mirror::engine::machine::{
@@ -87,7 +87,7 @@ pub(super) struct Pair {
     /// Transactions whose sender has given them up, but which may still be executed.
     ghosts: Vec<Transaction>,
     pub(super) config: Config,
-    pub(super) policy: Policy,
+    pub(super) policy: InitialSyncPolicy,
     pub(super) limits: Limits,
     /// Transactions of more bytes are late.
     pub(super) line: Option<u64>,
@@ -135,7 +135,7 @@ impl Pair {
             agents: Vec::new(),
             ghosts: Vec::new(),
             config,
-            policy: Policy::default(),
+            policy: InitialSyncPolicy::default(),
             limits: Limits { page_keys: 4, ..Limits::default() },
             line: None,
             foreign: BTreeSet::new(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_mirror::client::connect::{Access, UserName};
 use quorate_mirror::client::discover::is_encrypted;
-use quorate_mirror::config::{Config, Leases, Limits, MirrorId, Policy};
+use quorate_mirror::config::{Config, InitialSyncPolicy, LeasePolicy, Limits, MirrorId};
 use quorate_mirror::engine::machine::{Mode, RunSettings};
 use quorate_mirror::engine::pace::Pace;
 use quorate_mirror::keyspace::{Mapping, Side};
@@ -171,11 +171,11 @@ pub(super) struct Follow {
     id: String,
     /// What happens to keys with a lease: copy them without it, skip them, or copy them with a lease of the same ID.
     #[arg(long, value_name = "POLICY", default_value = "strip")]
-    leases: LeasePolicy,
+    leases: LeasesFlag,
     /// What happens when other clients write to mirrored keys of the target: report it, or also restore the keys by a
     /// scan of both sides, at most once a minute.
     #[arg(long, value_name = "POLICY", default_value = "report")]
-    foreign_writes: ForeignWrites,
+    foreign_writes: ForeignWritesFlag,
     /// What the first sync does if keys of the target differ from the source.
     #[arg(long, value_name = "POLICY")]
     initial_sync: Option<InitialSync>,
@@ -220,7 +220,7 @@ enum IgnoreAt {
 }
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
-enum LeasePolicy {
+enum LeasesFlag {
     /// Copy them without the lease, so that they do not expire.
     Strip,
     /// Do not copy them.
@@ -229,8 +229,18 @@ enum LeasePolicy {
     Recreate,
 }
 
+impl From<LeasesFlag> for LeasePolicy {
+    fn from(flag: LeasesFlag) -> Self {
+        match flag {
+            LeasesFlag::Strip => Self::Strip,
+            LeasesFlag::Skip => Self::Skip,
+            LeasesFlag::Recreate => Self::Recreate,
+        }
+    }
+}
+
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
-enum ForeignWrites {
+enum ForeignWritesFlag {
     Report,
     Repair,
 }
@@ -287,11 +297,7 @@ impl Follow {
                 IgnoreAt::Source => Side::Source,
                 IgnoreAt::Target => Side::Target,
             },
-            leases: match self.leases {
-                LeasePolicy::Strip => Leases::Strip,
-                LeasePolicy::Skip => Leases::Skip,
-                LeasePolicy::Recreate => Leases::Recreate,
-            },
+            leases: self.leases.into(),
         };
         let overwrite = matches!(self.initial_sync, Some(InitialSync::Overwrite));
         let said = self.initial_sync.is_some() || self.prune;
@@ -300,7 +306,7 @@ impl Follow {
         let settings = RunSettings {
             id: mirror_id(&self.id)?,
             config,
-            policy: said.then_some(Policy { overwrite, prune: self.prune }),
+            policy: said.then_some(InitialSyncPolicy { overwrite, prune: self.prune }),
             limits: Limits::default().paced(self.keys_per_second),
             epoch: String::new(),
             resync: self.resync.is_some(),
@@ -312,7 +318,7 @@ impl Follow {
             },
             ran: false,
             active: None,
-            repair: matches!(self.foreign_writes, ForeignWrites::Repair),
+            repair: matches!(self.foreign_writes, ForeignWritesFlag::Repair),
         };
         let pace = Pace { keys: self.keys_per_second, bytes: self.bytes_per_second };
         let source = checked("--source", self.source.access())?;

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+pub use crate::config::LeasePolicy;
+
 /// Bytes of a fingerprint, which is written in hex.
 const FINGERPRINT_BYTES: usize = 8;
 
@@ -54,7 +56,7 @@ pub struct AgentConfig {
     #[serde(default)]
     pub prune: bool,
     /// How keys with a lease are copied.
-    #[serde(default)]
+    #[serde(default, with = "CapitalizedLeasePolicy")]
     pub leases: LeasePolicy,
     /// What happens after another client writes mirrored keys in the target.
     #[serde(default)]
@@ -121,15 +123,12 @@ pub enum RunState {
     Paused,
 }
 
-/// How keys with a lease are copied.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LeasePolicy {
-    /// Copied without their lease.
-    #[default]
+/// The file spells a lease policy like the API, `Strip`; the checkpoint spells it `strip`.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "LeasePolicy")]
+enum CapitalizedLeasePolicy {
     Strip,
-    /// Not copied.
     Skip,
-    /// Copied with leases of the same IDs, which live as long as those of the active site.
     Recreate,
 }
 

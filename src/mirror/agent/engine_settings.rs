@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
-use super::config::{AgentConfig, CredentialFiles, Fence, ForeignWrites, LeasePolicy, Site};
+use super::config::{AgentConfig, CredentialFiles, Fence, ForeignWrites, Site};
 use super::status::{Problem, ProblemReason};
 use crate::client::connect::{Access, UserName};
 use crate::client::discover::is_encrypted;
-use crate::config::{Config, Leases, Limits, MirrorId, Policy};
+use crate::config::{Config, InitialSyncPolicy, Limits, MirrorId};
 use crate::engine::machine::{Mode, RunSettings};
 use crate::engine::pace::Pace;
 use crate::keyspace::{InvalidKeyspace, Mapping, Side};
@@ -21,11 +21,7 @@ pub fn order(config: &AgentConfig, resync: bool) -> Result<RunRequest, Problem> 
         mappings: mappings(config, &source.name, &target.name)?,
         ignore: config.ignore.clone(),
         ignore_at: ignore_at(config, &target.name)?,
-        leases: match config.leases {
-            LeasePolicy::Strip => Leases::Strip,
-            LeasePolicy::Skip => Leases::Skip,
-            LeasePolicy::Recreate => Leases::Recreate,
-        },
+        leases: config.leases,
     }
     .in_order();
     keys.keyspace().map_err(|error| problem(reason(&error), error.to_string()))?;
@@ -35,7 +31,7 @@ pub fn order(config: &AgentConfig, resync: bool) -> Result<RunRequest, Problem> 
         settings: RunSettings {
             id,
             config: keys,
-            policy: Some(Policy { overwrite: config.overwrite, prune: config.prune }),
+            policy: Some(InitialSyncPolicy { overwrite: config.overwrite, prune: config.prune }),
             limits: Limits::default().paced(config.limits.keys_per_second),
             epoch: String::new(),
             resync,

@@ -18,7 +18,7 @@ use super::run::{Agent, COMPARE_AGAIN, RECORDS_AGAIN, Turned, record, settle};
 use super::status::{Problem, ProblemReason, Switch, SwitchResult, SwitchStep, WaitingPlan};
 use crate::client::changes;
 use crate::client::changes::Changes;
-use crate::config::Leases;
+use crate::config::LeasePolicy;
 use crate::engine::assembler::WatchEvent;
 use crate::engine::machine::Mode;
 use crate::engine::resync::Counts;
@@ -712,7 +712,7 @@ async fn lost(
     since: i64,
     old: &str,
 ) -> Option<String> {
-    let skips = order.settings.config.leases == Leases::Skip;
+    let skips = order.settings.config.leases == LeasePolicy::Skip;
     let put = |event: WatchEvent| {
         let is_copied = event.change.value.is_some() && !(skips && event.change.lease != 0);
         is_copied.then_some(event.change.key)

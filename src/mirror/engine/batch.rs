@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use super::transaction::{Op, capacity};
-use crate::config::{Leases, Limits};
+use crate::config::{LeasePolicy, Limits};
 use crate::keyspace::{Fate, Keyspace};
 
 /// A change of a mirrored source key.
@@ -52,9 +52,9 @@ impl KeyChange {
     }
 
     /// The operation for the target.
-    pub fn op(&self, keyspace: &Keyspace, leases: Leases) -> Option<Op> {
+    pub fn op(&self, keyspace: &Keyspace, leases: LeasePolicy) -> Option<Op> {
         let Fate::Mirrored(key) = keyspace.of_source(&self.key) else { return None };
-        let kept = self.value.as_ref().filter(|_| self.lease == 0 || leases != Leases::Skip);
+        let kept = self.value.as_ref().filter(|_| self.lease == 0 || leases != LeasePolicy::Skip);
         Some(match kept {
             Some(value) => Op::Put { key, value: value.clone(), lease: leases.of(self.lease) },
             None => Op::Delete(key),
@@ -63,7 +63,7 @@ impl KeyChange {
 }
 
 impl Revision {
-    fn ops(&self, keyspace: &Keyspace, leases: Leases) -> Vec<Op> {
+    fn ops(&self, keyspace: &Keyspace, leases: LeasePolicy) -> Vec<Op> {
         self.changes.iter().filter_map(|change| change.op(keyspace, leases)).collect()
     }
 }
@@ -87,7 +87,7 @@ pub fn gather(
     waiting: &VecDeque<Revision>,
     offset: usize,
     keyspace: &Keyspace,
-    leases: Leases,
+    leases: LeasePolicy,
     limits: &Limits,
 ) -> Batch {
     let Some(first) = waiting.front() else { return Batch::default() };
@@ -191,7 +191,7 @@ mod tests {
         limits: Limits,
     ) -> (Vec<String>, usize, i64, usize) {
         let keyspace = Config::whole().keyspace().unwrap();
-        let batch = gather(waiting, offset, &keyspace, Leases::Strip, &limits);
+        let batch = gather(waiting, offset, &keyspace, LeasePolicy::Strip, &limits);
         let shown = batch.ops.iter().map(|op| match op {
             Op::Put { key, value, .. } => {
                 format!("{}={}", String::from_utf8_lossy(key), String::from_utf8_lossy(value))
@@ -280,8 +280,11 @@ mod tests {
         let change = KeyChange { lease: 7, ..put("a", "1") };
         let keyspace = Config::whole().keyspace().unwrap();
         let lease = |leases| change.op(&keyspace, leases).unwrap().lease();
-        assert_eq!((lease(Leases::Strip), lease(Leases::Recreate)), (Lease::Parking, Lease::Same(7)));
-        assert_eq!(put("a", "1").op(&keyspace, Leases::Recreate).unwrap().lease(), Lease::None);
-        assert_eq!(change.op(&keyspace, Leases::Skip), Some(Op::Delete(b"a".to_vec())));
+        assert_eq!(
+            (lease(LeasePolicy::Strip), lease(LeasePolicy::Recreate)),
+            (Lease::Parking, Lease::Same(7))
+        );
+        assert_eq!(put("a", "1").op(&keyspace, LeasePolicy::Recreate).unwrap().lease(), Lease::None);
+        assert_eq!(change.op(&keyspace, LeasePolicy::Skip), Some(Op::Delete(b"a".to_vec())));
     }
 }

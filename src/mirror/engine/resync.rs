@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::batch::KeyChange;
 use super::transaction::Op;
-use crate::config::{Config, Leases, Policy};
+use crate::config::{Config, InitialSyncPolicy, LeasePolicy};
 use crate::keyspace::{Fate, InvalidKeyspace, Keyspace};
 use crate::store::checkpoint::{Area, Scan};
 use crate::store::holding_leases::Parking;
@@ -108,7 +108,7 @@ pub struct Nameless(pub Vec<u8>);
 /// names. `parking` has the leases of copies that have none of their own.
 pub fn compare(
     keyspace: &Keyspace,
-    (leases, parking): (Leases, Parking),
+    (leases, parking): (LeasePolicy, Parking),
     source: &[PageEntry],
     target: &[PageEntry],
 ) -> Result<Compared, Nameless> {
@@ -166,8 +166,8 @@ pub struct Compared {
 }
 
 impl Compared {
-    fn keeps(&mut self, leases: Leases, lease: i64) {
-        if leases == Leases::Recreate && lease != 0 {
+    fn keeps(&mut self, leases: LeasePolicy, lease: i64) {
+        if leases == LeasePolicy::Recreate && lease != 0 {
             self.leases.insert(lease);
         }
     }
@@ -195,9 +195,9 @@ fn mirrored(
 
 fn next_kept<'a>(
     source: &mut impl Iterator<Item = (&'a PageEntry, Vec<u8>)>,
-    leases: Leases,
+    leases: LeasePolicy,
 ) -> Option<(&'a PageEntry, Vec<u8>)> {
-    source.find(|(entry, _)| entry.lease == 0 || leases != Leases::Skip)
+    source.find(|(entry, _)| entry.lease == 0 || leases != LeasePolicy::Skip)
 }
 
 /// The parts of the target that the mirror has written, with compiled patterns.
@@ -226,7 +226,12 @@ impl Owned {
 }
 
 /// The operation for a difference; `None` if it needs a permission that was not given.
-pub fn remedy(differing: &Differing, owned: &Owned, policy: Policy, leases: Leases) -> Option<Op> {
+pub fn remedy(
+    differing: &Differing,
+    owned: &Owned,
+    policy: InitialSyncPolicy,
+    leases: LeasePolicy,
+) -> Option<Op> {
     let key = differing.target.clone();
     let own = owned.has(&key, differing.modified);
     match &differing.difference {
@@ -239,7 +244,7 @@ pub fn remedy(differing: &Differing, owned: &Owned, policy: Policy, leases: Leas
     }
 }
 
-fn put(key: Vec<u8>, entry: &PageEntry, leases: Leases) -> Op {
+fn put(key: Vec<u8>, entry: &PageEntry, leases: LeasePolicy) -> Op {
     Op::Put { key, value: entry.value.clone(), lease: leases.of(entry.lease) }
 }
 
@@ -287,7 +292,7 @@ mod tests {
         let keyspace = config.keyspace().unwrap();
         let compared = compare(
             &keyspace,
-            (Leases::Strip, Parking::of_mirror("default")),
+            (LeasePolicy::Strip, Parking::of_mirror("default")),
             &entries(source),
             &entries(target),
         )
@@ -326,10 +331,10 @@ mod tests {
             difference,
             modified: if key == "z" { 77 } else { 5 },
         };
-        let ask = |key: &str, difference: Difference, policy: Policy| {
-            remedy(&differing(key, difference), &owned, policy, Leases::Strip)
+        let ask = |key: &str, difference: Difference, policy: InitialSyncPolicy| {
+            remedy(&differing(key, difference), &owned, policy, LeasePolicy::Strip)
         };
-        let careful = Policy::default();
+        let careful = InitialSyncPolicy::default();
         assert!(matches!(ask("k", Difference::Extra, careful), Some(Op::Delete(_))));
         assert!(matches!(ask("k", Difference::Differing(entry.clone()), careful), Some(Op::Put { .. })));
         assert!(matches!(ask("k", Difference::Missing(entry.clone()), careful), Some(Op::Put { .. })));
@@ -338,13 +343,20 @@ mod tests {
             matches!(ask("z", Difference::Extra, careful), Some(Op::Delete(_))),
             "written by the scan itself"
         );
-        assert_eq!(ask("x", Difference::Extra, Policy { overwrite: true, prune: false }), None);
+        assert_eq!(ask("x", Difference::Extra, InitialSyncPolicy { overwrite: true, prune: false }), None);
         assert_eq!(
-            ask("x", Difference::Differing(entry.clone()), Policy { overwrite: false, prune: true }),
+            ask(
+                "x",
+                Difference::Differing(entry.clone()),
+                InitialSyncPolicy { overwrite: false, prune: true }
+            ),
             None
         );
-        assert!(ask("x", Difference::Differing(entry), Policy { overwrite: true, prune: false }).is_some());
-        assert!(ask("x", Difference::Extra, Policy { overwrite: false, prune: true }).is_some());
+        assert!(
+            ask("x", Difference::Differing(entry), InitialSyncPolicy { overwrite: true, prune: false })
+                .is_some()
+        );
+        assert!(ask("x", Difference::Extra, InitialSyncPolicy { overwrite: false, prune: true }).is_some());
     }
 
     #[test]

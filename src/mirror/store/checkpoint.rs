@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::hex;
 use super::origin::Origin;
-use crate::config::{Config, Policy};
+use crate::config::{Config, InitialSyncPolicy};
 use crate::text;
 
 /// Identifies the source and its history. A restored etcd keeps its cluster ID, and can even have the same raft term;
@@ -42,7 +42,7 @@ pub struct Checkpoint {
     /// Mapping of the keys.
     pub config: Config,
     /// What the first sync may change; kept until it has ended.
-    pub policy: Policy,
+    pub policy: InitialSyncPolicy,
     /// Revision of the target up to which no other client's write is left to repair; 0 if that was never checked.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub looked: i64,
@@ -310,7 +310,7 @@ mod tests {
     fn checkpoint(position: Position) -> Checkpoint {
         let source = SourceIdentity { cluster: ClusterId(0x6ff7_ad02_6669_1698), term: 3, applied: 156 };
         let config = Config::whole();
-        Checkpoint { counter: 7, position, source, config, policy: Policy::default(), looked: 0 }
+        Checkpoint { counter: 7, position, source, config, policy: InitialSyncPolicy::default(), looked: 0 }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::config::Leases;
+use crate::config::LeasePolicy;
 use crate::engine::resync::{Counts, PageEntry};
 use crate::keyspace::{Fate, Keyspace};
 use crate::store::checkpoint::{Checkpoint, Position, Unreadable};
@@ -105,7 +105,7 @@ impl<'a> Search<'a> {
                 there.insert(name, entry);
             }
         }
-        let skips = self.checkpoint.config.leases == Leases::Skip;
+        let skips = self.checkpoint.config.leases == LeasePolicy::Skip;
         for entry in back.iter().filter(|entry| !(skips && entry.lease != 0)) {
             if matches!(self.keyspace.of_source(&entry.key), Fate::Mirrored(_)) {
                 let other = there.remove(&entry.key);
@@ -175,13 +175,13 @@ mod tests {
     use quorate_etcd::ClusterId;
 
     use super::*;
-    use crate::config::{Config, Policy};
+    use crate::config::{Config, InitialSyncPolicy};
     use crate::store::checkpoint::{Scan, SourceIdentity};
 
     fn checkpoint(position: Position) -> Checkpoint {
         let source = SourceIdentity { cluster: ClusterId(1), term: 1, applied: 1 };
         let config = Config::whole();
-        Checkpoint { counter: 1, position, source, config, policy: Policy::default(), looked: 0 }
+        Checkpoint { counter: 1, position, source, config, policy: InitialSyncPolicy::default(), looked: 0 }
     }
 
     fn entry(key: &str, value: &str, modified: i64) -> PageEntry {

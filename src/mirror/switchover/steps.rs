@@ -49,7 +49,7 @@ use super::promote;
 use crate::client::connect::{Access, reach, status, told_of};
 use crate::client::target::{read_own, within};
 use crate::client::wire::WATCH_BYTES;
-use crate::config::{Config, Leases, MirrorId, Policy};
+use crate::config::{Config, InitialSyncPolicy, LeasePolicy, MirrorId};
 use crate::engine::machine::Own;
 use crate::engine::transaction::OwnKey;
 use crate::keyspace::{Fate, Side, Span};
@@ -300,7 +300,7 @@ pub async fn put_since(
     let keyspace = config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
     let spans = keyspace.spans(Side::Source);
     let mut stream = timed(watch(pair, &spans, since + 1)).await?;
-    let (mut created, skips) = (0, config.leases == Leases::Skip);
+    let (mut created, skips) = (0, config.leases == LeasePolicy::Skip);
     let put = async {
         while let Some(answer) = stream.message().await.map_err(said(&pair.old))? {
             if answer.canceled() {
@@ -356,7 +356,7 @@ fn follows(
         position: Position::Resync(Scan { owned, began: counter, ..begins }),
         source,
         config: pair.back.clone(),
-        policy: Policy::default(),
+        policy: InitialSyncPolicy::default(),
         // The switch's own writes there do not count as another client's.
         looked: 0,
     };

@@ -21,7 +21,7 @@ use super::manifests::{cron_job, deployment, first, job};
 use super::metrics::Measured;
 use super::observe::observe;
 use super::observed::{DrillPod, Observed};
-use super::status::Finding;
+use super::status::BackupFinding;
 use super::task::{Asks, Task};
 use super::watch::watch;
 use super::{drill, status};
@@ -196,7 +196,7 @@ fn wanted<'a>(
 
 pub(super) enum Refused {
     /// Only a user can help.
-    Told(Finding),
+    Told(BackupFinding),
     /// The namespace is being deleted.
     Ends,
     Other(ApplyError),

@@ -13,14 +13,14 @@ use super::observed::{End, Observed};
 use super::task::Task;
 
 /// What stands in the way of the Jobs: a reason and a sentence.
-pub type Finding = (Reason, String);
+pub type BackupFinding = (Reason, String);
 
 /// The new status.
 pub fn status(
     before: &BackupStatus,
     task: &Task,
     observed: &Observed,
-    finding: Option<&Finding>,
+    finding: Option<&BackupFinding>,
     now: Timestamp,
 ) -> BackupStatus {
     let mut after = before.clone();
@@ -54,7 +54,7 @@ fn is_continuous(task: &Task) -> bool {
 }
 
 /// The state that the newest Pod shows.
-fn told(status: &BackupStatus, task: &Task, observed: &Observed, now: Timestamp) -> Finding {
+fn told(status: &BackupStatus, task: &Task, observed: &Observed, now: Timestamp) -> BackupFinding {
     let again =
         if task.rhythm.is_some() { "The next one is made as scheduled" } else { "Create another EtcdBackup" };
     if task.rhythm.as_ref().is_some_and(|rhythm| rhythm.paused) {
@@ -115,7 +115,7 @@ fn told(status: &BackupStatus, task: &Task, observed: &Observed, now: Timestamp)
     }
 }
 
-fn not_restored(why: &str) -> Finding {
+fn not_restored(why: &str) -> BackupFinding {
     let why = why.trim_end_matches('.');
     (
         Reason::RestoreFailed,
@@ -137,7 +137,7 @@ fn tell(
     after: &mut BackupStatus,
     before: &BackupStatus,
     task: &Task,
-    (reason, message): Finding,
+    (reason, message): BackupFinding,
     now: Timestamp,
 ) {
     let say = |type_, status| Statement { type_, status, reason, message: message.clone() };

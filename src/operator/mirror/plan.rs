@@ -40,7 +40,7 @@ pub struct Plan {
     /// Objects to create or change, in this order.
     pub ensure: Vec<MirrorWrite>,
     /// Findings, the most serious first.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<MirrorFinding>,
     /// Fingerprint of the configuration file that the agent should use; `None` if no agent should run, or if the file
     /// could not be made.
     pub fingerprint: Option<String>,
@@ -78,7 +78,7 @@ impl std::fmt::Debug for MirrorWrite {
 
 /// Something to report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub struct MirrorFinding {
     /// The reason, which users and scripts can rely on.
     pub reason: Reason,
     /// What was seen, what the operator does next, and what the user can do.
@@ -87,7 +87,7 @@ pub struct Finding {
     pub stalled: bool,
 }
 
-impl Finding {
+impl MirrorFinding {
     /// A write was refused by the apiserver.
     pub fn refused(why: &str, cure: &str) -> Self {
         let message =
@@ -121,7 +121,7 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
     let conflict = conflict(&desired.pair, &observed.others);
     let refused =
         conflict.is_some() || plan.findings.iter().any(|finding| finding.reason == Reason::ConsentMissing);
-    plan.findings.extend(conflict.map(|conflict| Finding::stalled(conflict.reason, conflict.message)));
+    plan.findings.extend(conflict.map(|conflict| MirrorFinding::stalled(conflict.reason, conflict.message)));
     let active = active(desired, observed, before);
     if let Some(input) = inputs.iter().find(|input| input.site.name == active) {
         want(desired, observed, &mut plan, ObjectKind::ConfigMap, active_map(desired, input));
@@ -172,7 +172,7 @@ struct Input {
     secret: Option<String>,
 }
 
-fn input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<Input, Finding> {
+fn input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<Input, MirrorFinding> {
     match (&site.external, &site.cluster_ref) {
         (Some(external), _) => {
             let tls = brought(observed, site, external.tls_secret_ref.as_ref(), check_tls)?;
@@ -193,25 +193,29 @@ fn input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<In
                 "The site {} has neither clusterRef nor external in spec.sites. Nothing is copied. Add one of them.",
                 site.name
             );
-            Err(Finding::stalled(Reason::InvalidSpec, message))
+            Err(MirrorFinding::stalled(Reason::InvalidSpec, message))
         }
     }
 }
 
-fn formed<'a>(desired: &Desired, observed: &'a Observed, site: &MirrorSite) -> Result<&'a Cluster, Finding> {
+fn formed<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+    site: &MirrorSite,
+) -> Result<&'a Cluster, MirrorFinding> {
     let reference = site.cluster_ref.clone().unwrap_or_default();
     let namespace = reference.namespace.unwrap_or_else(|| desired.namespace.clone());
     let what = format!("The EtcdCluster {namespace}/{} of the site {}", reference.name, site.name);
     let seen = observed.clusters.get(&site.name).unwrap_or(&ClusterSeen::Missing);
     Err(match seen {
         ClusterSeen::Formed(cluster) => return Ok(cluster),
-        ClusterSeen::Missing => Finding::stalled(
+        ClusterSeen::Missing => MirrorFinding::stalled(
             Reason::SiteMissing,
             format!(
                 "{what} does not exist. The operator checks again every few seconds. Create it, or correct spec.sites."
             ),
         ),
-        ClusterSeen::NoConsent => Finding::stalled(
+        ClusterSeen::NoConsent => MirrorFinding::stalled(
             Reason::ConsentMissing,
             format!(
                 "{what} is in another namespace, and has not consented: no agent runs. Its owner consents with \
@@ -221,14 +225,14 @@ fn formed<'a>(desired: &Desired, observed: &'a Observed, site: &MirrorSite) -> R
                 desired.namespace
             ),
         ),
-        ClusterSeen::Forbidden(why) => Finding::stalled(
+        ClusterSeen::Forbidden(why) => MirrorFinding::stalled(
             Reason::SiteMissing,
             format!(
                 "{what} cannot be read: {why}. The operator retries every few seconds. Add the namespace to \
                  watchNamespaces of the operator's chart."
             ),
         ),
-        ClusterSeen::Forming => Finding::waiting(
+        ClusterSeen::Forming => MirrorFinding::waiting(
             Reason::SiteNotReady,
             format!("{what} has not formed yet. The agent starts after that. See: kubectl quorate status."),
         ),
@@ -236,7 +240,7 @@ fn formed<'a>(desired: &Desired, observed: &'a Observed, site: &MirrorSite) -> R
 }
 
 /// Every voter has its own endpoint: a request to one member must not be answered by another, which may be behind.
-fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result<Input, Finding> {
+fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result<Input, MirrorFinding> {
     let Cluster { namespace, name, members, tls, client } = cluster;
     let address = |member: &String| url(*tls, &names::address(namespace, name, member), CLIENT_PORT);
     let here = *namespace == desired.namespace;
@@ -248,7 +252,7 @@ fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result
                  clients. The agent waits for it. Set spec.tls.secrets.client of the EtcdCluster.",
                 site.name
             );
-            return Err(Finding::stalled(Reason::SecretDamaged, message));
+            return Err(MirrorFinding::stalled(Reason::SecretDamaged, message));
         }
         None => None,
         Some((secret, fields)) => {
@@ -280,23 +284,23 @@ fn brought<'a>(
     observed: &'a Observed,
     site: &MirrorSite,
     reference: Option<&'a SecretRef>,
-    check: fn(&str, &str, &Fields) -> Result<(), Finding>,
-) -> Result<Named<'a>, Finding> {
+    check: fn(&str, &str, &Fields) -> Result<(), MirrorFinding>,
+) -> Result<Named<'a>, MirrorFinding> {
     let Some(SecretRef { name }) = reference else { return Ok(None) };
     let fields = observed.secrets.get(name).ok_or_else(|| missing(name, &site.name))?;
     check(name, &site.name, fields)?;
     Ok(Some((name, fields)))
 }
 
-fn missing(secret: &str, site: &str) -> Finding {
+fn missing(secret: &str, site: &str) -> MirrorFinding {
     let message = format!(
         "The Secret {secret} of the site {site} does not exist. The operator checks again every few seconds. Create it, \
          or correct its name in spec."
     );
-    Finding::stalled(Reason::SecretDamaged, message)
+    MirrorFinding::stalled(Reason::SecretDamaged, message)
 }
 
-fn check_tls(secret: &str, site: &str, fields: &Fields) -> Result<(), Finding> {
+fn check_tls(secret: &str, site: &str, fields: &Fields) -> Result<(), MirrorFinding> {
     let problem = match (fields.has("ca.crt"), fields.has("tls.crt"), fields.has("tls.key")) {
         (true, true, true) | (true, false, false) => return Ok(()),
         (false, _, _) => "has no ca.crt with the authorities of the servers",
@@ -306,19 +310,19 @@ fn check_tls(secret: &str, site: &str, fields: &Fields) -> Result<(), Finding> {
     Err(incomplete(secret, site, problem))
 }
 
-fn check_auth(secret: &str, site: &str, fields: &Fields) -> Result<(), Finding> {
+fn check_auth(secret: &str, site: &str, fields: &Fields) -> Result<(), MirrorFinding> {
     if fields.has("username") && fields.has("password") {
         return Ok(());
     }
     Err(incomplete(secret, site, "must have username and password"))
 }
 
-fn incomplete(secret: &str, site: &str, problem: &str) -> Finding {
+fn incomplete(secret: &str, site: &str, problem: &str) -> MirrorFinding {
     let message = format!(
         "The Secret {secret} of the site {site} {problem}. The operator checks again every few seconds. Add what is \
          missing."
     );
-    Finding::stalled(Reason::SecretDamaged, message)
+    MirrorFinding::stalled(Reason::SecretDamaged, message)
 }
 
 /// Paths of the credentials, and the Secrets to mount for them.
@@ -344,7 +348,7 @@ fn mounted(use_: &str, site: &str, tls: Named, auth: Named) -> (CredentialFiles,
 }
 
 /// The fence, and the Secrets to mount for it.
-fn root(desired: &Desired, observed: &Observed) -> Result<(Option<Fence>, Vec<Mount>), Finding> {
+fn root(desired: &Desired, observed: &Observed) -> Result<(Option<Fence>, Vec<Mount>), MirrorFinding> {
     let Some(fence) = desired.spec.fence.as_ref().filter(|fence| fence.mode == FenceMode::Roles) else {
         return Ok((desired.writers.clone(), Vec::new()));
     };
@@ -453,19 +457,19 @@ fn want(desired: &Desired, observed: &Observed, plan: &mut Plan, kind: ObjectKin
     true
 }
 
-fn taken(desired: &Desired, kind: ObjectKind, name: &str, found: &Value) -> Finding {
+fn taken(desired: &Desired, kind: ObjectKind, name: &str, found: &Value) -> MirrorFinding {
     if is_of_namesake(desired, found) {
         let message = format!(
             "The {kind} {name} belongs to a deleted EtcdMirror of the same name. Kubernetes is deleting it, and the \
              operator creates a new one after that."
         );
-        return Finding::waiting(Reason::NameTaken, message);
+        return MirrorFinding::waiting(Reason::NameTaken, message);
     }
     let message = format!(
         "The {kind} {name} belongs to another application, so the operator does not change it. Delete or rename it, or \
          use another name for the EtcdMirror."
     );
-    Finding::stalled(Reason::NameTaken, message)
+    MirrorFinding::stalled(Reason::NameTaken, message)
 }
 
 /// The ConfigMap that tells applications where to write.
@@ -535,7 +539,7 @@ fn agent_findings(desired: &Desired, observed: &Observed, plan: &mut Plan) {
             "The agent's Pod cannot be created: {why}. Kubernetes keeps retrying. Remove the cause, such as a quota or an \
              admission policy, or change spec.agent."
         );
-        plan.findings.push(Finding::waiting(Reason::ReconcileError, message));
+        plan.findings.push(MirrorFinding::waiting(Reason::ReconcileError, message));
     }
     for (name, pod) in observed.pods.iter().filter(|(_, pod)| !pod.deleting) {
         if let Some(why) = &pod.unschedulable {
@@ -543,7 +547,7 @@ fn agent_findings(desired: &Desired, observed: &Observed, plan: &mut Plan) {
                 "The agent's Pod {name} finds no node: {why}. It waits for one. Free or add a node, or change \
                  spec.agent.podTemplate or spec.agent.resources."
             );
-            plan.findings.push(Finding::stalled(Reason::Unschedulable, message));
+            plan.findings.push(MirrorFinding::stalled(Reason::Unschedulable, message));
         }
         match &pod.waiting {
             Some((word, why))
@@ -553,7 +557,7 @@ fn agent_findings(desired: &Desired, observed: &Observed, plan: &mut Plan) {
                     "The image of the agent's Pod {name} cannot be pulled: {why}. The kubelet keeps retrying. It is the \
                      operator's own image; its registry may need spec.agent.podTemplate.imagePullSecrets."
                 );
-                plan.findings.push(Finding::stalled(Reason::ImagePullFailed, message));
+                plan.findings.push(MirrorFinding::stalled(Reason::ImagePullFailed, message));
             }
             Some((word, _)) if word == "CrashLoopBackOff" => {
                 let ended = pod.last_exit.clone().unwrap_or_else(|| "it ended".to_owned());
@@ -561,7 +565,7 @@ fn agent_findings(desired: &Desired, observed: &Observed, plan: &mut Plan) {
                     "The agent does not stay up: {ended}. The kubelet keeps restarting it. See: kubectl logs {name} \
                      --previous."
                 );
-                plan.findings.push(Finding::waiting(Reason::AgentDown, message));
+                plan.findings.push(MirrorFinding::waiting(Reason::AgentDown, message));
             }
             Some(_) | None => {}
         }

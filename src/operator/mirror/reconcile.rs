@@ -18,7 +18,7 @@ use super::desired::Desired;
 use super::metrics::MirrorSample;
 use super::observe::observe;
 use super::observed::Observed;
-use super::plan::{Finding, plan};
+use super::plan::{MirrorFinding, plan};
 use super::status;
 use super::watch::watch;
 use crate::context::Context;
@@ -110,7 +110,7 @@ async fn pass(context: &Context, object: &EtcdMirror, scope: Option<&str>) -> Re
     if let Err(error @ ApplyError::Refused { .. }) = &applied
         && !error.is_conflict()
     {
-        plan.findings.insert(0, Finding::refused(&refusal(error), &error.cure()));
+        plan.findings.insert(0, MirrorFinding::refused(&refusal(error), &error.cure()));
     }
     let after = status::status(&before, &desired, &observed, &plan, context.now());
     measure(context, object, &after, Some((&desired, &observed)));

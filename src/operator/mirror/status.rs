@@ -17,7 +17,7 @@ use quorate_mirror::agent::status::{
 
 use super::desired::Desired;
 use super::observed::Observed;
-use super::plan::{Finding, Plan, active};
+use super::plan::{MirrorFinding, Plan, active};
 
 /// Minimum interval between writes that only update numbers.
 const NUMBERS_PAUSE: SignedDuration = SignedDuration::from_secs(10);
@@ -340,14 +340,44 @@ impl Picture<'_> {
     }
 }
 
-fn told(finding: &Finding) -> (Reason, String) {
+fn told(finding: &MirrorFinding) -> (Reason, String) {
     (finding.reason, finding.message.clone())
 }
 
 /// The reason in the API for a problem of the agent.
 fn word(reason: ProblemReason) -> Reason {
-    // A test checks that every problem of an agent has a reason of the same name.
-    Reason::parse(&reason.to_string()).unwrap_or(Reason::InvariantViolated)
+    match reason {
+        ProblemReason::SameCluster => Reason::SameCluster,
+        ProblemReason::MappingInvalid => Reason::MappingInvalid,
+        ProblemReason::PatternInvalid => Reason::PatternInvalid,
+        ProblemReason::UnknownSite => Reason::UnknownSite,
+        ProblemReason::SourceUnreachable => Reason::SourceUnreachable,
+        ProblemReason::TargetUnreachable => Reason::TargetUnreachable,
+        ProblemReason::CertificateRefused => Reason::CertificateRefused,
+        ProblemReason::CredentialsRefused => Reason::CredentialsRefused,
+        ProblemReason::PermissionDenied => Reason::PermissionDenied,
+        ProblemReason::TargetDiffers => Reason::TargetDiffers,
+        ProblemReason::SourceEmpty => Reason::SourceEmpty,
+        ProblemReason::SourceChanged => Reason::SourceChanged,
+        ProblemReason::SourceRewound => Reason::SourceRewound,
+        ProblemReason::ClaimOverlaps => Reason::ClaimOverlaps,
+        ProblemReason::MirrorLoop => Reason::MirrorLoop,
+        ProblemReason::ActiveMismatch => Reason::ActiveMismatch,
+        ProblemReason::ValueTooLarge => Reason::ValueTooLarge,
+        ProblemReason::TargetNoSpace => Reason::TargetNoSpace,
+        ProblemReason::TooFewOperations => Reason::TooFewOperations,
+        ProblemReason::TooManyLeases => Reason::TooManyLeases,
+        ProblemReason::CheckpointDamaged => Reason::CheckpointDamaged,
+        ProblemReason::PruneRefused => Reason::PruneRefused,
+        ProblemReason::FenceMissing => Reason::FenceMissing,
+        ProblemReason::FenceRefused => Reason::FenceRefused,
+        ProblemReason::SwitchRefused => Reason::SwitchRefused,
+        ProblemReason::SwitchUnfinished => Reason::SwitchUnfinished,
+        ProblemReason::WritersKeptOut => Reason::WritersKeptOut,
+        ProblemReason::SiteReturned => Reason::SiteReturned,
+        ProblemReason::AnotherAgent => Reason::AnotherAgent,
+        ProblemReason::ForeignWrites => Reason::ForeignWrites,
+    }
 }
 
 fn say(type_: &'static str, status: bool, reason: Reason, message: String) -> Statement {
@@ -532,4 +562,16 @@ fn worst(statements: &[Statement]) -> Option<&Statement> {
         .or_else(|| of(READY).filter(|ready| !ready.status))
         .or_else(|| of(VERIFIED).filter(|verified| verified.reason == Reason::MismatchFound))
         .or_else(|| of(HISTORY_RISK))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_has_the_same_name_in_the_agent_and_in_the_api() {
+        for reason in ProblemReason::ALL {
+            assert_eq!(word(*reason).to_string(), reason.to_string());
+        }
+    }
 }

@@ -140,7 +140,7 @@ mod planted {
     use std::panic::catch_unwind;
 
     use quorate_etcd::ClusterId;
-    use quorate_mirror::config::{Config, Policy};
+    use quorate_mirror::config::{Config, InitialSyncPolicy};
     use quorate_mirror::store::checkpoint::SourceIdentity;
 
     use super::*;
@@ -153,7 +153,7 @@ mod planted {
     fn checkpoint(at: i64, revision: i64) -> Change {
         let source = SourceIdentity { cluster: ClusterId(1), term: 2, applied: 3 };
         let position = Position::Stream { revision, offset: 0 };
-        let policy = Policy::default();
+        let policy = InitialSyncPolicy::default();
         let config = Config::whole();
         let checkpoint = Checkpoint { counter: 1, position, source, config, policy, looked: 0 };
         let key = b"/__quorate/mirror/default/checkpoint".to_vec();

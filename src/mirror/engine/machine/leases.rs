@@ -22,7 +22,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Command, Flight, Link, Machine, Stage, Stop};
-use crate::config::Leases;
+use crate::config::LeasePolicy;
 use crate::engine::transaction::{Lease, Node, Op};
 use crate::keyspace::Side;
 use crate::store::checkpoint::Position;
@@ -213,7 +213,7 @@ fn interval(seconds: i64) -> u64 {
 
 impl Machine {
     fn recreates(&self) -> bool {
-        self.settings.config.leases == Leases::Recreate
+        self.settings.config.leases == LeasePolicy::Recreate
     }
 
     /// Starts a run. Leases may have expired before it, because no agent kept them alive. A scan at its beginning will

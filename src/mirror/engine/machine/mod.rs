@@ -31,7 +31,7 @@ use super::assembler::{Assembler, Canceled, Response};
 use super::batch::Revision;
 use super::resync::{Counts, Page};
 use super::transaction::{OwnKey, Transaction, TxnAnswer};
-use crate::config::{Config, Limits, MirrorId, Policy};
+use crate::config::{Config, InitialSyncPolicy, Limits, MirrorId};
 use crate::keyspace::{Keyspace, Side, Span};
 use crate::stop::Stop;
 use crate::store::checkpoint::{Checkpoint, Claims, Owner, Position, Role, SiteRecord, SourceIdentity};
@@ -44,7 +44,7 @@ pub struct RunSettings {
     /// Mapping of the keys.
     pub config: Config,
     /// What the first sync may change; absent: as stored in the checkpoint.
-    pub policy: Option<Policy>,
+    pub policy: Option<InitialSyncPolicy>,
     /// Sizes of transactions.
     pub limits: Limits,
     /// A unique name for this run.
@@ -337,7 +337,7 @@ pub struct Machine {
     stored: Option<(Checkpoint, Vec<u8>)>,
     /// Position of the target. It can be ahead of `stored` when nothing had to be written.
     position: Position,
-    policy: Policy,
+    policy: InitialSyncPolicy,
     flight: Option<Flight>,
     parked: bool,
     leases: leases::Ledger,
