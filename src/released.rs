@@ -3,9 +3,11 @@
 
 pub mod backup {
 
-    pub use quorate_backup::{
-        bolt, contents, fetched, follow, manifest, rebuild, recovery_chain as ways, save, series,
-    };
+    pub use quorate_backup::{bolt, contents, fetched, follow, manifest, rebuild, save, series};
+
+    pub mod ways {
+        pub use quorate_backup::recovery_chain::{RecoveryChain as Way, recovery_chain as way, *};
+    }
 
     pub mod inspect {
         pub use quorate_backup::inspect::{InvalidSnapshot as Unusable, *};
@@ -56,13 +58,13 @@ pub mod mirror {
         changes as read, compaction as inspect, denial, discover, target as write,
     };
     pub use quorate_mirror::engine::{lag, pace, ranges, windows};
-    pub use quorate_mirror::store::{holding_leases as parking, loop_detection as circle, origin, release};
+    pub use quorate_mirror::store::{origin, release};
     pub use quorate_mirror::switchover::{permissions as authorize, promote};
     pub use quorate_mirror::{keyspace, metrics, serve, stop, text};
 
     pub mod agent {
 
-        pub use quorate_mirror::agent::{engine_settings as order, run};
+        pub use quorate_mirror::agent::run;
         pub use quorate_mirror::switchover::{lost_writes as lost, returned_site as survey};
 
         pub mod config {
@@ -72,7 +74,13 @@ pub mod mirror {
         }
 
         pub mod heed {
-            pub use quorate_mirror::agent::next_action::{NextAction as Heeded, SiteKeys as Record, *};
+            pub use quorate_mirror::agent::next_action::{
+                NextAction as Heeded, SiteKeys as Record, next_action as heeded, *,
+            };
+        }
+
+        pub mod order {
+            pub use quorate_mirror::agent::engine_settings::{run_request as order, *};
         }
 
         pub mod status {
@@ -122,12 +130,20 @@ pub mod mirror {
         };
     }
 
+    pub mod circle {
+        pub use quorate_mirror::store::loop_detection::{find_loop as circle, *};
+    }
+
+    pub mod parking {
+        pub use quorate_mirror::store::holding_leases::HoldingLeases as Parking;
+    }
+
     pub mod resync {
         pub use quorate_mirror::engine::resync::{PageEntry as Entry, *};
     }
 
     pub mod run {
-        pub use quorate_mirror::run::{RunRequest as Order, *};
+        pub use quorate_mirror::run::{RunRequest as Order, SharedReport as Board, *};
     }
 
     pub mod saved {

@@ -75,13 +75,13 @@ struct Pending {
     due: Option<Instant>,
 }
 
-/// Keeps all changes from there on, until that fails. `tell` hears how far it has come.
+/// Keeps all changes from there on, until that fails. `on_progress` hears how far it has come.
 pub async fn follow(
     client: &Client,
     store: &Store,
     series: &Series,
     start: Start,
-    tell: impl Fn(i64),
+    on_progress: impl Fn(i64),
 ) -> Result<Infallible, FollowError> {
     // It begins with the last revision that is kept. Of that one nothing can be missed, while releases before 3.4.34 and
     // 3.5.16 lose deletes of the first revision if history is compacted up to it.
@@ -93,7 +93,7 @@ pub async fn follow(
     let keep = async |pending: &mut Pending| {
         if pending.due.is_some() {
             flush(store, series, std::mem::replace(pending, Pending::after(pending.last))).await?;
-            tell(pending.kept);
+            on_progress(pending.kept);
         }
         Ok::<(), StoreError>(())
     };

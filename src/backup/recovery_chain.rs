@@ -57,7 +57,7 @@ pub enum Missing {
 }
 
 /// A snapshot, and the files that lead on from it.
-pub type Way<'a> = (&'a Base, Vec<&'a Piece>);
+pub type RecoveryChain<'a> = (&'a Base, Vec<&'a Piece>);
 
 /// The files that lead on from a revision, in order, as far as none is missing.
 fn chain(after: i64, pieces: &[Piece]) -> Vec<&Piece> {
@@ -112,7 +112,11 @@ pub fn had_begun(moment: Moment, bases: &[Base]) -> bool {
 }
 
 /// The snapshot and the changes that lead to a moment.
-pub fn way<'a>(moment: Moment, bases: &'a [Base], pieces: &'a [Piece]) -> Result<Way<'a>, Missing> {
+pub fn recovery_chain<'a>(
+    moment: Moment,
+    bases: &'a [Base],
+    pieces: &'a [Piece],
+) -> Result<RecoveryChain<'a>, Missing> {
     let is_before = |base: &&Base| match moment {
         Moment::Revision(revision) => base.revision <= revision,
         Moment::Time(time) => base.made + SETTLED <= time,
@@ -187,7 +191,7 @@ mod tests {
         let pieces = pieces(&[(11, 20, 100), (21, 30, 200), (41, 50, 400)]);
         let bases = [base(10, 50, true), base(40, 300, true)];
         let at = |seconds: i64| {
-            let (base, pieces) = way(Moment::Time(seconds * 1000), &bases, &pieces)?;
+            let (base, pieces) = recovery_chain(Moment::Time(seconds * 1000), &bases, &pieces)?;
             Ok((base.revision, pieces.last().map_or(0, |piece| *piece.revisions.end())))
         };
         assert_eq!(at(55), Err(Missing::TooEarly), "before the first snapshot was whole");
@@ -195,8 +199,10 @@ mod tests {
         assert_eq!(at(250), Err(Missing::Gap), "changes 31 to 40 may have been made before or after");
         assert_eq!(at(350), Ok((40, 50)));
         assert_eq!(at(900), Ok((40, 50)), "nothing came later");
-        assert_eq!(way(Moment::Time(900_000), &bases, &[]), Err(Missing::NoChanges));
-        let of = |revision| way(Moment::Revision(revision), &bases, &pieces).map(|(base, _)| base.revision);
+        assert_eq!(recovery_chain(Moment::Time(900_000), &bases, &[]), Err(Missing::NoChanges));
+        let of = |revision| {
+            recovery_chain(Moment::Revision(revision), &bases, &pieces).map(|(base, _)| base.revision)
+        };
         assert_eq!(
             [9, 10, 30, 35, 50, 51].map(of),
             [Err(Missing::TooEarly), Ok(10), Ok(10), Err(Missing::Gap), Ok(40), Err(Missing::TooLate)]
@@ -207,7 +213,7 @@ mod tests {
     fn a_time_that_came_twice_is_not_guessed() {
         let pieces = pieces(&[(11, 20, 100), (21, 30, 300), (31, 40, 200), (41, 50, 400)]);
         let bases = [base(10, 50, true)];
-        let files = |moment| way(moment, &bases, &pieces).map(|(_, pieces)| pieces.len());
+        let files = |moment| recovery_chain(moment, &bases, &pieces).map(|(_, pieces)| pieces.len());
         let at = |seconds: i64| files(Moment::Time(seconds * 1000));
         assert_eq!([150, 250, 350].map(at), [Ok(2), Err(Missing::Twice), Ok(4)]);
         assert_eq!(files(Moment::Revision(35)), Ok(3));
@@ -217,7 +223,9 @@ mod tests {
     fn a_proven_snapshot_is_preferred_where_it_leads_to_the_moment() {
         let pieces = pieces(&[(11, 20, 100)]);
         let bases = [base(10, 50, true), base(15, 120, false), base(30, 130, false)];
-        let of = |revision| way(Moment::Revision(revision), &bases, &pieces).map(|(base, _)| base.revision);
+        let of = |revision| {
+            recovery_chain(Moment::Revision(revision), &bases, &pieces).map(|(base, _)| base.revision)
+        };
         assert_eq!((of(18), of(30)), (Ok(10), Ok(30)));
     }
 }

@@ -121,7 +121,7 @@ pub enum StoreError {
 struct Cloud {
     scheme: &'static str,
     credentials: &'static [&'static str],
-    told: &'static str,
+    variables_hint: &'static str,
 }
 
 /// For a Google store that asks for no credentials.
@@ -144,7 +144,7 @@ const CLOUDS: [Cloud; 3] = [
             "aws_container_credentials_full_uri",
             "aws_skip_signature",
         ],
-        told: "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+        variables_hint: "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
     },
     Cloud {
         scheme: "gs",
@@ -154,7 +154,7 @@ const CLOUDS: [Cloud; 3] = [
             "google_application_credentials",
             UNSIGNED,
         ],
-        told: "GOOGLE_SERVICE_ACCOUNT_KEY",
+        variables_hint: "GOOGLE_SERVICE_ACCOUNT_KEY",
     },
     Cloud {
         scheme: "az",
@@ -165,14 +165,14 @@ const CLOUDS: [Cloud; 3] = [
             "azure_federated_token_file",
             "azure_skip_signature",
         ],
-        told: "AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
+        variables_hint: "AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
     },
 ];
 
 impl Cloud {
     /// Why the settings have no whole credentials. The libraries would then ask the cloud's metadata service.
     fn lack(&self, settings: &StoreSettings) -> Option<String> {
-        let mut why = format!("there are no credentials: set {}", self.told);
+        let mut why = format!("there are no credentials: set {}", self.variables_hint);
         for name in self.credentials {
             let Some(value) = settings.get(*name) else { continue };
             let is_on = ["1", "true", "on", "yes", "y"].contains(&value.to_lowercase().as_str());
@@ -429,9 +429,9 @@ impl Bucket {
         }
         let prefix =
             Key::parse(prefix.trim_end_matches('/')).map_err(|error| unusable(&error.to_string()))?;
-        let options = options(settings).map_err(|error| unusable(&words(&error)))?;
+        let options = options(settings).map_err(|error| unusable(&store_message(&error)))?;
         let retry = RetryConfig { max_retries: TRIES.0, retry_timeout: TRIES.1, ..RetryConfig::default() };
-        let wrong = |error: Error| unusable(&words(&error));
+        let wrong = |error: Error| unusable(&store_message(&error));
         let objects: Arc<dyn ObjectStore> = match scheme {
             "s3" => {
                 let builder = AmazonS3Builder::new().with_client_options(options).with_retry(retry);
@@ -570,11 +570,11 @@ fn file(what: String, source: io::Error) -> StoreError {
 }
 
 fn refused(what: String, error: &Error) -> StoreError {
-    StoreError::Refused { what, words: words(error) }
+    StoreError::Refused { what, words: store_message(error) }
 }
 
 /// The store's own sentence, if its answer has one.
-fn words(error: &Error) -> String {
+fn store_message(error: &Error) -> String {
     let mut all = error.to_string();
     let mut cause = std::error::Error::source(error);
     while let Some(source) = cause {
@@ -586,15 +586,15 @@ fn words(error: &Error) -> String {
         let (_, rest) = whole.split_once(begin)?;
         Some(rest.split_once(end)?.0.trim().to_owned())
     };
-    let told = [
+    let message = [
         ("<Message>", "</Message>"),
         ("\"message\": \"", "\""),
         ("\"message\":\"", "\""),
         ("<Code>", "</Code>"),
     ];
-    let mut told = told.into_iter().filter_map(|(begin, end)| between(begin, end));
-    let told = told.find(|told| !told.is_empty()).unwrap_or(all);
-    told.lines().next().unwrap_or_default().to_owned()
+    let mut message = message.into_iter().filter_map(|(begin, end)| between(begin, end));
+    let message = message.find(|message| !message.is_empty()).unwrap_or(all);
+    message.lines().next().unwrap_or_default().to_owned()
 }
 
 #[cfg(test)]
@@ -604,7 +604,7 @@ mod tests {
     #[test]
     fn a_stores_sentence_is_found_in_json_with_and_without_spaces() {
         for answer in [r#"400: {"error": {"message": "No."}}"#, r#"400: {"error":{"message":"No."}}"#] {
-            assert_eq!(words(&Error::Generic { store: "GCS", source: answer.into() }), "No.");
+            assert_eq!(store_message(&Error::Generic { store: "GCS", source: answer.into() }), "No.");
         }
     }
 

@@ -104,8 +104,8 @@ pub(crate) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
         Verb::Resume(change) => patch(&change, &json!({"spec": {"state": "Running"}})).await,
         Verb::Verify(change) => verify(&change).await,
         Verb::Resync(ResyncArguments { change, approve }) => {
-            let word = approve.unwrap_or_else(|| Timestamp::now().to_string());
-            patch(&change, &annotation(RESYNC, &word)).await
+            let annotation_value = approve.unwrap_or_else(|| Timestamp::now().to_string());
+            patch(&change, &annotation(RESYNC, &annotation_value)).await
         }
         Verb::Switch(switch) => switch_over(&switch).await,
     }
@@ -175,15 +175,15 @@ async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit> {
     let to = match wanted(&object, switch) {
         Ok(Some(to)) => to,
         Ok(None) => {
-            let (said, exit) = asked_already(&object);
-            terminal::print(&format!("{said}\n"))?;
+            let (message, exit) = asked_already(&object);
+            terminal::print(&format!("{message}\n"))?;
             return Ok(exit);
         }
         Err(why) => return Err(Problem::Usage(why).into()),
     };
     let mut what = json!({"spec": {"active": to}});
     if switch.writers_stopped {
-        what = with_word(&object, &to).map_err(Problem::Usage)?;
+        what = with_confirmation(&object, &to).map_err(Problem::Usage)?;
     }
     let mut changed = write(&host, &switch.change, &what).await?;
     // The confirmation is valid for one generation of the spec only. If the spec was edited meanwhile, write it again.
@@ -192,7 +192,7 @@ async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit> {
         if counts || changed.spec.active != to {
             break;
         }
-        let what = with_word(&changed, &to).map_err(Problem::Usage)?;
+        let what = with_confirmation(&changed, &to).map_err(Problem::Usage)?;
         changed = write(&host, &switch.change, &what).await?;
     }
     match switch.wait.filter(|_| !switch.change.dry_run) {
@@ -205,7 +205,7 @@ async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit> {
 }
 
 /// The change that makes a site active, with the confirmation that the other site's writers are stopped for it.
-fn with_word(object: &EtcdMirror, to: &str) -> Result<Value, String> {
+fn with_confirmation(object: &EtcdMirror, to: &str) -> Result<Value, String> {
     let term = object.status.as_ref().and_then(|status| u64::try_from(status.term?).ok());
     let term = term.ok_or("the mirror has not reported its active site yet; try again in a few seconds")?;
     // Removes a fence that an earlier release has left there; otherwise it would stay for good.
@@ -486,8 +486,8 @@ mod tests {
             assert_eq!(asked(status), ("spec.active is already south".to_owned(), Exit::Done));
         }
         let summary = "This file wants south, and the sites agreed on north.";
-        let (said, exit) = asked(json!({"source": "north", "summary": summary}));
-        assert_eq!(said, format!("spec.active is south, but north is still active. {summary}"));
+        let (message, exit) = asked(json!({"source": "north", "summary": summary}));
+        assert_eq!(message, format!("spec.active is south, but north is still active. {summary}"));
         assert_eq!(exit, Exit::Unavailable);
     }
 
@@ -603,22 +603,28 @@ mod tests {
         let flag = switch("dc --writers-stopped");
         let done = json!({"source": "south", "term": 2});
         let bare = at("south", Value::Null, done.clone());
-        let word =
+        let annotation_value =
             |what: Value| what["metadata"]["annotations"][WRITERS_STOPPED].as_str().unwrap().to_owned();
-        let what = with_word(&bare, "north").unwrap();
+        let what = with_confirmation(&bare, "north").unwrap();
         assert_eq!(what["spec"], json!({"active": "north"}), "nothing else stays in the spec");
-        assert_eq!(word(what), "generation 5, term 2");
+        assert_eq!(annotation_value(what), "generation 5, term 2");
         // A fence that an earlier release has left there does not count, and is removed.
         let left = by_the_command(at("south", json!({"mode": "Manual"}), done));
         assert!(wanted(&left, &switch("dc")).unwrap_err().contains("--writers-stopped"));
         assert_eq!(wanted(&left, &flag), Ok(Some("north".to_owned())));
-        assert_eq!(with_word(&left, "north").unwrap()["spec"], json!({"active": "north", "fence": null}));
+        assert_eq!(
+            with_confirmation(&left, "north").unwrap()["spec"],
+            json!({"active": "north", "fence": null})
+        );
         // `active` was changed without a confirmation, which is given afterwards.
         let waiting = at("north", Value::Null, json!({"source": "south", "term": 2}));
         assert_eq!(wanted(&waiting, &switch("dc --to north")), Ok(None));
         assert_eq!(wanted(&waiting, &flag), Ok(Some("north".to_owned())));
-        assert_eq!(word(with_word(&waiting, "north").unwrap()), "generation 4, term 2");
-        assert!(with_word(&at("south", Value::Null, json!({})), "north").is_err(), "no term is known");
+        assert_eq!(annotation_value(with_confirmation(&waiting, "north").unwrap()), "generation 4, term 2");
+        assert!(
+            with_confirmation(&at("south", Value::Null, json!({})), "north").is_err(),
+            "no term is known"
+        );
     }
 
     #[test]

@@ -138,7 +138,7 @@ pub(crate) fn readable(key: &[u8]) -> String {
 fn report(difference: &KeyDifferences, revision: i64, overwrite: bool) -> String {
     let KeyDifferences { gone, changed, same, only_now, leased } = difference;
     let mut text = format!("Since revision {revision}: {same} keys are as they were.\n");
-    let mut tell = |what: &str, keys: &[Wanted]| {
+    let mut list_keys = |what: &str, keys: &[Wanted]| {
         if keys.is_empty() {
             return;
         }
@@ -150,9 +150,9 @@ fn report(difference: &KeyDifferences, revision: i64, overwrite: bool) -> String
             text.push_str(&format!("  … and {} more\n", keys.len() - SHOWN));
         }
     };
-    tell("are gone, and come back:", gone);
+    list_keys("are gone, and come back:", gone);
     let stay = "have another value, and keep it (--overwrite gives them the old one):";
-    tell(if overwrite { "have another value, and get the old one:" } else { stay }, changed);
+    list_keys(if overwrite { "have another value, and get the old one:" } else { stay }, changed);
     if !only_now.is_empty() {
         text.push_str(&format!("{} are newer, and stay.\n", only_now.len()));
     }

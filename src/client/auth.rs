@@ -17,7 +17,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// The superuser, and the role with all permissions.
 const ROOT: &str = "root";
 /// A user that is never created; see [`is_enabled`].
-const STRANGER: &str = "quorate-asks-whether-auth-is-on";
+const PROBE_USER: &str = "quorate-asks-whether-auth-is-on";
 
 /// Auth could not be queried, enabled or disabled. Whether the change took effect is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +49,7 @@ pub async fn is_enabled(address: &Address, identity: &ClientIdentity) -> Result<
 
 /// Like [`is_enabled`], on an existing connection.
 pub async fn is_on(client: &Client) -> Result<bool, etcd_client::Error> {
-    match client.auth_client().authenticate(STRANGER.to_owned(), String::new()).await {
+    match client.auth_client().authenticate(PROBE_USER.to_owned(), String::new()).await {
         Ok(_) => Ok(true),
         Err(error) if classify(&error) == Some(EtcdError::AuthNotEnabled) => Ok(false),
         Err(error) if classify(&error) == Some(EtcdError::InvalidLogin) => Ok(true),

@@ -4,11 +4,11 @@ pub use quorate_etcd::error::EtcdError;
 
 /// The kind of the error, if it is one that callers handle specially.
 pub fn classify(error: &etcd_client::Error) -> Option<EtcdError> {
-    EtcdError::of(&words(error))
+    EtcdError::of(&error_message(error))
 }
 
 /// etcd's message, or the transport's. The `Display` of a gRPC status would add its code and nested causes.
-pub fn words(error: &etcd_client::Error) -> String {
+pub fn error_message(error: &etcd_client::Error) -> String {
     if let etcd_client::Error::GRpcStatus(status) = error {
         return with_causes(status.message().to_owned(), status);
     }

@@ -12,7 +12,7 @@ use quorate_etcd::survey::{Alarm, Peers, Silence, Survey};
 use quorate_etcd::{ClusterId, MemberId};
 
 use crate::connect::connect;
-use crate::error::{chain, words};
+use crate::error::{chain, error_message};
 use crate::survey::{HASH_DEADLINE, hash, is_cut_off, is_ready, listed, peers, survey};
 
 /// Deadline of one change. etcd itself gives up after 5 s plus two election timeouts (`ReqTimeout`), so a change
@@ -41,7 +41,7 @@ impl Members for Dialled {
     ) -> Asked<'_, Result<Roll, ChangeError>> {
         Box::pin(within(async move {
             let mut client = client(&member, identity.as_ref()).await?;
-            ask_roll(&mut client).await.map_err(|error| sorted(&error))
+            ask_roll(&mut client).await.map_err(|error| change_error(&error))
         }))
     }
 
@@ -74,7 +74,7 @@ impl Members for Dialled {
     ) -> Asked<'_, Result<(), ChangeError>> {
         Box::pin(within(async move {
             let mut client = client(&member, identity.as_ref()).await?;
-            ask_for(&mut client, call).await.map_err(|error| sorted(&error))
+            ask_for(&mut client, call).await.map_err(|error| change_error(&error))
         }))
     }
 }
@@ -137,6 +137,6 @@ async fn disarm(client: &mut Client, member: MemberId, alarm: AlarmType) -> Resu
     client.alarm(AlarmAction::Deactivate, alarm, Some(options)).await.map(drop)
 }
 
-fn sorted(error: &Error) -> ChangeError {
-    ChangeError::of(words(error))
+fn change_error(error: &Error) -> ChangeError {
+    ChangeError::of(error_message(error))
 }

@@ -15,7 +15,7 @@ use quorate_etcd::version::Minor;
 use quorate_etcd::{ClusterId, MemberId};
 
 use crate::connect::connect;
-use crate::error::{chain, words};
+use crate::error::{chain, error_message};
 use crate::http::{fails, read};
 
 /// How long one member may take for all requests: far above a healthy answer (milliseconds), and below the five seconds
@@ -44,7 +44,7 @@ pub async fn survey(members: BTreeMap<String, Address>, identity: Option<&Client
 
 async fn ask(address: &Address, identity: Option<&ClientIdentity>) -> Result<Answer, Silence> {
     let mut client = connect(address, identity).await.map_err(|error| chain(&error))?;
-    let status = client.status().await.map_err(|error| words(&error))?;
+    let status = client.status().await.map_err(|error| error_message(&error))?;
     let header = status.header().ok_or("a status without a header")?;
     Ok(Answer {
         cluster_id: ClusterId(header.cluster_id()),
@@ -117,13 +117,13 @@ async fn ask_hash(
     member: Option<MemberId>,
 ) -> Result<KeyHash, Silence> {
     let mut client = connect(address, identity).await.map_err(|error| chain(&error))?;
-    let status = client.status().await.map_err(|error| words(&error))?;
+    let status = client.status().await.map_err(|error| error_message(&error))?;
     if member.is_some_and(|member| status.header().is_none_or(|header| header.member_id() != member.0)) {
         return Err("its address leads to another member".to_owned());
     }
     let is_current = status.header().is_some_and(|header| header.revision() == revision);
     let asked = if is_current { 0 } else { revision };
-    let answer = client.hash_kv(asked).await.map_err(|error| words(&error))?;
+    let answer = client.hash_kv(asked).await.map_err(|error| error_message(&error))?;
     if is_current && answer.header().is_none_or(|header| header.revision() != revision) {
         return Err("the revision changed just before the member computed its hash".to_owned());
     }

@@ -132,7 +132,7 @@ mod tests {
     /// Texts of etcd 3.5.35, 3.6.16 and 3.7.3.
     #[test]
     fn temporary_refusals_are_recognised() {
-        let of = |words: &str| ChangeError::of(words.to_owned());
+        let of = |message: &str| ChangeError::of(message.to_owned());
         let wait = "etcdserver: can only promote a learner member which is in sync with leader";
         assert_eq!(of(wait), ChangeError::Wait(wait.to_owned()));
         let refused = "etcdserver: member not found";

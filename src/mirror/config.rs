@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::transaction::Lease;
 use crate::keyspace::{InvalidKeyspace, Keyspace, Mapping, OWN_KEYS, Side};
-use crate::store::holding_leases::Parking;
+use crate::store::holding_leases::HoldingLeases;
 
 /// The mirror's ID in etcd. It is never a UID or a hash, so an EtcdMirror that is deleted and created again is the same
 /// mirror.
@@ -39,8 +39,8 @@ impl MirrorId {
     }
 
     /// The leases that keep copies of leased keys.
-    pub fn parking(&self) -> Parking {
-        Parking::of_mirror(&self.0)
+    pub fn parking(&self) -> HoldingLeases {
+        HoldingLeases::of_mirror(&self.0)
     }
 
     /// The ID as text.
@@ -58,7 +58,7 @@ pub fn claims_key() -> Vec<u8> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LeasePolicy {
-    /// Copied with a parking lease that never ends instead of their own, so that a promotion finds them.
+    /// Copied with a holding lease that never ends instead of their own, so that a promotion finds them.
     #[default]
     Strip,
     /// Not copied.
@@ -78,10 +78,10 @@ impl LeasePolicy {
     }
 
     /// Whether a copy has the right lease, by the key's own lease. 0 stands for none.
-    pub fn fits(self, id: i64, copy: i64, parking: Parking) -> bool {
+    pub fn fits(self, id: i64, copy: i64, holding: HoldingLeases) -> bool {
         match self.of(id) {
             Lease::None => copy == 0,
-            Lease::Parking => parking.has(copy),
+            Lease::Parking => holding.has(copy),
             Lease::Same(id) => copy == id,
         }
     }

@@ -1,7 +1,7 @@
 //! Mirrors one keyspace of an etcd exactly into another etcd.
 //!
-//! It does not depend on Kubernetes, so it runs on any host. All decisions are plain code over plain data ([`machine`]:
-//! events in, commands out); `follow`, `listen`, `write` and `run` carry them out.
+//! It does not depend on Kubernetes, so it runs on any host. All decisions are plain code over plain data ([`engine`]:
+//! events in, commands out); [`client`] and [`run`] carry them out.
 //!
 //! The target stores the checkpoint, which is written in the same transaction as the data. So a crash at any point
 //! loses nothing and repeats nothing, two agents cannot interleave their writes, and a target that is restored from a
@@ -10,7 +10,7 @@
 //! - **Invariant (I1), exact:** if the checkpoint says `stream` without an offset, the target's mirrored keys are
 //!   exactly those of the source at its revision. If it says `first` or `resync`, this holds for the keys before its
 //!   cursor. (With recreated leases there is an exception: a lease that expires in the target too early deletes its
-//!   keys there, until both sides have been compared: see `machine/leases.rs`.)
+//!   keys there, until both sides have been compared: see `engine/machine/leases.rs`.)
 //! - **Invariant (I2), one step:** every transaction with data also writes the checkpoint, and compares the checkpoint
 //!   that it replaces.
 //! - **Invariant (I3), one writer:** every such transaction also compares `owner`. Taking over and promoting change

@@ -18,7 +18,7 @@ use crate::client::leases::Lessor;
 use crate::client::quirks::warnings;
 use crate::client::source::Source;
 use crate::client::target::Target;
-use crate::client::wire::Came;
+use crate::client::wire::Reply;
 use crate::engine::lag::Lag;
 use crate::engine::machine::{Command, Event, GapCheck, Machine, Mode, Phase, RunSettings, View};
 use crate::engine::pace::{Pace, Pacer};
@@ -31,7 +31,7 @@ const TICK: Duration = Duration::from_millis(100);
 /// The first and the longest pause after failures.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// Pause after a mirror has stopped because of a problem, before it checks whether the problem is solved.
-const LOOK_AGAIN: Duration = Duration::from_secs(10);
+const RETRY_AFTER_STOP: Duration = Duration::from_secs(10);
 /// The longest such pause, where a check reads both sides in full. It doubles as long as the problem stays.
 const LONGEST_PAUSE: Duration = Duration::from_mins(10);
 /// After this time both sides are read even if they look unchanged: the mirror's last write may hide one just before it.
@@ -41,10 +41,10 @@ const DENIED: Duration = Duration::from_secs(10);
 /// Interval at which the compacted revision of the source is read.
 const HISTORY_AGAIN: Duration = Duration::from_secs(30);
 /// A side, and the log messages for the start and the end of a problem there.
-type Line = (&'static str, &'static str, &'static str);
-const SOURCE: Line = ("source", "no answer", "answers");
-const TARGET: Line = ("target", "no answer", "answers");
-const WRITES: Line = ("target", "takes no writes", "takes writes");
+type LogMessages = (&'static str, &'static str, &'static str);
+const SOURCE: LogMessages = ("source", "no answer", "answers");
+const TARGET: LogMessages = ("target", "no answer", "answers");
+const WRITES: LogMessages = ("target", "takes no writes", "takes writes");
 /// Said if the source answers everything else.
 const UNANSWERED: &str = "the source does not tell how far a watch is; `etcd grpc-proxy` and balancers that spread requests \
                           cannot be mirrored from: name the members themselves";
@@ -126,9 +126,9 @@ impl Trouble {
 
 /// The shared report of a running mirror.
 #[derive(Clone, Default)]
-pub struct Board(Arc<Mutex<Report>>);
+pub struct SharedReport(Arc<Mutex<Report>>);
 
-impl Board {
+impl SharedReport {
     /// The current report. A panic of another task leaves it consistent, because each change is a single step.
     pub fn read(&self) -> MutexGuard<'_, Report> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -155,49 +155,52 @@ pub enum Ended {
 
 /// Mirrors until `shutdown` resolves, or until the mirror stops for good.
 pub async fn run(
-    order: RunRequest,
-    board: Board,
+    request: RunRequest,
+    shared_report: SharedReport,
     shutdown: impl Future<Output = ()>,
 ) -> Result<Ended, InvalidKeyspace> {
     tokio::select! {
-        ended = mirror(order, board) => ended,
+        ended = mirror(request, shared_report) => ended,
         () = shutdown => Ok(Ended::Told),
     }
 }
 
 /// Boxed, because an `async fn` is compiled again in each crate that polls it.
-fn mirror(order: RunRequest, board: Board) -> BoxFuture<'static, Result<Ended, InvalidKeyspace>> {
-    Box::pin(turns(order, board))
+fn mirror(
+    request: RunRequest,
+    shared_report: SharedReport,
+) -> BoxFuture<'static, Result<Ended, InvalidKeyspace>> {
+    Box::pin(run_until_final(request, shared_report))
 }
 
-async fn turns(order: RunRequest, board: Board) -> Result<Ended, InvalidKeyspace> {
-    let keyspace = order.settings.config.keyspace()?;
-    let mut settings = order.settings.clone();
-    let (begun, mut wait, mut before) = (Instant::now(), LOOK_AGAIN, None);
+async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Result<Ended, InvalidKeyspace> {
+    let keyspace = request.settings.config.keyspace()?;
+    let mut settings = request.settings.clone();
+    let (begun, mut wait, mut before) = (Instant::now(), RETRY_AFTER_STOP, None);
     let mut read_at: Option<Heads> = None;
     loop {
         settings.epoch = format!("{:032x}", rand::random::<u128>());
-        let turn = Turn::new(settings.clone(), &keyspace, &order, &board, begun);
+        let session = Session::new(settings.clone(), &keyspace, &request, &shared_report, begun);
         let (stop, ran) = tokio::select! {
-            ended = turn.go() => ended,
-            never = look_at_history(&order.source, &keyspace, &board) => match never {},
+            ended = session.go() => ended,
+            never = poll_compaction(&request.source, &keyspace, &shared_report) => match never {},
         };
         // To have caught up is no problem, and an agent goes on after it.
-        board.read().stopped = (stop != Stop::Done).then(|| stop.clone());
+        shared_report.read().stopped = (stop != Stop::Done).then(|| stop.clone());
         if stop.is_final() || settings.mode != Mode::Follow {
             return Ok(Ended::Stopped(stop));
         }
         let same = stop.reads_all() && before == Some(discriminant(&stop));
-        wait = if same { (wait * 2).min(LONGEST_PAUSE) } else { LOOK_AGAIN };
+        wait = if same { (wait * 2).min(LONGEST_PAUSE) } else { RETRY_AFTER_STOP };
         before = Some(discriminant(&stop));
         tracing::warn!(reason = stop.reason(), "stopped, looks again in {} s: {stop}", wait.as_secs());
         let waited = async {
             tokio::time::sleep(wait).await;
-            if stop.reads_all() { changed(&order, &keyspace, &settings.epoch, read_at).await } else { None }
+            if stop.reads_all() { changed(&request, &keyspace, &settings.epoch, read_at).await } else { None }
         };
         let now = tokio::select! {
             now = waited => now,
-            never = board.grow_older() => match never {},
+            never = shared_report.grow_older() => match never {},
         };
         read_at = now;
         settings.resync = false;
@@ -205,50 +208,50 @@ async fn turns(order: RunRequest, board: Board) -> Result<Ended, InvalidKeyspace
     }
 }
 
-/// Waits until a side may have changed since `before`, when the turn `epoch` began. Until then a full read would find the
+/// Waits until a side may have changed since `before`, when the run `epoch` began. Until then a full read would find the
 /// same. Returns where the sides are now, if both answer.
 async fn changed(
-    order: &RunRequest,
+    request: &RunRequest,
     keyspace: &Keyspace,
     epoch: &str,
     before: Option<Heads>,
 ) -> Option<Heads> {
     let begun = Instant::now();
     loop {
-        let now = heads(&order.source, &order.target, keyspace, &order.settings.id, epoch).await?;
+        let now = heads(&request.source, &request.target, keyspace, &request.settings.id, epoch).await?;
         if begun.elapsed() >= UNCHANGED || before.is_none_or(|before| now.changed_since(before)) {
             return Some(now);
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(RETRY_AFTER_STOP).await;
     }
 }
 
 /// Reports the compacted revision regularly. Connection problems are reported by other requests.
-async fn look_at_history(source: &Access, keyspace: &Keyspace, board: &Board) -> Infallible {
+async fn poll_compaction(source: &Access, keyspace: &Keyspace, shared_report: &SharedReport) -> Infallible {
     let mut clock = tokio::time::interval(HISTORY_AGAIN);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut connection, mut turn) = (Connection::default(), 0);
+    let (mut connection, mut attempt) = (Connection::default(), 0);
     loop {
         clock.tick().await;
-        match discarded(source, (&connection, turn), keyspace).await {
-            Ok(revision) => board.read().discarded = Some(revision),
+        match discarded(source, (&connection, attempt), keyspace).await {
+            Ok(revision) => shared_report.read().discarded = Some(revision),
             Err(error) => {
                 tracing::debug!("cannot find out how much history the source has: {error}");
-                (connection, turn) = (Connection::default(), turn + 1);
+                (connection, attempt) = (Connection::default(), attempt + 1);
             }
         }
     }
 }
 
 /// One run of a machine, until it stops.
-struct Turn<'a> {
+struct Session<'a> {
     machine: Machine,
     first: Vec<Command>,
     source: Source,
     target: Target,
     lessor: Lessor,
-    came: mpsc::Receiver<Came>,
-    heard: mpsc::Receiver<Came>,
+    replies: mpsc::Receiver<Reply>,
+    watch_replies: mpsc::Receiver<Reply>,
     source_failures: u32,
     target_failures: u32,
     /// Number of failed writes in a row; successful reads in between do not reset it.
@@ -257,7 +260,7 @@ struct Turn<'a> {
     writes: bool,
     lease_problem: Option<RequestError>,
     pacer: Pacer,
-    told_version: bool,
+    warned_of_version: bool,
     scans: bool,
     counting: Option<AbortHandle>,
     lag: Lag,
@@ -266,49 +269,50 @@ struct Turn<'a> {
     patience: Option<Duration>,
     /// Since when a side has denied it, at times or always.
     denied: Option<Instant>,
-    board: &'a Board,
+    shared_report: &'a SharedReport,
 }
 
-impl<'a> Turn<'a> {
+impl<'a> Session<'a> {
     fn new(
         settings: RunSettings,
         keyspace: &Keyspace,
-        order: &RunRequest,
-        board: &'a Board,
+        request: &RunRequest,
+        shared_report: &'a SharedReport,
         begun: Instant,
     ) -> Self {
-        let (send, came) = mpsc::channel(ANSWERS);
+        let (send, replies) = mpsc::channel(ANSWERS);
         let id = settings.id.clone();
-        let (source, heard) = Source::new(order.source.clone(), keyspace.clone(), &id, send.clone());
-        let lessor = Lessor::new(order.source.clone(), order.target.clone(), keyspace, send.clone());
-        let target = Target::new(order.target.clone(), keyspace.clone(), id, send);
+        let (source, watch_replies) =
+            Source::new(request.source.clone(), keyspace.clone(), &id, send.clone());
+        let lessor = Lessor::new(request.source.clone(), request.target.clone(), keyspace, send.clone());
+        let target = Target::new(request.target.clone(), keyspace.clone(), id, send);
         let patience = (settings.mode != Mode::Follow).then_some(DENIED);
         let (machine, first) = Machine::start(settings, keyspace.clone());
         let lag = Lag::default();
         let (source_failures, target_failures, refusals) = (0, 0, 0);
-        let pacer = Pacer::new(order.pace);
+        let pacer = Pacer::new(request.pace);
         Self {
             machine,
             first,
             source,
             target,
             lessor,
-            came,
-            heard,
+            replies,
+            watch_replies,
             source_failures,
             target_failures,
             refusals,
             writes: false,
             lease_problem: None,
             pacer,
-            told_version: false,
+            warned_of_version: false,
             scans: false,
             counting: None,
             lag,
             begun,
             patience,
             denied: None,
-            board,
+            shared_report,
         }
     }
 
@@ -319,7 +323,7 @@ impl<'a> Turn<'a> {
         let mut commands = std::mem::take(&mut self.first);
         loop {
             for command in commands.drain(..) {
-                if let Some(stop) = self.obey(command) {
+                if let Some(stop) = self.execute(command) {
                     return (stop, self.machine.has_checkpoint());
                 }
             }
@@ -327,8 +331,8 @@ impl<'a> Turn<'a> {
                 biased;
                 // The clock comes first, so that endless events cannot stop it.
                 _ = clock.tick() => (Event::Tick, None),
-                Some(came) = self.came.recv() => came,
-                Some(heard) = self.heard.recv(), if self.machine.wants_events() => heard,
+                Some(reply) = self.replies.recv() => reply,
+                Some(reply) = self.watch_replies.recv(), if self.machine.wants_events() => reply,
             };
             self.note(&event, problem);
             commands = self.machine.handle(event);
@@ -342,7 +346,7 @@ impl<'a> Turn<'a> {
 
     /// What one side has denied for too long.
     fn denied(&mut self) -> Option<Stop> {
-        let (patience, report) = (self.patience?, self.board.read());
+        let (patience, report) = (self.patience?, self.shared_report.read());
         let troubles = [
             ("source", &report.source_problem),
             ("target", &report.target_problem),
@@ -358,7 +362,7 @@ impl<'a> Turn<'a> {
         (denied.elapsed() >= patience).then(|| Stop::Denied(format!("{side}: {text}"), *denial))
     }
 
-    fn obey(&mut self, command: Command) -> Option<Stop> {
+    fn execute(&mut self, command: Command) -> Option<Stop> {
         match command {
             Command::Stop(stop) => return Some(*stop),
             Command::Probe { elsewhere } => self.source.probe(elsewhere, pause(self.source_failures)),
@@ -393,39 +397,39 @@ impl<'a> Turn<'a> {
         match event {
             Event::SourceSilent | Event::WatchEnded(_) | Event::WatchDenied(_) => {
                 self.source_failures += 1;
-                self.tell_source(problem);
+                self.set_source_problem(problem);
             }
             Event::TargetSilent if self.writes => {
                 self.refusals += 1;
                 self.target.go_elsewhere();
-                self.tell_refusal(problem);
+                self.set_refusal(problem);
             }
             Event::TargetSilent | Event::TargetPageLost(_) => {
                 self.target_failures += 1;
                 self.target.go_elsewhere();
-                self.tell_target(problem);
+                self.set_target_problem(problem);
             }
             Event::Watched(..) | Event::SourcePage(..) => {
                 self.source_failures = 0;
-                self.tell_source(None);
+                self.set_source_problem(None);
             }
             Event::Committed(_) | Event::Parked => {
                 (self.target_failures, self.refusals) = (0, 0);
-                self.tell_target(None);
-                self.tell_refusal(None);
+                self.set_target_problem(None);
+                self.set_refusal(None);
             }
             Event::Own(_) | Event::TargetPage(..) | Event::TargetCount(_) => {
                 self.target_failures = 0;
-                self.tell_target(None);
+                self.set_target_problem(None);
             }
             Event::Sample(sample) => {
                 self.lag.look(self.begun.elapsed(), sample.head);
-                self.tell_version(&sample.version);
+                self.warn_of_version(&sample.version);
             }
-            Event::Looked(_, look) => {
+            Event::Looked(_, gap) => {
                 self.target_failures = 0;
-                self.tell_target(None);
-                tell_look(look);
+                self.set_target_problem(None);
+                log_gap_check(gap);
             }
             Event::LookLost(_) => {
                 let problem = problem.as_ref().map(ToString::to_string).unwrap_or_default();
@@ -443,33 +447,33 @@ impl<'a> Turn<'a> {
             {
                 self.target_failures += 1;
                 self.target.go_elsewhere();
-                self.tell_target(problem);
+                self.set_target_problem(problem);
             }
             Event::SourcePageTooLarge(_) | Event::TargetPageTooLarge(_) | Event::Sited | Event::Tick => {}
         }
     }
 
     /// Warns once about limitations of the source's etcd version.
-    fn tell_version(&mut self, version: &str) {
-        if self.told_version {
+    fn warn_of_version(&mut self, version: &str) {
+        if self.warned_of_version {
             return;
         }
         for warning in warnings(version) {
-            self.told_version = true;
+            self.warned_of_version = true;
             tracing::warn!("{warning}");
         }
     }
 
-    fn tell_source(&mut self, problem: Option<RequestError>) {
+    fn set_source_problem(&mut self, problem: Option<RequestError>) {
         let unanswered = || RequestError::new(ErrorKind::Denied(Denial::Protocol), UNANSWERED);
         let problem = problem.or_else(|| self.machine.is_unanswered().then(unanswered));
-        let mut report = self.board.read();
-        tell(SOURCE, &mut report.source_problem, problem);
+        let mut report = self.shared_report.read();
+        update_trouble(SOURCE, &mut report.source_problem, problem);
     }
 
-    fn tell_refusal(&mut self, problem: Option<RequestError>) {
-        let mut report = self.board.read();
-        tell(WRITES, &mut report.target_refusal, problem);
+    fn set_refusal(&mut self, problem: Option<RequestError>) {
+        let mut report = self.shared_report.read();
+        update_trouble(WRITES, &mut report.target_refusal, problem);
     }
 
     /// Handles failures of lease requests. An unreachable source is reported by the other requests to it.
@@ -481,22 +485,22 @@ impl<'a> Turn<'a> {
         let problem = problem.filter(|_| silent == Some(Side::Target));
         if problem != self.lease_problem {
             self.lease_problem = problem;
-            self.tell_target(None);
+            self.set_target_problem(None);
         }
     }
 
-    fn tell_target(&mut self, problem: Option<RequestError>) {
+    fn set_target_problem(&mut self, problem: Option<RequestError>) {
         let problem = problem.or_else(|| self.lease_problem.clone());
-        let mut report = self.board.read();
-        tell(TARGET, &mut report.target_problem, problem);
+        let mut report = self.shared_report.read();
+        update_trouble(TARGET, &mut report.target_problem, problem);
     }
 
     /// Counts the source's keys for the progress display; a scan does not need the number.
     fn count_source(&mut self) {
-        let (count, board) = (self.source.count(), self.board.clone());
+        let (count, shared_report) = (self.source.count(), self.shared_report.clone());
         let task = tokio::spawn(async move {
             let counted = count.await;
-            board.read().source_keys = counted;
+            shared_report.read().source_keys = counted;
         });
         self.counting = Some(task.abort_handle());
     }
@@ -512,7 +516,7 @@ impl<'a> Turn<'a> {
             self.count_source();
         }
         self.scans = scans;
-        let mut report = self.board.read();
+        let mut report = self.shared_report.read();
         report.lag = self.lag.age(now, reached);
         // The old reason stays until the mirror has made progress: a stopped mirror tries again every few seconds.
         if view.exact || view.stats.transactions > 0 {
@@ -525,12 +529,12 @@ impl<'a> Turn<'a> {
         if !owes {
             // The write took effect, only its answer was lost.
             self.refusals = 0;
-            tell(WRITES, &mut report.target_refusal, None);
+            update_trouble(WRITES, &mut report.target_refusal, None);
         }
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for Session<'_> {
     fn drop(&mut self) {
         self.source.hang_up();
         self.target.hang_up();
@@ -542,7 +546,11 @@ impl Drop for Turn<'_> {
 }
 
 /// Logs a change of the state once. The same error from another endpoint is not logged again.
-fn tell((side, bad, good): Line, known: &mut Option<Trouble>, problem: Option<RequestError>) {
+fn update_trouble(
+    (side, bad, good): LogMessages,
+    known: &mut Option<Trouble>,
+    problem: Option<RequestError>,
+) {
     if known.as_ref().map(|trouble| &trouble.cause) == problem.as_ref().map(|error| &error.message) {
         return;
     }
@@ -555,15 +563,15 @@ fn tell((side, bad, good): Line, known: &mut Option<Trouble>, problem: Option<Re
     *known = problem.map(|error| Trouble::new(error, since));
 }
 
-fn tell_look(look: &GapCheck) {
-    if look.writes > 0 {
-        let keys: Vec<String> = look.keys.iter().map(|key| shown(key)).collect();
-        let (writes, keys) = (look.writes, keys.join(", "));
+fn log_gap_check(gap: &GapCheck) {
+    if gap.writes > 0 {
+        let keys: Vec<String> = gap.keys.iter().map(|key| shown(key)).collect();
+        let (writes, keys) = (gap.writes, keys.join(", "));
         tracing::warn!(
             writes,
             "another client has written to mirrored keys of the target, among them {keys}"
         );
-    } else if look.unknown {
+    } else if gap.unknown {
         tracing::info!(
             "cannot check whether other clients wrote to the target: its history is compacted, or its etcd is too old"
         );

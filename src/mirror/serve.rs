@@ -9,13 +9,17 @@ use tokio::net::TcpListener;
 use crate::agent::run::Agent;
 use crate::agent::status::AgentStatus;
 use crate::metrics;
-use crate::run::{Board, Report};
+use crate::run::{Report, SharedReport};
 
 /// Serves until the future is dropped. A mirror is ready while it copies: not after it has stopped, nor while a side
 /// does not answer.
-pub async fn serve(listener: TcpListener, board: Board, agent: Option<Agent>) -> std::io::Result<()> {
+pub async fn serve(
+    listener: TcpListener,
+    shared_report: SharedReport,
+    agent: Option<Agent>,
+) -> std::io::Result<()> {
     let asked = agent.clone();
-    let report = move || asked.as_ref().map_or_else(|| board.read().clone(), Agent::report);
+    let report = move || asked.as_ref().map_or_else(|| shared_report.read().clone(), Agent::report);
     let (scraped, ready, lagging, idle) = (report.clone(), report.clone(), report, agent.clone());
     let mut routes = Router::new()
         .route("/metrics", get(move || async move { metrics::text(&scraped()) }))

@@ -8,7 +8,7 @@ use etcd_client::{Client, Error, GetOptions, Txn, TxnOp, TxnOpResponse};
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::error::{EtcdError, classify};
 
-use crate::client::connect::{Access, reach, told_of};
+use crate::client::connect::{Access, describe_error, reach};
 use crate::client::error::{ErrorKind, RequestError};
 use crate::client::source::PAGE_DEADLINE;
 use crate::client::target::{read_own, within};
@@ -19,7 +19,7 @@ use crate::engine::batch::KeyChange;
 use crate::engine::resync::{Compared, Counts, Differing, Nameless, Page, PageEntry, compare};
 use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
 use crate::store::checkpoint::{Checkpoint, Position};
-use crate::store::holding_leases::Parking;
+use crate::store::holding_leases::HoldingLeases;
 use crate::text::shown;
 
 /// Keys of the first page, while their size is unknown.
@@ -63,8 +63,8 @@ pub(crate) struct Both {
     pub(crate) keyspace: Keyspace,
     /// The configuration that they come from.
     pub(crate) config: Config,
-    /// The mirror's parking leases.
-    pub(crate) parking: Parking,
+    /// The mirror's holding leases.
+    pub(crate) holding: HoldingLeases,
     /// Number of keys in the next page.
     keys: AtomicUsize,
 }
@@ -114,8 +114,11 @@ pub async fn verify_changed(
         upto.map(|event| (event.change.key.as_slice(), event)).collect();
     let (newest, leases) = (newest.into_values().collect::<Vec<_>>(), (stand.config.leases, id.parking()));
     let read = futures::stream::iter(batches(&newest)).map(|batch| stand.entries(batch));
-    let read: Vec<_> =
-        read.buffered(TOGETHER).try_collect().await.map_err(|error| VerifyError(told_of(target, &error)))?;
+    let read: Vec<_> = read
+        .buffered(TOGETHER)
+        .try_collect()
+        .await
+        .map_err(|error| VerifyError(describe_error(target, &error)))?;
     let (revision, target_revision) = (stand.revision, stand.target_revision);
     let mut verdict =
         VerifyResult { revision, target_revision, counts: Counts::default(), named: Vec::new() };
@@ -200,7 +203,8 @@ async fn connected(access: &Access) -> Result<Client, VerifyError> {
 /// Reads where the target stands.
 pub async fn stand(target: &Access, id: &MirrorId) -> Result<Stand, VerifyError> {
     let client = connected(target).await?;
-    let own = within(read_own(&client, id)).await.map_err(|error| VerifyError(told_of(target, &error)))?;
+    let own =
+        within(read_own(&client, id)).await.map_err(|error| VerifyError(describe_error(target, &error)))?;
     let Some(stored) = own.checkpoint else {
         return Err(VerifyError(format!("the target has no checkpoint of the mirror {:?}", id.as_str())));
     };
@@ -239,8 +243,8 @@ impl Both {
         keyspace: Keyspace,
         id: &MirrorId,
     ) -> Self {
-        let (parking, keys) = (id.parking(), AtomicUsize::new(FIRST_PAGE_KEYS));
-        Self { source, target, revision, target_revision, keyspace, config, parking, keys }
+        let (holding, keys) = (id.parking(), AtomicUsize::new(FIRST_PAGE_KEYS));
+        Self { source, target, revision, target_revision, keyspace, config, holding, keys }
     }
 
     /// Compares one page, and returns where the next one begins.
@@ -250,7 +254,7 @@ impl Both {
         cursor: Option<&[u8]>,
     ) -> Result<(Compared, Option<Vec<u8>>), VerifyError> {
         let Part { source, target, end } = self.part(place, cursor).await?;
-        let compared = compare(&self.keyspace, (self.config.leases, self.parking), &source, &target);
+        let compared = compare(&self.keyspace, (self.config.leases, self.holding), &source, &target);
         Ok((compared.map_err(nameless)?, end))
     }
 

@@ -13,7 +13,7 @@ use quorate_mirror::engine::resync::{Page, PageEntry};
 use quorate_mirror::engine::transaction::{Guard, Lease, Node, Outcome, OwnKey, Transaction, TxnAnswer};
 use quorate_mirror::keyspace::Span;
 use quorate_mirror::store::checkpoint::SourceIdentity;
-use quorate_mirror::store::holding_leases::Parking;
+use quorate_mirror::store::holding_leases::HoldingLeases;
 
 /// Ticks per second.
 const SECOND: u32 = 10;
@@ -61,8 +61,8 @@ pub(super) struct Etcd {
     pub(super) lapsed: BTreeSet<Vec<u8>>,
     /// Changes of each revision, including compacted ones, for the judge.
     pub(super) history: Vec<Vec<Happened>>,
-    /// Whether the mirror's parking leases exist.
-    pub(super) parking: bool,
+    /// Whether the mirror's holding leases exist.
+    pub(super) holding: bool,
     pub(super) max_operations: usize,
     pub(super) max_bytes: usize,
 }
@@ -78,7 +78,7 @@ impl Etcd {
             leases: BTreeMap::new(),
             lapsed: BTreeSet::new(),
             history: vec![Vec::new(); 2],
-            parking: false,
+            holding: false,
             max_operations: 128,
             max_bytes: 1 << 20,
         }
@@ -223,7 +223,7 @@ impl Etcd {
                 Node::Put { key, value, lease } => {
                     let lease = match lease {
                         Lease::None => 0,
-                        Lease::Parking => parking().of(key),
+                        Lease::Parking => holding().of(key),
                         Lease::Same(id) => *id,
                     };
                     changes.push(Happened { key: key.clone(), value: Some(value.clone()), lease });
@@ -242,7 +242,7 @@ impl Etcd {
 
     fn has_leases(&self, nodes: &[Node]) -> bool {
         nodes.iter().all(|node| match node {
-            Node::Put { lease: Lease::Parking, .. } => self.parking,
+            Node::Put { lease: Lease::Parking, .. } => self.holding,
             Node::Put { lease: Lease::Same(id), .. } => self.leases.contains_key(id),
             Node::Nested(nested) => self.has_leases(&nested.then),
             Node::Put { lease: Lease::None, .. } | Node::Delete(_) | Node::Get(_) => true,
@@ -264,7 +264,7 @@ impl Etcd {
 }
 
 /// The leases on which the mirror parks keys.
-pub(super) fn parking() -> Parking {
+pub(super) fn holding() -> HoldingLeases {
     MirrorId::new("default").unwrap().parking()
 }
 

@@ -8,7 +8,7 @@ use quorate_mirror::engine::transaction::Lease;
 use quorate_mirror::keyspace::{Fate, Keyspace, OWN_KEYS};
 use quorate_mirror::store::checkpoint::{Checkpoint, Position, Scan};
 
-use super::etcd::{Etcd, Happened, parking};
+use super::etcd::{Etcd, Happened, holding};
 use super::keyspace;
 use super::pair::Pair;
 
@@ -170,7 +170,7 @@ fn source(etcd: &Etcd, revision: i64, keyspace: &Keyspace, config: &Config, pair
         let kept = !beside(pair, &target) && (lease == 0 || config.leases != LeasePolicy::Skip);
         let lease = match config.leases.of(lease) {
             Lease::None => 0,
-            Lease::Parking => parking().of(&target),
+            Lease::Parking => holding().of(&target),
             Lease::Same(id) => id,
         };
         kept.then_some((key, (value, lease)))

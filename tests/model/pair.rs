@@ -240,7 +240,7 @@ impl Pair {
         self.ghosts.clear();
     }
 
-    pub(super) fn tell(&mut self, agent: usize, event: Event) {
+    pub(super) fn deliver(&mut self, agent: usize, event: Event) {
         for event in self.bug.events(event) {
             if self.agents[agent].over.is_some() {
                 return;
@@ -310,7 +310,7 @@ impl Pair {
     /// The user's role may watch only the mapped ranges.
     pub(super) fn deny(&mut self, agent: usize) {
         let Some(watch) = self.agents[agent].watch.take() else { return };
-        self.tell(agent, Event::WatchDenied(watch.number));
+        self.deliver(agent, Event::WatchDenied(watch.number));
     }
 
     /// etcd answers only if the watcher of the stream is created and up to date.
@@ -373,14 +373,14 @@ impl Pair {
         let Some(watch) = &mut agent_ref.watch else { return };
         let Some(response) = watch.sent.pop_front() else { return };
         let number = watch.number;
-        self.tell(agent, Event::Watched(number, response));
+        self.deliver(agent, Event::Watched(number, response));
     }
 
     /// The connection to the source breaks.
     pub(super) fn cut(&mut self, agent: usize) {
         if let Some(watch) = self.agents[agent].watch.take() {
             self.note("cut");
-            self.tell(agent, Event::WatchEnded(watch.number));
+            self.deliver(agent, Event::WatchEnded(watch.number));
         }
     }
 
@@ -390,7 +390,7 @@ impl Pair {
         self.agents[agent].requests.retain(|request| !of_source(&request.command));
         self.cut(agent);
         if asked {
-            self.tell(agent, Event::SourceSilent);
+            self.deliver(agent, Event::SourceSilent);
         }
     }
 
@@ -417,9 +417,9 @@ impl Pair {
         let request = self.agents[agent].requests.remove(at);
         if lost {
             self.note("answer lost");
-            return self.tell(agent, self.bug.silence(&request.command, silent(&request.command)));
+            return self.deliver(agent, self.bug.silence(&request.command, silent(&request.command)));
         }
-        self.tell(agent, request.answer.unwrap());
+        self.deliver(agent, request.answer.unwrap());
     }
 
     /// An agent gives a request up; a transaction may still be executed later.
@@ -431,7 +431,7 @@ impl Pair {
             self.ghosts.push(transaction);
             self.note("given up");
         }
-        self.tell(agent, silent);
+        self.deliver(agent, silent);
     }
 
     fn carry_out(&mut self, agent: usize, command: &Command) -> Event {
@@ -457,11 +457,13 @@ impl Pair {
                 self.bug.leases_of(&mut page, &self.source, &self.config);
                 Event::TargetPage(*number, page)
             }
-            Command::Look { number, from, through } => Event::Looked(*number, self.look(*from, *through)),
+            Command::Look { number, from, through } => {
+                Event::Looked(*number, self.check_gap(*from, *through))
+            }
             Command::Lease(request) => Event::Lease(self.lease(request), None),
             Command::CountTarget => Event::TargetCount(self.target.keys.len() as u64),
             Command::Park => {
-                self.target.parking = true;
+                self.target.holding = true;
                 Event::Parked
             }
             Command::Probe { .. } => Event::Sample(SourceSample {
@@ -494,22 +496,22 @@ impl Pair {
     }
 
     /// Mirrored keys that changed without a checkpoint.
-    fn look(&self, from: i64, through: i64) -> GapCheck {
+    fn check_gap(&self, from: i64, through: i64) -> GapCheck {
         let keyspace = keyspace(&self.config);
         let checkpoint = MirrorId::new("default").unwrap().key("checkpoint");
-        let mut look = GapCheck::default();
+        let mut check_gap = GapCheck::default();
         for revision in from..=through {
             let changes = self.target.history.get(usize::try_from(revision).unwrap());
             let changes = changes.filter(|changes| changes.iter().all(|change| change.key != checkpoint));
             for change in changes.into_iter().flatten() {
                 if let Fate::Mirrored(_) = keyspace.of_target(&change.key) {
-                    look.writes += 1;
-                    look.first.get_or_insert(revision);
-                    look.keys.push(change.key.clone());
+                    check_gap.writes += 1;
+                    check_gap.first.get_or_insert(revision);
+                    check_gap.keys.push(change.key.clone());
                 }
             }
         }
-        look
+        check_gap
     }
 
     /// Executes a request about leases.
@@ -555,7 +557,7 @@ impl Pair {
             self.note(format!("lease {id} ends in the target"));
             self.ended += 1;
         }
-        self.tell(agent, Event::Tick);
+        self.deliver(agent, Event::Tick);
     }
 
     fn own(&self) -> Own {
@@ -579,7 +581,7 @@ impl Pair {
                 Event::Refused(refusal)
             }
             Ok(answer) => {
-                let line = told(transaction, answer.succeeded);
+                let line = describe_transaction(transaction, answer.succeeded);
                 self.note(line);
                 if self.target.revision > before.revision
                     && let Err(violation) = judge::transaction(self, &before)
@@ -638,7 +640,7 @@ fn silent(command: &Command) -> Event {
 }
 
 /// Description of a transaction for the journal.
-fn told(transaction: &Transaction, succeeded: bool) -> String {
+fn describe_transaction(transaction: &Transaction, succeeded: bool) -> String {
     let id = MirrorId::new("default").unwrap();
     let checkpoint = put_of(&transaction.then, &id.key("checkpoint")).map(String::from_utf8_lossy);
     let checkpoint = checkpoint.as_deref().and_then(|text| text.split(",\"source\"").next()).unwrap_or("");

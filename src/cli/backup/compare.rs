@@ -46,8 +46,9 @@ pub(super) async fn prove(
     snapshot: &Snapshot,
 ) -> Result<Proof, Damage> {
     if snapshot.bytes > COMPARED {
-        let words = "It was not compared with another member, which would not serve while it reads so much.";
-        return Ok(Proof::Good(words.to_owned()));
+        let explanation =
+            "It was not compared with another member, which would not serve while it reads so much.";
+        return Ok(Proof::Good(explanation.to_owned()));
     }
     let others = match others(members, client, source).await {
         Some(others) if !others.is_empty() => others,
@@ -67,12 +68,13 @@ pub(super) async fn prove(
             let begun = Instant::now();
             match ask(members, (*id, address), snapshot).await? {
                 MemberResult::Same(hash) => {
-                    let mut words = format!("{name} has the same data (HashKV {hash:08x}).");
+                    let mut explanation = format!("{name} has the same data (HashKV {hash:08x}).");
                     if !different.is_empty() {
                         let others = different.join(", ");
-                        words = format!("{words} But {others}: `quorate health` compares all members.");
+                        explanation =
+                            format!("{explanation} But {others}: `quorate health` compares all members.");
                     }
-                    return Ok(Proof::Good(words));
+                    return Ok(Proof::Good(explanation));
                 }
                 MemberResult::Other(hash) => {
                     different.push(format!("{name} has other data (HashKV {hash:08x})"));

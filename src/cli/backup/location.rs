@@ -231,7 +231,7 @@ impl Location {
             Style { color: Color::Auto.wanted(), ascii: false, width: None, now: jiff::Timestamp::now() };
         let text = table(&rows, &style);
         terminal::print(&text)?;
-        terminal::print(&self.tell_windows(&style).await?)?;
+        terminal::print(&self.describe_windows(&style).await?)?;
         Ok(Exit::Done)
     }
 

@@ -282,12 +282,12 @@ async fn snapshot_of(
     } else {
         Proof::Unknown("No member reads with quorum, so the last writes may be missing.".to_owned())
     };
-    let (proven, words) = match proof {
-        Proof::Good(words) => (true, words),
-        Proof::Unknown(words) => (false, words),
-        Proof::Bad(words) => {
+    let (proven, explanation) = match proof {
+        Proof::Good(explanation) => (true, explanation),
+        Proof::Unknown(explanation) => (false, explanation),
+        Proof::Bad(explanation) => {
             let what = format!(
-                "the snapshot of {member} was thrown away: {words}. `quorate health` compares all members, and \
+                "the snapshot of {member} was thrown away: {explanation}. `quorate health` compares all members, and \
                  `kubectl quorate status` says what is done about it"
             );
             return Err(Problem::Other(what).into());
@@ -300,14 +300,14 @@ async fn snapshot_of(
         revision: contents.revision,
         keys: contents.keys(),
         bytes: *bytes,
-        proof: words.clone(),
+        proof: explanation.clone(),
         proven,
         windows: Vec::new(),
     };
     // One that is not proven replaces no file, which may be better, and in a folder it does not count as one to keep.
     keep_it(place, part, &name, proven, &about).await?;
     let file = place.store.place(&name);
-    terminal::print(&format!("{file}: saved from {member}. {} {words}\n", describe(&snapshot)))?;
+    terminal::print(&format!("{file}: saved from {member}. {} {explanation}\n", describe(&snapshot)))?;
     if let (Some(keep), true) = (keep, proven)
         && let Err(error) = place.tidy(&series, keep, Some(&name)).await
     {
@@ -367,8 +367,8 @@ async fn fetch(
     mut part: NamedTempFile,
 ) -> anyhow::Result<(NamedTempFile, Sum)> {
     let progress = Progress::new("saved");
-    let tell = |written, missing| progress.tell(written, written + missing);
-    match save(client, part.as_file_mut(), tell).await {
+    let on_progress = |written, missing| progress.tell(written, written + missing);
+    match save(client, part.as_file_mut(), on_progress).await {
         Ok(sum) => Ok((part, sum)),
         Err(error @ SaveError::Silent) => Err(Problem::Late(format!("{member}: {error}")).into()),
         Err(SaveError::Write(error)) => {

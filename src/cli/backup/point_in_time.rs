@@ -9,7 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use quorate_backup::change_log::Piece;
 use quorate_backup::inspect::Snapshot;
 use quorate_backup::rebuild::{Moment, Rebuilt, has_all_leases, rebuild};
-use quorate_backup::recovery_chain::{Base, Missing, Window, had_begun, way, windows};
+use quorate_backup::recovery_chain::{Base, Missing, Window, had_begun, recovery_chain, windows};
 use quorate_backup::series;
 use quorate_backup::series::Series;
 use quorate_backup::store::{Kept, Local};
@@ -43,10 +43,11 @@ impl Location {
             clusters.push((self.bases(&files, cluster).await, changes(&files, cluster)));
         }
         let then = clusters.iter().find(|(bases, _)| had_begun(moment, bases));
-        let found = then.map_or(Err(Missing::TooEarly), |(bases, pieces)| way(moment, bases, pieces));
+        let found =
+            then.map_or(Err(Missing::TooEarly), |(bases, pieces)| recovery_chain(moment, bases, pieces));
         let (base, needed) = found.map_err(|why| {
             let all = clusters.iter().rev().flat_map(|(bases, pieces)| windows(bases, pieces));
-            let all = all.map(|window| timeline::words(&window)).collect::<Vec<_>>().join(", ");
+            let all = all.map(|window| timeline::describe_window(&window)).collect::<Vec<_>>().join(", ");
             Problem::Other(format!("that moment is not kept: {why}. {KEPT}: {all}."))
         })?;
         let Rebuilt { revision, passed } = self.make(base, &needed, moment, into).await?;
@@ -86,7 +87,9 @@ impl Location {
             for pair in bases.windows(2) {
                 let [before, after] = pair else { continue };
                 let moment = Moment::Revision(after.revision);
-                let Ok((_, needed)) = way(moment, std::slice::from_ref(before), &pieces) else { continue };
+                let Ok((_, needed)) = recovery_chain(moment, std::slice::from_ref(before), &pieces) else {
+                    continue;
+                };
                 if needed.is_empty() {
                     continue;
                 }
@@ -127,7 +130,7 @@ impl Location {
         let (mut bases, pieces) = (self.bases(&files, cluster).await, changes(&files, cluster));
         let Some(after) = bases.iter().find(|base| base.name == name).cloned() else { return Ok(None) };
         bases.retain(|base| base.revision < after.revision);
-        let Ok((before, needed)) = way(Moment::Revision(after.revision), &bases, &pieces) else {
+        let Ok((before, needed)) = recovery_chain(Moment::Revision(after.revision), &bases, &pieces) else {
             return Ok(None);
         };
         let wrong = || format!("the changes do not lead from {} to {name}", before.name);
@@ -182,7 +185,7 @@ impl Location {
     }
 
     /// Says which revisions can come back, for each cluster of which changes are kept.
-    pub(super) async fn tell_windows(&self, style: &Style) -> anyhow::Result<String> {
+    pub(super) async fn describe_windows(&self, style: &Style) -> anyhow::Result<String> {
         let (files, mut text) = (self.store.list().await?, String::new());
         for cluster in clusters(&files) {
             let windows = self.followed(&files, cluster).await;

@@ -171,15 +171,15 @@ impl Schedule {
 
     /// Waits until the Pod shows something, and says what holds it up.
     async fn wait<T>(&self, name: &str, verb: &str, shown: impl Fn(&Pod) -> Option<T>) -> Result<T, Problem> {
-        let (end, mut told) = (Instant::now() + PATIENCE, None);
+        let (end, mut reported) = (Instant::now() + PATIENCE, None);
         while Instant::now() < end {
             let pod = self.host.call(self.request("get", "pods", Some(name)), self.pods().get(name)).await?;
             if let Some(shown) = shown(&pod) {
                 return Ok(shown);
             }
-            if let Some(why) = stuck(&pod).filter(|why| told.as_ref() != Some(why)) {
+            if let Some(why) = stuck(&pod).filter(|why| reported.as_ref() != Some(why)) {
                 terminal::complain(&format!("The Pod {name} waits: {why}"));
-                told = Some(why);
+                reported = Some(why);
             }
             sleep(PAUSE).await;
         }

@@ -14,7 +14,7 @@ pub(super) fn time(at: i64) -> String {
 }
 
 /// The revisions and their times.
-pub(super) fn words(&Window { first, last, since, at }: &Window) -> String {
+pub(super) fn describe_window(&Window { first, last, since, at }: &Window) -> String {
     if first == last {
         format!("{first} ({})", time(since))
     } else {
@@ -33,10 +33,11 @@ pub(super) fn draw(windows: &[Window], style: &Style) -> String {
     let has_gap =
         |number| gaps().any(|(before, after)| (cell(before.at)..=cell(after.since)).contains(&number));
     let bar: String = (0..CELLS).map(|number| if has_gap(number) { lost.as_str() } else { &kept }).collect();
-    let mut text = format!("{} {bar} {}\n  {kept} {}\n", time(first.since), time(last.at), words(first));
+    let mut text =
+        format!("{} {bar} {}\n  {kept} {}\n", time(first.since), time(last.at), describe_window(first));
     for (before, after) in gaps() {
         text.push_str(&format!("  {lost} none between {} and {}\n", before.last, after.first));
-        text.push_str(&format!("  {kept} {}\n", words(after)));
+        text.push_str(&format!("  {kept} {}\n", describe_window(after)));
     }
     text
 }

@@ -281,7 +281,7 @@ impl Target {
 }
 
 /// The parsed arguments.
-pub(super) struct Meant {
+pub(super) struct Resolved {
     pub(super) settings: RunSettings,
     pub(super) source: Access,
     pub(super) target: Access,
@@ -289,7 +289,7 @@ pub(super) struct Meant {
 }
 
 impl Follow {
-    pub(super) fn meant(self) -> Result<Meant, Problem> {
+    pub(super) fn resolved(self) -> Result<Resolved, Problem> {
         let config = Config {
             mappings: mappings(self.prefix, self.target_prefix, &self.map),
             ignore: self.ignore,
@@ -300,13 +300,13 @@ impl Follow {
             leases: self.leases.into(),
         };
         let overwrite = matches!(self.initial_sync, Some(InitialSync::Overwrite));
-        let said = self.initial_sync.is_some() || self.prune;
+        let is_set = self.initial_sync.is_some() || self.prune;
         let config = config.in_order();
         config.keyspace().map_err(|error| Problem::Usage(error.to_string()))?;
         let settings = RunSettings {
             id: mirror_id(&self.id)?,
             config,
-            policy: said.then_some(InitialSyncPolicy { overwrite, prune: self.prune }),
+            policy: is_set.then_some(InitialSyncPolicy { overwrite, prune: self.prune }),
             limits: Limits::default().paced(self.keys_per_second),
             epoch: String::new(),
             resync: self.resync.is_some(),
@@ -322,7 +322,7 @@ impl Follow {
         };
         let pace = Pace { keys: self.keys_per_second, bytes: self.bytes_per_second };
         let source = checked("--source", self.source.access())?;
-        Ok(Meant { settings, source, target: self.target.access()?, pace })
+        Ok(Resolved { settings, source, target: self.target.access()?, pace })
     }
 }
 
@@ -376,24 +376,24 @@ mod tests {
         mirror: Arguments,
     }
 
-    fn meant(line: &str) -> Result<Meant, String> {
+    fn resolved(line: &str) -> Result<Resolved, String> {
         let words = ["mirror", "--source", "http://a:1", "--target", "http://b:1"].into_iter();
         let line =
             Line::try_parse_from(words.chain(line.split_whitespace())).map_err(|error| error.to_string())?;
-        line.mirror.follow.meant().map_err(|problem| problem.to_string())
+        line.mirror.follow.resolved().map_err(|problem| problem.to_string())
     }
 
     #[test]
     fn nothing_said_is_the_whole_keyspace() {
-        let meant = meant("").unwrap();
-        assert_eq!(meant.settings.config, Config::whole());
-        assert_eq!((meant.settings.policy, meant.settings.mode), (None, Mode::Follow));
+        let resolved = resolved("").unwrap();
+        assert_eq!(resolved.settings.config, Config::whole());
+        assert_eq!((resolved.settings.policy, resolved.settings.mode), (None, Mode::Follow));
     }
 
     #[test]
     fn prefixes_and_maps_are_mappings() {
         let mappings = |line: &str| {
-            let mappings = meant(line).unwrap().settings.config.mappings;
+            let mappings = resolved(line).unwrap().settings.config.mappings;
             let shown = mappings.iter().map(|mapping| format!("{}>{}", mapping.source, mapping.target));
             shown.collect::<Vec<_>>().join(" ")
         };
@@ -414,13 +414,13 @@ mod tests {
             ("--target-prefix /b/", "--prefix"),
             ("--once --dry-run", "cannot be used with"),
         ] {
-            let problem = meant(line).err().unwrap_or_default();
+            let problem = resolved(line).err().unwrap_or_default();
             assert!(problem.contains(word), "{line}: {problem}");
         }
         let line = Line::try_parse_from(["mirror", "--source", "a:1", "--target", "http://b:1"]).unwrap();
-        assert!(line.mirror.follow.meant().err().unwrap().to_string().contains("is not a URL"));
+        assert!(line.mirror.follow.resolved().err().unwrap().to_string().contains("is not a URL"));
         let line = ["mirror", "--source", "https://a:1", "--target", "http://b:1"];
-        let problem = Line::try_parse_from(line).unwrap().mirror.follow.meant().err().unwrap();
+        let problem = Line::try_parse_from(line).unwrap().mirror.follow.resolved().err().unwrap();
         assert!(problem.to_string().contains("--source-ca"), "{problem}");
     }
 
@@ -438,8 +438,9 @@ mod tests {
 
     #[test]
     fn a_plan_is_part_of_its_flag() {
-        let of =
-            |line: &str| meant(line).map(|meant| (meant.settings.resync, meant.settings.approved)).unwrap();
+        let of = |line: &str| {
+            resolved(line).map(|resolved| (resolved.settings.resync, resolved.settings.approved)).unwrap()
+        };
         assert_eq!(of("--resync"), (true, None));
         assert_eq!(of("--resync=abc"), (true, Some("abc".to_owned())));
     }

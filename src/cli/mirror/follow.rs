@@ -11,7 +11,7 @@ use quorate_mirror::agent::run::Agent;
 use quorate_mirror::client::connect::check_certificates;
 use quorate_mirror::engine::machine::{Mode, Phase, View};
 use quorate_mirror::engine::resync::Difference;
-use quorate_mirror::run::{Board, Ended, Report, RunRequest, Trouble, run};
+use quorate_mirror::run::{Ended, Report, RunRequest, SharedReport, Trouble, run};
 use quorate_mirror::serve::serve;
 use quorate_mirror::stop::Stop;
 use quorate_mirror::text::shown;
@@ -19,7 +19,7 @@ use quorate_mirror::verify::verify;
 use quorate_operator::listen::listen;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::arguments::{Follow, Meant};
+use super::arguments::{Follow, Resolved};
 use super::stopped;
 use crate::problem::Problem;
 use crate::{Exit, logging, terminal};
@@ -33,9 +33,9 @@ const REDRAW: Duration = Duration::from_millis(200);
 pub(super) async fn by_file(file: &Path, arguments: &Follow) -> anyhow::Result<Exit> {
     let config = agent::read(file).map_err(|error| Problem::Usage(error.to_string()))?;
     logging::start(arguments.log_format)?;
-    let board = Board::default();
-    let agent = Agent::new(config, board.clone());
-    answer(arguments.listen, board.clone(), Some(agent.clone())).await?;
+    let shared_report = SharedReport::default();
+    let agent = Agent::new(config, shared_report.clone());
+    answer(arguments.listen, shared_report.clone(), Some(agent.clone())).await?;
     let ended = tokio::select! {
         ended = agent.run(file, asked_to_end()?) => ended,
         stop = given_up(arguments.give_up_after, || agent.decision()) => Ended::Stopped(stop),
@@ -61,12 +61,12 @@ async fn given_up(after: Option<Duration>, stopped: impl Fn() -> Option<Stop>) -
 }
 
 /// Resolves when the mirror has not come any further for so long, whatever the reason.
-async fn stuck(board: &Board, after: Duration) -> Stop {
+async fn stuck(shared_report: &SharedReport, after: Duration) -> Stop {
     let (mut clock, mut since) = (tokio::time::interval(Duration::from_secs(1)), Instant::now());
     let (mut before, mut why, mut denial) = (None, String::new(), None);
     loop {
         clock.tick().await;
-        let report = board.read();
+        let report = shared_report.read();
         let at = report.view.as_ref().map(|view| (view.revision, view.counts, view.stats.transactions));
         if at != before {
             (before, since) = (at, Instant::now());
@@ -80,40 +80,44 @@ async fn stuck(board: &Board, after: Duration) -> Stop {
     }
 }
 
-async fn answer(address: Option<SocketAddr>, board: Board, agent: Option<Agent>) -> anyhow::Result<()> {
-    tokio::spawn(serve(listen(address).await?, board, agent));
+async fn answer(
+    address: Option<SocketAddr>,
+    shared_report: SharedReport,
+    agent: Option<Agent>,
+) -> anyhow::Result<()> {
+    tokio::spawn(serve(listen(address).await?, shared_report, agent));
     Ok(())
 }
 
 pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
     let (address, format, compare) = (arguments.listen, arguments.log_format, arguments.verify);
     let patience = arguments.give_up_after;
-    let meant = arguments.meant()?;
+    let resolved = arguments.resolved()?;
     if compare {
-        let verdict = verify(&meant.source, &meant.target, &meant.settings.id).await?;
-        return told(&verdict);
+        let verdict = verify(&resolved.source, &resolved.target, &resolved.settings.id).await?;
+        return print_result(&verdict);
     }
     // Only a service waits for better files.
-    if meant.settings.mode != Mode::Follow {
-        for access in [&meant.source, &meant.target] {
+    if resolved.settings.mode != Mode::Follow {
+        for access in [&resolved.source, &resolved.target] {
             if let Err(error) = check_certificates(access).await {
                 return Ok(stopped(&Stop::Denied(error.to_string(), None)));
             }
         }
     }
     logging::start(format)?;
-    let board = Board::default();
+    let shared_report = SharedReport::default();
     if address.is_some() {
-        answer(address, board.clone(), None).await?;
+        answer(address, shared_report.clone(), None).await?;
     }
-    let line = std::io::stderr().is_terminal().then(|| tokio::spawn(draw(board.clone())));
-    let Meant { settings, source, target, pace } = meant;
+    let line = std::io::stderr().is_terminal().then(|| tokio::spawn(draw(shared_report.clone())));
+    let Resolved { settings, source, target, pace } = resolved;
     let ends = settings.mode != Mode::Follow;
-    let order = RunRequest { settings, source, target, pace };
+    let request = RunRequest { settings, source, target, pace };
     let ended = tokio::select! {
-        ended = run(order, board.clone(), asked_to_end()?) => ended,
-        stop = given_up(patience, || board.read().stopped.clone()) => Ok(Ended::Stopped(stop)),
-        stop = stuck(&board, patience.unwrap_or(STUCK)), if ends => Ok(Ended::Stopped(stop)),
+        ended = run(request, shared_report.clone(), asked_to_end()?) => ended,
+        stop = given_up(patience, || shared_report.read().stopped.clone()) => Ok(Ended::Stopped(stop)),
+        stop = stuck(&shared_report, patience.unwrap_or(STUCK)), if ends => Ok(Ended::Stopped(stop)),
     };
     if let Some(line) = line {
         line.abort();
@@ -138,11 +142,11 @@ fn asked_to_end() -> anyhow::Result<impl Future<Output = ()>> {
 }
 
 /// Shows the progress in one line, which is updated until standard error is closed.
-async fn draw(board: Board) {
+async fn draw(shared_report: SharedReport) {
     let mut clock = tokio::time::interval(REDRAW);
     loop {
         clock.tick().await;
-        let line = line(&board.read());
+        let line = line(&shared_report.read());
         let drawn = std::io::Write::write_all(&mut std::io::stderr(), format!("\r\x1b[K{line}").as_bytes());
         if drawn.is_err() {
             return;
@@ -200,7 +204,7 @@ fn state(view: &View, lag: Option<Duration>, keys: Option<u64>) -> String {
 }
 
 /// Prints the result of a comparison.
-fn told(verdict: &quorate_mirror::verify::VerifyResult) -> anyhow::Result<Exit> {
+fn print_result(verdict: &quorate_mirror::verify::VerifyResult) -> anyhow::Result<Exit> {
     let counts = verdict.counts;
     let mut text = format!(
         "source at revision {}, target at revision {}: {} keys equal, {} missing, {} differing, {} only in the target\n",

@@ -66,7 +66,10 @@ pub(super) async fn lost(of: OfTarget) -> anyhow::Result<Exit> {
     let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
     let client = reach(&access).await?;
     let answer = client.kv_client().get(id.key("lost"), None).await.map_err(|error| {
-        Problem::Other(format!("the target does not answer: {}", quorate_client::error::words(&error)))
+        Problem::Other(format!(
+            "the target does not answer: {}",
+            quorate_client::error::error_message(&error)
+        ))
     })?;
     let Some(kv) = answer.kvs().first() else {
         terminal::print("there is no list: no site has come back since this one was promoted\n")?;
@@ -100,7 +103,10 @@ pub(super) async fn checkpoint(of: OfTarget) -> anyhow::Result<Exit> {
     let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
     let client = reach(&access).await?;
     let own = read_own(&client, &id).await.map_err(|error| {
-        Problem::Other(format!("the target does not answer: {}", quorate_client::error::words(&error)))
+        Problem::Other(format!(
+            "the target does not answer: {}",
+            quorate_client::error::error_message(&error)
+        ))
     })?;
     let Some(stored) = own.checkpoint else {
         return Err(

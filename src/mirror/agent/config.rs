@@ -34,7 +34,7 @@ pub struct AgentConfig {
     /// Name of the site that clients write to.
     pub active: String,
     /// The last term in which etcd's records and `active` named the same site, as far as the file's writer knows. Only
-    /// a change of `active` after that term requests a switch: see [`heed`](super::next_action).
+    /// a change of `active` after that term requests a switch: see [`next_action`](super::next_action).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agreed_term: Option<u64>,
     /// Prefixes that correspond to each other, by site name. Empty: the whole keyspace.
@@ -207,7 +207,7 @@ impl Fence {
     pub fn counts_in(&self, term: u64) -> bool {
         match self {
             Self::Manual | Self::Roles { .. } => true,
-            Self::Stopped { term: said } => *said == term,
+            Self::Stopped { term: stopped_in } => *stopped_in == term,
         }
     }
 }
@@ -290,6 +290,15 @@ mod tests {
             {"name": "a", "endpoints": []}, {"name": "b", "endpoints": []}], "active": "a"}"#;
         let config: AgentConfig = serde_json::from_str(minimal).unwrap();
         AgentConfig { sites: [site("south"), site("north")], active: "south".to_owned(), ..config }
+    }
+
+    #[test]
+    fn the_file_and_the_checkpoint_keep_their_spelling_of_the_lease_policy() {
+        let config = AgentConfig { leases: LeasePolicy::Recreate, ..config() };
+        let file = serde_json::to_value(&config).unwrap();
+        assert_eq!(file["leases"], "Recreate");
+        assert_eq!(serde_json::from_value::<AgentConfig>(file).unwrap(), config);
+        assert_eq!(serde_json::to_value(config.leases).unwrap(), "recreate");
     }
 
     #[test]

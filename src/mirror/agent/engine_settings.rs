@@ -14,7 +14,7 @@ use crate::run::RunRequest;
 use crate::switchover::permissions::Writers;
 
 /// The engine's settings. `resync` is set if the file requests a new scan.
-pub fn order(config: &AgentConfig, resync: bool) -> Result<RunRequest, Problem> {
+pub fn run_request(config: &AgentConfig, resync: bool) -> Result<RunRequest, Problem> {
     let (source, target) = sites(config)?;
     config.sites.iter().try_for_each(|site| check(config, site))?;
     let keys = Config {
@@ -73,7 +73,7 @@ pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Prob
     let missing = || refused(format!("fence.root has no entry for the site {site}; add one for each site"));
     let root = root.get(site).ok_or_else(missing)?;
     whole(&format!("fence.root.{site}"), root).map_err(|problem| refused(problem.message))?;
-    let settings = order(&config, false)?.settings;
+    let settings = run_request(&config, false)?.settings;
     let keyspace = settings.config.keyspace().map_err(|error| problem(reason(&error), error.to_string()))?;
     Ok(Some(Writers {
         id: settings.id,
@@ -192,9 +192,9 @@ mod tests {
     #[test]
     fn active_says_which_way_it_goes() {
         for (active, from, to) in [("a", "http://a:1", "http://b:1"), ("b", "http://b:1", "http://a:1")] {
-            let order = order(&config(&format!(r#", "active": "{active}""#)), false).unwrap();
+            let run_request = run_request(&config(&format!(r#", "active": "{active}""#)), false).unwrap();
             assert_eq!(
-                (order.source.endpoints, order.target.endpoints),
+                (run_request.source.endpoints, run_request.target.endpoints),
                 (vec![from.to_owned()], vec![to.to_owned()])
             );
         }
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn mappings_and_patterns_go_by_the_names_of_sites() {
         let text = r#", "active": "b", "mappings": [{"a": "/x/", "b": "/y/"}], "ignore": ["/y/l.*"], "ignoreSite": "a""#;
-        let keys = order(&config(text), true).unwrap().settings;
+        let keys = run_request(&config(text), true).unwrap().settings;
         let mapping = Mapping { source: "/y/".to_owned(), target: "/x/".to_owned() };
         assert_eq!(
             (keys.config.mappings, keys.config.ignore_at, keys.resync),
@@ -243,7 +243,8 @@ mod tests {
                 r#"{"id": "default", "active": "a", "sites": [SITE, {"name": "b", "endpoints": []}]MORE}"#;
             let text = text.replace("SITE", site).replace("MORE", more);
             let config: AgentConfig = serde_json::from_str(&text).unwrap();
-            let problem = order(&config, false).map(drop).and_then(|()| writers(&config, "a").map(drop));
+            let problem =
+                run_request(&config, false).map(drop).and_then(|()| writers(&config, "a").map(drop));
             problem.map_err(|problem| problem.message).err().unwrap_or_default()
         };
         let site = |scheme: &str, files: &[&str]| {
@@ -251,7 +252,7 @@ mod tests {
             let credentials = files.join(", ");
             format!(r#"{{"name": "a", "endpoints": ["{scheme}://a:1"], "credentials": {{{credentials}}}}}"#)
         };
-        for (files, said) in [
+        for (files, expected) in [
             (&["authorityFile", "certificateFile"][..], "a certificateFile without a keyFile"),
             (&["authorityFile", "keyFile"], "a keyFile without a certificateFile"),
             (&["authorityFile", "userFile"], "a userFile without a passwordFile"),
@@ -259,7 +260,7 @@ mod tests {
             (&["userFile", "passwordFile"], "no authorityFile to check the certificate of https://a:1"),
         ] {
             let problem = refused(&site("https", files), "");
-            assert!(problem.contains("the site a has") && problem.contains(said), "{files:?}: {problem}");
+            assert!(problem.contains("the site a has") && problem.contains(expected), "{files:?}: {problem}");
         }
         assert_eq!(refused(&site("http", &["userFile", "passwordFile"]), ""), "");
         assert_eq!(refused(&site("https", &["authorityFile"]), ""), "");
@@ -273,7 +274,7 @@ mod tests {
         config.sites[0].credentials.authority_file = Some("ca".to_owned());
         config.sites[0].endpoints.extend(["a:2", "https://a:3"].map(str::to_owned));
         assert_eq!(unencrypted(&config), ["http://a:1", "a:2"]);
-        assert!(order(&config, false).is_ok());
+        assert!(run_request(&config, false).is_ok());
     }
 
     #[test]
@@ -288,7 +289,7 @@ mod tests {
                 ProblemReason::MappingInvalid,
             ),
         ] {
-            let problem = order(&config(more), false).err().map(|problem| problem.reason);
+            let problem = run_request(&config(more), false).err().map(|problem| problem.reason);
             assert_eq!(problem, Some(reason), "{more}");
         }
     }

@@ -70,7 +70,7 @@ pub enum NextAction {
 
 /// `records` are those of the sites, in the order of the file; `None` if a record is missing or cannot be read.
 /// `agreed` is the last term in which the records and the file named the same site.
-pub fn heeded(config: &AgentConfig, records: &[Option<SiteKeys>; 2], agreed: Option<u64>) -> NextAction {
+pub fn next_action(config: &AgentConfig, records: &[Option<SiteKeys>; 2], agreed: Option<u64>) -> NextAction {
     let by = |active: &str| Box::new(AgentConfig { active: active.to_owned(), ..config.clone() });
     let ([first, second], [Some(here), Some(there)]) = (&config.sites, records) else {
         // Writers do not wait for a follower that is silent, and cannot have become active.
@@ -234,18 +234,18 @@ mod tests {
         let old = || Box::new(config("a", MANUAL));
         let (active, follower) = (record(SiteRole::Active, 1, "a"), record(SiteRole::Follower, 1, "a"));
         let records = [Some(active.clone()), Some(follower)];
-        assert_eq!(heeded(&config("a", MANUAL), &records, Some(1)), NextAction::Follow(old()));
+        assert_eq!(next_action(&config("a", MANUAL), &records, Some(1)), NextAction::Follow(old()));
         assert_eq!(
-            heeded(&config("b", None), &records, Some(1)),
+            next_action(&config("b", None), &records, Some(1)),
             NextAction::NoFence(Box::new(config("a", None)))
         );
         let switch = NextAction::Switch { old: old(), to: "b".to_owned() };
-        assert_eq!(heeded(&config("b", MANUAL), &records, Some(1)), switch);
+        assert_eq!(next_action(&config("b", MANUAL), &records, Some(1)), switch);
         // A promotion by a switch is always followed by the reversal, whatever the file says by then.
         let promoted = [Some(active), Some(record(SiteRole::Active, 2, "b"))];
         for wished in ["a", "b"] {
             let reverse = NextAction::Reverse { old: old(), to: "b".to_owned(), term: 2 };
-            assert_eq!(heeded(&config(wished, MANUAL), &promoted, None), reverse);
+            assert_eq!(next_action(&config(wished, MANUAL), &promoted, None), reverse);
         }
     }
 
@@ -256,16 +256,16 @@ mod tests {
         let as_before = |fence| NextAction::NotAsked(Box::new(config("b", fence)));
         for agreed in [None, Some(1)] {
             for fence in [None, MANUAL] {
-                assert_eq!(heeded(&config("a", fence.clone()), &records, agreed), as_before(fence));
+                assert_eq!(next_action(&config("a", fence.clone()), &records, agreed), as_before(fence));
             }
         }
         let switch = NextAction::Switch { old: Box::new(config("b", MANUAL)), to: "a".to_owned() };
-        assert_eq!(heeded(&config("a", MANUAL), &records, Some(2)), switch);
+        assert_eq!(next_action(&config("a", MANUAL), &records, Some(2)), switch);
         // The agent that began the switch is gone, and its memory with it.
         let begun = [Some(SiteKeys { begun: true, ..follower }), Some(active)];
-        assert_eq!(heeded(&config("a", MANUAL), &begun, None), switch);
+        assert_eq!(next_action(&config("a", MANUAL), &begun, None), switch);
         let back = NextAction::TakeBack { old: Box::new(config("b", MANUAL)), to: "a".to_owned() };
-        assert_eq!(heeded(&config("b", MANUAL), &begun, Some(2)), back);
+        assert_eq!(next_action(&config("b", MANUAL), &begun, Some(2)), back);
     }
 
     #[test]
@@ -275,7 +275,7 @@ mod tests {
             let follower = SiteKeys { begun, ..record(SiteRole::Follower, term, "a") };
             [Some(record(SiteRole::Active, term, "a")), Some(follower)]
         };
-        let wished = |fence, records, agreed| heeded(&config("b", fence), &records, Some(agreed));
+        let wished = |fence, records, agreed| next_action(&config("b", fence), &records, Some(agreed));
         let old = |fence| Box::new(config("a", fence));
         let switch = NextAction::Switch { old: old(stopped(3)), to: "b".to_owned() };
         assert_eq!(wished(stopped(3), records(3, false), 3), switch);
@@ -288,8 +288,8 @@ mod tests {
         // A site returns after the other one was promoted.
         let forced = [Some(record(SiteRole::Active, 1, "a")), Some(record(SiteRole::Active, 2, "a"))];
         for (term, returns) in [(1, true), (2, true), (3, false)] {
-            let heeded = heeded(&config("b", stopped(term)), &forced, None);
-            assert_eq!(matches!(heeded, NextAction::Return { .. }), returns, "{term}");
+            let next_action = next_action(&config("b", stopped(term)), &forced, None);
+            assert_eq!(matches!(next_action, NextAction::Return { .. }), returns, "{term}");
         }
     }
 
@@ -311,14 +311,14 @@ mod tests {
         let follower = record(SiteRole::Follower, 3, "a");
         let records = [Some(fenced.clone()), Some(follower.clone())];
         let back = |fence| NextAction::TakeBack { old: Box::new(config("a", fence)), to: "b".to_owned() };
-        assert_eq!(heeded(&config("a", MANUAL), &records, Some(1)), back(MANUAL));
-        assert_eq!(heeded(&config("b", None), &records, Some(1)), back(None));
-        assert!(matches!(heeded(&config("b", MANUAL), &records, Some(3)), NextAction::Switch { .. }));
-        assert_eq!(heeded(&config("b", MANUAL), &records, Some(2)), back(MANUAL));
+        assert_eq!(next_action(&config("a", MANUAL), &records, Some(1)), back(MANUAL));
+        assert_eq!(next_action(&config("b", None), &records, Some(1)), back(None));
+        assert!(matches!(next_action(&config("b", MANUAL), &records, Some(3)), NextAction::Switch { .. }));
+        assert_eq!(next_action(&config("b", MANUAL), &records, Some(2)), back(MANUAL));
         // The fence of the follower stays.
         let follows =
             [Some(SiteKeys { fenced: false, ..fenced }), Some(SiteKeys { fenced: true, ..follower })];
-        assert!(matches!(heeded(&config("a", MANUAL), &follows, None), NextAction::Follow(_)));
+        assert!(matches!(next_action(&config("a", MANUAL), &follows, None), NextAction::Follow(_)));
     }
 
     /// A promotion that was sent may have come, and then writers of the old site must stay out.
@@ -328,20 +328,20 @@ mod tests {
         let wished = |active: &str, fence: &Option<Fence>, (fenced, unsent)| {
             let file = config(active, fence.clone());
             let active = SiteKeys { fenced, unsent, ..record(SiteRole::Active, 3, "a") };
-            (heeded(&file, &[Some(active), None], Some(3)), NextAction::Follow(Box::new(file)))
+            (next_action(&file, &[Some(active), None], Some(3)), NextAction::Follow(Box::new(file)))
         };
         let back = NextAction::TakeBack { old: Box::new(config("a", roles.clone())), to: "b".to_owned() };
         for active in ["a", "b"] {
             assert_eq!(wished(active, &roles, (true, true)).0, back, "{active}");
             for (fence, keys) in [(&roles, (true, false)), (&roles, (false, true)), (&MANUAL, (true, true))] {
-                let (heeded, follow) = wished(active, fence, keys);
-                assert_eq!(heeded, follow, "{active} {keys:?}");
+                let (next_action, follow) = wished(active, fence, keys);
+                assert_eq!(next_action, follow, "{active} {keys:?}");
             }
         }
         let follower = SiteKeys { fenced: true, unsent: true, ..record(SiteRole::Follower, 3, "a") };
         let file = config("a", roles);
         assert_eq!(
-            heeded(&file, &[None, Some(follower)], Some(3)),
+            next_action(&file, &[None, Some(follower)], Some(3)),
             NextAction::Follow(Box::new(file.clone()))
         );
     }
@@ -353,10 +353,10 @@ mod tests {
             for (wished, fence) in [("a", MANUAL), ("b", None)] {
                 let file = config(wished, fence);
                 let follow = NextAction::Follow(Box::new(file.clone()));
-                assert_eq!(heeded(&file, &forced, None), follow, "the engine refuses it");
+                assert_eq!(next_action(&file, &forced, None), follow, "the engine refuses it");
             }
             let back = NextAction::Return { old: Box::new(config("a", MANUAL)), to: "b".to_owned(), term };
-            assert_eq!(heeded(&config("b", MANUAL), &forced, None), back);
+            assert_eq!(next_action(&config("b", MANUAL), &forced, None), back);
         }
     }
 
@@ -364,7 +364,7 @@ mod tests {
     fn without_records_the_file_counts() {
         for records in [[None, None], [Some(record(SiteRole::Active, 1, "a")), None]] {
             let file = config("b", MANUAL);
-            assert_eq!(heeded(&file, &records, Some(1)), NextAction::Follow(Box::new(file.clone())));
+            assert_eq!(next_action(&file, &records, Some(1)), NextAction::Follow(Box::new(file.clone())));
         }
     }
 

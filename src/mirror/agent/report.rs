@@ -175,7 +175,7 @@ fn standing(config: &AgentConfig, report: &Report, now: Instant) -> Option<Probl
         return None;
     }
     if let Some(stop) = &report.stopped {
-        return Some(Problem { reason: reason(stop), message: sentence(config, stop) });
+        return Some(Problem { reason: reason(stop), message: stop_message(config, stop) });
     }
     let lasting = |trouble: &Option<Trouble>, unreachable| {
         let trouble = trouble.as_ref().filter(|trouble| now.duration_since(trouble.since) >= PATIENCE)?;
@@ -197,7 +197,7 @@ fn unwritable(config: &AgentConfig, trouble: &Trouble, now: Instant) -> Option<P
         return None;
     }
     let reason = reason.unwrap_or(ProblemReason::TargetUnreachable);
-    let cure = if reason == ProblemReason::TargetNoSpace {
+    let remedy = if reason == ProblemReason::TargetNoSpace {
         "Its database is full: compact and defragment it, or raise its quota; then disarm its alarm"
     } else if reason == ProblemReason::PermissionDenied {
         "Grant the mirror's user READWRITE there, on the mapped prefixes and on /__quorate/"
@@ -206,7 +206,7 @@ fn unwritable(config: &AgentConfig, trouble: &Trouble, now: Instant) -> Option<P
     };
     let target = follower(config);
     let message = format!(
-        "{target} takes no writes: {}. Nothing is copied; the agent retries every few seconds. {cure}.",
+        "{target} takes no writes: {}. Nothing is copied; the agent retries every few seconds. {remedy}.",
         trouble.text
     );
     Some(Problem { reason, message })
@@ -290,7 +290,7 @@ pub(super) fn approval(config: &AgentConfig) -> String {
 }
 
 /// Message for a stop, in terms of the file: the engine's own messages speak of flags.
-fn sentence(config: &AgentConfig, stop: &Stop) -> String {
+fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
     let follows = follower(config);
     match stop {
         Stop::TargetDiffers(Counts { missing, differing, extra, .. }) => format!(
@@ -380,7 +380,7 @@ mod tests {
         serde_json::from_str(text).unwrap()
     }
 
-    fn said(report: &Report, now: Instant) -> (AgentPhase, Option<ProblemReason>) {
+    fn reported(report: &Report, now: Instant) -> (AgentPhase, Option<ProblemReason>) {
         let status = status(&config(), report, &AgentFacts::default(), now);
         (status.phase, status.problem.map(|problem| problem.reason))
     }
@@ -390,9 +390,9 @@ mod tests {
         let since = Instant::now();
         let silent = |text: &str| Some(trouble(text, since));
         let report = Report { source_problem: silent("a:1: connection refused"), ..Report::default() };
-        assert_eq!(said(&report, since), (AgentPhase::Starting, None));
+        assert_eq!(reported(&report, since), (AgentPhase::Starting, None));
         let later = since + PATIENCE;
-        assert_eq!(said(&report, later), (AgentPhase::Stopped, Some(ProblemReason::SourceUnreachable)));
+        assert_eq!(reported(&report, later), (AgentPhase::Stopped, Some(ProblemReason::SourceUnreachable)));
         for (text, reason) in [
             ("b:1: etcdserver: permission denied", ProblemReason::PermissionDenied),
             ("b:1: etcdserver: mvcc: database space exceeded", ProblemReason::TargetNoSpace),
@@ -400,7 +400,7 @@ mod tests {
             ("b:1: no answer within 5s", ProblemReason::TargetUnreachable),
         ] {
             let report = Report { target_problem: silent(text), ..Report::default() };
-            assert_eq!(said(&report, later), (AgentPhase::Stopped, Some(reason)), "{text}");
+            assert_eq!(reported(&report, later), (AgentPhase::Stopped, Some(reason)), "{text}");
         }
     }
 
@@ -414,13 +414,13 @@ mod tests {
             ..Report::default()
         };
         let (full, late) = ("b:1: etcdserver: mvcc: database space exceeded", "b:1: no answer within 12s");
-        let told = |text: &str, patience| said(&refusing(text), since + patience);
-        assert_eq!(told(full, Duration::ZERO), (AgentPhase::Streaming, None));
+        let reported_after = |text: &str, patience| reported(&refusing(text), since + patience);
+        assert_eq!(reported_after(full, Duration::ZERO), (AgentPhase::Streaming, None));
         let problem = Some(ProblemReason::TargetNoSpace);
-        assert_eq!(told(full, REFUSAL_PATIENCE), (AgentPhase::Stopped, problem));
-        assert_eq!(told(late, REFUSAL_PATIENCE), (AgentPhase::Streaming, None));
+        assert_eq!(reported_after(full, REFUSAL_PATIENCE), (AgentPhase::Stopped, problem));
+        assert_eq!(reported_after(late, REFUSAL_PATIENCE), (AgentPhase::Streaming, None));
         let problem = Some(ProblemReason::TargetUnreachable);
-        assert_eq!(told(late, PATIENCE), (AgentPhase::Stopped, problem));
+        assert_eq!(reported_after(late, PATIENCE), (AgentPhase::Stopped, problem));
         let reachable =
             |text: &str| status(&config(), &refusing(text), &AgentFacts::default(), since).sites[1].reachable;
         assert!(reachable(full) && !reachable(late));
@@ -429,7 +429,7 @@ mod tests {
     /// Users on hosts have no kubectl, and their file has other fields than an EtcdMirror.
     #[test]
     fn messages_name_what_the_user_has() {
-        let said = |name: &str, stop: Stop| {
+        let reported = |name: &str, stop: Stop| {
             let config = AgentConfig { name: name.to_owned(), ..config() };
             let report = Report { stopped: Some(stop), ..Report::default() };
             status(&config, &report, &AgentFacts::default(), Instant::now()).problem.unwrap().message
@@ -443,7 +443,7 @@ mod tests {
                 "kubectl quorate mirror resync dc --approve",
             ),
         ] {
-            let (host, kubernetes) = (said("", stop.clone()), said("dc", stop));
+            let (host, kubernetes) = (reported("", stop.clone()), reported("dc", stop));
             assert!(host.contains(of_host) && !host.contains(of_kubernetes), "{host}");
             assert!(kubernetes.contains(of_kubernetes) && !kubernetes.contains(of_host), "{kubernetes}");
         }

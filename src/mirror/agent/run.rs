@@ -10,14 +10,14 @@ use futures::future::LocalBoxFuture;
 use jiff::Timestamp;
 
 use super::config::{AgentConfig, Fence, Requests, RunState};
-use super::next_action::{NextAction, SiteKeys, agreed_term, heeded, unknown};
+use super::next_action::{NextAction, SiteKeys, agreed_term, next_action, unknown};
 use super::report::AgentFacts;
 use super::status::{AgentPhase, AgentStatus, Problem, ProblemReason, SwitchResult, Verification};
 use super::{engine_settings, report};
 use crate::client::connect::{Access, reach};
 use crate::client::credential_files;
 use crate::config::{Config, MirrorId};
-use crate::run::{Board, Ended, Report, RunRequest, run};
+use crate::run::{Ended, Report, RunRequest, SharedReport, run};
 use crate::stop::Stop;
 use crate::store::checkpoint::{FIRST_TERM, SiteRecord, SiteRole};
 use crate::switchover::steps::{Attempt, expire};
@@ -57,7 +57,7 @@ pub fn read(file: &Path) -> Result<AgentConfig, InvalidFile> {
 /// A handle to a running agent.
 #[derive(Clone)]
 pub struct Agent {
-    pub(super) board: Board,
+    pub(super) shared_report: SharedReport,
     state: Arc<Mutex<State>>,
 }
 
@@ -78,21 +78,21 @@ pub(super) struct State {
 
 impl Agent {
     /// An agent that has not started yet.
-    pub fn new(config: AgentConfig, board: Board) -> Self {
+    pub fn new(config: AgentConfig, shared_report: SharedReport) -> Self {
         let known = AgentFacts {
             started_at: Some(Timestamp::now()),
             done: config.done.clone(),
             ..AgentFacts::default()
         };
         let state = State { config, known, unread: false, agreed: None, attempt: None, open_switch: None };
-        Self { board, state: Arc::new(Mutex::new(state)) }
+        Self { shared_report, state: Arc::new(Mutex::new(state)) }
     }
 
     /// The content of `/status`.
     pub fn status(&self) -> AgentStatus {
         // The file first, then the requests that were done with it: `take` replaces both.
         let mut state = self.state();
-        let report = self.board.read().clone();
+        let report = self.shared_report.read().clone();
         state.known.resynced(report.view.as_ref().and_then(|view| view.resynced), Timestamp::now());
         state.known.synced |= report.view.as_ref().is_some_and(|view| view.synced);
         // The scan that was requested has ended by then.
@@ -109,7 +109,7 @@ impl Agent {
         let notice = self.state().known.notice.clone();
         let kept_out = notice.filter(|notice| notice.reason == ProblemReason::WritersKeptOut);
         let problem = kept_out.or_else(|| self.state().known.problem.clone());
-        let report = self.board.read().clone();
+        let report = self.shared_report.read().clone();
         let stopped = problem.map(Stop::Agent).or_else(|| report.stopped.clone());
         Report { stopped, ..report }
     }
@@ -149,9 +149,9 @@ impl Agent {
                 state.config.clone()
             };
             tokio::select! {
-                turned = self.follow(&config) => match turned {
-                    Turned::Ended(ended) => return ended,
-                    Turned::Again => {
+                outcome = self.follow(&config) => match outcome {
+                    RunOutcome::Ended(ended) => return ended,
+                    RunOutcome::Again => {
                         // Called for its side effect: it stores which requests are done.
                         drop(self.status());
                         self.forget_report();
@@ -170,17 +170,17 @@ impl Agent {
     /// Waits until the file has new, valid content.
     async fn changed(&self, file: &Path, config: &AgentConfig) -> AgentConfig {
         let mut clock = tokio::time::interval(READ_AGAIN);
-        let mut said = None;
+        let mut last_error = None;
         loop {
             clock.tick().await;
             match read(file) {
                 Ok(next) if self.says_more(config, &next) => return next,
-                Ok(_) => said = None,
+                Ok(_) => last_error = None,
                 Err(error) => {
                     let error = error.to_string();
-                    if said.as_ref() != Some(&error) {
+                    if last_error.as_ref() != Some(&error) {
                         tracing::warn!("{error}; the agent continues with the last valid content");
-                        said = Some(error);
+                        last_error = Some(error);
                     }
                 }
             }
@@ -213,13 +213,13 @@ impl Agent {
 
     /// Forgets what the engine has reported. The target does not become newer by that.
     fn forget_report(&self) {
-        let mut report = self.board.read();
+        let mut report = self.shared_report.read();
         *report = Report { lag_seconds: report.lag_seconds, ..Report::default() };
     }
 
     /// Copies nothing, until this is dropped. The target grows older meanwhile.
     pub(super) async fn stand_still(&self) -> Infallible {
-        self.board.grow_older().await
+        self.shared_report.grow_older().await
     }
 
     /// Stands still for a pause or an invalid file. Writers do not wait for the end of either.
@@ -237,10 +237,10 @@ impl Agent {
     }
 
     fn take(&self, config: AgentConfig) {
-        let said = self.status();
+        let current = self.status();
         let mut state = self.state();
         self.forget_report();
-        state.agreed = said.agreed_term(&state.config.active).or(state.agreed);
+        state.agreed = current.agreed_term(&state.config.active).or(state.agreed);
         let known = &mut state.known;
         (known.problem, known.notice, known.recorded, known.plan) = (None, None, None, None);
         // The records will say whether a switch that was under way has ended.
@@ -249,15 +249,15 @@ impl Agent {
     }
 
     /// Reads etcd's records, which decide the direction: a change of the file alone never swaps source and target.
-    async fn heed_records(&self, config: &AgentConfig) -> NextAction {
+    async fn check_records(&self, config: &AgentConfig) -> NextAction {
         let records = records(config, self.attempt().as_ref()).await;
-        let heeded = heeded(config, &records, self.agreed(config, &records));
+        let next_action = next_action(config, &records, self.agreed(config, &records));
         let mut state = self.state();
         state.unread = records.iter().any(Option::is_none);
         let unread = state.unread;
         if let NextAction::Switch { old, to }
         | NextAction::TakeBack { old, to }
-        | NextAction::Reverse { old, to, .. } = &heeded
+        | NextAction::Reverse { old, to, .. } = &next_action
         {
             if matches!(old.fence, Some(Fence::Roles { .. }))
                 && engine_settings::writers(old, &old.active).is_ok()
@@ -270,7 +270,7 @@ impl Agent {
         let known = &mut state.known;
         // A problem that is being retried stays in the status until it is solved, or until there is something else to
         // do.
-        match &heeded {
+        match &next_action {
             NextAction::Return { .. } => {}
             NextAction::Reverse { .. } => known.plan = None,
             NextAction::Follow(_)
@@ -281,7 +281,7 @@ impl Agent {
                 (known.problem, known.plan) = (unknown(config, &records, known.switch.as_ref()), None);
             }
         }
-        match &heeded {
+        match &next_action {
             NextAction::Follow(config) => {
                 (known.recorded, known.notice) = (None, None);
                 if !unread {
@@ -290,7 +290,7 @@ impl Agent {
             }
             NextAction::NoFence(old) | NextAction::NotAsked(old) => {
                 known.recorded = Some(old.active.clone());
-                let asked = matches!(heeded, NextAction::NoFence(_));
+                let asked = matches!(next_action, NextAction::NoFence(_));
                 known.notice = Some(if asked { no_fence(config, old) } else { not_asked(config, old) });
                 if !unread {
                     settle(known, &old.active);
@@ -303,7 +303,7 @@ impl Agent {
                 known.recorded = Some(to.clone());
             }
         }
-        heeded
+        next_action
     }
 
     fn attempt(&self) -> Option<Attempt> {
@@ -323,10 +323,10 @@ impl Agent {
         let mut clock = tokio::time::interval(RECORDS_AGAIN);
         loop {
             clock.tick().await;
-            let stopped = matches!(self.board.read().stopped, Some(Stop::Site(_) | Stop::Promoted));
+            let stopped = matches!(self.shared_report.read().stopped, Some(Stop::Site(_) | Stop::Promoted));
             if stopped || self.state().unread {
                 let records = records(config, self.attempt().as_ref()).await;
-                if heeded(config, &records, self.agreed(config, &records))
+                if next_action(config, &records, self.agreed(config, &records))
                     != NextAction::Follow(Box::new(config.clone()))
                 {
                     return;
@@ -339,8 +339,8 @@ impl Agent {
     }
 
     /// Runs with one version of the file. Does not return while copying is impossible or paused.
-    async fn follow(&self, config: &AgentConfig) -> Turned {
-        if let Err(problem) = engine_settings::order(config, false) {
+    async fn follow(&self, config: &AgentConfig) -> RunOutcome {
+        if let Err(problem) = engine_settings::run_request(config, false) {
             tracing::error!(reason = %problem.reason, "{}", problem.message);
             self.state().known.problem = Some(problem);
             match self.rest().await {}
@@ -360,7 +360,7 @@ impl Agent {
                 "{endpoint} is not encrypted, so the certificates of its site are not used; write https://"
             );
         }
-        match self.heed_records(config).await {
+        match self.check_records(config).await {
             NextAction::Follow(config) | NextAction::NoFence(config) | NextAction::NotAsked(config) => {
                 self.copy(&config).await
             }
@@ -372,22 +372,22 @@ impl Agent {
     }
 
     /// Copies, and compares both sides regularly.
-    pub(super) async fn copy(&self, config: &AgentConfig) -> Turned {
+    pub(super) async fn copy(&self, config: &AgentConfig) -> RunOutcome {
         let done = self.state().known.done.clone();
         let is_new = |of: fn(&Requests) -> &Option<String>| {
             of(&config.requests).is_some() && of(&done) != of(&config.requests)
         };
         // It was checked before.
-        let Ok(order) = engine_settings::order(config, is_new(|requests| &requests.resync)) else {
+        let Ok(request) = engine_settings::run_request(config, is_new(|requests| &requests.resync)) else {
             return std::future::pending().await;
         };
         let every = config.verify.map(|verify| Duration::from_secs(verify.every_seconds));
         let first = if is_new(|requests| &requests.verify) { Some(Duration::ZERO) } else { every };
-        let (source, target) = (order.source.clone(), order.target.clone());
-        let (id, keys) = (order.settings.id.clone(), order.settings.config.clone());
+        let (source, target) = (request.source.clone(), request.target.clone());
+        let (id, keys) = (request.settings.id.clone(), request.settings.config.clone());
         let compare = self.compare(&source, &target, id.clone(), first, every);
         tokio::select! {
-            ended = self.mirror(order) => Turned::Ended(ended),
+            ended = self.mirror(request) => RunOutcome::Ended(ended),
             never = compare => match never {},
             never = let_expire(&source, &id, &keys) => match never {},
         }
@@ -409,10 +409,10 @@ impl Agent {
         });
     }
 
-    pub(super) async fn mirror(&self, order: RunRequest) -> Ended {
-        match run(order, self.board.clone(), std::future::pending()).await {
+    pub(super) async fn mirror(&self, request: RunRequest) -> Ended {
+        match run(request, self.shared_report.clone(), std::future::pending()).await {
             Ok(ended) => ended,
-            // It was checked when the order was made.
+            // It was checked when the request was built.
             Err(error) => {
                 tracing::error!("{error}");
                 std::future::pending().await
@@ -470,7 +470,7 @@ async fn let_expire(source: &Access, id: &MirrorId, keys: &Config) -> Infallible
 /// The file requests a switch, but has no fence for it.
 fn no_fence(config: &AgentConfig, old: &AgentConfig) -> Problem {
     let (from, to, name) = (&old.active, &config.active, &config.name);
-    let say = if config.is_in_kubernetes() {
+    let remedy = if config.is_in_kubernetes() {
         format!(
             "Stop them, and confirm it for this switch: kubectl quorate mirror switch {name} --to {to} \
              --writers-stopped; or set a fence of roles"
@@ -480,7 +480,7 @@ fn no_fence(config: &AgentConfig, old: &AgentConfig) -> Problem {
     };
     let message = format!(
         "{from} is still active, although active was changed to {to}: nothing keeps writers out of {from} during a switch. \
-         {say}; or write active: {from}."
+         {remedy}; or write active: {from}."
     );
     Problem { reason: ProblemReason::FenceMissing, message }
 }
@@ -506,7 +506,7 @@ pub(super) fn settle(known: &mut AgentFacts, active: &str) {
 }
 
 /// Why a run with one version of the file ended.
-pub(super) enum Turned {
+pub(super) enum RunOutcome {
     /// The agent has ended.
     Ended(Ended),
     /// The sites' records have changed, or may have changed.
@@ -515,10 +515,10 @@ pub(super) enum Turned {
 
 /// The mirror's own keys at both sites, in the order of the file; `None` if a site has none or cannot be read.
 async fn records(config: &AgentConfig, attempt: Option<&Attempt>) -> [Option<SiteKeys>; 2] {
-    let Ok(order) = engine_settings::order(config, false) else { return [None, None] };
-    let id = &order.settings.id;
+    let Ok(request) = engine_settings::run_request(config, false) else { return [None, None] };
+    let id = &request.settings.id;
     let (source, target) =
-        tokio::join!(record(&order.source, id, attempt), record(&order.target, id, attempt));
+        tokio::join!(record(&request.source, id, attempt), record(&request.target, id, attempt));
     let [first, _] = &config.sites;
     if config.active == first.name { [source, target] } else { [target, source] }
 }
@@ -535,7 +535,7 @@ pub(super) async fn record(access: &Access, id: &MirrorId, attempt: Option<&Atte
         });
         let values: Vec<Option<Vec<u8>>> = values.collect();
         let [site, fence, switch, unsent] = values.try_into().ok()?;
-        let unsent = unsent.zip(attempt).is_some_and(|(word, attempt)| attempt.is(&word));
+        let unsent = unsent.zip(attempt).is_some_and(|(token, attempt)| attempt.is(&token));
         let (fenced, begun) = (fence.is_some(), switch.is_some());
         Some(SiteKeys { site: SiteRecord::parse(&site?).ok()?, fenced, begun, unsent })
     };

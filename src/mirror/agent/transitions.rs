@@ -14,7 +14,7 @@ use super::engine_settings;
 use super::engine_settings::writers;
 use super::next_action::{kept_out, unfinished};
 use super::report::approval;
-use super::run::{Agent, COMPARE_AGAIN, RECORDS_AGAIN, Turned, record, settle};
+use super::run::{Agent, COMPARE_AGAIN, RECORDS_AGAIN, RunOutcome, record, settle};
 use super::status::{Problem, ProblemReason, Switch, SwitchResult, SwitchStep, WaitingPlan};
 use crate::client::changes;
 use crate::client::changes::Changes;
@@ -53,7 +53,7 @@ const REFUSED: Duration = Duration::from_secs(1);
 /// How long writers wait for the follower to say whether a user has promoted it.
 const ASK_FOLLOWER: Duration = Duration::from_secs(3);
 /// How often a returned site is checked for new writes while its resync waits for approval.
-const LOOK_AGAIN: Duration = Duration::from_mins(10);
+const RECHECK_INTERVAL: Duration = Duration::from_mins(10);
 /// How often the comparison of a switch is retried, and what has changed since is compared until little is left.
 const COMPARISONS: u32 = 12;
 /// Changes that can be compared while writers wait.
@@ -67,9 +67,9 @@ const STEPS: usize = 24;
 
 impl Agent {
     /// Switches the sites. On failure it reports why, and copies in the old direction until the next attempt.
-    pub(super) async fn switch(&self, old: &AgentConfig, to: &str) -> Turned {
+    pub(super) async fn switch(&self, old: &AgentConfig, to: &str) -> RunOutcome {
         let mut closed = None;
-        let Err(mut problem) = self.steps(old, to, &mut closed).await else { return Turned::Again };
+        let Err(mut problem) = self.steps(old, to, &mut closed).await else { return RunOutcome::Again };
         let long = |closed: Instant| closed.elapsed() > SHORT;
         let mut pause = SWITCH_AGAIN;
         match self.let_in_again(old, to).await {
@@ -78,7 +78,7 @@ impl Agent {
             Ok(false) => {
                 // The promotion took effect after all, or another agent switched the sites.
                 tracing::warn!("{to} is active, although a step of the switch failed: {}", problem.message);
-                return Turned::Again;
+                return RunOutcome::Again;
             }
             // Nothing was taken from them, so there is nothing to give back.
             Err(_) if !is_fenced(old).await => {}
@@ -102,21 +102,21 @@ impl Agent {
     }
 
     /// Cancels a switch that is no longer wanted, and gives the writers of the active site their permissions back.
-    pub(super) async fn take_back(&self, old: &AgentConfig, to: &str) -> Turned {
-        let Err(problem) = self.let_in_again(old, to).await else { return Turned::Again };
+    pub(super) async fn take_back(&self, old: &AgentConfig, to: &str) -> RunOutcome {
+        let Err(problem) = self.let_in_again(old, to).await else { return RunOutcome::Again };
         self.copy_for_a_while(old, kept_out(&old.active, &problem.message), SWITCH_AGAIN).await
     }
 
     /// Copies in the old direction while the problem waits for a user.
-    async fn copy_for_a_while(&self, old: &AgentConfig, problem: Problem, pause: Duration) -> Turned {
+    async fn copy_for_a_while(&self, old: &AgentConfig, problem: Problem, pause: Duration) -> RunOutcome {
         tracing::error!(reason = %problem.reason, "{}", problem.message);
         {
             let mut state = self.state();
             (state.known.switching, state.known.notice) = (false, Some(problem));
         }
         tokio::select! {
-            turned = self.copy(old) => turned,
-            () = tokio::time::sleep(pause) => Turned::Again,
+            outcome = self.copy(old) => outcome,
+            () = tokio::time::sleep(pause) => RunOutcome::Again,
         }
     }
 
@@ -176,7 +176,7 @@ impl Agent {
     /// Runs all steps, until the new site is active and the old one follows it. `closed` is set when the agent begins to
     /// keep writers out.
     async fn steps(&self, old: &AgentConfig, to: &str, closed: &mut Option<Instant>) -> Result<(), Problem> {
-        let order = engine_settings::order(old, false)?;
+        let request = engine_settings::run_request(old, false)?;
         let (pair, writers) = (pair(old, to)?, writers(old, &old.active)?);
         self.begin_anew(&old.active, to);
         self.step("Verify");
@@ -193,19 +193,19 @@ impl Agent {
         }
         // The mirror runs on during the fence: one that starts anew would keep writers waiting.
         let copied = tokio::select! {
-            ended = self.mirror(order.clone()) => return Err(refused(format!("the mirror ended: {ended:?}"))),
-            copied = self.keep_out(old, &order, writers.as_ref(), closed) => copied?,
+            ended = self.mirror(request.clone()) => return Err(refused(format!("the mirror ended: {ended:?}"))),
+            copied = self.keep_out(old, &request, writers.as_ref(), closed) => copied?,
         };
         let closed = *closed;
         if copied.is_none() {
-            tokio::time::timeout(DRAIN_LIMIT, self.drain(&order)).await.map_err(|_| undrained())??;
+            tokio::time::timeout(DRAIN_LIMIT, self.drain(&request)).await.map_err(|_| undrained())??;
         }
         self.step("Compare");
-        let again = || self.compared(&order, writers.as_ref(), copied.as_ref());
+        let again = || self.compared(&request, writers.as_ref(), copied.as_ref());
         let compared = async {
             if let (None, Some(copied)) = (&writers, &copied) {
                 // Their writes would also look like differences.
-                stand_still(&pair, &order, copied.changes.through, &old.active).await?;
+                stand_still(&pair, &request, copied.changes.through, &old.active).await?;
             }
             let compared = again().await?;
             match &writers {
@@ -216,7 +216,7 @@ impl Agent {
                     sends?;
                 }
                 None if copied.is_some() => {}
-                None => stand_still(&pair, &order, compared.revision, &old.active).await?,
+                None => stand_still(&pair, &request, compared.revision, &old.active).await?,
             }
             Ok::<VerifyResult, Problem>(compared)
         };
@@ -236,7 +236,7 @@ impl Agent {
         // The result does not matter here: the records say what is left to do.
         drop(welcome(old, &pair, to).await);
         let_expire(&pair, to).await;
-        let lost = lost(&pair, &order, writers.as_ref(), compared.revision, &old.active).await;
+        let lost = lost(&pair, &request, writers.as_ref(), compared.revision, &old.active).await;
         reverse(&pair, term, to, Scan::new(0)).await?;
         self.finish(lost);
         Ok(())
@@ -247,11 +247,11 @@ impl Agent {
     async fn keep_out(
         &self,
         old: &AgentConfig,
-        order: &RunRequest,
+        request: &RunRequest,
         writers: Option<&Writers>,
         closed: &mut Option<Instant>,
     ) -> Result<Option<Copied>, Problem> {
-        let equal = self.approach(order, writers).await?;
+        let equal = self.approach(request, writers).await?;
         self.step("Fence");
         let removed = match (&old.fence, writers) {
             (Some(Fence::Roles { .. }), Some(writers)) => {
@@ -269,7 +269,7 @@ impl Agent {
         };
         let drained = async {
             // At the same time, because writers wait for every round trip.
-            let (confirmed, changes) = tokio::join!(confirmed, changes(order, writers, equal));
+            let (confirmed, changes) = tokio::join!(confirmed, changes(request, writers, equal));
             confirmed?;
             let Some(changes) = changes else { return Ok(None) };
             let last = last(&changes);
@@ -286,18 +286,18 @@ impl Agent {
 
     /// Compares both sides while clients write on, and then what has changed meanwhile, until little is left and the target
     /// gets that soon. Returns the revision of the source up to which both sides were equal.
-    async fn approach(&self, order: &RunRequest, writers: Option<&Writers>) -> Result<i64, Problem> {
-        let mut equal = self.equal(order).await?.revision;
+    async fn approach(&self, request: &RunRequest, writers: Option<&Writers>) -> Result<i64, Problem> {
+        let mut equal = self.equal(request).await?.revision;
         let near = async {
             let mut rounds = 0;
             loop {
-                let Some((verdict, changes)) = newly_equal(order, writers, equal).await? else {
+                let Some((verdict, changes)) = newly_equal(request, writers, equal).await? else {
                     if writers.is_none() {
                         // They are stopped already, however long the rest takes.
                         return Ok(equal);
                     }
                     tokio::time::sleep(COMPARE_AGAIN).await;
-                    equal = self.equal(order).await?.revision;
+                    equal = self.equal(request).await?.revision;
                     continue;
                 };
                 (equal, rounds) = (verdict.revision, rounds + 1);
@@ -318,7 +318,7 @@ impl Agent {
     async fn copied(&self, last: i64) -> Result<(), Problem> {
         loop {
             {
-                let report = self.board.read();
+                let report = self.shared_report.read();
                 if report.view.as_ref().is_some_and(|view| view.exact && view.revision >= last) {
                     return Ok(());
                 }
@@ -326,9 +326,9 @@ impl Agent {
                 let denied = report
                     .target_refusal
                     .as_ref()
-                    .filter(|said| said.since.elapsed() >= REFUSED && said.denial.is_some());
+                    .filter(|refusal| refusal.since.elapsed() >= REFUSED && refusal.denial.is_some());
                 let stopped = report.stopped.as_ref().map(ToString::to_string);
-                if let Some(why) = stopped.or_else(|| denied.map(|said| said.text.clone())) {
+                if let Some(why) = stopped.or_else(|| denied.map(|refusal| refusal.text.clone())) {
                     return Err(refused(why));
                 }
             }
@@ -347,7 +347,7 @@ impl Agent {
         if let Ok(done) = tokio::time::timeout_at((closed + KEPT_OUT).into(), step).await {
             return done;
         }
-        let trouble = self.board.read().trouble().map(|trouble| format!(" ({})", trouble.text));
+        let trouble = self.shared_report.read().trouble().map(|trouble| format!(" ({})", trouble.text));
         Err(refused(format!(
             "the last writes were not copied and compared within {} s{}, and writers wait no longer",
             KEPT_OUT.as_secs(),
@@ -358,20 +358,20 @@ impl Agent {
     /// Compares both sides once more: only the keys that have changed, if they are known.
     async fn compared(
         &self,
-        order: &RunRequest,
+        request: &RunRequest,
         writers: Option<&Writers>,
         copied: Option<&Copied>,
     ) -> Result<VerifyResult, Problem> {
-        let Some(Copied { equal, last, changes }) = copied else { return self.equal(order).await };
-        let (target, id) = (&order.target, &order.settings.id);
+        let Some(Copied { equal, last, changes }) = copied else { return self.equal(request).await };
+        let (target, id) = (&request.target, &request.settings.id);
         let stand = stand(target, id).await?;
         let verdict = verify_changed(&stand, target, id, &changes.events).await?;
         let verdict = match no_difference(verdict) {
             Ok(verdict) => verdict,
             // A lease may have ended since the changes were read.
-            Err(_) => match newly_equal(order, writers, *equal).await? {
+            Err(_) => match newly_equal(request, writers, *equal).await? {
                 Some((verdict, _)) => verdict,
-                None => return self.equal(order).await,
+                None => return self.equal(request).await,
             },
         };
         if verdict.revision < *last {
@@ -384,7 +384,7 @@ impl Agent {
     }
 
     /// Finishes a switch whose new site is active already.
-    pub(super) async fn end_switch(&self, old: &AgentConfig, to: &str, term: u64) -> Turned {
+    pub(super) async fn end_switch(&self, old: &AgentConfig, to: &str, term: u64) -> RunOutcome {
         match self.end_steps(old, to, term).await {
             Ok(()) => self.finish(None),
             Err(problem) => {
@@ -393,7 +393,7 @@ impl Agent {
                 tokio::time::sleep(RECORDS_AGAIN).await;
             }
         }
-        Turned::Again
+        RunOutcome::Again
     }
 
     /// Writers that are still kept out of the new site are reported first, because they keep applications from working.
@@ -416,10 +416,10 @@ impl Agent {
 
     /// Lists the changes that only a returned site has, after the other site was promoted without it, and lets it
     /// follow once a user has approved that. Nothing is merged.
-    pub(super) async fn bring_back(&self, old: &AgentConfig, to: &str, term: u64) -> Turned {
+    pub(super) async fn bring_back(&self, old: &AgentConfig, to: &str, term: u64) -> RunOutcome {
         let (problem, again, listed) = match self.come_back(old, to, term).await {
-            Ok(None) => return Turned::Again,
-            Ok(Some((problem, revision))) => (problem, LOOK_AGAIN, Some(revision)),
+            Ok(None) => return RunOutcome::Again,
+            Ok(Some((problem, revision))) => (problem, RECHECK_INTERVAL, Some(revision)),
             Err(problem) => (problem, SWITCH_AGAIN, None),
         };
         tracing::warn!(reason = %problem.reason, "{}", problem.message);
@@ -430,9 +430,9 @@ impl Agent {
         loop {
             drop(tokio::time::timeout(again, self.stand_still()).await);
             // A new list reads all keys, and only a write to the returned site adds to the loss.
-            let (Some(revision), Ok(pair)) = (listed, pair(old, to)) else { return Turned::Again };
+            let (Some(revision), Ok(pair)) = (listed, pair(old, to)) else { return RunOutcome::Again };
             if !is_at(&pair, revision).await {
-                return Turned::Again;
+                return RunOutcome::Again;
             }
         }
     }
@@ -445,7 +445,7 @@ impl Agent {
         term: u64,
     ) -> Result<Option<(Problem, i64)>, Problem> {
         let pair = pair(old, to)?;
-        let order = engine_settings::order(old, false)?;
+        let request = engine_settings::run_request(old, false)?;
         self.begin_anew(&old.active, to);
         self.step("Fence");
         let writers = writers(old, &old.active)?;
@@ -470,19 +470,19 @@ impl Agent {
             return Ok(Some((returned(old, &found, to), found.revision)));
         }
         self.step(SwitchStep::REVERSE);
-        let late = lost(&pair, &order, writers.as_ref(), found.revision, &old.active).await;
+        let late = lost(&pair, &request, writers.as_ref(), found.revision, &old.active).await;
         let begins = Scan { approved: true, ..Scan::new(0) };
         reverse(&pair, term, to, begins).await?;
-        let told = told(&found, to);
-        self.finish(Some(late.map_or(told.clone(), |late| format!("{told}. {late}"))));
+        let description = describe_lost(&found, to);
+        self.finish(Some(late.map_or(description.clone(), |late| format!("{description}. {late}"))));
         Ok(None)
     }
 
     /// Copies until the target has everything that the source has now.
-    async fn drain(&self, order: &RunRequest) -> Result<(), Problem> {
-        let mut order = order.clone();
-        order.settings.mode = Mode::Once;
-        match self.mirror(order).await {
+    async fn drain(&self, request: &RunRequest) -> Result<(), Problem> {
+        let mut request = request.clone();
+        request.settings.mode = Mode::Once;
+        match self.mirror(request).await {
             Ended::Stopped(Stop::Done) => Ok(()),
             Ended::Stopped(stop) => Err(refused(stop.to_string())),
             Ended::Told => Err(refused("the mirror was told to end".to_owned())),
@@ -490,10 +490,10 @@ impl Agent {
     }
 
     /// Compares both sides; retries for a while if that is not possible yet.
-    async fn equal(&self, order: &RunRequest) -> Result<VerifyResult, Problem> {
+    async fn equal(&self, request: &RunRequest) -> Result<VerifyResult, Problem> {
         let mut tries = 0;
         loop {
-            match verify(&order.source, &order.target, &order.settings.id).await {
+            match verify(&request.source, &request.target, &request.settings.id).await {
                 Ok(verdict) => {
                     self.note(&verdict);
                     return no_difference(verdict);
@@ -578,10 +578,11 @@ async fn let_expire(pair: &BothSides, site: &str) {
 
 /// Whether roles of the active site's writers may be fenced.
 async fn is_fenced(old: &AgentConfig) -> bool {
-    let (Some(Fence::Roles { .. }), Ok(order)) = (&old.fence, engine_settings::order(old, false)) else {
+    let (Some(Fence::Roles { .. }), Ok(request)) = (&old.fence, engine_settings::run_request(old, false))
+    else {
         return false;
     };
-    record(&order.source, &order.settings.id, None).await.is_none_or(|record| record.fenced)
+    record(&request.source, &request.settings.id, None).await.is_none_or(|record| record.fenced)
 }
 
 /// Lets writers into the site that has become active. Returns what prevents that; the records keep saying so until it
@@ -625,13 +626,13 @@ impl From<VerifyError> for Problem {
 
 /// Compares the keys that have changed since both sides were equal. `None` if they are not known.
 async fn newly_equal(
-    order: &RunRequest,
+    request: &RunRequest,
     writers: Option<&Writers>,
     since: i64,
 ) -> Result<Option<(VerifyResult, Changes)>, Problem> {
-    let (target, id) = (&order.target, &order.settings.id);
+    let (target, id) = (&request.target, &request.settings.id);
     let stand = stand(target, id).await?;
-    let Some(changes) = changes(order, writers, since).await else { return Ok(None) };
+    let Some(changes) = changes(request, writers, since).await else { return Ok(None) };
     let verdict = verify_changed(&stand, target, id, &changes.events).await?;
     Ok(Some((no_difference(verdict)?, changes)))
 }
@@ -642,16 +643,16 @@ fn last(changes: &Changes) -> i64 {
 }
 
 /// The changes of the source after this revision, if they are known. The writers' root may watch all keys.
-async fn changes(order: &RunRequest, writers: Option<&Writers>, since: i64) -> Option<Changes> {
-    let (side, settings) = (writers.map_or(&order.source, |writers| &writers.root), &order.settings);
+async fn changes(request: &RunRequest, writers: Option<&Writers>, since: i64) -> Option<Changes> {
+    let (side, settings) = (writers.map_or(&request.source, |writers| &writers.root), &request.settings);
     let keyspace = settings.config.keyspace().ok()?;
     let changes = changes::changes(side, &settings.id, &keyspace, since).await;
     changes.inspect_err(|error| tracing::info!("the newest changes are not known: {error}")).ok()?
 }
 
 /// A user's word that writers are stopped is no fence: if one still writes, its next writes would be lost.
-async fn stand_still(pair: &BothSides, order: &RunRequest, since: i64, old: &str) -> Result<(), Problem> {
-    match put_since(pair, &order.settings.config, since).await? {
+async fn stand_still(pair: &BothSides, request: &RunRequest, since: i64, old: &str) -> Result<(), Problem> {
+    match put_since(pair, &request.settings.config, since).await? {
         None => Ok(()),
         Some(key) => Err(refused(format!(
             "clients still write to {old}, although its writers were reported as stopped, for example {}",
@@ -685,14 +686,14 @@ fn returned(config: &AgentConfig, lost: &Lost, to: &str) -> Problem {
     let message = format!(
         "{site} has returned after {to} was promoted without it. {}. Nothing is copied. Save the data that you need \
          from {site}; then let {to} overwrite it: {}.",
-        told(lost, to),
+        describe_lost(lost, to),
         approval(config)
     );
     Problem { reason: ProblemReason::SiteReturned, message }
 }
 
 /// Summary of the lost writes.
-fn told(lost: &Lost, to: &str) -> String {
+fn describe_lost(lost: &Lost, to: &str) -> String {
     let Lost { site, put_count, delete_count, puts, deletes, since, .. } = lost;
     let names = puts.iter().map(|put| put.key.as_str()).chain(deletes.iter().map(String::as_str));
     let names: Vec<&str> = names.take(NAMED).collect();
@@ -707,19 +708,19 @@ fn told(lost: &Lost, to: &str) -> String {
 /// Summary of writes to the old site after the last copy.
 async fn lost(
     pair: &BothSides,
-    order: &RunRequest,
+    request: &RunRequest,
     writers: Option<&Writers>,
     since: i64,
     old: &str,
 ) -> Option<String> {
-    let skips = order.settings.config.leases == LeasePolicy::Skip;
+    let skips = request.settings.config.leases == LeasePolicy::Skip;
     let put = |event: WatchEvent| {
         let is_copied = event.change.value.is_some() && !(skips && event.change.lease != 0);
         is_copied.then_some(event.change.key)
     };
-    let keys = match changes(order, writers, since).await {
+    let keys = match changes(request, writers, since).await {
         Some(changes) => Ok(changes.events.into_iter().filter_map(put).collect::<BTreeSet<_>>()),
-        None => put_since(pair, &order.settings.config, since).await.map(|key| key.into_iter().collect()),
+        None => put_since(pair, &request.settings.config, since).await.map(|key| key.into_iter().collect()),
     };
     match keys {
         Ok(keys) if keys.is_empty() => None,
@@ -750,8 +751,8 @@ fn pair(old: &AgentConfig, to: &str) -> Result<BothSides, Problem> {
                 .to_owned(),
         ));
     }
-    let there = engine_settings::order(old, false)?;
+    let there = engine_settings::run_request(old, false)?;
     let new = AgentConfig { active: to.to_owned(), ..old.clone() };
-    let back = engine_settings::order(&new, false)?;
+    let back = engine_settings::run_request(&new, false)?;
     Ok(BothSides { id: there.settings.id, old: there.source, new: there.target, back: back.settings.config })
 }

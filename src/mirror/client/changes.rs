@@ -8,7 +8,7 @@ use std::time::Duration;
 use etcd_client::{Client, Error, ResponseHeader, WatchOptions};
 use quorate_client::error::{EtcdError, classify};
 
-use super::connect::{Access, reach, told_of};
+use super::connect::{Access, describe_error, reach};
 use super::target::within;
 use super::watch::response_of;
 use super::wire::WATCH_BYTES;
@@ -42,7 +42,7 @@ pub async fn changes(
     match tokio::time::timeout(DEADLINE, read(&client, id, keyspace, since)).await {
         Err(_) => Ok(None),
         Ok(Err(error)) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(None),
-        Ok(changes) => changes.map_err(|error| told_of(side, &error)),
+        Ok(changes) => changes.map_err(|error| describe_error(side, &error)),
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use etcd_client::{Client, Error, GetOptions, WatchOptions};
 use quorate_client::error::{EtcdError, classify};
 
-use super::connect::{Access, Connection, reach, told};
+use super::connect::{Access, Connection, reach, request_error};
 use super::target::{read_own, within};
 use crate::config::MirrorId;
 use crate::keyspace::{Keyspace, Side};
@@ -23,18 +23,20 @@ const FIRST: i64 = 2;
 #[error("{0}")]
 pub struct InspectError(String);
 
-/// The compacted revision of the source; 0 if nothing was compacted. `turn` selects the endpoint.
+/// The compacted revision of the source; 0 if nothing was compacted. `attempt` selects the endpoint.
 pub async fn discarded(
     source: &Access,
-    (connection, turn): (&Connection, usize),
+    (connection, attempt): (&Connection, usize),
     keyspace: &Keyspace,
 ) -> Result<i64, InspectError> {
     let asked = async {
         let client =
-            connection.client(source, turn).await.map_err(|error| InspectError(error.to_string()))?;
+            connection.client(source, attempt).await.map_err(|error| InspectError(error.to_string()))?;
         // A single key that the mirror's role may read.
         let key = keyspace.hull(Side::Source).start;
-        ask(&client, key).await.map_err(|error| InspectError(told(source, turn, &error).to_string()))
+        ask(&client, key)
+            .await
+            .map_err(|error| InspectError(request_error(source, attempt, &error).to_string()))
     };
     let late = || InspectError(format!("no answer within {} s", DEADLINE.as_secs()));
     tokio::time::timeout(DEADLINE, asked).await.map_err(|_| late())?

@@ -11,7 +11,7 @@ use etcd_client::{
 };
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use quorate_client::error::{EtcdError, classify, words};
+use quorate_client::error::{EtcdError, classify, error_message};
 use tokio::sync::OnceCell;
 
 use super::credential_files::InvalidCredentialFile;
@@ -75,32 +75,32 @@ pub struct Connection(Arc<OnceCell<Client>>);
 
 impl Connection {
     /// The client, connected if necessary.
-    pub async fn client(&self, access: &Access, turn: usize) -> Result<Client, SideConnectError> {
-        Ok(self.get(access, turn).await?)
+    pub async fn client(&self, access: &Access, attempt: usize) -> Result<Client, SideConnectError> {
+        Ok(self.get(access, attempt).await?)
     }
 
-    pub(crate) async fn get(&self, access: &Access, turn: usize) -> Result<Client, RequestError> {
-        self.0.get_or_try_init(async || connect(access, turn).await).await.cloned()
+    pub(crate) async fn get(&self, access: &Access, attempt: usize) -> Result<Client, RequestError> {
+        self.0.get_or_try_init(async || connect(access, attempt).await).await.cloned()
     }
 }
 
 /// Everything that a request needs, as a copy of its own.
 #[derive(Clone)]
-pub(crate) struct Line {
+pub(crate) struct RequestContext {
     pub(crate) access: Access,
     pub(crate) connection: Connection,
-    pub(crate) turn: usize,
+    pub(crate) attempt: usize,
     pub(crate) wait: Duration,
 }
 
-impl Line {
+impl RequestContext {
     pub(crate) async fn client(&self) -> Result<Client, RequestError> {
         pass(self.wait).await;
-        self.connection.get(&self.access, self.turn).await
+        self.connection.get(&self.access, self.attempt).await
     }
 
-    pub(crate) fn told(&self, error: &Error) -> RequestError {
-        told(&self.access, self.turn, error)
+    pub(crate) fn request_error(&self, error: &Error) -> RequestError {
+        request_error(&self.access, self.attempt, error)
     }
 
     pub(crate) async fn within<T>(
@@ -109,9 +109,9 @@ impl Line {
         request: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, RequestError> {
         let Ok(answer) = tokio::time::timeout(deadline, request).await else {
-            return Err(RequestError::timeout(deadline).at(endpoint(&self.access, self.turn)));
+            return Err(RequestError::timeout(deadline).at(endpoint(&self.access, self.attempt)));
         };
-        answer.map_err(|error| self.told(&error))
+        answer.map_err(|error| self.request_error(&error))
     }
 }
 
@@ -188,12 +188,12 @@ async fn members(access: &Access, endpoint: &str) -> Result<Vec<Member>, Request
 
 /// Each turn takes the next endpoint, which is the one that [`endpoint`] names. Each round through all endpoints takes the
 /// next member behind them.
-async fn connect(access: &Access, turn: usize) -> Result<Client, RequestError> {
+async fn connect(access: &Access, attempt: usize) -> Result<Client, RequestError> {
     let none = || RequestError::new(ErrorKind::Other, "no endpoint was given");
     let count = access.endpoints.len().max(1);
-    let endpoint = access.endpoints.get(turn % count).ok_or_else(none)?;
+    let endpoint = access.endpoints.get(attempt % count).ok_or_else(none)?;
     let members = members(access, endpoint).await?;
-    let member = members.get((turn / count) % members.len().max(1)).ok_or_else(none)?;
+    let member = members.get((attempt / count) % members.len().max(1)).ok_or_else(none)?;
     log_in(access, member).await
 }
 
@@ -283,16 +283,16 @@ pub(crate) async fn read(
 }
 
 /// The endpoint that this attempt uses.
-fn endpoint(access: &Access, turn: usize) -> &str {
-    access.endpoints.get(turn % access.endpoints.len().max(1)).map_or("", String::as_str)
+fn endpoint(access: &Access, attempt: usize) -> &str {
+    access.endpoints.get(attempt % access.endpoints.len().max(1)).map_or("", String::as_str)
 }
 
 /// The error, with the endpoint of this attempt.
-pub(crate) fn told(access: &Access, turn: usize, error: &Error) -> RequestError {
-    RequestError::etcd(error).at(endpoint(access, turn))
+pub(crate) fn request_error(access: &Access, attempt: usize, error: &Error) -> RequestError {
+    RequestError::etcd(error).at(endpoint(access, attempt))
 }
 
 /// The error of a client from [`reach`], in one line.
-pub(crate) fn told_of(access: &Access, error: &Error) -> String {
-    format!("{}: {}", access.endpoints.join(","), words(error))
+pub(crate) fn describe_error(access: &Access, error: &Error) -> String {
+    format!("{}: {}", access.endpoints.join(","), error_message(error))
 }

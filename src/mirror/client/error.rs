@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use etcd_client::Error;
-use quorate_client::error::{EtcdError, words};
+use quorate_client::error::{EtcdError, error_message};
 
 use super::denial::Denial;
 
@@ -38,12 +38,12 @@ impl RequestError {
     }
 
     pub(crate) fn etcd(error: &Error) -> Self {
-        let message = words(error);
+        let message = error_message(error);
         Self::new(ErrorKind::of(&message), message)
     }
 
     pub(crate) fn timeout(deadline: Duration) -> Self {
-        Self::new(ErrorKind::Timeout, words(&timeout_error(deadline)))
+        Self::new(ErrorKind::Timeout, error_message(&timeout_error(deadline)))
     }
 
     pub(crate) fn at(self, location: &str) -> Self {

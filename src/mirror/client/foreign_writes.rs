@@ -22,7 +22,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 type Changes = BTreeMap<i64, (u64, Vec<u8>)>;
 
 /// Checks the revisions `from..=through`. The caller sets the deadline.
-pub(crate) async fn look(
+pub(crate) async fn check_gap(
     client: &Client,
     id: &MirrorId,
     keyspace: &Keyspace,
@@ -103,9 +103,9 @@ mod tests {
     #[test]
     fn revisions_with_a_checkpoint_are_the_mirrors_own() {
         let changes = [(4, (2, b"a".to_vec())), (5, (1, b"b".to_vec())), (7, (3, b"c".to_vec()))];
-        let look = found(changes.into_iter().collect(), &[4, 6]);
+        let gap = found(changes.into_iter().collect(), &[4, 6]);
         assert_eq!(
-            look,
+            gap,
             GapCheck { writes: 4, first: Some(5), keys: vec![b"b".to_vec(), b"c".to_vec()], unknown: false }
         );
         assert_eq!(found(Changes::new(), &[3]), GapCheck::default());

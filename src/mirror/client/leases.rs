@@ -11,9 +11,9 @@ use quorate_client::error::{EtcdError, classify};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use super::connect::{Access, Connection, told};
+use super::connect::{Access, Connection, request_error};
 use super::error::RequestError;
-use super::wire::Came;
+use super::wire::Reply;
 use crate::engine::machine::{Event, LeaseAnswer, LeaseRequest};
 use crate::keyspace::{Keyspace, Side};
 
@@ -26,21 +26,21 @@ const PASSING_SECONDS: i64 = 60;
 
 /// Access to the leases of both sides.
 pub(crate) struct Lessor {
-    source: Way,
-    target: Way,
+    source: SideClient,
+    target: SideClient,
     /// A source key that the mirror may read.
     key: Vec<u8>,
     running: Vec<AbortHandle>,
-    came: mpsc::Sender<Came>,
+    replies: mpsc::Sender<Reply>,
 }
 
 /// Connection to one side.
 #[derive(Clone)]
-struct Way {
+struct SideClient {
     side: Side,
     access: Access,
     connection: Connection,
-    turn: usize,
+    attempt: usize,
 }
 
 /// The side that did not answer, and the error.
@@ -50,20 +50,26 @@ type Failure = (Side, RequestError);
 type Round<T> = (Vec<T>, Option<Failure>);
 
 impl Lessor {
-    pub(crate) fn new(source: Access, target: Access, keyspace: &Keyspace, came: mpsc::Sender<Came>) -> Self {
-        let way = |side, access| Way { side, access, connection: Connection::default(), turn: 0 };
+    pub(crate) fn new(
+        source: Access,
+        target: Access,
+        keyspace: &Keyspace,
+        replies: mpsc::Sender<Reply>,
+    ) -> Self {
+        let side_client =
+            |side, access| SideClient { side, access, connection: Connection::default(), attempt: 0 };
         Self {
-            source: way(Side::Source, source),
-            target: way(Side::Target, target),
+            source: side_client(Side::Source, source),
+            target: side_client(Side::Target, target),
             key: keyspace.hull(Side::Source).start,
             running: Vec::new(),
-            came,
+            replies,
         }
     }
 
     pub(crate) fn ask(&mut self, request: LeaseRequest) {
         let (source, target, key) = (self.source.clone(), self.target.clone(), self.key.clone());
-        let came = self.came.clone();
+        let replies = self.replies.clone();
         let task = tokio::spawn(async move {
             let (answer, failure) = match request {
                 LeaseRequest::Grant(ids) => {
@@ -75,13 +81,13 @@ impl Lessor {
                     (LeaseAnswer::Kept(kept), failure)
                 }
                 LeaseRequest::Look(ids) => {
-                    let (gone, revision, failure) = look(&source, key, ids).await;
+                    let (gone, revision, failure) = check_expiry(&source, key, ids).await;
                     (LeaseAnswer::Looked(gone, revision), failure)
                 }
             };
             let (silent, problem) = failure.unzip();
             // Sending fails only when the mirror has ended.
-            drop(came.send((Event::Lease(answer, silent), problem)).await);
+            drop(replies.send((Event::Lease(answer, silent), problem)).await);
         });
         self.running.retain(|task| !task.is_finished());
         self.running.push(task.abort_handle());
@@ -89,12 +95,12 @@ impl Lessor {
 
     /// Makes the next request to this side use another endpoint and a new connection.
     pub(crate) fn go_elsewhere(&mut self, side: Side) {
-        let way = match side {
+        let side_client = match side {
             Side::Source => &mut self.source,
             Side::Target => &mut self.target,
         };
-        way.turn += 1;
-        way.connection = Connection::default();
+        side_client.attempt += 1;
+        side_client.connection = Connection::default();
     }
 
     pub(crate) fn hang_up(&mut self) {
@@ -104,14 +110,14 @@ impl Lessor {
     }
 }
 
-impl Way {
+impl SideClient {
     async fn client(&self) -> Result<Client, Failure> {
-        let client = self.connection.get(&self.access, self.turn).await;
+        let client = self.connection.get(&self.access, self.attempt).await;
         client.map_err(|error| (self.side, error))
     }
 
     fn failed(&self, error: &Error) -> Failure {
-        (self.side, told(&self.access, self.turn, error))
+        (self.side, request_error(&self.access, self.attempt, error))
     }
 
     /// Sends a request for each item, several at a time, until the deadline.
@@ -158,7 +164,7 @@ fn late() -> Error {
 }
 
 /// Creates leases in the target with the TTLs of the source's. A lease that already exists is renewed.
-async fn grant(source: &Way, target: &Way, ids: Vec<i64>) -> Round<(i64, i64)> {
+async fn grant(source: &SideClient, target: &SideClient, ids: Vec<i64>) -> Round<(i64, i64)> {
     let lives = |mut leases: LeaseClient, id| async move {
         let seconds = life(&mut leases, id).await?;
         Ok((id, if seconds > 0 { seconds } else { PASSING_SECONDS }))
@@ -180,7 +186,7 @@ async fn grant(source: &Way, target: &Way, ids: Vec<i64>) -> Round<(i64, i64)> {
 }
 
 /// Keeps leases of the target alive.
-async fn keep(target: &Way, ids: Vec<(i64, i64)>) -> Round<(i64, i64)> {
+async fn keep(target: &SideClient, ids: Vec<(i64, i64)>) -> Round<(i64, i64)> {
     let keep = |mut leases: LeaseClient, (id, seconds)| async move {
         let seconds = match (renew(&mut leases, id).await?, seconds) {
             (false, _) => 0,
@@ -200,12 +206,12 @@ async fn keep(target: &Way, ids: Vec<(i64, i64)>) -> Round<(i64, i64)> {
 /// Finds out which of these leases the source no longer has, and a revision at which that was already so. A lease that
 /// the leader does not know has expired, and its keys were deleted at or before the revision of a later read. The
 /// answer comes from the current leader, because a member that answers a linearizable read knows which one that is.
-async fn look(source: &Way, key: Vec<u8>, ids: Vec<i64>) -> (Vec<i64>, i64, Option<Failure>) {
+async fn check_expiry(source: &SideClient, key: Vec<u8>, ids: Vec<i64>) -> (Vec<i64>, i64, Option<Failure>) {
     if let Err(failure) = source.read(key.clone()).await {
         return (Vec::new(), 0, Some(failure));
     }
-    let look = |mut leases: LeaseClient, id| async move { Ok((id, life(&mut leases, id).await?)) };
-    let (lives, failure) = source.each(ids, look).await;
+    let check_expiry = |mut leases: LeaseClient, id| async move { Ok((id, life(&mut leases, id).await?)) };
+    let (lives, failure) = source.each(ids, check_expiry).await;
     match source.read(key).await {
         Ok(revision) => {
             let gone = lives.iter().filter(|(_, seconds)| *seconds == 0).map(|(id, _)| *id);

@@ -59,15 +59,15 @@ pub(crate) fn progress_is_exact(version: &str) -> bool {
 
 /// What a user must know about a source of this version.
 pub(crate) fn warnings(version: &str) -> Vec<String> {
-    let told = |source: &str, quirk: &Quirk| {
+    let warning = |source: &str, quirk: &Quirk| {
         format!("{source} {}. So {}. Upgrade it to {WITHOUT_QUIRKS}", quirk.does, quirk.answer)
     };
     if version.is_empty() {
-        return vec![told("the source", &CLOSED_STATUS)];
+        return vec![warning("the source", &CLOSED_STATUS)];
     }
     let source = format!("the source is etcd {version}, which");
     let quirks = [EARLY_PROGRESS, LOST_EVENTS].into_iter().filter(|quirk| quirk.is_in(version));
-    quirks.map(|quirk| told(&source, &quirk)).collect()
+    quirks.map(|quirk| warning(&source, &quirk)).collect()
 }
 
 #[cfg(test)]

@@ -10,11 +10,11 @@ use quorate_etcd::error::EtcdError;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use super::connect::{Access, Connection, Line, status};
+use super::connect::{Access, Connection, RequestContext, status};
 use super::error::{ErrorKind, RequestError};
 use super::target::counted;
 use super::watch::{ANSWERS, Listener, Watch};
-use super::wire::{Came, PAGE_BYTES, answer_of, page_of, range};
+use super::wire::{PAGE_BYTES, Reply, answer_of, page_of, range};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Event, SeenSite, SourceSample, Watchers};
 use crate::engine::resync::Page;
@@ -42,12 +42,12 @@ pub(crate) struct Source {
     spare: Connection,
     /// Whether watches are not read.
     held_up: Arc<AtomicBool>,
-    turn: usize,
+    attempt: usize,
     /// Tasks that use the current connection.
     running: Vec<AbortHandle>,
     watch: Option<Listener>,
-    came: mpsc::Sender<Came>,
-    heard: mpsc::Sender<Came>,
+    replies: mpsc::Sender<Reply>,
+    watch_replies: mpsc::Sender<Reply>,
 }
 
 impl Source {
@@ -56,9 +56,9 @@ impl Source {
         access: Access,
         keyspace: Keyspace,
         id: &MirrorId,
-        came: mpsc::Sender<Came>,
-    ) -> (Self, mpsc::Receiver<Came>) {
-        let (heard, hears) = mpsc::channel(ANSWERS);
+        replies: mpsc::Sender<Reply>,
+    ) -> (Self, mpsc::Receiver<Reply>) {
+        let (watch_replies, watch_receiver) = mpsc::channel(ANSWERS);
         let source = Self {
             access,
             keyspace,
@@ -66,24 +66,29 @@ impl Source {
             connection: Connection::default(),
             spare: Connection::default(),
             held_up: Arc::default(),
-            turn: 0,
+            attempt: 0,
             running: Vec::new(),
             watch: None,
-            came,
-            heard,
+            replies,
+            watch_replies,
         };
-        (source, hears)
+        (source, watch_receiver)
     }
 
-    fn line(&self, wait: Duration) -> Line {
-        Line { access: self.access.clone(), connection: self.connection.clone(), turn: self.turn, wait }
+    fn context(&self, wait: Duration) -> RequestContext {
+        RequestContext {
+            access: self.access.clone(),
+            connection: self.connection.clone(),
+            attempt: self.attempt,
+            wait,
+        }
     }
 
-    fn spawn(&mut self, request: impl Future<Output = Came> + Send + 'static) {
-        let came = self.came.clone();
+    fn spawn(&mut self, request: impl Future<Output = Reply> + Send + 'static) {
+        let replies = self.replies.clone();
         let task = tokio::spawn(async move {
             // Sending fails only when the mirror has ended.
-            drop(came.send(request.await).await);
+            drop(replies.send(request.await).await);
         });
         self.running.retain(|task| !task.is_finished());
         self.running.push(task.abort_handle());
@@ -92,12 +97,13 @@ impl Source {
     pub(crate) fn probe(&mut self, elsewhere: bool, wait: Duration) {
         if elsewhere {
             self.hang_up();
-            self.turn += 1;
+            self.attempt += 1;
             self.connection = Connection::default();
             self.spare = Connection::default();
         }
-        let (line, key, site) = (self.line(wait), self.keyspace.hull(Side::Source).start, self.site.clone());
-        let spare = Line { connection: self.spare.clone(), ..self.line(Duration::ZERO) };
+        let (context, key, site) =
+            (self.context(wait), self.keyspace.hull(Side::Source).start, self.site.clone());
+        let spare = RequestContext { connection: self.spare.clone(), ..self.context(Duration::ZERO) };
         let held_up = Arc::clone(&self.held_up);
         self.spawn(async move {
             // The sample that precedes a watch never goes this way: only a running watch is held up.
@@ -110,8 +116,8 @@ impl Source {
                 }
             };
             tokio::select! {
-                sample = line.sample(key.clone(), site.clone()) => came(sample),
-                sample = beside => came(sample),
+                sample = context.sample(key.clone(), site.clone()) => sample_reply(sample),
+                sample = beside => sample_reply(sample),
             }
         });
     }
@@ -121,9 +127,9 @@ impl Source {
     }
 
     pub(crate) fn read(&mut self, number: u64, span: Span, keys: usize) {
-        let line = self.line(Duration::ZERO);
+        let context = self.context(Duration::ZERO);
         self.spawn(async move {
-            match line.page(span, keys).await {
+            match context.page(span, keys).await {
                 Ok(page) => (Event::SourcePage(number, page), None),
                 Err(problem) if problem.needs_smaller_page() => (Event::SourcePageTooLarge(number), None),
                 Err(problem) => (Event::SourceSilent, Some(problem)),
@@ -132,9 +138,9 @@ impl Source {
     }
 
     pub(crate) fn write_site(&mut self, value: Vec<u8>) {
-        let (line, key) = (self.line(Duration::ZERO), self.site.clone());
+        let (context, key) = (self.context(Duration::ZERO), self.site.clone());
         self.spawn(async move {
-            match line.write_site(key, value).await {
+            match context.write_site(key, value).await {
                 Ok(()) => (Event::Sited, None),
                 Err(problem) => (Event::SourceSilent, Some(problem)),
             }
@@ -143,9 +149,9 @@ impl Source {
 
     /// Counts the keys of the mapped part; `None` if the source did not answer.
     pub(crate) fn count(&self) -> impl Future<Output = Option<u64>> + use<> {
-        let (line, spans) = (self.line(Duration::ZERO), self.keyspace.spans(Side::Source));
+        let (context, spans) = (self.context(Duration::ZERO), self.keyspace.spans(Side::Source));
         async move {
-            let client = line.client().await.ok()?;
+            let client = context.client().await.ok()?;
             let mut count = 0;
             for span in spans {
                 count += counted(&client, span).await.ok()?;
@@ -160,7 +166,7 @@ impl Source {
             Watchers::One | Watchers::Windows => vec![self.keyspace.hull(Side::Source)],
         };
         let watch = Watch { number, from, spans, windows: watchers == Watchers::Windows };
-        self.watch = Some(Listener::start(self.line(Duration::ZERO), watch, self.heard.clone()));
+        self.watch = Some(Listener::start(self.context(Duration::ZERO), watch, self.watch_replies.clone()));
     }
 
     pub(crate) fn ask_for_progress(&self) {
@@ -175,14 +181,14 @@ impl Source {
     }
 }
 
-fn came(sample: Result<SourceSample, RequestError>) -> Came {
+fn sample_reply(sample: Result<SourceSample, RequestError>) -> Reply {
     match sample {
         Ok(sample) => (Event::Sample(sample), None),
         Err(problem) => (Event::SourceSilent, Some(problem)),
     }
 }
 
-impl Line {
+impl RequestContext {
     /// Begins with a linearizable read, so that the status after it on the same connection is just as current. It reads
     /// a single key: of a range, etcd would count all keys each time.
     async fn sample(&self, key: Vec<u8>, site: Vec<u8>) -> Result<SourceSample, RequestError> {

@@ -11,15 +11,15 @@ use quorate_client::error::{EtcdError, classify};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use super::connect::{Access, Connection, Line};
+use super::connect::{Access, Connection, RequestContext};
 use super::error::{RequestError, timeout_error};
-use super::foreign_writes::look;
-use super::wire::{Came, PAGE_BYTES, answer_of, page_of, range};
+use super::foreign_writes::check_gap;
+use super::wire::{PAGE_BYTES, Reply, answer_of, page_of, range};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Command, Event, Own, Refusal};
 use crate::engine::transaction::{Guard, Lease, Node, Transaction};
 use crate::keyspace::{Keyspace, Side, Span};
-use crate::store::holding_leases::Parking;
+use crate::store::holding_leases::HoldingLeases;
 
 /// Longer than etcd's own timeout (5 s plus two election timeouts), so that most outcomes are known.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(12);
@@ -28,10 +28,10 @@ const PAGE_DEADLINE: Duration = Duration::from_secs(30);
 /// The slowest line that is expected, in bytes a second: a transaction may take so much longer. A connection that is dead
 /// ends sooner, by its keep-alives.
 const SLOWEST: u64 = 16 << 10;
-/// Parking leases that are granted at the same time.
+/// Holding leases that are granted at the same time.
 const TOGETHER: usize = 32;
 /// The longest TTL that etcd grants: 285 years.
-const PARKING_SECONDS: i64 = 9_000_000_000;
+const HOLDING_SECONDS: i64 = 9_000_000_000;
 
 /// Access to the target.
 pub(crate) struct Target {
@@ -39,32 +39,45 @@ pub(crate) struct Target {
     id: MirrorId,
     keyspace: Keyspace,
     connection: Connection,
-    turn: usize,
+    attempt: usize,
     running: Vec<AbortHandle>,
-    came: mpsc::Sender<Came>,
+    replies: mpsc::Sender<Reply>,
 }
 
 impl Target {
-    pub(crate) fn new(access: Access, keyspace: Keyspace, id: MirrorId, came: mpsc::Sender<Came>) -> Self {
-        Self { access, id, keyspace, connection: Connection::default(), turn: 0, running: Vec::new(), came }
+    pub(crate) fn new(
+        access: Access,
+        keyspace: Keyspace,
+        id: MirrorId,
+        replies: mpsc::Sender<Reply>,
+    ) -> Self {
+        Self {
+            access,
+            id,
+            keyspace,
+            connection: Connection::default(),
+            attempt: 0,
+            running: Vec::new(),
+            replies,
+        }
     }
 
     /// Makes the next request use another endpoint and a new connection.
     pub(crate) fn go_elsewhere(&mut self) {
-        self.turn += 1;
+        self.attempt += 1;
         self.connection = Connection::default();
     }
 
     pub(crate) fn ask(&mut self, command: Command, wait: Duration) {
-        let (access, connection, turn) = (self.access.clone(), self.connection.clone(), self.turn);
-        let line = Line { access, connection, turn, wait };
-        let (id, keyspace, came) = (self.id.clone(), self.keyspace.clone(), self.came.clone());
+        let (access, connection, attempt) = (self.access.clone(), self.connection.clone(), self.attempt);
+        let context = RequestContext { access, connection, attempt, wait };
+        let (id, keyspace, replies) = (self.id.clone(), self.keyspace.clone(), self.replies.clone());
         let (lost, deadline) = (lost(&command), deadline(&command));
         let task = tokio::spawn(async move {
-            let answer = match line.client().await {
+            let answer = match context.client().await {
                 Ok(client) => {
                     let asked = ask(client, &id, &keyspace, command, deadline);
-                    line.within(PAGE_DEADLINE.max(deadline), asked).await
+                    context.within(PAGE_DEADLINE.max(deadline), asked).await
                 }
                 Err(problem) => Err(problem),
             };
@@ -73,7 +86,7 @@ impl Target {
                 Err(problem) => (failure(lost, &problem), Some(problem)),
             };
             // Sending fails only when the mirror has ended.
-            drop(came.send(event).await);
+            drop(replies.send(event).await);
         });
         self.running.retain(|task| !task.is_finished());
         self.running.push(task.abort_handle());
@@ -112,10 +125,10 @@ async fn ask(
             Ok(Event::TargetCount(count))
         }
         Command::Look { number, from, through } => {
-            let look = look(&client, id, keyspace, (from, through)).await?;
-            Ok(Event::Looked(number, look))
+            let gap = check_gap(&client, id, keyspace, (from, through)).await?;
+            Ok(Event::Looked(number, gap))
         }
-        Command::Park => park(&client, id.parking()).await.map(|()| Event::Parked),
+        Command::Park => grant_holding_leases(&client, id.parking()).await.map(|()| Event::Parked),
         Command::Probe { .. }
         | Command::ReadSource(..)
         | Command::Watch { .. }
@@ -126,17 +139,17 @@ async fn ask(
     }
 }
 
-/// Grants the parking leases that do not exist yet.
-async fn park(client: &Client, parking: Parking) -> Result<(), Error> {
+/// Grants the holding leases that do not exist yet.
+async fn grant_holding_leases(client: &Client, holding: HoldingLeases) -> Result<(), Error> {
     // If they may not be listed, all are granted.
     let known = within(client.lease_client().leases()).await;
     let known: BTreeSet<i64> =
         known.map(|known| known.leases().iter().map(LeaseStatus::id).collect()).unwrap_or_default();
-    let missing = parking.ids().filter(|id| !known.contains(id)).map(|id| {
+    let missing = holding.ids().filter(|id| !known.contains(id)).map(|id| {
         let mut leases = client.lease_client();
         async move {
             let options = LeaseGrantOptions::new().with_id(id);
-            match within(leases.grant(PARKING_SECONDS, Some(options))).await {
+            match within(leases.grant(HOLDING_SECONDS, Some(options))).await {
                 Err(error) if classify(&error) == Some(EtcdError::LeaseExists) => Ok(()),
                 granted => granted.map(drop),
             }
@@ -217,9 +230,9 @@ fn refusal(problem: &RequestError) -> Option<Refusal> {
     refusals.into_iter().find(|(error, _)| problem.is(*error)).map(|(_, refusal)| refusal)
 }
 
-fn txn(transaction: Transaction, parking: Parking) -> Txn {
+fn txn(transaction: Transaction, holding: HoldingLeases) -> Txn {
     let Transaction { when, then, otherwise } = transaction;
-    let ops = |nodes: Vec<Node>| nodes.into_iter().map(|node| op(node, parking)).collect::<Vec<_>>();
+    let ops = |nodes: Vec<Node>| nodes.into_iter().map(|node| op(node, holding)).collect::<Vec<_>>();
     let mut txn = Txn::new();
     if !when.is_empty() {
         txn = txn.when(when.into_iter().map(compare).collect::<Vec<_>>());
@@ -237,19 +250,19 @@ fn compare(guard: Guard) -> Compare {
     }
 }
 
-fn op(node: Node, parking: Parking) -> TxnOp {
+fn op(node: Node, holding: HoldingLeases) -> TxnOp {
     match node {
         Node::Put { key, value, lease } => {
             let id = match lease {
                 Lease::None => None,
-                Lease::Parking => Some(parking.of(&key)),
+                Lease::Parking => Some(holding.of(&key)),
                 Lease::Same(id) => Some(id),
             };
             TxnOp::put(key, value, id.map(|id| PutOptions::new().with_lease(id)))
         }
         Node::Delete(key) => TxnOp::delete(key, None),
         Node::Get(key) => TxnOp::get(key, None),
-        Node::Nested(nested) => TxnOp::txn(txn(nested, parking)),
+        Node::Nested(nested) => TxnOp::txn(txn(nested, holding)),
     }
 }
 

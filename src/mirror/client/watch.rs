@@ -10,9 +10,9 @@ use quorate_etcd::error::EtcdError;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use super::connect::Line;
+use super::connect::RequestContext;
 use super::error::{ErrorKind, RequestError};
-use super::wire::{Came, WATCH_BYTES};
+use super::wire::{Reply, WATCH_BYTES};
 use crate::engine::assembler::{Canceled, Response, WatchEvent};
 use crate::engine::batch::KeyChange;
 use crate::engine::machine::Event;
@@ -45,17 +45,17 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    pub(crate) fn start(line: Line, watch: Watch, heard: mpsc::Sender<Came>) -> Self {
+    pub(crate) fn start(context: RequestContext, watch: Watch, watch_replies: mpsc::Sender<Reply>) -> Self {
         let (ask, asked) = mpsc::channel(1);
         let task = tokio::spawn(async move {
             let ended = match watch.spans.as_slice() {
-                [span] if watch.windows => line.catch_up(&watch, span, asked, &heard).await,
-                [span] => line.listen(&watch, span, asked, &heard).await,
-                spans => line.join(&watch, spans, asked, &heard).await,
+                [span] if watch.windows => context.catch_up(&watch, span, asked, &watch_replies).await,
+                [span] => context.listen(&watch, span, asked, &watch_replies).await,
+                spans => context.join(&watch, spans, asked, &watch_replies).await,
             };
             let denied = ended.as_ref().is_err_and(|problem| problem.is(EtcdError::PermissionDenied));
             let ending = if denied { Event::WatchDenied } else { Event::WatchEnded };
-            drop(heard.send((ending(watch.number), ended.err())).await);
+            drop(watch_replies.send((ending(watch.number), ended.err())).await);
         });
         Self { task: task.abort_handle(), ask }
     }
@@ -73,43 +73,43 @@ impl Drop for Listener {
     }
 }
 
-impl Line {
+impl RequestContext {
     /// Watches each range by a listener of its own, until one of them ends or the receiver is gone.
     async fn join(
         &self,
         watch: &Watch,
         spans: &[Span],
         mut asked: mpsc::Receiver<()>,
-        heard: &mpsc::Sender<Came>,
+        watch_replies: &mpsc::Sender<Reply>,
     ) -> Result<(), RequestError> {
         let start = |span: &Span| {
-            let (say, said) = mpsc::channel(ANSWERS);
+            let (sender, receiver) = mpsc::channel(ANSWERS);
             let one = Watch { spans: vec![span.clone()], ..*watch };
-            (Listener::start(self.clone(), one, say), said)
+            (Listener::start(self.clone(), one, sender), receiver)
         };
-        let (listeners, mut said): (Vec<_>, Vec<_>) = spans.iter().map(start).unzip();
+        let (listeners, mut receiver): (Vec<_>, Vec<_>) = spans.iter().map(start).unzip();
         let mut ranges = Ranges::new(spans.len(), watch.from);
         loop {
             let next = poll_fn(|context| {
-                let mut read = said.iter_mut().enumerate().filter(|(range, _)| ranges.wants(*range));
-                let ready = read.find_map(|(range, said)| match said.poll_recv(context) {
-                    Poll::Ready(came) => Some((range, came)),
+                let mut read = receiver.iter_mut().enumerate().filter(|(range, _)| ranges.wants(*range));
+                let ready = read.find_map(|(range, receiver)| match receiver.poll_recv(context) {
+                    Poll::Ready(reply) => Some((range, reply)),
                     Poll::Pending => None,
                 });
                 ready.map_or(Poll::Pending, Poll::Ready)
             });
-            let (range, came) = tokio::select! {
+            let (range, reply) = tokio::select! {
                 next = next => next,
                 Some(()) = asked.recv() => {
                     listeners.iter().for_each(Listener::ask_for_progress);
                     continue;
                 }
             };
-            let Some((Event::Watched(_, response), _)) = came else {
-                return came.and_then(|(_, problem)| problem).map_or(Ok(()), Err);
+            let Some((Event::Watched(_, response), _)) = reply else {
+                return reply.and_then(|(_, problem)| problem).map_or(Ok(()), Err);
             };
             for response in ranges.take(range, response) {
-                if heard.send((Event::Watched(watch.number, response), None)).await.is_err() {
+                if watch_replies.send((Event::Watched(watch.number, response), None)).await.is_err() {
                     return Ok(());
                 }
             }
@@ -122,22 +122,22 @@ impl Line {
         watch: &Watch,
         span: &Span,
         mut asked: mpsc::Receiver<()>,
-        heard: &mpsc::Sender<Came>,
+        watch_replies: &mpsc::Sender<Reply>,
     ) -> Result<(), RequestError> {
         let client = self.client().await?;
         let mut watches = client.watch_client().max_decoding_message_size(WATCH_BYTES);
         let opened = watches.watch(span.start.clone(), Some(options(span, watch.from)));
         let mut stream = self.within(WATCH_DEADLINE, opened).await?;
         loop {
-            let Ok(room) = heard.reserve().await else { return Ok(()) };
+            let Ok(room) = watch_replies.reserve().await else { return Ok(()) };
             let message = tokio::select! {
                 message = stream.message() => message,
                 Some(()) = asked.recv() => {
-                    stream.request_progress().await.map_err(|error| self.told(&error))?;
+                    stream.request_progress().await.map_err(|error| self.request_error(&error))?;
                     continue;
                 }
             };
-            let Some(message) = message.map_err(|error| self.told(&error))? else { return Ok(()) };
+            let Some(message) = message.map_err(|error| self.request_error(&error))? else { return Ok(()) };
             let response = response_of(message);
             if let Some(Canceled { compacted: 0, reason }) = &response.canceled
                 && EtcdError::of(reason) != Some(EtcdError::Compacted)
@@ -155,18 +155,18 @@ impl Line {
         watch: &Watch,
         span: &Span,
         mut asked: mpsc::Receiver<()>,
-        heard: &mpsc::Sender<Came>,
+        watch_replies: &mpsc::Sender<Reply>,
     ) -> Result<(), RequestError> {
-        let (say, mut said) = mpsc::channel(ANSWERS);
+        let (sender, mut receiver) = mpsc::channel(ANSWERS);
         let start = |(number, from)| {
             let window = Watch { number, from, spans: vec![span.clone()], windows: false };
-            (number, Listener::start(self.clone(), window, say.clone()))
+            (number, Listener::start(self.clone(), window, sender.clone()))
         };
         let mut windows = Windows::new(watch.from, Sizes::default());
         let mut listeners = BTreeMap::from([start((0, watch.from))]);
         loop {
             let (event, problem) = tokio::select! {
-                Some(said) = said.recv() => said,
+                Some(reply) = receiver.recv() => reply,
                 Some(()) = asked.recv() => {
                     let created = windows.created().filter_map(|number| listeners.get(&number));
                     created.for_each(Listener::ask_for_progress);
@@ -189,7 +189,7 @@ impl Line {
             }
             listeners.extend(open.into_iter().map(start));
             for response in ready {
-                if heard.send((Event::Watched(watch.number, response), None)).await.is_err() {
+                if watch_replies.send((Event::Watched(watch.number, response), None)).await.is_err() {
                     return Ok(());
                 }
             }

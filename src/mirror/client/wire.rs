@@ -15,7 +15,7 @@ pub(crate) const PAGE_BYTES: usize = 64 << 20;
 pub(crate) const WATCH_BYTES: usize = 1 << 30;
 
 /// The event for the machine, and the error if the request failed.
-pub(crate) type Came = (Event, Option<RequestError>);
+pub(crate) type Reply = (Event, Option<RequestError>);
 
 /// Options for a linearizable read of a key range.
 pub(crate) fn range(span: &Span, keys: usize) -> GetOptions {

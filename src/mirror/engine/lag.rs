@@ -8,44 +8,44 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Samples that are kept: one per second. They are thinned out when the target is further behind.
-const LOOKS: usize = 4096;
+const MAX_SAMPLES: usize = 4096;
 
 /// Samples of the source's newest revision, with their times.
 #[derive(Clone, Debug, Default)]
 pub struct Lag {
     /// Samples that the target has not reached, oldest first, after the last one that it has.
-    looks: VecDeque<(Duration, i64)>,
+    samples: VecDeque<(Duration, i64)>,
 }
 
 impl Lag {
     /// At `now` the source's newest revision was `head`.
     pub fn look(&mut self, now: Duration, head: i64) {
-        if self.looks.len() == LOOKS {
+        if self.samples.len() == MAX_SAMPLES {
             let mut keep = false;
-            self.looks.retain(|_| {
+            self.samples.retain(|_| {
                 keep = !keep;
                 keep
             });
         }
-        self.looks.push_back((now, head));
+        self.samples.push_back((now, head));
     }
 
     /// The target has everything up to this revision.
     pub fn reached(&mut self, revision: i64) {
-        while self.looks.get(1).is_some_and(|(_, head)| *head <= revision) {
-            self.looks.pop_front();
+        while self.samples.get(1).is_some_and(|(_, head)| *head <= revision) {
+            self.samples.pop_front();
         }
     }
 
     /// Age of the target's state; `None` until the target has reached the first sample.
     pub fn age(&self, now: Duration, revision: i64) -> Option<Duration> {
-        let (at, head) = self.looks.front()?;
+        let (at, head) = self.samples.front()?;
         (*head <= revision).then(|| now.saturating_sub(*at))
     }
 
     /// The lag in seconds, or the time since the first sample while the lag is unknown.
     pub fn seconds(&self, now: Duration, revision: i64) -> f64 {
-        let first = self.looks.front().map_or(now, |(at, _)| now.saturating_sub(*at));
+        let first = self.samples.front().map_or(now, |(at, _)| now.saturating_sub(*at));
         self.age(now, revision).unwrap_or(first).as_secs_f64()
     }
 }
@@ -87,7 +87,7 @@ mod tests {
         for second in 0..100_000 {
             lag.look(at(second), i64::try_from(second).unwrap());
         }
-        assert!(lag.looks.len() <= LOOKS);
+        assert!(lag.samples.len() <= MAX_SAMPLES);
         lag.reached(0);
         assert_eq!(lag.age(at(100_000), 0), Some(at(100_000)));
     }

@@ -23,7 +23,7 @@ pub struct Ranges {
     /// The revision up to which everything was handed on.
     through: i64,
     /// Whether the machine knows that the watch is created.
-    told: bool,
+    announced: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ impl Ranges {
             kept: BTreeMap::new(),
             kept_bytes: 0,
             through: from - 1,
-            told: false,
+            announced: false,
         }
     }
 
@@ -62,8 +62,8 @@ impl Ranges {
         if response.created {
             range.created = true;
             let all = self.open.iter().all(|range| range.created);
-            let tells = all && !std::mem::replace(&mut self.told, all);
-            return if tells { vec![Response { created: true, ..empty }] } else { Vec::new() };
+            let announces = all && !std::mem::replace(&mut self.announced, all);
+            return if announces { vec![Response { created: true, ..empty }] } else { Vec::new() };
         }
         match response.events.last().map(|event| event.revision) {
             None => range.whole = range.whole.max(response.head),
@@ -78,7 +78,7 @@ impl Ranges {
 
     fn hand_on(&mut self, empty: &Response) -> Vec<Response> {
         let through = self.open.iter().map(|range| range.whole).min().unwrap_or_default();
-        if !self.told || through <= self.through {
+        if !self.announced || through <= self.through {
             return Vec::new();
         }
         self.through = through;

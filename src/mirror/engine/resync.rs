@@ -11,7 +11,7 @@ use super::transaction::Op;
 use crate::config::{Config, InitialSyncPolicy, LeasePolicy};
 use crate::keyspace::{Fate, InvalidKeyspace, Keyspace};
 use crate::store::checkpoint::{Area, Scan};
-use crate::store::holding_leases::Parking;
+use crate::store::holding_leases::HoldingLeases;
 
 /// A key in a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,10 +105,10 @@ impl Counts {
 pub struct Nameless(pub Vec<u8>);
 
 /// Compares the entries of both sides in corresponding spans, both sorted by key. Target names are converted to source
-/// names. `parking` has the leases of copies that have none of their own.
+/// names. `holding` has the leases of copies that have none of their own.
 pub fn compare(
     keyspace: &Keyspace,
-    (leases, parking): (LeasePolicy, Parking),
+    (leases, holding): (LeasePolicy, HoldingLeases),
     source: &[PageEntry],
     target: &[PageEntry],
 ) -> Result<Compared, Nameless> {
@@ -139,7 +139,7 @@ pub fn compare(
             }
             std::cmp::Ordering::Equal => {
                 if let (Some((entry, name)), Some((other, _))) = (here.take(), there.take()) {
-                    if entry.value == other.value && leases.fits(entry.lease, other.lease, parking) {
+                    if entry.value == other.value && leases.fits(entry.lease, other.lease, holding) {
                         compared.equal += 1;
                         compared.keeps(leases, other.lease);
                     } else {
@@ -292,7 +292,7 @@ mod tests {
         let keyspace = config.keyspace().unwrap();
         let compared = compare(
             &keyspace,
-            (LeasePolicy::Strip, Parking::of_mirror("default")),
+            (LeasePolicy::Strip, HoldingLeases::of_mirror("default")),
             &entries(source),
             &entries(target),
         )

@@ -22,7 +22,7 @@ pub enum Guard {
 pub enum Lease {
     /// No lease.
     None,
-    /// The mirror's parking lease.
+    /// The mirror's holding lease.
     Parking,
     /// The lease with the same ID as in the source.
     Same(i64),

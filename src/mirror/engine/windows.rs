@@ -148,7 +148,7 @@ pub struct Windows {
     /// Buffered bytes of all windows.
     kept_bytes: usize,
     /// Whether the machine knows that the watch is created.
-    told: bool,
+    announced: bool,
 }
 
 impl Windows {
@@ -162,7 +162,7 @@ impl Windows {
             most: sizes.first,
             head: 0,
             kept_bytes: 0,
-            told: false,
+            announced: false,
         }
     }
 
@@ -203,7 +203,7 @@ impl Windows {
         }
         if response.created {
             window.created = true;
-            if !std::mem::replace(&mut self.told, true) {
+            if !std::mem::replace(&mut self.announced, true) {
                 taken.ready.push(response);
             }
             return;
@@ -260,7 +260,7 @@ impl Windows {
     fn is_worth_more(&self) -> bool {
         let far = |window: &Window| self.head - window.whole >= AHEAD * self.length;
         let several = self.open.len() > 1;
-        let begins = self.opened == 1 && self.told;
+        let begins = self.opened == 1 && self.announced;
         (several || self.open.iter().all(far)) && (begins || self.open.iter().all(|window| !window.fresh))
     }
 

@@ -10,16 +10,16 @@ use sha2::{Digest, Sha256};
 /// Number of leases. With 100,000 leased keys, a put checks 400 of them, which takes etcd half a millisecond.
 const LEASES: i64 = 256;
 
-/// The parking leases of one mirror.
+/// The holding leases of one mirror.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Parking {
+pub struct HoldingLeases {
     /// The first ID; the others follow.
     first: i64,
     /// The only lease of v0.1.0. Keys that it has keep it until they change.
     former: i64,
 }
 
-impl Parking {
+impl HoldingLeases {
     /// The IDs depend on the mirror's ID only.
     pub(crate) fn of_mirror(id: &str) -> Self {
         let hash = |name: &str| {
@@ -59,12 +59,12 @@ mod tests {
 
     #[test]
     fn keys_are_spread_over_leases_that_only_this_mirror_has() {
-        let (parking, other) = (Parking::of_mirror("default"), Parking::of_mirror("other"));
+        let (holding, other) = (HoldingLeases::of_mirror("default"), HoldingLeases::of_mirror("other"));
         let used: std::collections::BTreeSet<i64> =
-            (0..10_000).map(|number| parking.of(format!("/k{number}").as_bytes())).collect();
+            (0..10_000).map(|number| holding.of(format!("/k{number}").as_bytes())).collect();
         assert_eq!(used.len(), 256);
-        assert!(used.iter().all(|lease| *lease > 0 && parking.has(*lease) && !other.has(*lease)));
+        assert!(used.iter().all(|lease| *lease > 0 && holding.has(*lease) && !other.has(*lease)));
         // The lease that v0.1.0 has used.
-        assert!(parking.has(2_519_932_750_970_606_585) && !parking.has(0), "{parking:?}");
+        assert!(holding.has(2_519_932_750_970_606_585) && !holding.has(0), "{holding:?}");
     }
 }

@@ -57,7 +57,7 @@ pub fn kept(mut origins: Vec<Origin>) -> Vec<Origin> {
 }
 
 /// Finds keys of the target that would return to the same name, or below it.
-pub fn circle(target: ClusterId, origins: Vec<Origin>) -> Option<Origin> {
+pub fn find_loop(target: ClusterId, origins: Vec<Origin>) -> Option<Origin> {
     let returns = |origin: &Origin| {
         origin.path.first().is_some_and(|hop| hop.source == target)
             && (origin.from.starts_with(&origin.to) || origin.to.starts_with(&origin.from))
@@ -150,7 +150,7 @@ mod tests {
             let hop = Hop { mirror: id.clone(), source: *source };
             let origins = origins(&hop, mappings, self.claims.entry(*source).or_default());
             if self.stopped.contains(id) {
-            } else if circle(*target, origins.clone()).is_some() {
+            } else if find_loop(*target, origins.clone()).is_some() {
                 self.stopped.push(id.clone());
             } else {
                 let claim = Claim { prefixes: Vec::new(), source: *source, origins };

@@ -3,7 +3,7 @@
 use etcd_client::{Compare, CompareOp, Error, Txn, TxnOp};
 
 use super::checkpoint::{Claim, Owner, Role, claims_text, parse_claims};
-use crate::client::connect::{Access, reach, told_of};
+use crate::client::connect::{Access, describe_error, reach};
 use crate::client::target::{read_own, within};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::transaction::OwnKey;
@@ -20,7 +20,7 @@ pub struct ReleaseError(pub String);
 /// that may still run, which would otherwise keep writing beside the next mirror of that range. The checkpoint stays,
 /// so the mirror can start again.
 pub async fn release(target: &Access, id: &MirrorId) -> Result<Option<Claim>, ReleaseError> {
-    let failed = |error: Error| ReleaseError(told_of(target, &error));
+    let failed = |error: Error| ReleaseError(describe_error(target, &error));
     let client = reach(target).await.map_err(|error| ReleaseError(error.to_string()))?;
     for _ in 0..TRIES {
         let own = within(read_own(&client, id)).await.map_err(failed)?;

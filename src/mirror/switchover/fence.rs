@@ -285,8 +285,8 @@ mod tests {
             (vec![grant(ReadWrite, "\0", "\0")], &[""], "user-other"),
             (vec![grant(Write, "/__quorate/", "/__quorate0")], &[""], "user-other"),
         ] {
-            let said = refused(&with("other", grants.clone()), None, prefixes);
-            assert!(said.contains(refusal), "{grants:?} in {prefixes:?}: {said}");
+            let message = refused(&with("other", grants.clone()), None, prefixes);
+            assert!(message.contains(refusal), "{grants:?} in {prefixes:?}: {message}");
         }
         assert_eq!(refused(&with("root", vec![grant(ReadWrite, "\0", "\0")]), None, &["/a/"]), holds);
         let mirror = with("mirror", vec![grant(ReadWrite, "\0", "\0")]);

@@ -16,7 +16,7 @@ use quorate_client::auth::is_on;
 use quorate_client::error::{EtcdError, classify};
 
 use super::fence::{Book, FenceRecord, Fenced, Grant, PermissionKind, Range, RevokedPermission};
-use crate::client::connect::{Access, UserName, line, reach, read, told_of};
+use crate::client::connect::{Access, UserName, describe_error, line, reach, read};
 use crate::client::credential_files;
 use crate::client::target::within;
 use crate::config::MirrorId;
@@ -350,7 +350,7 @@ async fn timed<T>(step: impl Future<Output = Result<T, FenceError>>) -> Result<T
 /// etcd answers `permission denied` to users without the role root.
 fn failed(root: &Access) -> impl Fn(Error) -> FenceError {
     |error| {
-        let text = told_of(root, &error);
+        let text = describe_error(root, &error);
         if classify(&error) == Some(EtcdError::PermissionDenied) {
             return FenceError::Refused(format!("{text}: the user in fence.root lacks the role root"));
         }

@@ -7,7 +7,7 @@ use futures::{StreamExt, TryStreamExt};
 use quorate_client::error::{EtcdError, classify};
 
 use super::permissions::give_back;
-use crate::client::connect::{Access, reach, told_of};
+use crate::client::connect::{Access, describe_error, reach};
 use crate::client::target::{DEADLINE, read_own, within};
 use crate::client::wire::{page_of, range};
 use crate::config::MirrorId;
@@ -15,7 +15,7 @@ use crate::engine::machine::Own;
 use crate::engine::resync::PageEntry;
 use crate::keyspace::{Side, Span, next_key};
 use crate::store::checkpoint::{Checkpoint, Owner, Role, SiteRecord, SiteRole};
-use crate::store::holding_leases::Parking;
+use crate::store::holding_leases::HoldingLeases;
 
 /// TTL after a promotion of keys that had a lease in the source, unless a client renews it. Otherwise stale locks and
 /// heartbeats would stay for ever.
@@ -51,7 +51,7 @@ pub struct PromoteError(pub String);
 /// already, this only finishes what is left to do.
 pub async fn promote(target: &Access, id: &MirrorId) -> Result<Promoted, PromoteError> {
     let client = reach(target).await.map_err(|error| PromoteError(error.to_string()))?;
-    let failed = |error: Error| PromoteError(told_of(target, &error));
+    let failed = |error: Error| PromoteError(describe_error(target, &error));
     let own = within(read_own(&client, id)).await.map_err(failed)?;
     if own.checkpoint.is_none() {
         return Err(PromoteError(format!(
@@ -67,7 +67,7 @@ pub async fn promote(target: &Access, id: &MirrorId) -> Result<Promoted, Promote
     let let_in = give_back(target, id).await.map_err(|error| error.to_string());
     let keyspace = checkpoint.as_ref().and_then(|checkpoint| checkpoint.config.keyspace().ok());
     let spans = keyspace.map(|keyspace| keyspace.spans(Side::Target)).unwrap_or_default();
-    let leased = expire(&client, id, &spans).await.map_err(|error| told_of(target, &error));
+    let leased = expire(&client, id, &spans).await.map_err(|error| describe_error(target, &error));
     Ok(Promoted { term, revision, checkpoint, leased, let_in })
 }
 
@@ -105,27 +105,27 @@ async fn take(client: &Client, id: &MirrorId, own: &Own) -> Result<(u64, i64, Op
 
 /// Gives every parked key a lease that expires. `spans` are the target's mirrored ranges.
 ///
-/// As the parking leases do, these share the keys among them.
+/// As the holding leases do, these share the keys among them.
 pub(crate) async fn expire(client: &Client, id: &MirrorId, spans: &[Span]) -> Result<usize, Error> {
-    let parking = id.parking();
-    let listed = futures::stream::iter(parking.all()).map(|lease| parked(client, lease));
+    let holding = id.parking();
+    let listed = futures::stream::iter(holding.all()).map(|lease| held(client, lease));
     let listed: Result<Vec<_>, ListError> = listed.buffer_unordered(TOGETHER).try_collect().await;
-    let keys: Vec<Parked> = match listed {
+    let keys: Vec<HeldKey> = match listed {
         // One lease of v0.1.0 has all leased keys, which may be more than fit into an answer.
-        Err(ListError::TooManyKeys) => paged(client, parking, spans).await?,
+        Err(ListError::TooManyKeys) => paged(client, holding, spans).await?,
         Err(ListError::Other(error)) => return Err(error),
         Ok(listed) => listed.into_iter().flatten().collect(),
     };
-    let mut shares = BTreeMap::<i64, Vec<Parked>>::new();
-    for parked in keys {
-        shares.entry(parking.of(&parked.key)).or_default().push(parked);
+    let mut shares = BTreeMap::<i64, Vec<HeldKey>>::new();
+    for held in keys {
+        shares.entry(holding.of(&held.key)).or_default().push(held);
     }
     let shares = futures::stream::iter(shares.into_values()).map(|share| expire_share(client, share));
     shares.buffer_unordered(TOGETHER).try_fold(0, async |sum, count| Ok(sum + count)).await
 }
 
-/// A key and its parking lease.
-struct Parked {
+/// A key and its holding lease.
+struct HeldKey {
     key: Vec<u8>,
     lease: i64,
 }
@@ -136,11 +136,11 @@ enum ListError {
     Other(Error),
 }
 
-async fn parked(client: &Client, lease: i64) -> Result<Vec<Parked>, ListError> {
+async fn held(client: &Client, lease: i64) -> Result<Vec<HeldKey>, ListError> {
     let options = LeaseTimeToLiveOptions::new().with_keys();
     let mut leases = client.lease_client();
     match tokio::time::timeout(DEADLINE, leases.time_to_live(lease, Some(options))).await {
-        Ok(Ok(answer)) => Ok(answer.keys().iter().map(|key| Parked { key: key.clone(), lease }).collect()),
+        Ok(Ok(answer)) => Ok(answer.keys().iter().map(|key| HeldKey { key: key.clone(), lease }).collect()),
         Ok(Err(error)) if classify(&error) != Some(EtcdError::ResponseTooLarge) => {
             Err(ListError::Other(error))
         }
@@ -149,7 +149,7 @@ async fn parked(client: &Client, lease: i64) -> Result<Vec<Parked>, ListError> {
 }
 
 /// Finds the parked keys among all keys of these ranges.
-async fn paged(client: &Client, parking: Parking, spans: &[Span]) -> Result<Vec<Parked>, Error> {
+async fn paged(client: &Client, holding: HoldingLeases, spans: &[Span]) -> Result<Vec<HeldKey>, Error> {
     let mut found = Vec::new();
     for span in spans {
         let mut rest = Some(span.clone());
@@ -159,22 +159,22 @@ async fn paged(client: &Client, parking: Parking, spans: &[Span]) -> Result<Vec<
             if let Some(last) = page.entries.last().filter(|_| page.more) {
                 rest = Some(span.from(Some(&next_key(&last.key))));
             }
-            let parked = page.entries.into_iter().filter(|entry| parking.has(entry.lease));
-            found.extend(parked.map(|PageEntry { key, lease, .. }| Parked { key, lease }));
+            let held = page.entries.into_iter().filter(|entry| holding.has(entry.lease));
+            found.extend(held.map(|PageEntry { key, lease, .. }| HeldKey { key, lease }));
         }
     }
     Ok(found)
 }
 
-async fn expire_share(client: &Client, share: Vec<Parked>) -> Result<usize, Error> {
+async fn expire_share(client: &Client, share: Vec<HeldKey>) -> Result<usize, Error> {
     let lease = within(client.lease_client().grant(GRACE_SECONDS, None)).await?.id();
     let (mut rest, mut size) = (share.as_slice(), BATCH);
     while !rest.is_empty() {
         let (batch, later) = rest.split_at(size.min(rest.len()));
         // Skips keys that were deleted or written again meanwhile.
-        let kept = batch.iter().map(|Parked { key, lease: parking }| {
+        let kept = batch.iter().map(|HeldKey { key, lease: holding }| {
             let options = PutOptions::new().with_ignore_value().with_lease(lease);
-            let still = Compare::lease(key.clone(), CompareOp::Equal, *parking);
+            let still = Compare::lease(key.clone(), CompareOp::Equal, *holding);
             TxnOp::txn(Txn::new().when([still]).and_then([TxnOp::put(key.clone(), "", Some(options))]))
         });
         let transaction = Txn::new().and_then(kept.collect::<Vec<_>>());

@@ -4,7 +4,7 @@
 use etcd_client::{Client, GetOptions};
 
 use super::lost_writes::{Lost, Search};
-use super::steps::{BothSides, SwitchError, client, own, said};
+use super::steps::{BothSides, SwitchError, client, own, switch_error};
 use crate::client::connect::Access;
 use crate::client::target::within;
 use crate::engine::resync::Counts;
@@ -46,7 +46,7 @@ pub async fn survey(pair: &BothSides, site: &str, term: u64) -> Result<(Lost, Co
 pub async fn keep(pair: &BothSides, lost: &Lost) -> Result<(), SwitchError> {
     let client = client(&pair.new).await?;
     let put = within(client.kv_client().put(pair.id.key("lost"), lost.text(), None)).await;
-    put.map(drop).map_err(said(&pair.new))
+    put.map(drop).map_err(switch_error(&pair.new))
 }
 
 /// Whether the returned site answers, and is still at this revision.
@@ -58,7 +58,8 @@ pub(crate) async fn is_at(pair: &BothSides, revision: i64) -> bool {
 /// Current revision of a side.
 async fn head(pair: &BothSides, client: &Client, access: &Access) -> Result<i64, SwitchError> {
     let count = GetOptions::new().with_count_only();
-    let read =
-        within(client.kv_client().get(pair.id.key("site"), Some(count))).await.map_err(said(access))?;
+    let read = within(client.kv_client().get(pair.id.key("site"), Some(count)))
+        .await
+        .map_err(switch_error(access))?;
     Ok(read.header().map_or(0, etcd_client::ResponseHeader::revision))
 }

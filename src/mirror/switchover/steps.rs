@@ -46,7 +46,7 @@ use etcd_client::{
 use quorate_etcd::ClusterId;
 
 use super::promote;
-use crate::client::connect::{Access, reach, status, told_of};
+use crate::client::connect::{Access, describe_error, reach, status};
 use crate::client::target::{read_own, within};
 use crate::client::wire::WATCH_BYTES;
 use crate::config::{Config, InitialSyncPolicy, LeasePolicy, MirrorId};
@@ -91,8 +91,8 @@ pub struct Attempt(String);
 
 impl Attempt {
     /// Whether this is its word.
-    pub fn is(&self, word: &[u8]) -> bool {
-        self.0.as_bytes() == word
+    pub fn is(&self, token: &[u8]) -> bool {
+        self.0.as_bytes() == token
     }
 }
 
@@ -101,12 +101,15 @@ pub async fn attempt(pair: &BothSides) -> Result<Attempt, SwitchError> {
     timed(async {
         let client = client(&pair.new).await?;
         let site = follower(&own(&client, &pair.new, &pair.id).await?)?;
-        let (key, word) = (pair.id.key("switch"), epoch());
-        let transaction =
-            Txn::new().when([is(pair.id.key("site"), &site)]).and_then([TxnOp::put(key, word.clone(), None)]);
-        let answer = within(client.kv_client().txn(transaction)).await.map_err(said(&pair.new))?;
+        let (key, token) = (pair.id.key("switch"), epoch());
+        let transaction = Txn::new().when([is(pair.id.key("site"), &site)]).and_then([TxnOp::put(
+            key,
+            token.clone(),
+            None,
+        )]);
+        let answer = within(client.kv_client().txn(transaction)).await.map_err(switch_error(&pair.new))?;
         if answer.succeeded() {
-            return Ok(Attempt(word));
+            return Ok(Attempt(token));
         }
         Err(SwitchError("the sites' records have changed meanwhile".to_owned()))
     })
@@ -141,7 +144,7 @@ pub async fn note_unsent(old: &Access, pair: &BothSides, attempt: &Attempt) -> R
     timed(async {
         let client = client(old).await?;
         let put = within(client.kv_client().put(pair.id.key("unsent"), attempt.0.clone(), None)).await;
-        put.map(drop).map_err(said(old))
+        put.map(drop).map_err(switch_error(old))
     })
     .await?;
     let is_newest = is_kept(&pair.new, pair.id.key("switch"), attempt).await?;
@@ -177,7 +180,7 @@ async fn changed_if(side: &Access, condition: Compare, change: TxnOp) -> Result<
     timed(async {
         let client = client(side).await?;
         let transaction = Txn::new().when([condition]).and_then([change]);
-        let answer = within(client.kv_client().txn(transaction)).await.map_err(said(side))?;
+        let answer = within(client.kv_client().txn(transaction)).await.map_err(switch_error(side))?;
         Ok(answer.succeeded())
     })
     .await
@@ -234,7 +237,7 @@ pub async fn promote(
                 TxnOp::put(key("site"), next.text(), None),
                 TxnOp::delete(key("switch"), None),
             ]);
-        let answer = within(client.kv_client().txn(transaction)).await.map_err(said(&pair.new))?;
+        let answer = within(client.kv_client().txn(transaction)).await.map_err(switch_error(&pair.new))?;
         if !answer.succeeded() {
             return Err(SwitchError(
                 "the follower was written to after the comparison, or the switch was cancelled meanwhile"
@@ -251,7 +254,7 @@ pub async fn expire(active: &Access, id: &MirrorId, config: &Config) -> Result<(
     let keyspace = config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
     let client = client(active).await?;
     let expired = promote::expire(&client, id, &keyspace.spans(Side::Source)).await;
-    expired.map(drop).map_err(said(active))
+    expired.map(drop).map_err(switch_error(active))
 }
 
 /// Makes the old side follow the new one, which is active in `term`. Does nothing if that is already done. `begins` is
@@ -281,7 +284,7 @@ pub async fn reverse(pair: &BothSides, term: u64, to: &str, begins: Scan) -> Res
             handled_active: to.to_owned(),
         };
         let written = follows(pair, &own, (site, &next), source, begins);
-        let answer = within(old.kv_client().txn(written)).await.map_err(said(&pair.old))?;
+        let answer = within(old.kv_client().txn(written)).await.map_err(switch_error(&pair.old))?;
         if answer.succeeded() {
             return Ok(());
         }
@@ -302,7 +305,7 @@ pub async fn put_since(
     let mut stream = timed(watch(pair, &spans, since + 1)).await?;
     let (mut created, skips) = (0, config.leases == LeasePolicy::Skip);
     let put = async {
-        while let Some(answer) = stream.message().await.map_err(said(&pair.old))? {
+        while let Some(answer) = stream.message().await.map_err(switch_error(&pair.old))? {
             if answer.canceled() {
                 return Err(SwitchError(format!("the old side ended a watch: {}", answer.cancel_reason())));
             }
@@ -333,9 +336,9 @@ async fn watch(pair: &BothSides, spans: &[Span], from: i64) -> Result<WatchStrea
         return Err(SwitchError("nothing is mirrored".to_owned()));
     };
     let opened = watches.watch(first.start.clone(), Some(options(first))).await;
-    let mut stream = opened.map_err(said(&pair.old))?;
+    let mut stream = opened.map_err(switch_error(&pair.old))?;
     for span in others {
-        stream.watch(span.start.clone(), Some(options(span))).await.map_err(said(&pair.old))?;
+        stream.watch(span.start.clone(), Some(options(span))).await.map_err(switch_error(&pair.old))?;
     }
     Ok(stream)
 }
@@ -392,8 +395,9 @@ fn is_as_compared(checkpoint: &OwnKey, compared: &VerifyResult) -> Result<(), Sw
 
 /// Identity of the new source. A linearizable read comes first, so that the member's status is just as current.
 async fn identity(client: &Client, pair: &BothSides) -> Result<SourceIdentity, SwitchError> {
-    let read = within(client.kv_client().get(pair.id.key("site"), None)).await.map_err(said(&pair.new))?;
-    let status = within(status(client)).await.map_err(said(&pair.new))?;
+    let read =
+        within(client.kv_client().get(pair.id.key("site"), None)).await.map_err(switch_error(&pair.new))?;
+    let status = within(status(client)).await.map_err(switch_error(&pair.new))?;
     let header = read.header().ok_or_else(|| SwitchError("an answer without a header".to_owned()))?;
     Ok(SourceIdentity {
         cluster: ClusterId(header.cluster_id()),
@@ -407,7 +411,7 @@ pub(crate) async fn client(access: &Access) -> Result<Client, SwitchError> {
 }
 
 pub(crate) async fn own(client: &Client, access: &Access, id: &MirrorId) -> Result<Own, SwitchError> {
-    within(read_own(client, id)).await.map_err(said(access))
+    within(read_own(client, id)).await.map_err(switch_error(access))
 }
 
 async fn timed<T>(step: impl Future<Output = Result<T, SwitchError>>) -> Result<T, SwitchError> {
@@ -415,8 +419,8 @@ async fn timed<T>(step: impl Future<Output = Result<T, SwitchError>>) -> Result<
     tokio::time::timeout(DEADLINE, step).await.map_err(|_| late())?
 }
 
-pub(crate) fn said(access: &Access) -> impl Fn(Error) -> SwitchError {
-    |error| SwitchError(told_of(access, &error))
+pub(crate) fn switch_error(access: &Access) -> impl Fn(Error) -> SwitchError {
+    |error| SwitchError(describe_error(access, &error))
 }
 
 fn parsed(site: &OwnKey) -> Result<SiteRecord, SwitchError> {

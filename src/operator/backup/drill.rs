@@ -84,8 +84,8 @@ pub fn next(
     let rhythm = task.rhythm.as_ref()?;
     let days = rhythm.drill_every_days.filter(|_| !rhythm.paused);
     if let Some(DrillPod { pod, .. }) = own(task, observed) {
-        let is_told = before.drill.is_some() && before.drill == result(task, observed, now);
-        let is_over = is_told || days.is_none() || observed.cluster.is_none();
+        let is_reported = before.drill.is_some() && before.drill == result(task, observed, now);
+        let is_over = is_reported || days.is_none() || observed.cluster.is_none();
         return (!pod.deleting && is_over).then(|| DrillStep::End { uid: pod.uid.clone() });
     }
     let (days, last) = (days?, before.last.as_ref()?);

@@ -134,7 +134,7 @@ where
     for one in done {
         match one {
             Ok(done) => changed |= done,
-            Err(Refused::Told(told)) => finding = Some(told),
+            Err(Refused::Reported(reported)) => finding = Some(reported),
             Err(Refused::Ends) => return Ok(Pass::Done(Action::await_change())),
             Err(Refused::Other(error)) => return Err(error.into()),
         }
@@ -154,7 +154,7 @@ pub(super) async fn begin_drill(
 ) -> Result<bool, Refused> {
     let found = found.map(|drill| &drill.found);
     match apply(context, task, ObjectKind::Pod, little, found).await {
-        Err(Refused::Told((Reason::ReconcileError, _))) => {
+        Err(Refused::Reported((Reason::ReconcileError, _))) => {
             apply(context, task, ObjectKind::Pod, larger, found).await
         }
         done => done,
@@ -196,7 +196,7 @@ fn wanted<'a>(
 
 pub(super) enum Refused {
     /// Only a user can help.
-    Told(BackupFinding),
+    Reported(BackupFinding),
     /// The namespace is being deleted.
     Ends,
     Other(ApplyError),
@@ -214,7 +214,7 @@ async fn apply(
         let message = format!(
             "The {kind} {name} belongs to another application, so the operator does not change it. Delete it, or use another name."
         );
-        return Err(Refused::Told((Reason::NameTaken, message)));
+        return Err(Refused::Reported((Reason::NameTaken, message)));
     }
     if found.is_some_and(|found| is_as_sealed(&manifest, found)) {
         return Ok(false);
@@ -231,9 +231,9 @@ pub(super) fn refused(error: ApplyError) -> Refused {
     if !error.is_refusal() || error.is_conflict() {
         return Refused::Other(error);
     }
-    let words = refusal(&error);
-    let message = format!("Kubernetes refuses a write: {}. {}", words.trim_end_matches('.'), error.cure());
-    Refused::Told((Reason::ReconcileError, message.trim_end().to_owned()))
+    let cause = refusal(&error);
+    let message = format!("Kubernetes refuses a write: {}. {}", cause.trim_end_matches('.'), error.cure());
+    Refused::Reported((Reason::ReconcileError, message.trim_end().to_owned()))
 }
 
 fn measure<K: Kind + Measured>(context: &Context, object: &K, status: &BackupStatus) {

@@ -38,8 +38,8 @@ pub fn status(
     after.drill = drill::result(task, observed, now)
         .or(after.drill)
         .filter(|_| task.rhythm.as_ref().is_some_and(|rhythm| rhythm.drill_every_days.is_some()));
-    let (reason, message) = finding.cloned().unwrap_or_else(|| told(&after, task, observed, now));
-    tell(&mut after, before, task, (reason, message), now);
+    let (reason, message) = finding.cloned().unwrap_or_else(|| current_finding(&after, task, observed, now));
+    set_conditions(&mut after, before, task, (reason, message), now);
     after
 }
 
@@ -54,7 +54,7 @@ fn is_continuous(task: &Task) -> bool {
 }
 
 /// The state that the newest Pod shows.
-fn told(status: &BackupStatus, task: &Task, observed: &Observed, now: Timestamp) -> BackupFinding {
+fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now: Timestamp) -> BackupFinding {
     let again =
         if task.rhythm.is_some() { "The next one is made as scheduled" } else { "Create another EtcdBackup" };
     if task.rhythm.as_ref().is_some_and(|rhythm| rhythm.paused) {
@@ -106,11 +106,11 @@ fn told(status: &BackupStatus, task: &Task, observed: &Observed, now: Timestamp)
         }
         Some(_) | None => {
             let waits = observed.runs.last().and_then(|run| run.waits.as_deref());
-            let words = waits.map_or_else(
+            let explanation = waits.map_or_else(
                 || "The backup is being made.".to_owned(),
                 |waits| format!("The backup waits for its Pod: {waits}."),
             );
-            (Reason::BackupRunning, words)
+            (Reason::BackupRunning, explanation)
         }
     }
 }
@@ -133,16 +133,16 @@ fn proven(drill: &Drill) -> Statement {
     Statement { type_: BACKUP_PROVEN, status: drill.problem.is_none(), reason, message }
 }
 
-fn tell(
+fn set_conditions(
     after: &mut BackupStatus,
     before: &BackupStatus,
     task: &Task,
     (reason, message): BackupFinding,
     now: Timestamp,
 ) {
-    let say = |type_, status| Statement { type_, status, reason, message: message.clone() };
+    let statement = |type_, status| Statement { type_, status, reason, message: message.clone() };
     let mut statements = if reason == Reason::BackupDone {
-        vec![say(READY, true)]
+        vec![statement(READY, true)]
     } else {
         let is = |other| reason == other;
         let what = if is(Reason::BackupRunning) {
@@ -152,7 +152,7 @@ fn tell(
         } else {
             STALLED
         };
-        vec![say(what, true), say(READY, false)]
+        vec![statement(what, true), statement(READY, false)]
     };
     statements.extend(after.drill.as_ref().map(proven));
     let worst = statements.first();
@@ -167,6 +167,6 @@ fn tell(
 /// The status of an object with an invalid spec.
 pub fn invalid(before: &BackupStatus, task: &Task, why: &str, now: Timestamp) -> BackupStatus {
     let mut after = before.clone();
-    tell(&mut after, before, task, (Reason::InvalidSpec, why.to_owned()), now);
+    set_conditions(&mut after, before, task, (Reason::InvalidSpec, why.to_owned()), now);
     after
 }

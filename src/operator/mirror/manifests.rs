@@ -98,10 +98,10 @@ fn pod(desired: &Desired, template: &AgentPodTemplate, mounts: &[Mount]) -> Valu
         ("imagePullSecrets", pull_secrets),
         ("priorityClassName", json!(template.priority_class_name)),
     ];
-    let is_said = |value: &Value| !value.is_null() && *value != json!({}) && *value != json!([]);
-    let said = optional.into_iter().filter(|(_, value)| is_said(value));
+    let is_set = |value: &Value| !value.is_null() && *value != json!({}) && *value != json!([]);
+    let set = optional.into_iter().filter(|(_, value)| is_set(value));
     if let Some(spec) = spec.as_object_mut() {
-        spec.extend(said.map(|(field, value)| (field.to_owned(), value)));
+        spec.extend(set.map(|(field, value)| (field.to_owned(), value)));
     }
     spec
 }
@@ -200,6 +200,6 @@ pub fn without_pod(deployment: &Value) -> Option<String> {
     let failure = conditions
         .iter()
         .find(|condition| condition["type"] == "ReplicaFailure" && condition["status"] == "True")?;
-    let words = failure["message"].as_str().or_else(|| failure["reason"].as_str())?;
-    Some(words.trim_end_matches('.').to_owned())
+    let explanation = failure["message"].as_str().or_else(|| failure["reason"].as_str())?;
+    Some(explanation.trim_end_matches('.').to_owned())
 }

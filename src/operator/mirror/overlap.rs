@@ -30,7 +30,7 @@ pub fn conflict(pair: &MirrorOutline, others: &[MirrorOutline]) -> Option<Confli
     same_cluster(pair)
         .or_else(|| claimed(pair, &older))
         .or_else(|| same_id(pair, &older))
-        .or_else(|| circle(pair, &older))
+        .or_else(|| replication_loop(pair, &older))
 }
 
 fn same_cluster(pair: &MirrorOutline) -> Option<Conflict> {
@@ -82,7 +82,7 @@ fn same_id(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
 
 /// Older mirrors copy the keys that this one writes back to where this one reads. So the youngest mirror of a circle is
 /// refused, and no other one.
-fn circle(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
+fn replication_loop(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
     for (source, target) in legs(pair) {
         let mut path: Vec<&MirrorOutline> = Vec::new();
         if leads_back(&source, &target, older, &mut path) {

@@ -89,9 +89,9 @@ pub struct MirrorFinding {
 
 impl MirrorFinding {
     /// A write was refused by the apiserver.
-    pub fn refused(why: &str, cure: &str) -> Self {
+    pub fn refused(why: &str, remedy: &str) -> Self {
         let message =
-            format!("Kubernetes refuses a write: {why}. {cure} The operator tries again within 30 s.");
+            format!("Kubernetes refuses a write: {why}. {remedy} The operator tries again within 30 s.");
         Self::waiting(Reason::ReconcileError, message)
     }
 
@@ -151,11 +151,11 @@ fn sorted(mut plan: Plan) -> Plan {
 /// The active site by etcd's records: as the agent reports it now, or has reported it earlier; before the first report,
 /// the one in the spec.
 pub fn active(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -> String {
-    let told = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok()?.active.clone());
+    let reported = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok()?.active.clone());
     let known = |name: &String| desired.sites.iter().any(|site| site.name == *name);
     // Only an agent reports a term. Without a term, `before.source` is only a copy of the spec.
     let once = before.source.clone().filter(|_| before.term.is_some());
-    told.or(once).filter(known).unwrap_or_else(|| desired.spec.active.clone())
+    reported.or(once).filter(known).unwrap_or_else(|| desired.spec.active.clone())
 }
 
 /// What an agent needs for a site.
@@ -397,13 +397,13 @@ fn hand_over(observed: &Observed, plan: &mut Plan, config: &AgentConfig) {
     let Some((name, pod)) = observed.pods.iter().find(|(_, pod)| pod.running) else { return };
     let answer = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok());
     let by_another = answer.is_some_and(|agent| agent.fingerprint != config.fingerprint);
-    let (digest, told) = (config.digest(), pod.config.clone().unwrap_or_default());
+    let (digest, reported) = (config.digest(), pod.config.clone().unwrap_or_default());
     let file = match by_another {
         true => format!("{digest}-{}", observed.now.as_second() / HAND_OVER_AGAIN_SECONDS),
-        false if told.starts_with(&digest) => return,
+        false if reported.starts_with(&digest) => return,
         false => digest,
     };
-    if told != file {
+    if reported != file {
         plan.ensure.push(MirrorWrite::Touch { pod: name.clone(), uid: pod.uid.clone(), file });
     }
 }
@@ -550,8 +550,9 @@ fn agent_findings(desired: &Desired, observed: &Observed, plan: &mut Plan) {
             plan.findings.push(MirrorFinding::stalled(Reason::Unschedulable, message));
         }
         match &pod.waiting {
-            Some((word, why))
-                if ["ErrImagePull", "ImagePullBackOff", "InvalidImageName"].contains(&word.as_str()) =>
+            Some((waiting_reason, why))
+                if ["ErrImagePull", "ImagePullBackOff", "InvalidImageName"]
+                    .contains(&waiting_reason.as_str()) =>
             {
                 let message = format!(
                     "The image of the agent's Pod {name} cannot be pulled: {why}. The kubelet keeps retrying. It is the \
@@ -559,7 +560,7 @@ fn agent_findings(desired: &Desired, observed: &Observed, plan: &mut Plan) {
                 );
                 plan.findings.push(MirrorFinding::stalled(Reason::ImagePullFailed, message));
             }
-            Some((word, _)) if word == "CrashLoopBackOff" => {
+            Some((waiting_reason, _)) if waiting_reason == "CrashLoopBackOff" => {
                 let ended = pod.last_exit.clone().unwrap_or_else(|| "it ended".to_owned());
                 let message = format!(
                     "The agent does not stay up: {ended}. The kubelet keeps restarting it. See: kubectl logs {name} \

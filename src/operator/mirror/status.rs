@@ -37,23 +37,23 @@ pub fn status(
     plan: &Plan,
     now: Timestamp,
 ) -> EtcdMirrorStatus {
-    let picture = Picture { desired, observed, plan, agent: answer(observed, plan) };
+    let inputs = StatusInputs { desired, observed, plan, agent: answer(observed, plan) };
     let mut status = before.clone();
     status.observed_generation = Some(desired.generation);
     let source = active(desired, observed, before);
     status.target = Some(desired.other(&source).name.clone());
     status.source = Some(source);
     status.agent = observed.pods.iter().find(|(_, pod)| pod.running).map(|(name, _)| name.clone());
-    status.phase = Some(picture.phase().to_owned());
+    status.phase = Some(inputs.phase().to_owned());
     if let Some(agent) = answered(observed) {
         numbers(&mut status, agent, now);
     }
-    let agreed = picture.agent.and_then(|agent| agent.agreed_term(&desired.spec.active));
+    let agreed = inputs.agent.and_then(|agent| agent.agreed_term(&desired.spec.active));
     status.agreed_term = agreed.and_then(|term| i64::try_from(term).ok()).or(status.agreed_term);
     status.requests_done = Some(done(&status, desired, answered(observed)));
-    let statements = statements(before, &picture);
+    let statements = statements(before, &inputs);
     status.conditions = condition::set(&before.conditions, &statements, desired.generation, now);
-    tell(&mut status, &statements);
+    set_summary(&mut status, &statements);
     status
 }
 
@@ -81,13 +81,13 @@ pub fn invalid(
     let message =
         format!("{}. A running agent continues with the previous spec.", error.trim_end_matches('.'));
     let statements = [
-        say(STALLED, true, Reason::InvalidSpec, message.clone()),
-        say(READY, false, Reason::InvalidSpec, message),
+        new_statement(STALLED, true, Reason::InvalidSpec, message.clone()),
+        new_statement(READY, false, Reason::InvalidSpec, message),
     ];
     let mut status = before.clone();
     status.observed_generation = Some(generation);
     status.phase = Some("Stalled".to_owned());
-    tell(&mut status, &statements);
+    set_summary(&mut status, &statements);
     status.conditions = condition::set(&before.conditions, &statements, generation, now);
     status
 }
@@ -246,7 +246,7 @@ fn switched(before: Option<SwitchStatus>, switch: &Switch, started: Option<Times
 }
 
 /// The data for the conditions.
-struct Picture<'a> {
+struct StatusInputs<'a> {
     desired: &'a Desired,
     observed: &'a Observed,
     plan: &'a Plan,
@@ -254,25 +254,25 @@ struct Picture<'a> {
     agent: Option<&'a AgentStatus>,
 }
 
-impl Picture<'_> {
+impl StatusInputs<'_> {
     /// The problem for which the user has to act.
     fn stalled(&self) -> Option<(Reason, String)> {
         let finding = self.plan.findings.iter().find(|finding| finding.stalled);
-        finding
-            .map(told)
-            .or_else(|| self.problem().filter(|(may_pass, ..)| !may_pass).map(|(_, word, text)| (word, text)))
+        finding.map(reason_and_message).or_else(|| {
+            self.problem().filter(|(may_pass, ..)| !may_pass).map(|(_, reason, text)| (reason, text))
+        })
     }
 
     /// The problem that the agent reports, and whether it is temporary.
     fn problem(&self) -> Option<(bool, Reason, String)> {
         let problem = self.agent?.problem.as_ref()?;
-        Some((problem.reason.may_pass(), word(problem.reason), problem.message.clone()))
+        Some((problem.reason.may_pass(), api_reason(problem.reason), problem.message.clone()))
     }
 
     /// The reason why the agent does not copy.
     fn standing(&self) -> Option<(Reason, String)> {
-        let finding = self.plan.findings.first().map(told);
-        let problem = || self.problem().filter(|_| !self.copies()).map(|(_, word, text)| (word, text));
+        let finding = self.plan.findings.first().map(reason_and_message);
+        let problem = || self.problem().filter(|_| !self.copies()).map(|(_, reason, text)| (reason, text));
         finding.or_else(problem).or_else(|| self.silent())
     }
 
@@ -340,12 +340,12 @@ impl Picture<'_> {
     }
 }
 
-fn told(finding: &MirrorFinding) -> (Reason, String) {
+fn reason_and_message(finding: &MirrorFinding) -> (Reason, String) {
     (finding.reason, finding.message.clone())
 }
 
 /// The reason in the API for a problem of the agent.
-fn word(reason: ProblemReason) -> Reason {
+fn api_reason(reason: ProblemReason) -> Reason {
     match reason {
         ProblemReason::SameCluster => Reason::SameCluster,
         ProblemReason::MappingInvalid => Reason::MappingInvalid,
@@ -380,32 +380,32 @@ fn word(reason: ProblemReason) -> Reason {
     }
 }
 
-fn say(type_: &'static str, status: bool, reason: Reason, message: String) -> Statement {
+fn new_statement(type_: &'static str, status: bool, reason: Reason, message: String) -> Statement {
     Statement { type_, status, reason, message }
 }
 
-fn statements(before: &EtcdMirrorStatus, picture: &Picture) -> Vec<Statement> {
+fn statements(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement> {
     let mut statements = Vec::new();
-    match picture.desired.spec.state {
+    match inputs.desired.spec.state {
         // A paused or stopped mirror has no condition Ready, so that tools do not wait for it without end.
         MirrorState::Paused | MirrorState::Stopped => {}
-        MirrorState::Running => statements.push(ready(picture)),
+        MirrorState::Running => statements.push(ready(inputs)),
     }
-    statements.extend(initial_sync(before, picture));
-    statements.extend(in_sync(picture));
-    statements.extend(reachable(before, picture));
-    statements.extend(comparison(before, picture));
-    statements.extend(history(picture));
-    statements.extend(progress(picture, &statements));
+    statements.extend(initial_sync(before, inputs));
+    statements.extend(in_sync(inputs));
+    statements.extend(reachable(before, inputs));
+    statements.extend(comparison(before, inputs));
+    statements.extend(history(inputs));
+    statements.extend(progress(inputs, &statements));
     statements
 }
 
-fn ready(picture: &Picture) -> Statement {
-    if let Some((reason, message)) = picture.standing() {
-        return say(READY, false, reason, message);
+fn ready(inputs: &StatusInputs) -> Statement {
+    if let Some((reason, message)) = inputs.standing() {
+        return new_statement(READY, false, reason, message);
     }
-    let Some(agent) = picture.agent else {
-        return say(READY, false, Reason::AgentStarting, "The agent is starting.".to_owned());
+    let Some(agent) = inputs.agent else {
+        return new_statement(READY, false, Reason::AgentStarting, "The agent is starting.".to_owned());
     };
     let (reason, message) = match agent.phase {
         AgentPhase::Starting | AgentPhase::Stopped => {
@@ -417,29 +417,34 @@ fn ready(picture: &Picture) -> Statement {
             (Reason::Switching, "The sites are being switched; status.switch has the steps.")
         }
         AgentPhase::Paused => (Reason::AgentStarting, "The agent is continuing after a pause."),
-        AgentPhase::Streaming => return streaming(picture),
+        AgentPhase::Streaming => return streaming(inputs),
     };
-    say(READY, false, reason, message.to_owned())
+    new_statement(READY, false, reason, message.to_owned())
 }
 
 /// The message has no changing numbers, which would cause a write for every change.
-fn streaming(picture: &Picture) -> Statement {
-    let objective = picture.objective();
-    if picture.in_time() == Some(false) {
+fn streaming(inputs: &StatusInputs) -> Statement {
+    let objective = inputs.objective();
+    if inputs.in_time() == Some(false) {
         let message = format!(
             "The target is further behind than spec.lagObjective ({objective}). The agent continues. Check status.lag, \
              and the load of both sides and of the network between them."
         );
-        return say(READY, false, Reason::LagHigh, message);
+        return new_statement(READY, false, Reason::LagHigh, message);
     }
-    say(READY, true, Reason::Healthy, format!("The target follows within spec.lagObjective ({objective})."))
+    new_statement(
+        READY,
+        true,
+        Reason::Healthy,
+        format!("The target follows within spec.lagObjective ({objective})."),
+    )
 }
 
-fn initial_sync(before: &EtcdMirrorStatus, picture: &Picture) -> Option<Statement> {
-    match picture.agent {
+fn initial_sync(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Statement> {
+    match inputs.agent {
         Some(agent) if agent.initial_sync_done => {
             let message = "The target was equal to the source once; since then changes are copied.";
-            Some(say(INITIAL_SYNC_COMPLETE, true, Reason::InitialSyncDone, message.to_owned()))
+            Some(new_statement(INITIAL_SYNC_COMPLETE, true, Reason::InitialSyncDone, message.to_owned()))
         }
         Some(agent) => {
             let message = "The target has not been equal to the source yet.";
@@ -448,31 +453,31 @@ fn initial_sync(before: &EtcdMirrorStatus, picture: &Picture) -> Option<Statemen
                 agent.phase,
                 AgentPhase::InitialSync | AgentPhase::Streaming | AgentPhase::Resyncing
             );
-            kept(before, INITIAL_SYNC_COMPLETE)
-                .filter(|_| !reads)
-                .or_else(|| Some(say(INITIAL_SYNC_COMPLETE, false, Reason::InitialSync, message.to_owned())))
+            kept(before, INITIAL_SYNC_COMPLETE).filter(|_| !reads).or_else(|| {
+                Some(new_statement(INITIAL_SYNC_COMPLETE, false, Reason::InitialSync, message.to_owned()))
+            })
         }
         None => kept(before, INITIAL_SYNC_COMPLETE),
     }
 }
 
-fn in_sync(picture: &Picture) -> Option<Statement> {
-    let objective = picture.objective();
-    Some(if picture.in_time()? {
-        say(IN_SYNC, true, Reason::Healthy, format!("The lag is within {objective}."))
+fn in_sync(inputs: &StatusInputs) -> Option<Statement> {
+    let objective = inputs.objective();
+    Some(if inputs.in_time()? {
+        new_statement(IN_SYNC, true, Reason::Healthy, format!("The lag is within {objective}."))
     } else {
-        say(IN_SYNC, false, Reason::LagHigh, format!("The lag is above {objective}."))
+        new_statement(IN_SYNC, false, Reason::LagHigh, format!("The lag is above {objective}."))
     })
 }
 
-fn reachable(before: &EtcdMirrorStatus, picture: &Picture) -> Vec<Statement> {
-    let Some(agent) = picture.agent.filter(|agent| !agent.sites.is_empty()) else {
+fn reachable(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement> {
+    let Some(agent) = inputs.agent.filter(|agent| !agent.sites.is_empty()) else {
         return [SOURCE_REACHABLE, TARGET_REACHABLE]
             .into_iter()
             .filter_map(|type_| kept(before, type_))
             .collect();
     };
-    let source = agent.active.as_ref().unwrap_or(&picture.desired.spec.active);
+    let source = agent.active.as_ref().unwrap_or(&inputs.desired.spec.active);
     let side = |seen: &quorate_mirror::agent::status::SiteSeen| {
         let (type_, bad) = if seen.name == *source {
             (SOURCE_REACHABLE, Reason::SourceUnreachable)
@@ -480,10 +485,15 @@ fn reachable(before: &EtcdMirrorStatus, picture: &Picture) -> Vec<Statement> {
             (TARGET_REACHABLE, Reason::TargetUnreachable)
         };
         if seen.reachable {
-            return say(type_, true, Reason::Healthy, format!("{} answers with quorum.", seen.name));
+            return new_statement(
+                type_,
+                true,
+                Reason::Healthy,
+                format!("{} answers with quorum.", seen.name),
+            );
         }
         let why = seen.message.clone().unwrap_or_else(|| "it does not answer".to_owned());
-        say(type_, false, bad, format!("{} does not answer with quorum: {why}.", seen.name))
+        new_statement(type_, false, bad, format!("{} does not answer with quorum: {why}.", seen.name))
     };
     let mut sides: Vec<Statement> = agent.sites.iter().map(side).collect();
     sides.sort_by_key(|side| side.type_);
@@ -491,16 +501,21 @@ fn reachable(before: &EtcdMirrorStatus, picture: &Picture) -> Vec<Statement> {
     sides
 }
 
-fn comparison(before: &EtcdMirrorStatus, picture: &Picture) -> Option<Statement> {
-    let Some(agent) = picture.agent else { return kept(before, VERIFIED) };
+fn comparison(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Statement> {
+    let Some(agent) = inputs.agent else { return kept(before, VERIFIED) };
     let Some(last) = &agent.verification else {
         return kept(before, VERIFIED).or_else(|| {
             let message = "Both sides have not been compared yet. To do so: kubectl quorate mirror verify.";
-            Some(say(VERIFIED, false, Reason::NeverVerified, message.to_owned()))
+            Some(new_statement(VERIFIED, false, Reason::NeverVerified, message.to_owned()))
         });
     };
     Some(if last.mismatched() == 0 {
-        say(VERIFIED, true, Reason::Healthy, "Both sides were equal when they were last compared.".to_owned())
+        new_statement(
+            VERIFIED,
+            true,
+            Reason::Healthy,
+            "Both sides were equal when they were last compared.".to_owned(),
+        )
     } else {
         let message = format!(
             "When both sides were last compared, the target lacked {} keys, had {} others, and {} differed. The mirror \
@@ -508,48 +523,53 @@ fn comparison(before: &EtcdMirrorStatus, picture: &Picture) -> Option<Statement>
              resync.",
             last.missing, last.extra, last.different
         );
-        say(VERIFIED, false, Reason::MismatchFound, message)
+        new_statement(VERIFIED, false, Reason::MismatchFound, message)
     })
 }
 
-fn history(picture: &Picture) -> Option<Statement> {
-    let margin = picture.agent?.history_margin?;
+fn history(inputs: &StatusInputs) -> Option<Statement> {
+    let margin = inputs.agent?.history_margin?;
     (margin < SAFE_HISTORY).then(|| {
         let message = "More than half of the source's history behind the checkpoint is compacted: after the next \
                        compactions a scan of both sides will be needed. Let the source keep more (spec.compaction of an \
                        EtcdCluster), or reduce the lag.";
-        say(HISTORY_RISK, true, Reason::HistoryAtRisk, message.to_owned())
+        new_statement(HISTORY_RISK, true, Reason::HistoryAtRisk, message.to_owned())
     })
 }
 
 /// At most one of Paused, Stalled and Reconciling, each only while it is true, as kstatus expects.
-fn progress(picture: &Picture, statements: &[Statement]) -> Option<Statement> {
-    if let Some((reason, message)) = picture.stalled() {
-        return Some(say(STALLED, true, reason, message));
+fn progress(inputs: &StatusInputs, statements: &[Statement]) -> Option<Statement> {
+    if let Some((reason, message)) = inputs.stalled() {
+        return Some(new_statement(STALLED, true, reason, message));
     }
-    match picture.desired.spec.state {
+    match inputs.desired.spec.state {
         MirrorState::Paused => {
             let message = "spec.state is Paused: nothing is copied. Set it to Running to continue.";
-            return Some(say(PAUSED, true, Reason::PausedByUser, message.to_owned()));
+            return Some(new_statement(PAUSED, true, Reason::PausedByUser, message.to_owned()));
         }
         MirrorState::Stopped => {
             let message = "spec.state is Stopped: no agent runs. Set it to Running to continue.";
-            return Some(say(PAUSED, true, Reason::StoppedByUser, message.to_owned()));
+            return Some(new_statement(PAUSED, true, Reason::StoppedByUser, message.to_owned()));
         }
         MirrorState::Running => {}
     }
     let ready = statements.iter().find(|statement| statement.type_ == READY).filter(|ready| !ready.status)?;
-    Some(say(RECONCILING, true, ready.reason, ready.message.clone()))
+    Some(new_statement(RECONCILING, true, ready.reason, ready.message.clone()))
 }
 
 /// The earlier condition, while nothing newer is known.
 fn kept(before: &EtcdMirrorStatus, type_: &'static str) -> Option<Statement> {
     let condition = before.conditions.iter().find(|condition| condition.type_ == type_)?;
-    Some(say(type_, condition.status == "True", Reason::parse(&condition.reason)?, condition.message.clone()))
+    Some(new_statement(
+        type_,
+        condition.status == "True",
+        Reason::parse(&condition.reason)?,
+        condition.message.clone(),
+    ))
 }
 
 /// Sets the summary, and its first word as the reason.
-fn tell(status: &mut EtcdMirrorStatus, statements: &[Statement]) {
+fn set_summary(status: &mut EtcdMirrorStatus, statements: &[Statement]) {
     let (reason, summary) = condition::headline(worst(statements));
     (status.reason, status.summary) = (Some(reason), Some(summary));
 }
@@ -571,7 +591,7 @@ mod tests {
     #[test]
     fn a_problem_has_the_same_name_in_the_agent_and_in_the_api() {
         for reason in ProblemReason::ALL {
-            assert_eq!(word(*reason).to_string(), reason.to_string());
+            assert_eq!(api_reason(*reason).to_string(), reason.to_string());
         }
     }
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use etcd_client::Permission;
 use quorate_mirror::agent::config::{AgentConfig, Fence, RunState};
-use quorate_mirror::agent::engine_settings::order;
+use quorate_mirror::agent::engine_settings::run_request;
 use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
 use quorate_mirror::client::compaction::discarded;
 use quorate_mirror::client::connect::{Access, Connection, UserName, reach};
 use quorate_mirror::config::Config;
 use quorate_mirror::engine::machine::Mode;
-use quorate_mirror::run::{Board, Ended, run};
+use quorate_mirror::run::{Ended, SharedReport, run};
 use quorate_mirror::stop::Stop;
 use quorate_pair::etcd::Settings;
 use quorate_pair::programs::until;
@@ -534,12 +534,12 @@ async fn watches_that_wait_for_the_target_do_not_make_the_source_look_silent() {
     for prefix in PREFIXES {
         file.config.mappings.push(["a", "b"].map(|site| (site.to_owned(), prefix.to_owned())).into());
     }
-    let mut narrow = order(&file.config, false).unwrap();
+    let mut narrow = run_request(&file.config, false).unwrap();
     narrow.source.user = Some((UserName::Said("mirror".to_owned()), password.path().to_owned()));
     narrow.settings.active = None;
     narrow.settings.limits.queue_bytes = 1 << 16;
-    let board = Board::default();
-    let view = || board.read().view.clone().unwrap_or_default();
+    let shared_report = SharedReport::default();
+    let view = || shared_report.read().view.clone().unwrap_or_default();
     let checked = Box::pin(async {
         level(&pair.source, &pair.target).await;
         pair.source.etcd.put("/a/watched", "1").await;
@@ -554,7 +554,7 @@ async fn watches_that_wait_for_the_target_do_not_make_the_source_look_silent() {
         until("the source's revision is known", async || view().head >= head).await;
         assert_eq!(view().stats.watches, watches, "the connection was given up");
     });
-    assert_eq!(run(narrow, board.clone(), checked).await.unwrap(), Ended::Told);
+    assert_eq!(run(narrow, shared_report.clone(), checked).await.unwrap(), Ended::Told);
 }
 
 /// A switch may copy the rest in this way, and its status is made from the report.
@@ -562,10 +562,10 @@ async fn watches_that_wait_for_the_target_do_not_make_the_source_look_silent() {
 async fn a_run_that_has_caught_up_reports_no_problem() {
     let pair = Pair::of("3.6").await;
     pair.source.etcd.put("/k", "1").await;
-    let mut once = order(&File::of(&pair).config, false).unwrap();
+    let mut once = run_request(&File::of(&pair).config, false).unwrap();
     once.settings.mode = Mode::Once;
-    let board = Board::default();
-    let ended = run(once, board.clone(), super::pass(super::patience())).await.unwrap();
+    let shared_report = SharedReport::default();
+    let ended = run(once, shared_report.clone(), super::pass(super::patience())).await.unwrap();
     assert_eq!(ended, Ended::Stopped(Stop::Done));
-    assert_eq!(board.read().stopped, None);
+    assert_eq!(shared_report.read().stopped, None);
 }

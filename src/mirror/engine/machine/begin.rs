@@ -20,7 +20,7 @@ const PLAN_DIGITS: usize = 12;
 
 impl Machine {
     /// Handles the mirror's own keys in the target, which are read first.
-    pub(super) fn look(&mut self, own: Own) {
+    pub(super) fn on_own_keys(&mut self, own: Own) {
         match self.judged(&own) {
             Ok(checkpoint) => {
                 self.stored = checkpoint;
@@ -72,7 +72,7 @@ impl Machine {
         if let Some(problem) = self.site_problem(&sample) {
             return self.stop(Stop::Site(problem));
         }
-        if let Some(stop) = self.circle(&sample) {
+        if let Some(stop) = self.replication_loop(&sample) {
             return self.stop(stop);
         }
         if let Some(active) = self.settings.active.clone()
@@ -143,7 +143,7 @@ impl Machine {
 
     /// Both sides have a key `site` now, so both are read again.
     pub(super) fn on_sited(&mut self) {
-        if self.stage == Stage::Looking {
+        if self.stage == Stage::ReadingOwnKeys {
             self.link = Link::Down;
         }
     }
@@ -220,8 +220,8 @@ impl Machine {
     }
 
     /// The target was not taken over: read its keys again.
-    pub(super) fn look_again(&mut self) {
-        self.stage = Stage::Looking;
+    pub(super) fn read_own_keys_again(&mut self) {
+        self.stage = Stage::ReadingOwnKeys;
         self.forget_watch();
     }
 
@@ -241,7 +241,7 @@ impl Machine {
         let read = answer.read().into_iter().next().flatten();
         let Some(stored) = read.filter(|_| answer.succeeded) else {
             // Another agent or mirror was faster.
-            self.look_again();
+            self.read_own_keys_again();
             self.own.cluster = 0;
             return self.ask(Asked::Own, Command::ReadOwn);
         };

@@ -9,14 +9,14 @@ use super::{Asked, Command, Machine, SourceSample, Stop};
 use crate::config::claims_key;
 use crate::engine::transaction::{Guard, Lease, Node, Transaction, TxnAnswer};
 use crate::store::checkpoint::{Claim, Claims, claims_text, parse_claims};
-use crate::store::loop_detection::{circle, kept, origins};
+use crate::store::loop_detection::{find_loop, kept, origins};
 use crate::store::origin::{Hop, Origin};
 use crate::text::shown;
 
 impl Machine {
     /// A reason to stop, if keys of the target would return to it.
-    pub(super) fn circle(&self, sample: &SourceSample) -> Option<Stop> {
-        circle(ClusterId(self.own.cluster), self.origins(sample)).map(Stop::Circle)
+    pub(super) fn replication_loop(&self, sample: &SourceSample) -> Option<Stop> {
+        find_loop(ClusterId(self.own.cluster), self.origins(sample)).map(Stop::Circle)
     }
 
     fn origins(&self, sample: &SourceSample) -> Vec<Origin> {

@@ -18,11 +18,11 @@ use super::{Command, Machine};
 use crate::store::checkpoint::Position;
 
 /// Ticks between two checks: one second.
-const LOOK_TICKS: u32 = 10;
+const CHECK_TICKS: u32 = 10;
 /// Ticks between two repairs: one minute. A client that writes again and again must not keep the mirror scanning.
 const REPAIR_TICKS: u32 = 600;
 /// Revisions of one check, which limits its memory to some megabytes.
-const LOOK_REVISIONS: i64 = 100_000;
+const CHECK_REVISIONS: i64 = 100_000;
 /// Number of keys that are named.
 pub const KEYS: usize = 3;
 
@@ -65,10 +65,10 @@ pub(super) struct Foreign {
     looked: i64,
     newest: i64,
     /// Number of the current check, and its last revision.
-    looking: Option<(u64, i64)>,
+    checking: Option<(u64, i64)>,
     number: u64,
     /// The next check starts at this tick or later.
-    look_at: u32,
+    check_at: u32,
     repair_at: u32,
     standing: Standing,
     /// Found during a scan, which may have passed these keys already.
@@ -119,32 +119,32 @@ impl Foreign {
 
 impl Machine {
     /// Requests a check of a gap, at most once a second.
-    pub(super) fn look_at_gap(&mut self) {
+    pub(super) fn check_gap(&mut self) {
         let foreign = &mut self.foreign;
-        if foreign.looked == foreign.newest || foreign.looking.is_some() || self.ticks < foreign.look_at {
+        if foreign.looked == foreign.newest || foreign.checking.is_some() || self.ticks < foreign.check_at {
             return;
         }
-        let (from, through) = (foreign.looked + 1, foreign.newest.min(foreign.looked + LOOK_REVISIONS));
+        let (from, through) = (foreign.looked + 1, foreign.newest.min(foreign.looked + CHECK_REVISIONS));
         foreign.number += 1;
-        foreign.look_at = self.ticks + LOOK_TICKS;
-        foreign.looking = Some((foreign.number, through));
+        foreign.check_at = self.ticks + CHECK_TICKS;
+        foreign.checking = Some((foreign.number, through));
         self.commands.push(Command::Look { number: foreign.number, from, through });
     }
 
-    pub(super) fn on_looked(&mut self, number: u64, look: GapCheck) {
+    pub(super) fn on_gap_checked(&mut self, number: u64, gap: GapCheck) {
         let foreign = &mut self.foreign;
-        let Some((_, through)) = foreign.looking.take_if(|(asked, _)| *asked == number) else { return };
-        self.stats.foreign += look.writes;
-        let unknown = (look.unknown && self.settings.repair).then_some(foreign.looked + 1);
-        let first = look.first.or(unknown);
-        let found = Standing { writes: look.writes, keys: look.keys, first };
+        let Some((_, through)) = foreign.checking.take_if(|(asked, _)| *asked == number) else { return };
+        self.stats.foreign += gap.writes;
+        let unknown = (gap.unknown && self.settings.repair).then_some(foreign.looked + 1);
+        let first = gap.first.or(unknown);
+        let found = Standing { writes: gap.writes, keys: gap.keys, first };
         let scans = self.position.scan().is_some();
         if scans { &mut foreign.during } else { &mut foreign.standing }.add(found);
         foreign.looked = through.max(foreign.looked);
     }
 
-    pub(super) fn on_look_lost(&mut self, number: u64) {
-        self.foreign.looking.take_if(|(asked, _)| *asked == number);
+    pub(super) fn on_gap_check_lost(&mut self, number: u64) {
+        self.foreign.checking.take_if(|(asked, _)| *asked == number);
     }
 
     /// Whether to start a scan now that repairs other clients' writes.

@@ -35,7 +35,7 @@ const MOST: usize = 10_000;
 const SECOND: u64 = 10;
 /// Ticks between two checks whether the source still has a lease. This is not urgent: an expired lease without keys is
 /// only kept alive a little longer.
-const LOOK_TICKS: u64 = 30 * SECOND;
+const CHECK_TICKS: u64 = 30 * SECOND;
 /// Ticks before the next request after one that was not answered completely.
 const AGAIN_TICKS: u64 = SECOND;
 /// Number of keep-alives within a lease's TTL.
@@ -89,7 +89,7 @@ struct Known {
     /// Tick of the next keep-alive.
     due: u64,
     /// Tick of the next check whether the source still has it.
-    look: u64,
+    check_at: u64,
     /// A source revision at which the source no longer had the lease.
     gone: Option<i64>,
     /// Whether a key was written with it since the last check in the source.
@@ -132,8 +132,8 @@ impl Ledger {
     }
 
     fn learn(&mut self, id: i64, seconds: i64, due: u64) {
-        let look = self.ticks + LOOK_TICKS;
-        self.known.insert(id, Known { seconds, due, look, gone: None, used: true });
+        let check_at = self.ticks + CHECK_TICKS;
+        self.known.insert(id, Known { seconds, due, check_at, gone: None, used: true });
     }
 
     /// Records that a key is written with this lease; `false` if the lease is unknown.
@@ -158,13 +158,13 @@ impl Ledger {
     }
 
     /// The leases to check in the source next.
-    fn due_to_look(&mut self) -> Vec<i64> {
+    fn due_for_check(&mut self) -> Vec<i64> {
         if !self.asking.is_free(self.ticks) || !self.wanted.is_empty() {
             return Vec::new();
         }
         let (now, mut ids) = (self.ticks, Vec::new());
-        for (id, known) in self.known.iter_mut().filter(|(_, known)| known.look <= now).take(AT_ONCE) {
-            (known.look, known.used) = (now + LOOK_TICKS, false);
+        for (id, known) in self.known.iter_mut().filter(|(_, known)| known.check_at <= now).take(AT_ONCE) {
+            (known.check_at, known.used) = (now + CHECK_TICKS, false);
             ids.push(*id);
         }
         if !ids.is_empty() {
@@ -191,7 +191,7 @@ impl Ledger {
 
     /// Marks leases that the source no longer has, except those with which a key was written meanwhile: they were
     /// granted again.
-    fn looked(&mut self, gone: &[i64], revision: i64) {
+    fn on_checked(&mut self, gone: &[i64], revision: i64) {
         for id in gone {
             if let Some(known) = self.known.get_mut(id).filter(|known| !known.used) {
                 known.gone.get_or_insert(revision);
@@ -297,7 +297,7 @@ impl Machine {
         if !due.is_empty() {
             self.commands.push(Command::Lease(LeaseRequest::Keep(due)));
         }
-        let ids = self.leases.due_to_look();
+        let ids = self.leases.due_for_check();
         if !ids.is_empty() {
             self.commands.push(Command::Lease(LeaseRequest::Look(ids)));
         }
@@ -323,7 +323,7 @@ impl Machine {
             }
             LeaseAnswer::Looked(gone, revision) => {
                 self.leases.asking.end(now, whole);
-                self.leases.looked(&gone, revision);
+                self.leases.on_checked(&gone, revision);
             }
         }
     }
@@ -403,9 +403,9 @@ mod tests {
     #[test]
     fn a_lease_is_kept_until_the_target_is_where_the_source_had_it_no_more() {
         let mut ledger = ledger();
-        pass(&mut ledger, LOOK_TICKS);
-        assert_eq!(ledger.due_to_look(), [7]);
-        ledger.looked(&[7], 40);
+        pass(&mut ledger, CHECK_TICKS);
+        assert_eq!(ledger.due_for_check(), [7]);
+        ledger.on_checked(&[7], 40);
         ledger.forget(39);
         assert!(ledger.known.contains_key(&7));
         ledger.forget(40);
@@ -415,10 +415,10 @@ mod tests {
     #[test]
     fn a_lease_with_which_a_key_was_written_meanwhile_is_not_gone() {
         let mut ledger = ledger();
-        pass(&mut ledger, LOOK_TICKS);
-        assert_eq!(ledger.due_to_look(), [7]);
+        pass(&mut ledger, CHECK_TICKS);
+        assert_eq!(ledger.due_for_check(), [7]);
         assert!(ledger.uses(7) && !ledger.uses(8));
-        ledger.looked(&[7, 8], 40);
+        ledger.on_checked(&[7, 8], 40);
         ledger.forget(50);
         assert!(ledger.known.contains_key(&7));
     }
@@ -427,9 +427,9 @@ mod tests {
     fn a_lease_that_the_target_lost_matters_unless_the_source_has_it_no_more() {
         assert!(ledger().kept(vec![(7, 0)]));
         let mut ledger = ledger();
-        pass(&mut ledger, LOOK_TICKS);
-        ledger.due_to_look();
-        ledger.looked(&[7], 40);
+        pass(&mut ledger, CHECK_TICKS);
+        ledger.due_for_check();
+        ledger.on_checked(&[7], 40);
         assert!(!ledger.kept(vec![(7, 0)]));
         assert!(ledger.known.is_empty());
         assert!(!ledger.kept(vec![(7, 0)]), "nor if it was forgotten");

@@ -95,7 +95,7 @@ pub enum Command {
         /// Last revision.
         through: i64,
     },
-    /// Make sure that the parking lease exists: [`Event::Parked`].
+    /// Make sure that the holding lease exists: [`Event::Parked`].
     Park,
     /// Make a linearizable read of the source, and then get its status, on the same connection: [`Event::Sample`].
     Probe {
@@ -157,7 +157,7 @@ pub enum Event {
     Looked(u64, GapCheck),
     /// A gap could not be checked yet.
     LookLost(u64),
-    /// The parking lease exists.
+    /// The holding lease exists.
     Parked,
     /// The current state of the source.
     Sample(SourceSample),
@@ -249,7 +249,7 @@ enum Asked {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Stage {
     /// Reads the mirror's own keys and the state of the source.
-    Looking,
+    ReadingOwnKeys,
     /// Becomes the owner of the target.
     Taking,
     /// Copies.
@@ -355,7 +355,7 @@ pub struct Machine {
     /// Changes of other keys have moved the source's revision since the checkpoint was written.
     others: bool,
     /// The checkpoint is moved because of them.
-    tell_quiet: bool,
+    checkpoint_when_quiet: bool,
     /// The highest known revision of the source; a newer sample cannot be lower.
     base: i64,
     /// The next sample uses another endpoint.
@@ -485,7 +485,7 @@ impl Machine {
             policy: settings.policy.unwrap_or_default(),
             settings,
             keyspace,
-            stage: Stage::Looking,
+            stage: Stage::ReadingOwnKeys,
             asked: None,
             own: Own::default(),
             stored: None,
@@ -503,7 +503,7 @@ impl Machine {
             waiting_bytes: 0,
             compacted: false,
             others: false,
-            tell_quiet: false,
+            checkpoint_when_quiet: false,
             base: 0,
             elsewhere: false,
             ranges: false,
@@ -559,14 +559,14 @@ impl Machine {
             Asked::Take | Asked::Claim | Asked::Data | Asked::Park => true,
             Asked::Own | Asked::Count => false,
         };
-        let begins = matches!(self.stage, Stage::Looking | Stage::Taking);
+        let begins = matches!(self.stage, Stage::ReadingOwnKeys | Stage::Taking);
         begins || self.flight.is_some() || self.asked.as_ref().is_some_and(writes)
     }
 
     /// The visible state.
     pub fn view(&self) -> View {
         let phase = match &self.stage {
-            Stage::Looking | Stage::Taking => Phase::Starting,
+            Stage::ReadingOwnKeys | Stage::Taking => Phase::Starting,
             Stage::Counting(_) => Phase::Counting,
             Stage::Over => Phase::Stopped,
             Stage::Running => match self.position {
@@ -611,8 +611,8 @@ impl Machine {
             Event::TargetPageTooLarge(number) => self.on_target_page_too_large(number),
             Event::TargetPageLost(number) => self.on_target_page_lost(number),
             Event::TargetCount(count) => self.on_target_count(count),
-            Event::Looked(number, look) => self.on_looked(number, look),
-            Event::LookLost(number) => self.on_look_lost(number),
+            Event::Looked(number, gap) => self.on_gap_checked(number, gap),
+            Event::LookLost(number) => self.on_gap_check_lost(number),
             Event::Parked => self.on_parked(),
             Event::Sample(sample) => self.on_sample(sample),
             Event::SourcePage(number, page) => self.on_source_page(number, page),
@@ -639,7 +639,7 @@ impl Machine {
         }
         self.ask_target_pages();
         if self.stage == Stage::Running {
-            self.look_at_gap();
+            self.check_gap();
         }
         self.go_on_with_leases();
     }

@@ -26,7 +26,7 @@ const SILENT_TICKS: u32 = 150;
 
 impl Machine {
     pub(super) fn go_on_at_source(&mut self) {
-        if self.link == Link::Down && self.probing.is_none() && self.has_looked() {
+        if self.link == Link::Down && self.probing.is_none() && self.has_read_own_keys() {
             let elsewhere = std::mem::take(&mut self.elsewhere);
             self.probe(elsewhere);
         }
@@ -40,8 +40,8 @@ impl Machine {
     }
 
     /// Whether the mirror's own keys in the target have been read.
-    fn has_looked(&self) -> bool {
-        self.stage != Stage::Looking || self.own.cluster != 0
+    fn has_read_own_keys(&self) -> bool {
+        self.stage != Stage::ReadingOwnKeys || self.own.cluster != 0
     }
 
     fn probe(&mut self, elsewhere: bool) {
@@ -55,9 +55,9 @@ impl Machine {
 
     pub(super) fn on_sample(&mut self, sample: SourceSample) {
         let Some(floor) = self.probing.take() else { return };
-        if self.stage == Stage::Looking {
+        if self.stage == Stage::ReadingOwnKeys {
             // The sample may have been requested before the target was read again.
-            if self.has_looked() {
+            if self.has_read_own_keys() {
                 self.begin(sample);
             }
             return;
@@ -71,7 +71,7 @@ impl Machine {
             let known = self.sample.as_ref().and_then(|sample| sample.claims.as_ref());
             if known != sample.claims.as_ref() {
                 self.claim_due = true;
-                if let Some(stop) = self.circle(&sample) {
+                if let Some(stop) = self.replication_loop(&sample) {
                     return self.stop(stop);
                 }
             }
@@ -84,7 +84,7 @@ impl Machine {
                 if self.assembler.ready() && self.believes_progress() {
                     self.commands.push(Command::Progress);
                 }
-                self.tell_quiet = self.others;
+                self.checkpoint_when_quiet = self.others;
             }
         }
     }

@@ -51,7 +51,7 @@ impl Machine {
         let reached = self.goal.is_some_and(|goal| known.max(revision) >= goal);
         let stored = self.stored.as_ref().map_or(revision, |(stored, _)| stored.position.revision());
         let far = known - stored >= QUIET_REVISIONS;
-        if known > stored && (far || self.tell_quiet || reached) {
+        if known > stored && (far || self.checkpoint_when_quiet || reached) {
             return self.commit(Vec::new(), Position::Stream { revision: known, offset: 0 }, Effect::Moved);
         }
         // Not worth a write: after a crash the mirror learns it again.

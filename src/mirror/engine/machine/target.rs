@@ -13,7 +13,7 @@ use crate::store::checkpoint::{Checkpoint, Owner, Position, Role};
 impl Machine {
     pub(super) fn go_on_at_target(&mut self) {
         match self.stage {
-            Stage::Looking | Stage::Taking | Stage::Over => {}
+            Stage::ReadingOwnKeys | Stage::Taking | Stage::Over => {}
             Stage::Counting(_) => self.go_on_with_pages(),
             Stage::Running => {
                 if self.claim_again() {
@@ -185,7 +185,7 @@ impl Machine {
         self.stats.operations += flight.size.0 as u64;
         self.stats.bytes += flight.size.1 as u64;
         self.stats.deletes += flight.deletes as u64;
-        self.tell_quiet = false;
+        self.checkpoint_when_quiet = false;
         // Changes that arrived during the transaction are not covered by its checkpoint, and must still move it.
         if self.waiting.is_empty() && self.assembler.known() <= flight.next.position.revision() {
             self.others = false;
@@ -283,7 +283,7 @@ impl Machine {
         }
         self.asked = None;
         match self.stage {
-            Stage::Looking => self.look(own),
+            Stage::ReadingOwnKeys => self.on_own_keys(own),
             Stage::Taking => {
                 let ours = own.owner.as_ref().is_some_and(|owner| owner.value == self.owner);
                 let checkpoint = own.checkpoint.clone().filter(|_| ours);
@@ -293,8 +293,8 @@ impl Machine {
                 if let Some((checkpoint, stored)) = parsed {
                     return self.run_from(checkpoint, stored, own.revision);
                 }
-                self.look_again();
-                self.look(own);
+                self.read_own_keys_again();
+                self.on_own_keys(own);
             }
             Stage::Running | Stage::Counting(_) => {
                 self.foreign.saw(own.revision);

@@ -1,4 +1,4 @@
-//! EtcdRestore: a drill of the backup, then an order to the cluster (`cluster/order.rs`), which does the rest.
+//! EtcdRestore: a drill of the backup, then an order to the cluster (`RestoreOrder`), which does the rest.
 //!
 //! | phase | seen | next |
 //! |---|---|---|

@@ -55,7 +55,7 @@ pub(super) enum Next {
     /// Stores which backup has passed the check.
     Pin(CheckedBackup),
     Order(RestoreOrder),
-    Tell(Phase, String),
+    Report(Phase, String),
     /// Tells what a user has to solve; then the restore goes on.
     Stall(Reason, String),
     Rest,
@@ -81,13 +81,13 @@ pub(super) fn next(
     match &status.backup {
         _ if is_over => Next::Rest,
         None => check(restore, observed, own, installation, now).unwrap_or_else(|why| {
-            Next::Tell(
+            Next::Report(
                 Phase::Rejected,
                 format!("{why}. Nothing was changed. To try again, create the EtcdRestore anew."),
             )
         }),
         Some(backup) => carry_out(restore, observed, backup, now).unwrap_or_else(|why| {
-            Next::Tell(Phase::Failed, format!("{why}. To try again, create the EtcdRestore anew."))
+            Next::Report(Phase::Failed, format!("{why}. To try again, create the EtcdRestore anew."))
         }),
     }
 }
@@ -182,7 +182,7 @@ fn check(
     };
     let waits =
         failure(&own.pod).map(|why| format!(" It waits: {}.", why.trim_end_matches('.'))).unwrap_or_default();
-    let tries = Next::Tell(
+    let tries = Next::Report(
         Phase::Checking,
         format!("etcd tries the backup in the Pod {pod}, and {name} stays as it is.{waits}"),
     );
@@ -258,7 +258,7 @@ fn carry_out(
             known => format!("Look at the status of the EtcdMirrors that use it: {known}."),
         };
         return Ok(match cluster.cluster_id() {
-            Some(new) if serves || cluster.spec.state == ClusterState::Hibernated => Next::Tell(
+            Some(new) if serves || cluster.spec.state == ClusterState::Hibernated => Next::Report(
                 Phase::Complete,
                 format!("{name} is restored, and has the cluster ID {new}. {}. {mirrors}", backup.contents),
             ),
@@ -304,5 +304,5 @@ fn progress(cluster: &EtcdCluster, phase: Phase, mut message: String) -> Next {
     if let Some(obstacle) = obstacle {
         message.push_str(&format!(" The EtcdCluster says: {}", obstacle.message));
     }
-    Next::Tell(phase, message)
+    Next::Report(phase, message)
 }

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::observe::observe;
 use super::plan::{Next, next, pod_name};
-use super::status::{in_phase, told};
+use super::status::{in_phase, with_condition};
 use crate::backup::metrics::RestoreSample;
 use crate::backup::reconcile::{Refused, begin_drill, refused};
 use crate::backup::task::Asks as _;
@@ -56,7 +56,7 @@ impl Kind for EtcdRestore {
     }
 
     fn invalid(&self, why: &dyn Display, now: Timestamp) -> RestoreStatus {
-        told(self, STALLED, Reason::InvalidSpec, &why.to_string(), now)
+        with_condition(self, STALLED, Reason::InvalidSpec, &why.to_string(), now)
     }
 
     fn differs(before: &RestoreStatus, after: &RestoreStatus, _: Timestamp) -> bool {
@@ -88,7 +88,7 @@ async fn pass(context: &Context, restore: &EtcdRestore, scope: Option<&str>) -> 
     let now = context.now();
     let done = match next(restore, &observed, &context.installation, now) {
         Next::Rest => return Ok(Pass::Done(Action::await_change())),
-        Next::Tell(phase, message) => {
+        Next::Report(phase, message) => {
             write_status(context, restore, in_phase(restore, phase, &message, now)).await?;
             return Ok(Pass::Done(Action::requeue(SOON)));
         }
@@ -97,7 +97,7 @@ async fn pass(context: &Context, restore: &EtcdRestore, scope: Option<&str>) -> 
             write_status(context, restore, RestoreStatus { backup: Some(backup), ..after }).await?;
             Ok(())
         }
-        Next::Stall(reason, message) => Err(Refused::Told((reason, message))),
+        Next::Stall(reason, message) => Err(Refused::Reported((reason, message))),
         Next::Check(pods) => begin_drill(context, &task, observed.check.as_ref(), pods).await.map(drop),
         Next::EndCheck(uid) => match end_trial(context, &task.namespace, &pod_name(&task), &uid).await {
             // It is not told, since a final status must stay.
@@ -113,8 +113,8 @@ async fn pass(context: &Context, restore: &EtcdRestore, scope: Option<&str>) -> 
         Ok(()) => Ok(Pass::Again),
         Err(Refused::Ends) => Ok(Pass::Done(Action::await_change())),
         Err(Refused::Other(error)) => Err(error.into()),
-        Err(Refused::Told((reason, message))) => {
-            write_status(context, restore, told(restore, STALLED, reason, &message, now)).await?;
+        Err(Refused::Reported((reason, message))) => {
+            write_status(context, restore, with_condition(restore, STALLED, reason, &message, now)).await?;
             Ok(Pass::Done(Action::requeue(PAUSE)))
         }
     }

@@ -14,11 +14,11 @@ pub(super) fn in_phase(restore: &EtcdRestore, phase: Phase, message: &str, now: 
         Phase::Rejected => (STALLED, Reason::RestoreRejected),
         Phase::Failed => (STALLED, Reason::RestoreFailed),
     };
-    RestoreStatus { phase: Some(phase), ..told(restore, type_, reason, message, now) }
+    RestoreStatus { phase: Some(phase), ..with_condition(restore, type_, reason, message, now) }
 }
 
 /// The status in which the condition `type_` is true. Phase and backup stay.
-pub(super) fn told(
+pub(super) fn with_condition(
     restore: &EtcdRestore,
     type_: &'static str,
     reason: Reason,
@@ -27,9 +27,9 @@ pub(super) fn told(
 ) -> RestoreStatus {
     let (before, generation) =
         (restore.status.clone().unwrap_or_default(), restore.metadata.generation.unwrap_or_default());
-    let say = |type_, status| Statement { type_, status, reason, message: message.to_owned() };
-    let mut statements = vec![say(type_, true)];
-    statements.extend((type_ != READY).then(|| say(READY, false)));
+    let statement = |type_, status| Statement { type_, status, reason, message: message.to_owned() };
+    let mut statements = vec![statement(type_, true)];
+    statements.extend((type_ != READY).then(|| statement(READY, false)));
     let (reason, summary) = headline(statements.first());
     RestoreStatus {
         observed_generation: Some(generation),

@@ -41,18 +41,22 @@ fn step(restore: &EtcdRestore, observed: &Observed, minute: i64) -> Next {
     next(restore, observed, &Installation::of("quorate:1"), at(minute))
 }
 
-fn says(next: &Next, phase: Phase, words: &str) {
+fn assert_reports(next: &Next, phase: Phase, text: &str) {
     assert!(
-        matches!(next, Next::Tell(is, message) if *is == phase && message.contains(words)),
-        "{words}: {next:?}"
+        matches!(next, Next::Report(is, message) if *is == phase && message.contains(text)),
+        "{text}: {next:?}"
     );
 }
 
 #[test]
 fn each_mistake_is_rejected_with_its_own_sentence() {
     let other = json!({"name": "other", "uid": "other", "stage": "Stop", "from": {"store": store()}});
-    let rejects = |observed: Observed, words| {
-        says(&step(&restore(&json!({"store": store()}), &json!({})), &observed, 0), Phase::Rejected, words);
+    let rejects = |observed: Observed, text| {
+        assert_reports(
+            &step(&restore(&json!({"store": store()}), &json!({})), &observed, 0),
+            Phase::Rejected,
+            text,
+        );
     };
     rejects(Observed { deleted_volumes: vec!["main-0".to_owned()], ..usual() }, "is being deleted");
     rejects(Observed::default(), "no EtcdCluster main");
@@ -65,11 +69,11 @@ fn each_mistake_is_rejected_with_its_own_sentence() {
         "another restore",
     );
     rejects(Observed { order: serde_json::from_value(other).unwrap(), ..usual() }, "EtcdRestore other");
-    for (field, words) in [("backupRef", "no EtcdBackup x"), ("scheduleRef", "no EtcdBackupSchedule x")] {
-        says(
+    for (field, text) in [("backupRef", "no EtcdBackup x"), ("scheduleRef", "no EtcdBackupSchedule x")] {
+        assert_reports(
             &step(&restore(&json!({field: {"name": "x"}}), &json!({})), &usual(), 0),
             Phase::Rejected,
-            words,
+            text,
         );
     }
     let rejected = restore(&json!({"store": store()}), &json!({"phase": "Rejected"}));
@@ -84,7 +88,7 @@ fn an_etcd_backup_means_its_own_file_and_never_the_newest() {
         let observed = Observed { backup: Some(backup), ..usual() };
         step(&restore(&json!({"backupRef": {"name": "main"}}), &json!({})), &observed, 0)
     };
-    says(&with(json!({})), Phase::Rejected, "no proven backup");
+    assert_reports(&with(json!({})), Phase::Rejected, "no proven backup");
     let last = json!({"file": "own.db", "time": "", "revision": 7, "keys": 3, "size": "", "proof": ""});
     let Next::Check([pod, _]) = with(json!({"last": last})) else { panic!("no Pod") };
     assert!(
@@ -136,7 +140,7 @@ fn members_that_do_not_stop_and_a_restore_by_other_means_are_failures() {
         Observed { order: Some(RestoreOrder { stage: RestoreStage::Start, ..stop.clone() }), ..usual() };
     assert_eq!(step(&checked, &woken, 1), Next::Order(stop.clone()));
     let stuck = Observed { order: Some(stop), ..usual() };
-    says(&step(&checked, &stuck, 10), Phase::Stopping, "main-0");
-    says(&step(&checked, &stuck, 11), Phase::Failed, "main-0");
-    says(&step(&checked, &running(&json!({}), Some("b2")), 1), Phase::Failed, "b2");
+    assert_reports(&step(&checked, &stuck, 10), Phase::Stopping, "main-0");
+    assert_reports(&step(&checked, &stuck, 11), Phase::Failed, "main-0");
+    assert_reports(&step(&checked, &running(&json!({}), Some("b2")), 1), Phase::Failed, "b2");
 }
