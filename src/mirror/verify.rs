@@ -6,19 +6,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use etcd_client::{Client, Error, GetOptions, Txn, TxnOp, TxnOpResponse};
 use futures::{StreamExt, TryStreamExt};
-use quorate_client::error::words;
+use quorate_client::error::{EtcdError, classify};
 
-use crate::client::connect::{Access, reach, told_of};
+use crate::client::connect::{Access, describe_error, reach};
+use crate::client::error::{ErrorKind, RequestError};
 use crate::client::source::PAGE_DEADLINE;
 use crate::client::target::{read_own, within};
-use crate::client::wire::{LATE, PAGE_BYTES, page_of, range, too_much};
+use crate::client::wire::{PAGE_BYTES, page_of, range};
 use crate::config::{Config, MirrorId};
 use crate::engine::assembler::WatchEvent;
 use crate::engine::batch::KeyChange;
 use crate::engine::resync::{Compared, Counts, Differing, Nameless, Page, PageEntry, compare};
 use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
 use crate::store::checkpoint::{Checkpoint, Position};
-use crate::store::holding_leases::Parking;
+use crate::store::holding_leases::HoldingLeases;
 use crate::text::shown;
 
 /// Keys of the first page, while their size is unknown.
@@ -62,8 +63,8 @@ pub(crate) struct Both {
     pub(crate) keyspace: Keyspace,
     /// The configuration that they come from.
     pub(crate) config: Config,
-    /// The mirror's parking leases.
-    pub(crate) parking: Parking,
+    /// The mirror's holding leases.
+    pub(crate) holding: HoldingLeases,
     /// Number of keys in the next page.
     keys: AtomicUsize,
 }
@@ -113,8 +114,11 @@ pub async fn verify_changed(
         upto.map(|event| (event.change.key.as_slice(), event)).collect();
     let (newest, leases) = (newest.into_values().collect::<Vec<_>>(), (stand.config.leases, id.parking()));
     let read = futures::stream::iter(batches(&newest)).map(|batch| stand.entries(batch));
-    let read: Vec<_> =
-        read.buffered(TOGETHER).try_collect().await.map_err(|error| VerifyError(told_of(target, &error)))?;
+    let read: Vec<_> = read
+        .buffered(TOGETHER)
+        .try_collect()
+        .await
+        .map_err(|error| VerifyError(describe_error(target, &error)))?;
     let (revision, target_revision) = (stand.revision, stand.target_revision);
     let mut verdict =
         VerifyResult { revision, target_revision, counts: Counts::default(), named: Vec::new() };
@@ -158,7 +162,7 @@ impl Stand {
             let (batch, later) = rest.split_at(size.min(rest.len()));
             match self.at_once(batch).await {
                 // The target has a small `--max-txn-ops`.
-                Err(error) if size > 1 && words(&error).contains("too many operations") => size /= 2,
+                Err(error) if size > 1 && classify(&error) == Some(EtcdError::TooManyOperations) => size /= 2,
                 answer => {
                     entries.extend(answer?);
                     rest = later;
@@ -199,7 +203,8 @@ async fn connected(access: &Access) -> Result<Client, VerifyError> {
 /// Reads where the target stands.
 pub async fn stand(target: &Access, id: &MirrorId) -> Result<Stand, VerifyError> {
     let client = connected(target).await?;
-    let own = within(read_own(&client, id)).await.map_err(|error| VerifyError(told_of(target, &error)))?;
+    let own =
+        within(read_own(&client, id)).await.map_err(|error| VerifyError(describe_error(target, &error)))?;
     let Some(stored) = own.checkpoint else {
         return Err(VerifyError(format!("the target has no checkpoint of the mirror {:?}", id.as_str())));
     };
@@ -238,8 +243,8 @@ impl Both {
         keyspace: Keyspace,
         id: &MirrorId,
     ) -> Self {
-        let (parking, keys) = (id.parking(), AtomicUsize::new(FIRST_PAGE_KEYS));
-        Self { source, target, revision, target_revision, keyspace, config, parking, keys }
+        let (holding, keys) = (id.parking(), AtomicUsize::new(FIRST_PAGE_KEYS));
+        Self { source, target, revision, target_revision, keyspace, config, holding, keys }
     }
 
     /// Compares one page, and returns where the next one begins.
@@ -249,7 +254,7 @@ impl Both {
         cursor: Option<&[u8]>,
     ) -> Result<(Compared, Option<Vec<u8>>), VerifyError> {
         let Part { source, target, end } = self.part(place, cursor).await?;
-        let compared = compare(&self.keyspace, (self.config.leases, self.parking), &source, &target);
+        let compared = compare(&self.keyspace, (self.config.leases, self.holding), &source, &target);
         Ok((compared.map_err(nameless)?, end))
     }
 
@@ -281,10 +286,16 @@ impl Both {
                     self.keys.store(page.next_size(keys, BYTES).min(Page::MOST_KEYS), Ordering::Relaxed);
                     return Ok(page);
                 }
-                Err(VerifyError(problem)) if keys > 1 && too_much(&problem) => {
+                Err(error) if keys > 1 && error.needs_smaller_page() => {
                     self.keys.store((keys / 4).max(1), Ordering::Relaxed);
                 }
-                Err(problem) => return Err(problem),
+                Err(error) if error.is(EtcdError::Compacted) => {
+                    return Err(VerifyError(format!(
+                        "revision {revision} was compacted before all keys were compared. Try again while the mirror runs; if it \
+                         happens again, raise the retention of both sides (--auto-compaction-retention)"
+                    )));
+                }
+                Err(error) => return Err(VerifyError(error.to_string())),
             }
         }
     }
@@ -297,15 +308,14 @@ fn bound(page: &Page, span: &Span) -> Option<Vec<u8>> {
     }
 }
 
-async fn read(client: &Client, span: &Span, revision: i64, keys: usize) -> Result<Page, VerifyError> {
+async fn read(client: &Client, span: &Span, revision: i64, keys: usize) -> Result<Page, RequestError> {
     let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
     let options = range(span, keys).with_revision(revision);
     match tokio::time::timeout(PAGE_DEADLINE, kv.get(span.start.clone(), Some(options))).await {
-        Err(_) => Err(VerifyError(format!("{LATE} {}s", PAGE_DEADLINE.as_secs()))),
-        Ok(Err(error)) if words(&error).contains("compacted") => Err(VerifyError(format!(
-            "revision {revision} was compacted before all keys were compared. Try again while the mirror runs; if it \
-             happens again, raise the retention of both sides (--auto-compaction-retention)"
-        ))),
-        Ok(answer) => answer.map(page_of).map_err(|error: Error| VerifyError(words(&error))),
+        Err(_) => Err(RequestError::new(
+            ErrorKind::Timeout,
+            format!("no answer within {}s", PAGE_DEADLINE.as_secs()),
+        )),
+        Ok(answer) => answer.map(page_of).map_err(|error| RequestError::etcd(&error)),
     }
 }

@@ -50,6 +50,13 @@ pub(crate) struct Schedule {
     task: Task,
 }
 
+/// How the Pod of a command has ended.
+pub(crate) struct PodResult {
+    pub(crate) exit: Exit,
+    pub(crate) termination_message: String,
+    pub(crate) last_line: String,
+}
+
 impl ClusterName {
     /// Shows what is kept. The EtcdCluster may be gone.
     pub(crate) async fn list(self) -> anyhow::Result<Exit> {
@@ -100,16 +107,16 @@ impl Schedule {
 
     /// Runs `quorate VERB STORE FLAGS`, prints its output and returns its exit code.
     async fn run(&self, verb: &[&str], flags: Vec<String>) -> anyhow::Result<Exit> {
-        Ok(self.run_on(verb, None, flags).await?.0)
+        Ok(self.run_on(verb, None, flags).await?.exit)
     }
 
-    /// The same for the store or one file in it. Also returns the last line of the output.
+    /// The same for the store or one file in it.
     pub(crate) async fn run_on(
         &self,
         verb: &[&str],
         file: Option<&str>,
         flags: Vec<String>,
-    ) -> anyhow::Result<(Exit, String)> {
+    ) -> anyhow::Result<PodResult> {
         let Self { host, task } = self;
         let verb = verb.iter().map(|word| (*word).to_owned());
         let arguments: Vec<String> =
@@ -141,7 +148,7 @@ impl Schedule {
         exit
     }
 
-    async fn show(&self, name: &str) -> anyhow::Result<(Exit, String)> {
+    async fn show(&self, name: &str) -> anyhow::Result<PodResult> {
         self.wait(name, "start", |pod| (pod.status.as_ref()?.phase.as_deref()? != "Pending").then_some(()))
             .await?;
         let (pods, all) = (self.pods(), LogParams { follow: true, ..LogParams::default() });
@@ -158,20 +165,21 @@ impl Schedule {
         // Higher codes are signals, and the command has said nothing of them.
         let own = u8::try_from(end.exit_code).ok().filter(|code| *code < 128);
         let killed = || format!("the Pod {name} was killed ({})", end.reason.clone().unwrap_or_default());
-        Ok((Exit::Program(own.ok_or_else(|| Problem::Other(killed()))?), last))
+        let exit = Exit::Program(own.ok_or_else(|| Problem::Other(killed()))?);
+        Ok(PodResult { exit, termination_message: end.message.unwrap_or_default(), last_line: last })
     }
 
     /// Waits until the Pod shows something, and says what holds it up.
     async fn wait<T>(&self, name: &str, verb: &str, shown: impl Fn(&Pod) -> Option<T>) -> Result<T, Problem> {
-        let (end, mut told) = (Instant::now() + PATIENCE, None);
+        let (end, mut reported) = (Instant::now() + PATIENCE, None);
         while Instant::now() < end {
             let pod = self.host.call(self.request("get", "pods", Some(name)), self.pods().get(name)).await?;
             if let Some(shown) = shown(&pod) {
                 return Ok(shown);
             }
-            if let Some(why) = stuck(&pod).filter(|why| told.as_ref() != Some(why)) {
+            if let Some(why) = stuck(&pod).filter(|why| reported.as_ref() != Some(why)) {
                 terminal::complain(&format!("The Pod {name} waits: {why}"));
-                told = Some(why);
+                reported = Some(why);
             }
             sleep(PAUSE).await;
         }

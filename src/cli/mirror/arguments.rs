@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_mirror::client::connect::{Access, UserName};
 use quorate_mirror::client::discover::is_encrypted;
-use quorate_mirror::config::{Config, Leases, Limits, MirrorId, Policy};
+use quorate_mirror::config::{Config, InitialSyncPolicy, LeasePolicy, Limits, MirrorId};
 use quorate_mirror::engine::machine::{Mode, RunSettings};
 use quorate_mirror::engine::pace::Pace;
 use quorate_mirror::keyspace::{Mapping, Side};
@@ -171,11 +171,11 @@ pub(super) struct Follow {
     id: String,
     /// What happens to keys with a lease: copy them without it, skip them, or copy them with a lease of the same ID.
     #[arg(long, value_name = "POLICY", default_value = "strip")]
-    leases: LeasePolicy,
+    leases: LeasesFlag,
     /// What happens when other clients write to mirrored keys of the target: report it, or also restore the keys by a
     /// scan of both sides, at most once a minute.
     #[arg(long, value_name = "POLICY", default_value = "report")]
-    foreign_writes: ForeignWrites,
+    foreign_writes: ForeignWritesFlag,
     /// What the first sync does if keys of the target differ from the source.
     #[arg(long, value_name = "POLICY")]
     initial_sync: Option<InitialSync>,
@@ -220,7 +220,7 @@ enum IgnoreAt {
 }
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
-enum LeasePolicy {
+enum LeasesFlag {
     /// Copy them without the lease, so that they do not expire.
     Strip,
     /// Do not copy them.
@@ -229,8 +229,18 @@ enum LeasePolicy {
     Recreate,
 }
 
+impl From<LeasesFlag> for LeasePolicy {
+    fn from(flag: LeasesFlag) -> Self {
+        match flag {
+            LeasesFlag::Strip => Self::Strip,
+            LeasesFlag::Skip => Self::Skip,
+            LeasesFlag::Recreate => Self::Recreate,
+        }
+    }
+}
+
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
-enum ForeignWrites {
+enum ForeignWritesFlag {
     Report,
     Repair,
 }
@@ -271,7 +281,7 @@ impl Target {
 }
 
 /// The parsed arguments.
-pub(super) struct Meant {
+pub(super) struct Resolved {
     pub(super) settings: RunSettings,
     pub(super) source: Access,
     pub(super) target: Access,
@@ -279,7 +289,7 @@ pub(super) struct Meant {
 }
 
 impl Follow {
-    pub(super) fn meant(self) -> Result<Meant, Problem> {
+    pub(super) fn resolved(self) -> Result<Resolved, Problem> {
         let config = Config {
             mappings: mappings(self.prefix, self.target_prefix, &self.map),
             ignore: self.ignore,
@@ -287,20 +297,16 @@ impl Follow {
                 IgnoreAt::Source => Side::Source,
                 IgnoreAt::Target => Side::Target,
             },
-            leases: match self.leases {
-                LeasePolicy::Strip => Leases::Strip,
-                LeasePolicy::Skip => Leases::Skip,
-                LeasePolicy::Recreate => Leases::Recreate,
-            },
+            leases: self.leases.into(),
         };
         let overwrite = matches!(self.initial_sync, Some(InitialSync::Overwrite));
-        let said = self.initial_sync.is_some() || self.prune;
+        let is_set = self.initial_sync.is_some() || self.prune;
         let config = config.in_order();
         config.keyspace().map_err(|error| Problem::Usage(error.to_string()))?;
         let settings = RunSettings {
             id: mirror_id(&self.id)?,
             config,
-            policy: said.then_some(Policy { overwrite, prune: self.prune }),
+            policy: is_set.then_some(InitialSyncPolicy { overwrite, prune: self.prune }),
             limits: Limits::default().paced(self.keys_per_second),
             epoch: String::new(),
             resync: self.resync.is_some(),
@@ -312,11 +318,11 @@ impl Follow {
             },
             ran: false,
             active: None,
-            repair: matches!(self.foreign_writes, ForeignWrites::Repair),
+            repair: matches!(self.foreign_writes, ForeignWritesFlag::Repair),
         };
         let pace = Pace { keys: self.keys_per_second, bytes: self.bytes_per_second };
         let source = checked("--source", self.source.access())?;
-        Ok(Meant { settings, source, target: self.target.access()?, pace })
+        Ok(Resolved { settings, source, target: self.target.access()?, pace })
     }
 }
 
@@ -370,24 +376,24 @@ mod tests {
         mirror: Arguments,
     }
 
-    fn meant(line: &str) -> Result<Meant, String> {
+    fn resolved(line: &str) -> Result<Resolved, String> {
         let words = ["mirror", "--source", "http://a:1", "--target", "http://b:1"].into_iter();
         let line =
             Line::try_parse_from(words.chain(line.split_whitespace())).map_err(|error| error.to_string())?;
-        line.mirror.follow.meant().map_err(|problem| problem.to_string())
+        line.mirror.follow.resolved().map_err(|problem| problem.to_string())
     }
 
     #[test]
     fn nothing_said_is_the_whole_keyspace() {
-        let meant = meant("").unwrap();
-        assert_eq!(meant.settings.config, Config::whole());
-        assert_eq!((meant.settings.policy, meant.settings.mode), (None, Mode::Follow));
+        let resolved = resolved("").unwrap();
+        assert_eq!(resolved.settings.config, Config::whole());
+        assert_eq!((resolved.settings.policy, resolved.settings.mode), (None, Mode::Follow));
     }
 
     #[test]
     fn prefixes_and_maps_are_mappings() {
         let mappings = |line: &str| {
-            let mappings = meant(line).unwrap().settings.config.mappings;
+            let mappings = resolved(line).unwrap().settings.config.mappings;
             let shown = mappings.iter().map(|mapping| format!("{}>{}", mapping.source, mapping.target));
             shown.collect::<Vec<_>>().join(" ")
         };
@@ -408,13 +414,13 @@ mod tests {
             ("--target-prefix /b/", "--prefix"),
             ("--once --dry-run", "cannot be used with"),
         ] {
-            let problem = meant(line).err().unwrap_or_default();
+            let problem = resolved(line).err().unwrap_or_default();
             assert!(problem.contains(word), "{line}: {problem}");
         }
         let line = Line::try_parse_from(["mirror", "--source", "a:1", "--target", "http://b:1"]).unwrap();
-        assert!(line.mirror.follow.meant().err().unwrap().to_string().contains("is not a URL"));
+        assert!(line.mirror.follow.resolved().err().unwrap().to_string().contains("is not a URL"));
         let line = ["mirror", "--source", "https://a:1", "--target", "http://b:1"];
-        let problem = Line::try_parse_from(line).unwrap().mirror.follow.meant().err().unwrap();
+        let problem = Line::try_parse_from(line).unwrap().mirror.follow.resolved().err().unwrap();
         assert!(problem.to_string().contains("--source-ca"), "{problem}");
     }
 
@@ -432,8 +438,9 @@ mod tests {
 
     #[test]
     fn a_plan_is_part_of_its_flag() {
-        let of =
-            |line: &str| meant(line).map(|meant| (meant.settings.resync, meant.settings.approved)).unwrap();
+        let of = |line: &str| {
+            resolved(line).map(|resolved| (resolved.settings.resync, resolved.settings.approved)).unwrap()
+        };
         assert_eq!(of("--resync"), (true, None));
         assert_eq!(of("--resync=abc"), (true, Some("abc".to_owned())));
     }

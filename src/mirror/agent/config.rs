@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+pub use crate::config::LeasePolicy;
+
 /// Bytes of a fingerprint, which is written in hex.
 const FINGERPRINT_BYTES: usize = 8;
 
@@ -32,7 +34,7 @@ pub struct AgentConfig {
     /// Name of the site that clients write to.
     pub active: String,
     /// The last term in which etcd's records and `active` named the same site, as far as the file's writer knows. Only
-    /// a change of `active` after that term requests a switch: see [`heed`](super::next_action).
+    /// a change of `active` after that term requests a switch: see [`next_action`](super::next_action).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agreed_term: Option<u64>,
     /// Prefixes that correspond to each other, by site name. Empty: the whole keyspace.
@@ -54,7 +56,7 @@ pub struct AgentConfig {
     #[serde(default)]
     pub prune: bool,
     /// How keys with a lease are copied.
-    #[serde(default)]
+    #[serde(default, with = "CapitalizedLeasePolicy")]
     pub leases: LeasePolicy,
     /// What happens after another client writes mirrored keys in the target.
     #[serde(default)]
@@ -121,15 +123,12 @@ pub enum RunState {
     Paused,
 }
 
-/// How keys with a lease are copied.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LeasePolicy {
-    /// Copied without their lease.
-    #[default]
+/// The file spells a lease policy like the API, `Strip`; the checkpoint spells it `strip`.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "LeasePolicy")]
+enum CapitalizedLeasePolicy {
     Strip,
-    /// Not copied.
     Skip,
-    /// Copied with leases of the same IDs, which live as long as those of the active site.
     Recreate,
 }
 
@@ -208,7 +207,7 @@ impl Fence {
     pub fn counts_in(&self, term: u64) -> bool {
         match self {
             Self::Manual | Self::Roles { .. } => true,
-            Self::Stopped { term: said } => *said == term,
+            Self::Stopped { term: stopped_in } => *stopped_in == term,
         }
     }
 }
@@ -291,6 +290,15 @@ mod tests {
             {"name": "a", "endpoints": []}, {"name": "b", "endpoints": []}], "active": "a"}"#;
         let config: AgentConfig = serde_json::from_str(minimal).unwrap();
         AgentConfig { sites: [site("south"), site("north")], active: "south".to_owned(), ..config }
+    }
+
+    #[test]
+    fn the_file_and_the_checkpoint_keep_their_spelling_of_the_lease_policy() {
+        let config = AgentConfig { leases: LeasePolicy::Recreate, ..config() };
+        let file = serde_json::to_value(&config).unwrap();
+        assert_eq!(file["leases"], "Recreate");
+        assert_eq!(serde_json::from_value::<AgentConfig>(file).unwrap(), config);
+        assert_eq!(serde_json::to_value(config.leases).unwrap(), "recreate");
     }
 
     #[test]

@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use etcd_client::{Compare, CompareOp, GetOptions, GetResponse, KvClient, StatusResponse, Txn, TxnOp};
 use quorate_etcd::ClusterId;
+use quorate_etcd::error::EtcdError;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use super::connect::{Access, Connection, Line, status};
+use super::connect::{Access, Connection, RequestContext, status};
+use super::error::{ErrorKind, RequestError};
 use super::target::counted;
 use super::watch::{ANSWERS, Listener, Watch};
-use super::wire::{Came, PAGE_BYTES, answer_of, page_of, range, too_much};
+use super::wire::{PAGE_BYTES, Reply, answer_of, page_of, range};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Event, SeenSite, SourceSample, Watchers};
 use crate::engine::resync::Page;
@@ -40,12 +42,12 @@ pub(crate) struct Source {
     spare: Connection,
     /// Whether watches are not read.
     held_up: Arc<AtomicBool>,
-    turn: usize,
+    attempt: usize,
     /// Tasks that use the current connection.
     running: Vec<AbortHandle>,
     watch: Option<Listener>,
-    came: mpsc::Sender<Came>,
-    heard: mpsc::Sender<Came>,
+    replies: mpsc::Sender<Reply>,
+    watch_replies: mpsc::Sender<Reply>,
 }
 
 impl Source {
@@ -54,9 +56,9 @@ impl Source {
         access: Access,
         keyspace: Keyspace,
         id: &MirrorId,
-        came: mpsc::Sender<Came>,
-    ) -> (Self, mpsc::Receiver<Came>) {
-        let (heard, hears) = mpsc::channel(ANSWERS);
+        replies: mpsc::Sender<Reply>,
+    ) -> (Self, mpsc::Receiver<Reply>) {
+        let (watch_replies, watch_receiver) = mpsc::channel(ANSWERS);
         let source = Self {
             access,
             keyspace,
@@ -64,24 +66,29 @@ impl Source {
             connection: Connection::default(),
             spare: Connection::default(),
             held_up: Arc::default(),
-            turn: 0,
+            attempt: 0,
             running: Vec::new(),
             watch: None,
-            came,
-            heard,
+            replies,
+            watch_replies,
         };
-        (source, hears)
+        (source, watch_receiver)
     }
 
-    fn line(&self, wait: Duration) -> Line {
-        Line { access: self.access.clone(), connection: self.connection.clone(), turn: self.turn, wait }
+    fn context(&self, wait: Duration) -> RequestContext {
+        RequestContext {
+            access: self.access.clone(),
+            connection: self.connection.clone(),
+            attempt: self.attempt,
+            wait,
+        }
     }
 
-    fn spawn(&mut self, request: impl Future<Output = Came> + Send + 'static) {
-        let came = self.came.clone();
+    fn spawn(&mut self, request: impl Future<Output = Reply> + Send + 'static) {
+        let replies = self.replies.clone();
         let task = tokio::spawn(async move {
             // Sending fails only when the mirror has ended.
-            drop(came.send(request.await).await);
+            drop(replies.send(request.await).await);
         });
         self.running.retain(|task| !task.is_finished());
         self.running.push(task.abort_handle());
@@ -90,12 +97,13 @@ impl Source {
     pub(crate) fn probe(&mut self, elsewhere: bool, wait: Duration) {
         if elsewhere {
             self.hang_up();
-            self.turn += 1;
+            self.attempt += 1;
             self.connection = Connection::default();
             self.spare = Connection::default();
         }
-        let (line, key, site) = (self.line(wait), self.keyspace.hull(Side::Source).start, self.site.clone());
-        let spare = Line { connection: self.spare.clone(), ..self.line(Duration::ZERO) };
+        let (context, key, site) =
+            (self.context(wait), self.keyspace.hull(Side::Source).start, self.site.clone());
+        let spare = RequestContext { connection: self.spare.clone(), ..self.context(Duration::ZERO) };
         let held_up = Arc::clone(&self.held_up);
         self.spawn(async move {
             // The sample that precedes a watch never goes this way: only a running watch is held up.
@@ -108,8 +116,8 @@ impl Source {
                 }
             };
             tokio::select! {
-                sample = line.sample(key.clone(), site.clone()) => came(sample),
-                sample = beside => came(sample),
+                sample = context.sample(key.clone(), site.clone()) => sample_reply(sample),
+                sample = beside => sample_reply(sample),
             }
         });
     }
@@ -119,20 +127,20 @@ impl Source {
     }
 
     pub(crate) fn read(&mut self, number: u64, span: Span, keys: usize) {
-        let line = self.line(Duration::ZERO);
+        let context = self.context(Duration::ZERO);
         self.spawn(async move {
-            match line.page(span, keys).await {
+            match context.page(span, keys).await {
                 Ok(page) => (Event::SourcePage(number, page), None),
-                Err(problem) if too_much(&problem) => (Event::SourcePageTooLarge(number), None),
+                Err(problem) if problem.needs_smaller_page() => (Event::SourcePageTooLarge(number), None),
                 Err(problem) => (Event::SourceSilent, Some(problem)),
             }
         });
     }
 
     pub(crate) fn write_site(&mut self, value: Vec<u8>) {
-        let (line, key) = (self.line(Duration::ZERO), self.site.clone());
+        let (context, key) = (self.context(Duration::ZERO), self.site.clone());
         self.spawn(async move {
-            match line.write_site(key, value).await {
+            match context.write_site(key, value).await {
                 Ok(()) => (Event::Sited, None),
                 Err(problem) => (Event::SourceSilent, Some(problem)),
             }
@@ -141,9 +149,9 @@ impl Source {
 
     /// Counts the keys of the mapped part; `None` if the source did not answer.
     pub(crate) fn count(&self) -> impl Future<Output = Option<u64>> + use<> {
-        let (line, spans) = (self.line(Duration::ZERO), self.keyspace.spans(Side::Source));
+        let (context, spans) = (self.context(Duration::ZERO), self.keyspace.spans(Side::Source));
         async move {
-            let client = line.client().await.ok()?;
+            let client = context.client().await.ok()?;
             let mut count = 0;
             for span in spans {
                 count += counted(&client, span).await.ok()?;
@@ -158,7 +166,7 @@ impl Source {
             Watchers::One | Watchers::Windows => vec![self.keyspace.hull(Side::Source)],
         };
         let watch = Watch { number, from, spans, windows: watchers == Watchers::Windows };
-        self.watch = Some(Listener::start(self.line(Duration::ZERO), watch, self.heard.clone()));
+        self.watch = Some(Listener::start(self.context(Duration::ZERO), watch, self.watch_replies.clone()));
     }
 
     pub(crate) fn ask_for_progress(&self) {
@@ -173,24 +181,25 @@ impl Source {
     }
 }
 
-fn came(sample: Result<SourceSample, String>) -> Came {
+fn sample_reply(sample: Result<SourceSample, RequestError>) -> Reply {
     match sample {
         Ok(sample) => (Event::Sample(sample), None),
         Err(problem) => (Event::SourceSilent, Some(problem)),
     }
 }
 
-impl Line {
+impl RequestContext {
     /// Begins with a linearizable read, so that the status after it on the same connection is just as current. It reads
     /// a single key: of a range, etcd would count all keys each time.
-    async fn sample(&self, key: Vec<u8>, site: Vec<u8>) -> Result<SourceSample, String> {
+    async fn sample(&self, key: Vec<u8>, site: Vec<u8>) -> Result<SourceSample, RequestError> {
         let client = self.client().await?;
         let mut kv = client.kv_client();
         let read = self.within(PROBE_DEADLINE, kv.get(key, Some(GetOptions::new().with_keys_only()))).await?;
         let (site, claims) = tokio::join!(self.site(kv.clone(), site), self.claims(kv));
         let (site, claims) = (site?, claims?);
         let status = self.within(PROBE_DEADLINE, status(&client)).await?;
-        let header = read.header().ok_or("an answer without a header")?;
+        let header =
+            read.header().ok_or_else(|| RequestError::new(ErrorKind::Other, "an answer without a header"))?;
         let identity = SourceIdentity {
             cluster: ClusterId(header.cluster_id()),
             term: status.as_ref().map_or(header.raft_term(), StatusResponse::raft_term),
@@ -200,7 +209,7 @@ impl Line {
         Ok(SourceSample { identity, head: header.revision(), site, claims, version })
     }
 
-    async fn site(&self, mut kv: KvClient, key: Vec<u8>) -> Result<SeenSite, String> {
+    async fn site(&self, mut kv: KvClient, key: Vec<u8>) -> Result<SeenSite, RequestError> {
         let read = permitted(self.within(PROBE_DEADLINE, kv.get(key, None)).await)?;
         let value = |read: GetResponse| read.kvs().first().map(|kv| kv.value().to_vec());
         Ok(read.map_or(SeenSite::Unreadable, |read| value(read).map_or(SeenSite::Absent, SeenSite::Value)))
@@ -208,7 +217,7 @@ impl Line {
 
     /// Claims of the mirrors that copy into the source, except promoted ones, which copy nothing any more. `None` if
     /// they cannot be read or come from a newer release.
-    async fn claims(&self, mut kv: KvClient) -> Result<Option<Claims>, String> {
+    async fn claims(&self, mut kv: KvClient) -> Result<Option<Claims>, RequestError> {
         let read = permitted(self.within(PROBE_DEADLINE, kv.get(claims_key(), None)).await)?;
         let Some(read) = read else { return Ok(None) };
         let Some(stored) = read.kvs().first() else { return Ok(Some(Claims::new())) };
@@ -229,14 +238,14 @@ impl Line {
     }
 
     /// Written only if the key does not exist: the first writer decides.
-    async fn write_site(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), String> {
+    async fn write_site(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), RequestError> {
         let client = self.client().await?;
         let absent = Compare::create_revision(key.clone(), CompareOp::Equal, 0);
         let transaction = Txn::new().when([absent]).and_then([TxnOp::put(key, value, None)]);
         self.within(PROBE_DEADLINE, client.kv_client().txn(transaction)).await.map(drop)
     }
 
-    async fn page(&self, span: Span, keys: usize) -> Result<Page, String> {
+    async fn page(&self, span: Span, keys: usize) -> Result<Page, RequestError> {
         let client = self.client().await?;
         let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
         self.within(PAGE_DEADLINE, kv.get(span.start.clone(), Some(range(&span, keys)))).await.map(page_of)
@@ -244,10 +253,10 @@ impl Line {
 }
 
 /// An answer; `None` if the user's role lacks the permission.
-fn permitted<T>(answer: Result<T, String>) -> Result<Option<T>, String> {
+fn permitted<T>(answer: Result<T, RequestError>) -> Result<Option<T>, RequestError> {
     match answer {
         Ok(answer) => Ok(Some(answer)),
-        Err(problem) if problem.contains("permission denied") => Ok(None),
+        Err(problem) if problem.is(EtcdError::PermissionDenied) => Ok(None),
         Err(problem) => Err(problem),
     }
 }

@@ -31,7 +31,7 @@ use super::assembler::{Assembler, Canceled, Response};
 use super::batch::Revision;
 use super::resync::{Counts, Page};
 use super::transaction::{OwnKey, Transaction, TxnAnswer};
-use crate::config::{Config, Limits, MirrorId, Policy};
+use crate::config::{Config, InitialSyncPolicy, Limits, MirrorId};
 use crate::keyspace::{Keyspace, Side, Span};
 use crate::stop::Stop;
 use crate::store::checkpoint::{Checkpoint, Claims, Owner, Position, Role, SiteRecord, SourceIdentity};
@@ -44,7 +44,7 @@ pub struct RunSettings {
     /// Mapping of the keys.
     pub config: Config,
     /// What the first sync may change; absent: as stored in the checkpoint.
-    pub policy: Option<Policy>,
+    pub policy: Option<InitialSyncPolicy>,
     /// Sizes of transactions.
     pub limits: Limits,
     /// A unique name for this run.
@@ -95,7 +95,7 @@ pub enum Command {
         /// Last revision.
         through: i64,
     },
-    /// Make sure that the parking lease exists: [`Event::Parked`].
+    /// Make sure that the holding lease exists: [`Event::Parked`].
     Park,
     /// Make a linearizable read of the source, and then get its status, on the same connection: [`Event::Sample`].
     Probe {
@@ -157,7 +157,7 @@ pub enum Event {
     Looked(u64, GapCheck),
     /// A gap could not be checked yet.
     LookLost(u64),
-    /// The parking lease exists.
+    /// The holding lease exists.
     Parked,
     /// The current state of the source.
     Sample(SourceSample),
@@ -249,7 +249,7 @@ enum Asked {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Stage {
     /// Reads the mirror's own keys and the state of the source.
-    Looking,
+    ReadingOwnKeys,
     /// Becomes the owner of the target.
     Taking,
     /// Copies.
@@ -337,7 +337,7 @@ pub struct Machine {
     stored: Option<(Checkpoint, Vec<u8>)>,
     /// Position of the target. It can be ahead of `stored` when nothing had to be written.
     position: Position,
-    policy: Policy,
+    policy: InitialSyncPolicy,
     flight: Option<Flight>,
     parked: bool,
     leases: leases::Ledger,
@@ -355,7 +355,7 @@ pub struct Machine {
     /// Changes of other keys have moved the source's revision since the checkpoint was written.
     others: bool,
     /// The checkpoint is moved because of them.
-    tell_quiet: bool,
+    checkpoint_when_quiet: bool,
     /// The highest known revision of the source; a newer sample cannot be lower.
     base: i64,
     /// The next sample uses another endpoint.
@@ -417,11 +417,40 @@ pub struct Resynced {
     pub deletes: u64,
 }
 
+/// What the machine is doing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    /// It reads its own keys, and takes over the target.
+    #[default]
+    Starting,
+    /// The initial sync.
+    First,
+    Resync,
+    /// It follows the source's changes.
+    Stream,
+    /// It counts differences, and writes nothing.
+    Counting,
+    Stopped,
+}
+
+/// The names in the output of `quorate mirror`.
+impl std::fmt::Display for Phase {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        to.pad(match self {
+            Self::Starting => "looking",
+            Self::First => "first",
+            Self::Resync => "resync",
+            Self::Stream => "stream",
+            Self::Counting => "counting",
+            Self::Stopped => "over",
+        })
+    }
+}
+
 /// The visible state of the machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    /// `looking`, `first`, `resync`, `stream`, `counting`, `over`.
-    pub phase: &'static str,
+    pub phase: Phase,
     /// The source revision that the target has; 0 if none is known.
     pub revision: i64,
     /// The newest known revision of the source.
@@ -456,7 +485,7 @@ impl Machine {
             policy: settings.policy.unwrap_or_default(),
             settings,
             keyspace,
-            stage: Stage::Looking,
+            stage: Stage::ReadingOwnKeys,
             asked: None,
             own: Own::default(),
             stored: None,
@@ -474,7 +503,7 @@ impl Machine {
             waiting_bytes: 0,
             compacted: false,
             others: false,
-            tell_quiet: false,
+            checkpoint_when_quiet: false,
             base: 0,
             elsewhere: false,
             ranges: false,
@@ -530,17 +559,21 @@ impl Machine {
             Asked::Take | Asked::Claim | Asked::Data | Asked::Park => true,
             Asked::Own | Asked::Count => false,
         };
-        let begins = matches!(self.stage, Stage::Looking | Stage::Taking);
+        let begins = matches!(self.stage, Stage::ReadingOwnKeys | Stage::Taking);
         begins || self.flight.is_some() || self.asked.as_ref().is_some_and(writes)
     }
 
     /// The visible state.
     pub fn view(&self) -> View {
         let phase = match &self.stage {
-            Stage::Looking | Stage::Taking => "looking",
-            Stage::Counting(_) => "counting",
-            Stage::Over => "over",
-            Stage::Running => self.position.phase(),
+            Stage::ReadingOwnKeys | Stage::Taking => Phase::Starting,
+            Stage::Counting(_) => Phase::Counting,
+            Stage::Over => Phase::Stopped,
+            Stage::Running => match self.position {
+                Position::First(_) => Phase::First,
+                Position::Resync(_) => Phase::Resync,
+                Position::Stream { .. } => Phase::Stream,
+            },
         };
         // The revision of such a scan says what was read, not what the target has.
         let unwritten =
@@ -578,8 +611,8 @@ impl Machine {
             Event::TargetPageTooLarge(number) => self.on_target_page_too_large(number),
             Event::TargetPageLost(number) => self.on_target_page_lost(number),
             Event::TargetCount(count) => self.on_target_count(count),
-            Event::Looked(number, look) => self.on_looked(number, look),
-            Event::LookLost(number) => self.on_look_lost(number),
+            Event::Looked(number, gap) => self.on_gap_checked(number, gap),
+            Event::LookLost(number) => self.on_gap_check_lost(number),
             Event::Parked => self.on_parked(),
             Event::Sample(sample) => self.on_sample(sample),
             Event::SourcePage(number, page) => self.on_source_page(number, page),
@@ -606,7 +639,7 @@ impl Machine {
         }
         self.ask_target_pages();
         if self.stage == Stage::Running {
-            self.look_at_gap();
+            self.check_gap();
         }
         self.go_on_with_leases();
     }

@@ -3,6 +3,8 @@
 //! Before each watch the machine takes a sample of the source on the connection that the watch will use. Only a
 //! linearizable read followed by the applied index tells a restored source from a member that lags behind.
 
+use quorate_etcd::error::EtcdError;
+
 use super::{
     Asked, Assembler, Canceled, Command, Event, Floor, Link, Machine, Response, Revision, SourceSample,
     Stage, Stop, Watchers, Why,
@@ -24,7 +26,7 @@ const SILENT_TICKS: u32 = 150;
 
 impl Machine {
     pub(super) fn go_on_at_source(&mut self) {
-        if self.link == Link::Down && self.probing.is_none() && self.has_looked() {
+        if self.link == Link::Down && self.probing.is_none() && self.has_read_own_keys() {
             let elsewhere = std::mem::take(&mut self.elsewhere);
             self.probe(elsewhere);
         }
@@ -38,8 +40,8 @@ impl Machine {
     }
 
     /// Whether the mirror's own keys in the target have been read.
-    fn has_looked(&self) -> bool {
-        self.stage != Stage::Looking || self.own.cluster != 0
+    fn has_read_own_keys(&self) -> bool {
+        self.stage != Stage::ReadingOwnKeys || self.own.cluster != 0
     }
 
     fn probe(&mut self, elsewhere: bool) {
@@ -53,9 +55,9 @@ impl Machine {
 
     pub(super) fn on_sample(&mut self, sample: SourceSample) {
         let Some(floor) = self.probing.take() else { return };
-        if self.stage == Stage::Looking {
+        if self.stage == Stage::ReadingOwnKeys {
             // The sample may have been requested before the target was read again.
-            if self.has_looked() {
+            if self.has_read_own_keys() {
                 self.begin(sample);
             }
             return;
@@ -69,7 +71,7 @@ impl Machine {
             let known = self.sample.as_ref().and_then(|sample| sample.claims.as_ref());
             if known != sample.claims.as_ref() {
                 self.claim_due = true;
-                if let Some(stop) = self.circle(&sample) {
+                if let Some(stop) = self.replication_loop(&sample) {
                     return self.stop(stop);
                 }
             }
@@ -82,7 +84,7 @@ impl Machine {
                 if self.assembler.ready() && self.believes_progress() {
                     self.commands.push(Command::Progress);
                 }
-                self.tell_quiet = self.others;
+                self.checkpoint_when_quiet = self.others;
             }
         }
     }
@@ -171,7 +173,7 @@ impl Machine {
         }
         self.unanswered &= response.created;
         if let Some(Canceled { compacted, reason }) = &response.canceled {
-            let gone = *compacted > 0 || reason.contains("compacted");
+            let gone = *compacted > 0 || EtcdError::of(reason) == Some(EtcdError::Compacted);
             self.on_source_silent();
             if gone {
                 self.compacted = true;
@@ -256,14 +258,15 @@ pub(super) fn undercut(floor: Floor, sample: &SourceSample) -> Option<Why> {
     if stored.cluster != seen.cluster {
         return Some(Why::SourceChanged(stored.cluster, seen.cluster));
     }
-    let fallen = [
-        ("its revision", floor.head, sample.head),
-        ("its applied index", signed(stored.applied), signed(seen.applied)),
-        ("its term", signed(stored.term), signed(seen.term)),
+    // A source that does not report its applied index gives 0.
+    let applied = (signed(seen.applied) > 0)
+        .then(|| ("its applied index", signed(stored.applied), signed(seen.applied)));
+    let counters = [
+        Some(("its revision", floor.head, sample.head)),
+        applied,
+        Some(("its term", signed(stored.term), signed(seen.term))),
     ];
-    // An applied index that is not told says nothing.
-    let told = |what: &str, now: i64| now > 0 || what != "its applied index";
-    let fallen = fallen.into_iter().find(|(what, before, now)| now < before && told(what, *now));
+    let fallen = counters.into_iter().flatten().find(|(_, before, now)| now < before);
     fallen.map(|(what, before, now)| Why::SourceRewound(format!("{what} was {before} and is {now}")))
 }
 

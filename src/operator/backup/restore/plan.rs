@@ -8,15 +8,17 @@ use quorate_api::condition::{PAUSED, READY, STALLED, is_true};
 use quorate_api::reason::Reason;
 use quorate_api::restore::{CheckedBackup, RestoreFrom, RestorePhase as Phase};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
-use quorate_backup::fetched::Fetched;
+use quorate_backup::fetched::{FetchReport, Fetched};
 use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
 use quorate_plan::installation::Installation;
 use quorate_plan::manifests::backup_store::mark;
 use quorate_plan::manifests::common::is_controlled_by;
+use quorate_plan::manifests::restore::CONTAINER;
 use quorate_plan::rules::trial::failure;
 use serde_json::Value;
 
 use crate::backup::drill;
+use crate::backup::manifests::request_fetch_report;
 use crate::backup::observed::DrillPod;
 use crate::backup::task::{Asks as _, Task};
 
@@ -39,7 +41,7 @@ pub(super) struct Observed {
     pub(super) schedule: Option<EtcdBackupSchedule>,
     /// The Pod with the name of the one that checks the backup.
     pub(super) check: Option<DrillPod>,
-    /// Once etcd serves there: the log of the container that has fetched the backup, or why it cannot be read.
+    /// Once etcd serves there, unless the Pod has a report: the log of the container that has fetched the backup, or why it cannot be read.
     pub(super) log: Option<Result<String, String>>,
 }
 
@@ -53,7 +55,7 @@ pub(super) enum Next {
     /// Stores which backup has passed the check.
     Pin(CheckedBackup),
     Order(RestoreOrder),
-    Tell(Phase, String),
+    Report(Phase, String),
     /// Tells what a user has to solve; then the restore goes on.
     Stall(Reason, String),
     Rest,
@@ -79,13 +81,13 @@ pub(super) fn next(
     match &status.backup {
         _ if is_over => Next::Rest,
         None => check(restore, observed, own, installation, now).unwrap_or_else(|why| {
-            Next::Tell(
+            Next::Report(
                 Phase::Rejected,
                 format!("{why}. Nothing was changed. To try again, create the EtcdRestore anew."),
             )
         }),
         Some(backup) => carry_out(restore, observed, backup, now).unwrap_or_else(|why| {
-            Next::Tell(Phase::Failed, format!("{why}. To try again, create the EtcdRestore anew."))
+            Next::Report(Phase::Failed, format!("{why}. To try again, create the EtcdRestore anew."))
         }),
     }
 }
@@ -175,12 +177,12 @@ fn check(
     let Some(own) = own else {
         let pods = drill::pods(&task, &pod, cluster, installation, &from);
         return pods
-            .map(Next::Check)
+            .map(|pods| Next::Check(pods.map(with_fetch_report)))
             .ok_or_else(|| format!("The spec of {name} is invalid. Correct it as its status says"));
     };
     let waits =
         failure(&own.pod).map(|why| format!(" It waits: {}.", why.trim_end_matches('.'))).unwrap_or_default();
-    let tries = Next::Tell(
+    let tries = Next::Report(
         Phase::Checking,
         format!("etcd tries the backup in the Pod {pod}, and {name} stays as it is.{waits}"),
     );
@@ -195,13 +197,19 @@ fn check(
     if let Some(why) = shown.problem {
         return Err(unusable(&why));
     }
+    if let Some(report) = own.fetch_report() {
+        return Ok(Next::Pin(checked(report, store, now)));
+    }
     let unknown = format!("The log of the Pod {pod} does not say which backup was checked");
     match &observed.log {
         None => Ok(tries),
         Some(Err(why)) => {
             Ok(Next::Stall(Reason::ReconcileError, format!("{unknown}: {why}. It is read again.")))
         }
-        Some(Ok(log)) => checked(log, store, is_moment(asked), now).map(Next::Pin).ok_or(unknown),
+        Some(Ok(log)) => {
+            let fetched = Fetched::read(log, is_moment(asked)).ok_or(unknown)?;
+            Ok(Next::Pin(checked(fetched.into(), store, now)))
+        }
     }
 }
 
@@ -209,10 +217,17 @@ fn unusable(why: &str) -> String {
     format!("The backup cannot be restored: {}", why.trim_end_matches('.'))
 }
 
-fn checked(log: &str, store: BackupStore, is_moment: bool, now: Timestamp) -> Option<CheckedBackup> {
-    let Fetched { file, revision, contents } = Fetched::read(log, is_moment)?;
+fn with_fetch_report(mut pod: Value) -> Value {
+    let containers =
+        pod.pointer_mut("/spec/initContainers").and_then(Value::as_array_mut).into_iter().flatten();
+    containers.filter(|container| container["name"] == CONTAINER).for_each(request_fetch_report);
+    pod
+}
+
+fn checked(report: FetchReport, store: BackupStore, now: Timestamp) -> CheckedBackup {
+    let FetchReport { file, revision, contents } = report;
     let contents = contents.trim_end_matches('.').to_owned();
-    Some(CheckedBackup { store, file, revision, contents, checked: now.to_string() })
+    CheckedBackup { store, file, revision, contents, checked: now.to_string() }
 }
 
 /// After the backup has passed the check.
@@ -243,7 +258,7 @@ fn carry_out(
             known => format!("Look at the status of the EtcdMirrors that use it: {known}."),
         };
         return Ok(match cluster.cluster_id() {
-            Some(new) if serves || cluster.spec.state == ClusterState::Hibernated => Next::Tell(
+            Some(new) if serves || cluster.spec.state == ClusterState::Hibernated => Next::Report(
                 Phase::Complete,
                 format!("{name} is restored, and has the cluster ID {new}. {}. {mirrors}", backup.contents),
             ),
@@ -289,5 +304,5 @@ fn progress(cluster: &EtcdCluster, phase: Phase, mut message: String) -> Next {
     if let Some(obstacle) = obstacle {
         message.push_str(&format!(" The EtcdCluster says: {}", obstacle.message));
     }
-    Next::Tell(phase, message)
+    Next::Report(phase, message)
 }

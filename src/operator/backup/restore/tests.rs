@@ -41,18 +41,22 @@ fn step(restore: &EtcdRestore, observed: &Observed, minute: i64) -> Next {
     next(restore, observed, &Installation::of("quorate:1"), at(minute))
 }
 
-fn says(next: &Next, phase: Phase, words: &str) {
+fn assert_reports(next: &Next, phase: Phase, text: &str) {
     assert!(
-        matches!(next, Next::Tell(is, message) if *is == phase && message.contains(words)),
-        "{words}: {next:?}"
+        matches!(next, Next::Report(is, message) if *is == phase && message.contains(text)),
+        "{text}: {next:?}"
     );
 }
 
 #[test]
 fn each_mistake_is_rejected_with_its_own_sentence() {
     let other = json!({"name": "other", "uid": "other", "stage": "Stop", "from": {"store": store()}});
-    let rejects = |observed: Observed, words| {
-        says(&step(&restore(&json!({"store": store()}), &json!({})), &observed, 0), Phase::Rejected, words);
+    let rejects = |observed: Observed, text| {
+        assert_reports(
+            &step(&restore(&json!({"store": store()}), &json!({})), &observed, 0),
+            Phase::Rejected,
+            text,
+        );
     };
     rejects(Observed { deleted_volumes: vec!["main-0".to_owned()], ..usual() }, "is being deleted");
     rejects(Observed::default(), "no EtcdCluster main");
@@ -65,11 +69,11 @@ fn each_mistake_is_rejected_with_its_own_sentence() {
         "another restore",
     );
     rejects(Observed { order: serde_json::from_value(other).unwrap(), ..usual() }, "EtcdRestore other");
-    for (field, words) in [("backupRef", "no EtcdBackup x"), ("scheduleRef", "no EtcdBackupSchedule x")] {
-        says(
+    for (field, text) in [("backupRef", "no EtcdBackup x"), ("scheduleRef", "no EtcdBackupSchedule x")] {
+        assert_reports(
             &step(&restore(&json!({field: {"name": "x"}}), &json!({})), &usual(), 0),
             Phase::Rejected,
-            words,
+            text,
         );
     }
     let rejected = restore(&json!({"store": store()}), &json!({"phase": "Rejected"}));
@@ -84,7 +88,7 @@ fn an_etcd_backup_means_its_own_file_and_never_the_newest() {
         let observed = Observed { backup: Some(backup), ..usual() };
         step(&restore(&json!({"backupRef": {"name": "main"}}), &json!({})), &observed, 0)
     };
-    says(&with(json!({})), Phase::Rejected, "no proven backup");
+    assert_reports(&with(json!({})), Phase::Rejected, "no proven backup");
     let last = json!({"file": "own.db", "time": "", "revision": 7, "keys": 3, "size": "", "proof": ""});
     let Next::Check([pod, _]) = with(json!({"last": last})) else { panic!("no Pod") };
     assert!(
@@ -108,6 +112,26 @@ fn a_time_is_pinned_by_its_revision() {
 }
 
 #[test]
+fn a_backup_is_pinned_by_the_termination_message_without_the_log() {
+    let asked = restore(&json!({"store": store()}), &json!({}));
+    let Next::Check([mut pod, _]) = step(&asked, &usual(), 0) else { panic!("no Pod") };
+    assert!(pod["spec"]["initContainers"].to_string().contains(quorate_backup::fetched::REPORT_VARIABLE));
+    let report = json!({"file": "a.db", "contents": "Revision 7, 3 keys, 20Ki."}).to_string();
+    pod["metadata"]["creationTimestamp"] = json!(at(0));
+    pod["status"] = json!({
+        "phase": "Running",
+        "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": at(1)}],
+        "initContainerStatuses": [{
+            "name": quorate_plan::manifests::restore::CONTAINER, "image": "", "imageID": "", "ready": true, "restartCount": 0,
+            "state": {"terminated": {"exitCode": 0, "message": report}},
+        }],
+    });
+    let observed = Observed { check: DrillPod::of(pod, at(1)), ..usual() };
+    let Next::Pin(backup) = step(&asked, &observed, 1) else { panic!("not pinned") };
+    assert_eq!((backup.file.as_deref(), backup.revision), (Some("a.db"), None));
+}
+
+#[test]
 fn members_that_do_not_stop_and_a_restore_by_other_means_are_failures() {
     let backup = json!({"store": store(), "file": "a.db", "contents": "", "checked": at(0)});
     let checked = restore(&json!({"store": store()}), &json!({"phase": "Stopping", "backup": backup}));
@@ -116,7 +140,7 @@ fn members_that_do_not_stop_and_a_restore_by_other_means_are_failures() {
         Observed { order: Some(RestoreOrder { stage: RestoreStage::Start, ..stop.clone() }), ..usual() };
     assert_eq!(step(&checked, &woken, 1), Next::Order(stop.clone()));
     let stuck = Observed { order: Some(stop), ..usual() };
-    says(&step(&checked, &stuck, 10), Phase::Stopping, "main-0");
-    says(&step(&checked, &stuck, 11), Phase::Failed, "main-0");
-    says(&step(&checked, &running(&json!({}), Some("b2")), 1), Phase::Failed, "b2");
+    assert_reports(&step(&checked, &stuck, 10), Phase::Stopping, "main-0");
+    assert_reports(&step(&checked, &stuck, 11), Phase::Failed, "main-0");
+    assert_reports(&step(&checked, &running(&json!({}), Some("b2")), 1), Phase::Failed, "b2");
 }
