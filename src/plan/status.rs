@@ -323,7 +323,7 @@ fn starting(before: &EtcdClusterStatus, picture: &Picture, now: Timestamp) -> Op
     let starts = match before.conditions.iter().find(|condition| condition.type_ == READY) {
         None => desired.adopt.is_some() || before.reason == Some(Reason::Hibernated.to_string()),
         Some(ready) => {
-            ready.message == message && now.duration_since(ready.last_transition_time.0) < STARTING
+            was_starting(before, &ready.reason) && now.duration_since(ready.last_transition_time.0) < STARTING
         }
     };
     let usual = [Reason::Recovering, Reason::MemberDown, Reason::Deleting, Reason::NameTaken];
@@ -334,6 +334,14 @@ fn starting(before: &EtcdClusterStatus, picture: &Picture, now: Timestamp) -> Op
     let all_is_usual = picture.stalled().is_none() && picture.findings.iter().all(is_usual);
     let waits = observed.record.cluster_id.is_some() && picture.healthy.is_empty() && !desired.deleting;
     (starts && waits && all_is_usual).then(|| say(READY, false, Reason::Recovering, message.to_owned()))
+}
+
+/// Whether [`starting`] made the `Ready` condition of this status. [`ready`] gives the reason Recovering, too, but only while a
+/// member is healthy, or during the first start, when no member counts as unhealthy yet.
+fn was_starting(status: &EtcdClusterStatus, reason_of_ready: &str) -> bool {
+    reason_of_ready == Reason::Recovering.to_string()
+        && status.ready_replicas == 0
+        && status.members.iter().any(|member| member.unhealthy_since.is_some())
 }
 
 fn ready(picture: &Picture) -> Statement {

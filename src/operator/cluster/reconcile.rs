@@ -190,7 +190,7 @@ async fn carry_out(
     let asleep = observed.pods.is_empty()
         && observed.trial.is_none()
         && after.reason == Some(Reason::Hibernated.to_string());
-    let quiet = after.summary.as_deref() == Some("Healthy") || asleep;
+    let quiet = after.reason == Some(Reason::Healthy.to_string()) || asleep;
     let changed = after.conditions.iter().map(|condition| condition.last_transition_time.0).max();
     let stands = changed.is_some_and(|at| context.now().duration_since(at) > STANDING);
     let notes = applied.as_mut().map(|applied| std::mem::take(&mut applied.notes)).unwrap_or_default();
