@@ -1,9 +1,9 @@
 //! Deletes the Pods and empty volumes of a failed first start. Once the cluster is recorded, nothing here applies.
 
-use quorate_api::reason::Reason;
-
-use super::retire::left_alone;
-use super::{Ensure, Finding, Plan, Step, owns};
+use super::deletion::{PodDeletion, VolumeDeletion};
+use super::finding::IntoFinding;
+use super::retire::Retired;
+use super::{Ensure, Plan, Step, owns};
 use crate::kind::ObjectKind;
 use crate::manifests::volume as volumes;
 use crate::observed::Inputs;
@@ -20,8 +20,7 @@ pub(super) fn rule(inputs: Inputs) -> Option<Plan> {
         .iter()
         .find(|(name, pod)| !wanted.contains(name) && owns(desired, pod) && !pod.deleting);
     if let Some((name, pod)) = pod {
-        let why = "it belongs to a first start that has failed".to_owned();
-        return Some(step(Step::DeletePod(pod.premise(name, why))));
+        return Some(step(Step::DeletePod(pod.premise(name, PodDeletion::FailedBootstrap))));
     }
     // A volume with an identity is kept, because users need it to find out why the first start has failed.
     let left = |(name, volume): &(&String, &Volume)| {
@@ -36,12 +35,11 @@ pub(super) fn rule(inputs: Inputs) -> Option<Plan> {
         let known =
             volumes::VolumeRecord { state: VolumeState::Retired, ..volumes::VolumeRecord::of(volume) };
         let manifest = volumes::record(desired, name, volume, &known);
-        let finding = Finding::waiting(Reason::VolumeRetired, None, left_alone(name));
+        let finding = Retired::MayHoldOtherData(name).into_finding();
         let ensure = vec![Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest }];
         return Some(Plan { ensure, findings: vec![finding], ..Plan::default() });
     }
-    let why = "it belongs to a first start that has failed, and never had a member".to_owned();
-    Some(step(Step::DeleteVolume(volume.premise(name, why), None)))
+    Some(step(Step::DeleteVolume(volume.premise(name, VolumeDeletion::FailedBootstrap), None)))
 }
 
 fn step(step: Step) -> Plan {

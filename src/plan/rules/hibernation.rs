@@ -7,11 +7,15 @@
 //! with the members and the etcd version that it had. Only one whose data the user gives up waits for none of this, which could
 //! never end without quorum.
 
+use std::fmt;
+
 use quorate_api::cluster::ClusterState;
 use quorate_api::reason::Reason;
 use quorate_api::replacement::Phase;
 use serde_json::Value;
 
+use super::deletion::PodDeletion;
+use super::finding::IntoFinding;
 use super::restart_cause::RestartCause;
 use super::roster::Roster;
 use super::{Ensure, Finding, Plan, Step, owns, restart_cause, restore};
@@ -31,8 +35,7 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) -> 
     let pods: Vec<(&String, &MemberPod)> =
         observed.pods.iter().filter(|(_, pod)| owns(desired, pod)).collect();
     if let Some(unfinished) = unfinished(inputs, &pods) {
-        let message = format!("spec.state is Hibernated: the members stop as soon as {unfinished}.");
-        plan.findings.push(Finding::waiting(Reason::Hibernating, None, message));
+        plan.report(Hibernation::WaitsFor(unfinished));
         return false;
     }
     plan.findings.push(hibernated(desired));
@@ -52,10 +55,7 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) -> 
     let next = running.clone().find(|(name, _)| !leads(name)).or_else(|| running.next());
     // The leader stops when the others are gone.
     if let Some((name, pod)) = next.filter(|(name, _)| !leads(name) || pods.len() == 1) {
-        let why = restore::ordered_by(desired).map_or_else(
-            || "spec.state is Hibernated".to_owned(),
-            |restore| format!("the members stop for {restore}"),
-        );
+        let why = restore::ordered_by(desired).map_or(PodDeletion::Hibernation, PodDeletion::Restore);
         plan.step = Some(Step::Stop(pod.premise(name, why)));
     }
     true
@@ -69,13 +69,11 @@ pub(super) fn asleep(inputs: Inputs) -> Option<Finding> {
 }
 
 fn hibernated(desired: &Desired) -> Finding {
-    let message = "spec.state is Hibernated: no member runs, and the volumes are kept. To wake the cluster, set spec.state to Running.";
-    restore::stopped(desired)
-        .unwrap_or_else(|| Finding::waiting(Reason::Hibernated, None, message.to_owned()))
+    restore::stopped(desired).map_or_else(|| Hibernation::Stopped.into_finding(), IntoFinding::into_finding)
 }
 
 /// What a running cluster finishes first. A cluster without Pods sleeps, whatever is edited.
-fn unfinished(inputs: Inputs, pods: &[(&String, &MemberPod)]) -> Option<&'static str> {
+fn unfinished(inputs: Inputs, pods: &[(&String, &MemberPod)]) -> Option<Unfinished> {
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
     let edited = |(name, pod): &(&String, &MemberPod)| {
@@ -84,12 +82,55 @@ fn unfinished(inputs: Inputs, pods: &[(&String, &MemberPod)]) -> Option<&'static
     if pods.is_empty() || restore::named(desired, observed).is_some() {
         None
     } else if observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running) {
-        Some("the running replacement has ended")
+        Some(Unfinished::Replacement)
     } else if !record.joining.is_empty() || record.voters(&desired.name) != desired.replicas {
-        Some("the cluster has spec.replicas members")
+        Some(Unfinished::Scaling)
     } else if observed.trial.is_some() || desired.release.next.is_some() || pods.iter().any(edited) {
-        Some("all members run this spec")
+        Some(Unfinished::RollOut)
     } else {
         None
+    }
+}
+
+enum Hibernation {
+    WaitsFor(Unfinished),
+    Stopped,
+}
+
+enum Unfinished {
+    Replacement,
+    Scaling,
+    RollOut,
+}
+
+impl IntoFinding for Hibernation {
+    fn reason(&self) -> Reason {
+        match self {
+            Self::WaitsFor(_) => Reason::Hibernating,
+            Self::Stopped => Reason::Hibernated,
+        }
+    }
+
+    fn is_stalled(&self) -> bool {
+        false
+    }
+}
+
+impl fmt::Display for Hibernation {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        match self {
+            Self::WaitsFor(unfinished) => {
+                let unfinished = match unfinished {
+                    Unfinished::Replacement => "the running replacement has ended",
+                    Unfinished::Scaling => "the cluster has spec.replicas members",
+                    Unfinished::RollOut => "all members run this spec",
+                };
+                write!(formatter, "spec.state is Hibernated: the members stop as soon as {unfinished}.")
+            }
+            Self::Stopped => write!(
+                formatter,
+                "spec.state is Hibernated: no member runs, and the volumes are kept. To wake the cluster, set spec.state to Running."
+            ),
+        }
     }
 }

@@ -3,12 +3,13 @@
 //!
 //! Such a replacement is one of the operator's repairs (`repair`): one at a time, the new member joins first, and only
 //! while all voters are healthy. When its Pod is scheduled for the first time, it avoids the places that would be no
-//! better (`places::full`). Later Pods of the member avoid none, so that a drain may move it anywhere.
+//! better ([`full`]). Later Pods of the member avoid none, so that a drain may move it anywhere.
 //!
 //! **Invariant:** these replacements come to an end. Each one leaves fewer members in the shared place, it starts only
 //! if a node exists that can take the new member, and after a failure the next one comes a day later.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use jiff::SignedDuration;
 use quorate_api::cluster::{RepairMode, Spread};
@@ -48,7 +49,7 @@ pub fn is_wanted(inputs: Inputs) -> bool {
 }
 
 /// The healthy member to replace, if another place has room, and the reason.
-pub(super) fn leaver<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, String)> {
+pub(super) fn leaver<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Crowded)> {
     let Inputs { desired, observed } = roster.inputs;
     if observed.room.is_empty() || !is_wanted(roster.inputs) {
         return None;
@@ -64,13 +65,8 @@ pub(super) fn leaver<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Stri
     if leaver.volume.is_none_or(own_place) || !observed.room.iter().any(takes) {
         return None;
     }
-    let others: Vec<&str> = shared.members.iter().copied().filter(|name| *name != leaver.name).collect();
-    let why = format!(
-        "it runs {} with {}, and a failure there would stop writes",
-        shared.words(),
-        others.join(", ")
-    );
-    Some((leaver, why))
+    let others = shared.members.iter().copied().filter(|name| *name != leaver.name);
+    Some((leaver, Crowded { place: shared.words(), others: others.map(str::to_owned).collect() }))
 }
 
 fn fits(desired: &Desired, full: &Places, name: &str, node: &NodeState) -> bool {
@@ -92,4 +88,21 @@ pub(super) fn avoided(inputs: Inputs, volume: &Volume) -> Places {
         .filter(|replacement| replacement.object.cause == ReplacementCause::SharesPlace && !volume.started);
     let leaver = replacement.filter(|replacement| volume.replaces == Some(replacement.id));
     leaver.map(|replacement| full(inputs, replacement.name)).unwrap_or_default()
+}
+
+/// A member shares a node or zone with these others.
+pub(super) struct Crowded {
+    place: String,
+    others: Vec<String>,
+}
+
+impl fmt::Display for Crowded {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        write!(
+            formatter,
+            "it runs {} with {}, and a failure there would stop writes",
+            self.place,
+            self.others.join(", ")
+        )
+    }
 }

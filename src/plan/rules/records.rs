@@ -1,16 +1,19 @@
 //! What must be recorded in the status before anything else happens.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use quorate_api::cluster::BootstrapStatus;
 use quorate_api::reason::Reason;
 use quorate_etcd::{ClusterId, MemberId};
 
+use super::finding::IntoFinding;
 use super::roster::Roster;
-use super::{Finding, Plan, failed_bootstrap, is_ours, quota_growth};
+use super::{Plan, failed_bootstrap, is_ours, quota_growth, restore};
 use crate::desired::Desired;
 use crate::names;
 use crate::observed::Inputs;
+use crate::observed::member_pod::GuardReport;
 use crate::observed::member_volume::{Volume, VolumeState};
 use crate::observed::record::{INCARNATIONS, Record};
 
@@ -37,10 +40,7 @@ fn taken_back(inputs: Inputs) -> Option<Plan> {
     };
     let is_back = desired.spec.start_from.is_none()
         && !observed.record.member_names(&desired.name).iter().any(has_begun);
-    let gone = || {
-        let message = "spec.startFrom was removed, but the volumes with the former data are gone. Nothing is started empty. Name a backup in spec.startFrom again; for an empty cluster, delete and recreate the EtcdCluster.";
-        stop(Reason::RestoreFailed, message.to_owned())
-    };
+    let gone = || stop(Start::FormerDataGone);
     // The Pod of a failed restore keeps its volume, which would be taken for a former member's.
     let back = || failed_bootstrap::rule(inputs).or_else(|| taken_over(inputs)).unwrap_or_else(gone);
     (observed.record.gives_data_up() && is_back).then(back)
@@ -56,19 +56,15 @@ fn first_start(inputs: Inputs) -> Plan {
 }
 
 /// Plans a first start from a backup in the place of the present data. Those stay on their volumes.
-pub(super) fn begin_again(inputs: Inputs, source: &str) -> Plan {
+pub(super) fn begin_again(inputs: Inputs) -> Plan {
     let record = &inputs.observed.record;
     let starts = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation) / INCARNATIONS;
     let bootstrap = start(inputs, (starts + 1) * INCARNATIONS, 1);
     // The backup may need the grown quota, too.
     let grown_quota = record.grown_quota;
     let mut plan = store(Record { bootstrap: Some(bootstrap), grown_quota, ..Record::default() });
-    let volumes: Vec<&str> = record.members.keys().map(String::as_str).collect();
-    plan.findings.push(Finding::waiting(
-        Reason::VolumeRetired,
-        None,
-        format!("The cluster begins anew from the backup of {source}. Its former data are kept on the volumes {}.", volumes.join(", ")),
-    ));
+    let volumes = record.members.keys().map(String::as_str).collect();
+    plan.report(Start::FromBackup { restore: restore::ordered_by(inputs.desired), volumes });
     plan
 }
 
@@ -101,8 +97,8 @@ fn store(record: Record) -> Plan {
     Plan { record: Some(record), ..Plan::default() }
 }
 
-fn stop(reason: Reason, message: String) -> Plan {
-    Plan { findings: vec![Finding::stalled(reason, None, message)], ..Plan::default() }
+fn stop(why: Start) -> Plan {
+    Plan { findings: vec![why.into_finding()], ..Plan::default() }
 }
 
 /// Adopts existing volumes if no first start is recorded: those with the UID in `quorate.dev/adopt`, or this cluster's
@@ -127,13 +123,7 @@ fn taken_over(inputs: Inputs) -> Option<Plan> {
         None => return None,
     };
     if volumes.is_empty() {
-        return Some(stop(
-            Reason::NothingToAdopt,
-            format!(
-                "No volume of {} has the UID {uid} of the annotation quorate.dev/adopt. No member is started. Correct the annotation, or remove it to start an empty cluster.",
-                desired.name
-            ),
-        ));
+        return Some(stop(Start::NothingToAdopt { cluster: &desired.name, uid }));
     }
     let members: BTreeMap<String, MemberId> =
         volumes.iter().filter_map(|(name, volume)| Some(((*name).clone(), volume.identity?.1))).collect();
@@ -141,14 +131,8 @@ fn taken_over(inputs: Inputs) -> Option<Plan> {
         volumes.values().filter_map(|volume| Some(volume.identity?.0)).collect();
     let cluster_id = clusters.iter().next().copied();
     if members.len() != volumes.len() || clusters.len() != 1 {
-        let names: Vec<&str> = volumes.keys().map(|name| name.as_str()).collect();
-        return Some(stop(
-            Reason::ForeignVolume,
-            format!(
-                "The volumes {} with the UID {uid} do not all have the ID of the same etcd cluster. No member is started. Delete the volumes that do not belong to it.",
-                names.join(", ")
-            ),
-        ));
+        let volumes = volumes.keys().map(|name| name.as_str()).collect();
+        return Some(stop(Start::MixedVolumes { volumes, uid }));
     }
     let serials = members.keys().filter_map(|name| names::serial(&desired.name, name)).collect();
     let record = &observed.record;
@@ -167,7 +151,7 @@ fn begun_anew(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Plan> {
     let refusal = names.iter().find_map(|name| {
         let pod = observed.pods.get(name)?;
         let report = pod.fatal_failure().and(pod.last_exit.as_ref())?;
-        Some(format!("{name}: {}", report.sentence()))
+        Some(BootstrapFailure::Member(name, report))
     });
     let clusters: BTreeSet<ClusterId> = names
         .iter()
@@ -180,27 +164,18 @@ fn begun_anew(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Plan> {
         let gone = |name: &&String| {
             observed.volumes.get(*name).is_some_and(|volume| volume.deleting && volume.bound)
         };
-        names.iter().find(gone).map(|name| format!("the volume {name} is being deleted"))
+        names.iter().find(gone).map(|name| BootstrapFailure::VolumeDeleting(name))
     };
     let why = refusal
         .or_else(ends)
-        .or_else(|| (clusters.len() > 1).then(|| "members report different cluster IDs".to_owned()))?;
+        .or_else(|| (clusters.len() > 1).then_some(BootstrapFailure::ClusterIdsDiffer))?;
     if (bootstrap.incarnation + 1) % INCARNATIONS == 0 {
-        return Some(stop(
-            Reason::BootstrapRestarted,
-            format!(
-                "The first start has failed {INCARNATIONS} times. The last cause: {why}. It is not repeated. Remove the cause, then delete and recreate the EtcdCluster."
-            ),
-        ));
+        return Some(stop(Start::FailedTooOften(why)));
     }
     let replicas = i32::try_from(bootstrap.serials.len()).unwrap_or_default();
     let bootstrap = start(inputs, bootstrap.incarnation + 1, replicas);
     let mut plan = store(Record { bootstrap: Some(bootstrap), ..Record::default() });
-    plan.findings.push(Finding::waiting(
-        Reason::BootstrapRestarted,
-        None,
-        format!("The first start has failed ({why}). It is repeated with new members. No data are lost, because no client was served yet."),
-    ));
+    plan.report(Start::Repeated(why));
     Some(plan)
 }
 
@@ -244,4 +219,93 @@ fn changed(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
     let same = (&new.members, &new.joining, new.next_serial, new.grown_quota)
         == (&record.members, &record.joining, record.next_serial, record.grown_quota);
     (!same).then(|| store(new))
+}
+
+/// What users read about the start of a cluster.
+enum Start<'a> {
+    /// With the name of the EtcdRestore that asks for it, and the volumes with the former data.
+    FromBackup {
+        restore: Option<&'a str>,
+        volumes: Vec<&'a str>,
+    },
+    FormerDataGone,
+    NothingToAdopt {
+        cluster: &'a str,
+        uid: &'a str,
+    },
+    MixedVolumes {
+        volumes: Vec<&'a str>,
+        uid: &'a str,
+    },
+    Repeated(BootstrapFailure<'a>),
+    FailedTooOften(BootstrapFailure<'a>),
+}
+
+impl IntoFinding for Start<'_> {
+    fn reason(&self) -> Reason {
+        match self {
+            Self::FromBackup { .. } => Reason::VolumeRetired,
+            Self::FormerDataGone => Reason::RestoreFailed,
+            Self::NothingToAdopt { .. } => Reason::NothingToAdopt,
+            Self::MixedVolumes { .. } => Reason::ForeignVolume,
+            Self::Repeated(_) | Self::FailedTooOften(_) => Reason::BootstrapRestarted,
+        }
+    }
+
+    fn is_stalled(&self) -> bool {
+        !matches!(self, Self::FromBackup { .. } | Self::Repeated(_))
+    }
+}
+
+impl fmt::Display for Start<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        match self {
+            Self::FromBackup { restore, volumes } => {
+                let source = restore
+                    .map_or_else(|| "spec.startFrom".to_owned(), |name| format!("the EtcdRestore {name}"));
+                write!(
+                    formatter,
+                    "The cluster begins anew from the backup of {source}. Its former data are kept on the volumes {}.",
+                    volumes.join(", ")
+                )
+            }
+            Self::FormerDataGone => write!(
+                formatter,
+                "spec.startFrom was removed, but the volumes with the former data are gone. Nothing is started empty. Name a backup in spec.startFrom again; for an empty cluster, delete and recreate the EtcdCluster."
+            ),
+            Self::NothingToAdopt { cluster, uid } => write!(
+                formatter,
+                "No volume of {cluster} has the UID {uid} of the annotation quorate.dev/adopt. No member is started. Correct the annotation, or remove it to start an empty cluster."
+            ),
+            Self::MixedVolumes { volumes, uid } => write!(
+                formatter,
+                "The volumes {} with the UID {uid} do not all have the ID of the same etcd cluster. No member is started. Delete the volumes that do not belong to it.",
+                volumes.join(", ")
+            ),
+            Self::Repeated(why) => write!(
+                formatter,
+                "The first start has failed ({why}). It is repeated with new members. No data are lost, because no client was served yet."
+            ),
+            Self::FailedTooOften(why) => write!(
+                formatter,
+                "The first start has failed {INCARNATIONS} times. The last cause: {why}. It is not repeated. Remove the cause, then delete and recreate the EtcdCluster."
+            ),
+        }
+    }
+}
+
+enum BootstrapFailure<'a> {
+    Member(&'a str, &'a GuardReport),
+    VolumeDeleting(&'a str),
+    ClusterIdsDiffer,
+}
+
+impl fmt::Display for BootstrapFailure<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        match self {
+            Self::Member(name, report) => write!(formatter, "{name}: {}", report.sentence()),
+            Self::VolumeDeleting(name) => write!(formatter, "the volume {name} is being deleted"),
+            Self::ClusterIdsDiffer => write!(formatter, "members report different cluster IDs"),
+        }
+    }
 }

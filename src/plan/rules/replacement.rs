@@ -2,7 +2,7 @@
 //!
 //! # States
 //!
-//! An accepted EtcdMemberReplacement (`phases`) has the ID of the member to replace. The next step follows from
+//! An accepted EtcdMemberReplacement (`replacement_status`) has the ID of the member to replace. The next step follows from
 //! the member list and the volumes alone. So a replacement continues correctly after a crash between any two steps, or
 //! with a second operator:
 //!
@@ -25,6 +25,7 @@ use quorate_etcd::MemberId;
 use quorate_etcd::failure::Failure;
 use quorate_etcd::hash::{Comparison, compare};
 
+use super::deletion::PodDeletion;
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
 use super::{Ensure, Plan, Step, is_usable, owns, safety};
@@ -261,8 +262,7 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
                 plan.ensure.push(Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest });
             }
             Some(pod) if !pod.deleting && owns(desired, pod) => {
-                let why = "its member was removed, and a new one starts on its volume".to_owned();
-                plan.step.get_or_insert(Step::DeletePod(pod.premise(name, why)));
+                plan.step.get_or_insert(Step::DeletePod(pod.premise(name, PodDeletion::MemberRemoved)));
             }
             Some(_) | None => {}
         }

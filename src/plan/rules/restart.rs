@@ -11,7 +11,7 @@ use quorate_etcd::membership::Call;
 use quorate_etcd::version::Minor;
 use serde_json::{Value, json};
 
-use super::membership::change;
+use super::membership::{ChangeCause, change};
 use super::restart_cause::{RestartCause, cause};
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
@@ -44,16 +44,16 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         return;
     }
     if let Some(lacking) = entries_before_3_7(roster) {
-        change(roster, plan, vec![Call::Nudge(lacking.min(MOST_ENTRIES))], String::new());
+        change(roster, plan, vec![Call::Nudge(lacking.min(MOST_ENTRIES))], "");
         return;
     }
     let heir = roster.voters.iter().find(|member| member.id != next.id);
     match (heir, next.pod) {
         (Some(heir), _) if leads(next) => {
-            let why = format!("the leadership moves to {}, because {} is restarted", heir.name, next.name);
+            let why = ChangeCause::LeaderRestarts { heir: &heir.name, leader: &next.name };
             change(roster, plan, vec![Call::MoveLeader(heir.id)], why);
         }
-        (_, Some(pod)) => plan.step = Some(Step::Restart(pod.premise(&next.name, why.words().to_owned()))),
+        (_, Some(pod)) => plan.step = Some(Step::Restart(pod.premise(&next.name, why))),
         (_, None) => {}
     }
 }
@@ -71,7 +71,7 @@ fn resize(roster: &Roster, due: &[(&Member, RestartCause)]) -> Option<Ensure> {
     let pod = member.pod?;
     let has = pod.unrecorded.as_ref().or(pod.resources.as_ref());
     Some(Ensure::Resize {
-        pod: pod.premise(&member.name, String::new()),
+        pod: pod.premise(&member.name, ""),
         after: pod.unrecorded.is_none().then_some(pod.generation),
         resources: changed(&json!(has), &json!(desired.spec.resources)),
         annotations: marks_of_resources(desired, pod),

@@ -1,5 +1,7 @@
 //! Why a member must be restarted. When it is restarted is in [`super::restart`].
 
+use std::fmt;
+
 use jiff::SignedDuration;
 use quorate_api::cluster::Defragment;
 use quorate_etcd::flags::much_free_space;
@@ -25,17 +27,17 @@ pub(crate) enum RestartCause {
     FreeSpace,
 }
 
-impl RestartCause {
-    /// For the event about the Pod.
-    pub(super) fn words(self) -> &'static str {
-        match self {
+/// For the event about the Pod.
+impl fmt::Display for RestartCause {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        formatter.write_str(match self {
             Self::Requested => "a user has requested the restart of its member",
             Self::Edited | Self::Resources => "the spec was edited; the Pod is recreated on its volume",
             Self::Authorities => {
                 "etcd trusts the old certificate authorities until it is restarted; the Pod is recreated on its volume"
             }
             Self::FreeSpace => "much of its database is free space, which etcd gives back when it starts",
-        }
+        })
     }
 }
 

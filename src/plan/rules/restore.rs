@@ -12,13 +12,16 @@
 //! - The present data stay on their volumes, which no new member uses.
 //! - It happens once: the new cluster has another ID.
 
+use std::fmt;
+
 use quorate_api::backup::StartFrom;
 use quorate_api::cluster::ClusterState;
 use quorate_api::reason::Reason;
 
+use super::finding::IntoFinding;
 use super::records::begin_again;
 use super::trial::{failure, tries_spec};
-use super::{Ensure, Finding, Plan, owns};
+use super::{Ensure, Plan, owns};
 use crate::desired::Desired;
 use crate::manifests::backup_store::mark;
 use crate::manifests::trial::trial;
@@ -43,28 +46,20 @@ pub(super) fn rule(inputs: Inputs) -> Option<Plan> {
         return None;
     }
     let mut plan = Plan::default();
-    let tell = |plan: &mut Plan, words: &str| {
-        let message = format!("No member runs, because the cluster begins anew from a backup. {words}");
-        plan.findings
-            .push(stopped(desired).unwrap_or_else(|| Finding::waiting(Reason::Hibernated, None, message)));
-    };
+    let trying = || stopped(desired).unwrap_or(Restoring::Trying);
     match observed.trial.as_ref().filter(|pod| !pod.deleting) {
         Some(pod) if pod.starts_from != Some(mark(from)) || !tries_spec(desired, pod) => {
-            tell(&mut plan, "First etcd tries it.");
+            plan.report(trying());
             plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
         }
         Some(pod) if pod.ready => {
-            return Some(begin_again(inputs, ordered_by(desired).as_deref().unwrap_or("spec.startFrom")));
+            return Some(begin_again(inputs));
         }
         Some(pod) => match failure(pod) {
-            None => tell(&mut plan, "First etcd tries it."),
+            None => plan.report(trying()),
             Some(why) => {
-                tell(&mut plan, "It cannot be restored, so the present data are kept.");
-                plan.findings.push(Finding::stalled(
-                    Reason::RestoreFailed,
-                    None,
-                    format!("The backup of spec.startFrom cannot be restored: {why}. Nothing was changed. Correct spec.startFrom, or remove givesUp to wake the cluster with its present data."),
-                ));
+                plan.report(stopped(desired).unwrap_or(Restoring::DataKept));
+                plan.report(Restoring::Failed(why));
                 // An edit of a Secret or of the bucket shows only in another try.
                 if pod.ended() {
                     plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
@@ -72,7 +67,7 @@ pub(super) fn rule(inputs: Inputs) -> Option<Plan> {
             }
         },
         None => {
-            tell(&mut plan, "First etcd tries it.");
+            plan.report(trying());
             let member = observed.record.members.keys().next()?;
             plan.ensure.push(Ensure::Try { manifest: trial(desired, member, Some(from)) });
         }
@@ -82,26 +77,20 @@ pub(super) fn rule(inputs: Inputs) -> Option<Plan> {
 }
 
 /// A running cluster does not stop by itself for that.
-pub(super) fn must_sleep_first(inputs: Inputs) -> Option<Finding> {
+pub(super) fn must_sleep_first(inputs: Inputs<'_>) -> Option<Restoring<'_>> {
     let Inputs { desired, observed } = inputs;
     let runs = observed.pods.values().any(|pod| owns(desired, pod));
-    wanted(desired, observed).filter(|_| runs).map(|_| {
-        let message = "spec.startFrom.givesUp names the data of this running cluster, which keeps them. For a backup in their place, set spec.state to Hibernated, wait until no member runs, and set it to Running again.";
-        stopped(desired).unwrap_or_else(|| Finding::stalled(Reason::RestoreFailed, None, message.to_owned()))
-    })
+    wanted(desired, observed).filter(|_| runs).map(|_| stopped(desired).unwrap_or(Restoring::StillRunning))
 }
 
 /// The message while an EtcdRestore stops the members. Its user has set no field of the spec.
-pub(super) fn stopped(desired: &Desired) -> Option<Finding> {
-    let message = format!(
-        "The members are stopped for {}. To wake the cluster as it was, delete that EtcdRestore.",
-        ordered_by(desired)?
-    );
-    Some(Finding::waiting(Reason::Hibernated, None, message))
+pub(super) fn stopped(desired: &Desired) -> Option<Restoring<'_>> {
+    ordered_by(desired).map(Restoring::StoppedFor)
 }
 
-pub(super) fn ordered_by(desired: &Desired) -> Option<String> {
-    desired.restore.as_ref().map(|restore| format!("the EtcdRestore {}", restore.name))
+/// Name of the EtcdRestore that asks for the restore.
+pub(super) fn ordered_by(desired: &Desired) -> Option<&str> {
+    desired.restore.as_ref().map(|restore| restore.name.as_str())
 }
 
 /// Why the backup cannot be restored, if the plan has found that. The rules would try again and again, while no member serves.
@@ -111,4 +100,48 @@ pub fn failed(observed: &Observed, plan: &Plan) -> Option<String> {
         return None;
     }
     observed.pods.values().chain(&observed.trial).find_map(failure)
+}
+
+/// Where the restore of a cluster stands.
+pub(super) enum Restoring<'a> {
+    StillRunning,
+    /// With the name of the EtcdRestore.
+    StoppedFor(&'a str),
+    Trying,
+    DataKept,
+    Failed(String),
+}
+
+impl IntoFinding for Restoring<'_> {
+    fn reason(&self) -> Reason {
+        if self.is_stalled() { Reason::RestoreFailed } else { Reason::Hibernated }
+    }
+
+    fn is_stalled(&self) -> bool {
+        matches!(self, Self::StillRunning | Self::Failed(_))
+    }
+}
+
+impl fmt::Display for Restoring<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        const STOPPED: &str = "No member runs, because the cluster begins anew from a backup.";
+        match self {
+            Self::StillRunning => write!(
+                formatter,
+                "spec.startFrom.givesUp names the data of this running cluster, which keeps them. For a backup in their place, set spec.state to Hibernated, wait until no member runs, and set it to Running again."
+            ),
+            Self::StoppedFor(restore) => write!(
+                formatter,
+                "The members are stopped for the EtcdRestore {restore}. To wake the cluster as it was, delete that EtcdRestore."
+            ),
+            Self::Trying => write!(formatter, "{STOPPED} First etcd tries it."),
+            Self::DataKept => {
+                write!(formatter, "{STOPPED} It cannot be restored, so the present data are kept.")
+            }
+            Self::Failed(why) => write!(
+                formatter,
+                "The backup of spec.startFrom cannot be restored: {why}. Nothing was changed. Correct spec.startFrom, or remove givesUp to wake the cluster with its present data."
+            ),
+        }
+    }
 }

@@ -6,13 +6,17 @@
 //! - the spec has `onDelete: Delete`, and all members are healthy;
 //! - its member was replaced, the time of `spec.repair.keepOldData` is over, and all members are healthy.
 
+use std::fmt;
+
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::reason::Reason;
 
+use super::deletion::{PodDeletion, VolumeDeletion};
+use super::finding::IntoFinding;
 use super::replacement::{Running, is_asked_for, is_given_up};
 use super::roster::Roster;
 use super::scaling::Joiners;
-use super::{Ensure, Finding, Plan, Step, Unlisted, duration_or, is_ours, owns};
+use super::{Ensure, Plan, Step, Unlisted, duration_or, is_ours, owns};
 use crate::kind::ObjectKind;
 use crate::manifests::volume as volumes;
 use crate::names;
@@ -39,8 +43,7 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
     let leftover_pods = observed.pods.iter().filter(|(name, _)| !stays(name));
     for (name, pod) in leftover_pods {
         if owns(desired, pod) && !pod.deleting {
-            let why = "its member has left the cluster".to_owned();
-            plan.step.get_or_insert(Step::DeletePod(pod.premise(name, why)));
+            plan.step.get_or_insert(Step::DeletePod(pod.premise(name, PodDeletion::MemberLeft)));
         }
     }
     for (name, volume) in
@@ -79,28 +82,16 @@ fn retire(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) {
         };
         let manifest = volumes::record(desired, name, volume, &known);
         plan.ensure.push(Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest });
-        let message = match known.delete_after {
-            Some(at) if at > observed.now => format!(
-                "{name} was replaced. Its volume is kept with its data until {at}. To keep it for good, remove its annotation {}.",
-                names::DELETE_AFTER
-            ),
-            Some(_) => format!(
-                "{name} has left the cluster, and its volume is deleted, because spec.storage.onDelete is Delete."
-            ),
-            None if !voted => left_alone(name),
-            None => format!(
-                "{name} has left the cluster. Its volume is kept with its data, and no member uses it. Delete it if you do not need the data."
-            ),
-        };
-        plan.findings.push(Finding::waiting(Reason::VolumeRetired, None, message));
+        plan.report(match known.delete_after {
+            Some(at) if at > observed.now => Retired::KeptUntil(name, at),
+            Some(_) => Retired::Deleted(name),
+            None if !voted => Retired::MayHoldOtherData(name),
+            None => Retired::Kept(name),
+        });
     } else if let (true, None, Some(speaker)) = (goes, observed.pods.get(name), roster.speaker()) {
-        let why = if kept {
-            "its member has left the cluster, and the time for which it was kept has passed"
-        } else {
-            "its member never voted"
-        };
+        let why = if kept { VolumeDeletion::Expired } else { VolumeDeletion::NeverVoted };
         plan.step.get_or_insert(Step::DeleteVolume(
-            volume.premise(name, why.to_owned()),
+            volume.premise(name, why),
             Some(Unlisted {
                 via: speaker.name.clone(),
                 peer_url: desired.peer_url(name),
@@ -108,13 +99,6 @@ fn retire(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) {
             }),
         ));
     }
-}
-
-/// The message about an unneeded claim whose volume is not proven to be empty.
-pub(super) fn left_alone(name: &str) -> String {
-    format!(
-        "The PersistentVolumeClaim {name} is bound to a volume that existed before it and may hold other data. So it is kept, and no member uses it. Delete it if you do not need the data."
-    )
 }
 
 fn is_of_former_cluster(inputs: Inputs, volume: &Volume) -> bool {
@@ -141,4 +125,47 @@ fn delete_after(inputs: Inputs, volume: &Volume, owned: bool) -> Option<Timestam
 fn is_whole(roster: &Roster) -> bool {
     let desired = roster.inputs.desired;
     roster.all_healthy() && roster.voters.len() >= desired.replicas
+}
+
+/// What becomes of a volume that no member uses any more.
+pub(super) enum Retired<'a> {
+    KeptUntil(&'a str, Timestamp),
+    Kept(&'a str),
+    Deleted(&'a str),
+    /// The claim is not needed, but its volume is not known to be empty.
+    MayHoldOtherData(&'a str),
+}
+
+impl IntoFinding for Retired<'_> {
+    fn reason(&self) -> Reason {
+        Reason::VolumeRetired
+    }
+
+    fn is_stalled(&self) -> bool {
+        false
+    }
+}
+
+impl fmt::Display for Retired<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        match self {
+            Self::KeptUntil(name, at) => write!(
+                formatter,
+                "{name} was replaced. Its volume is kept with its data until {at}. To keep it for good, remove its annotation {}.",
+                names::DELETE_AFTER
+            ),
+            Self::Kept(name) => write!(
+                formatter,
+                "{name} has left the cluster. Its volume is kept with its data, and no member uses it. Delete it if you do not need the data."
+            ),
+            Self::Deleted(name) => write!(
+                formatter,
+                "{name} has left the cluster, and its volume is deleted, because spec.storage.onDelete is Delete."
+            ),
+            Self::MayHoldOtherData(name) => write!(
+                formatter,
+                "The PersistentVolumeClaim {name} is bound to a volume that existed before it and may hold other data. So it is kept, and no member uses it. Delete it if you do not need the data."
+            ),
+        }
+    }
 }

@@ -3,6 +3,7 @@
 //! **Invariant (I-1):** quorum is counted from this list, never from the spec or from Pods.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use jiff::Timestamp;
 use quorate_api::replacement::ReplacementVolume;
@@ -205,17 +206,17 @@ impl<'a> Member<'a> {
 
     /// The reason why this learner will never vote, if there is one: its data are lost, or the guard refuses to start
     /// etcd on them.
-    pub(crate) fn ruin(&self) -> Option<String> {
-        let Some(volume) = self.volume else { return Some("its volume is gone".to_owned()) };
+    pub(crate) fn ruin(&self) -> Option<Unwanted> {
+        let Some(volume) = self.volume else { return Some(Unwanted::VolumeGone) };
         if volume.deleting {
-            return Some("its volume is being deleted".to_owned());
+            return Some(Unwanted::VolumeDeleting);
         }
         if volume.identity.is_some_and(|(_, id)| id != self.id) {
-            return Some("its volume belongs to another member".to_owned());
+            return Some(Unwanted::VolumeOfAnother);
         }
         // A Pod that is being deleted may still be that of the previous member on the same volume.
         let pod = self.pod.filter(|pod| !pod.deleting)?;
-        pod.fatal_failure().and(pod.last_exit.as_ref()).map(GuardReport::sentence)
+        pod.fatal_failure().and(pod.last_exit.as_ref()).map(|report| Unwanted::Failed(report.sentence()))
     }
 }
 
@@ -224,4 +225,30 @@ fn leader(observed: &Observed) -> Option<MemberId> {
     let healthy = || observed.known_answers().filter(|(_, answer)| answer.quorum.is_some());
     let leader = healthy().find_map(|(_, answer)| answer.leader)?;
     healthy().all(|(_, answer)| answer.leader == Some(leader)).then_some(leader)
+}
+
+/// Why a learner is removed.
+pub(crate) enum Unwanted {
+    VolumeGone,
+    VolumeDeleting,
+    VolumeOfAnother,
+    /// What the guard or etcd has reported.
+    Failed(String),
+    TooSlow,
+    ReplacementOver,
+    NotNeeded,
+}
+
+impl fmt::Display for Unwanted {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::VolumeGone => "its volume is gone",
+            Self::VolumeDeleting => "its volume is being deleted",
+            Self::VolumeOfAnother => "its volume belongs to another member",
+            Self::Failed(report) => report,
+            Self::TooSlow => "it did not catch up in time",
+            Self::ReplacementOver => "its volume or node was requested for a replacement that is over",
+            Self::NotNeeded => "it is no longer needed",
+        })
+    }
 }

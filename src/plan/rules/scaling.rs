@@ -5,7 +5,7 @@ use quorate_etcd::version::Minor;
 
 use super::replacement::{How, Running, is_asked_for, is_given_up, is_left_over, replaced_now, wanted};
 use super::replacement_status::named;
-use super::roster::{Member, Roster};
+use super::roster::{Member, Roster, Unwanted};
 use super::safety::Disruption;
 use super::{is_ours, safety};
 use crate::names;
@@ -30,7 +30,7 @@ pub(crate) struct Joiners<'a> {
     /// How many more members must be created.
     pub(crate) lacking: usize,
     /// Learners that are not needed, with the reason.
-    pub(crate) unwanted: Vec<(&'a Member<'a>, String)>,
+    pub(crate) unwanted: Vec<(&'a Member<'a>, Unwanted)>,
 }
 
 impl<'a> Joiners<'a> {
@@ -45,18 +45,15 @@ impl<'a> Joiners<'a> {
             match learner.ruin() {
                 Some(why) => unwanted.push((learner, why)),
                 None if is_given_up(&learner.name) => {
-                    unwanted.push((learner, "it did not catch up in time".to_owned()));
+                    unwanted.push((learner, Unwanted::TooSlow));
                 }
                 None if learner.volume.is_some_and(|volume| is_left_over(observed, volume)) => {
-                    unwanted.push((
-                        learner,
-                        "its volume or node was requested for a replacement that is over".to_owned(),
-                    ));
+                    unwanted.push((learner, Unwanted::ReplacementOver));
                 }
                 None if names.len() < room => names.push(learner.name.clone()),
                 // The member that it replaces has failed meanwhile, and leaves first.
                 None if learner.volume.is_some_and(|volume| is_asked_for(observed, volume)) => {}
-                None => unwanted.push((learner, "it is no longer needed".to_owned())),
+                None => unwanted.push((learner, Unwanted::NotNeeded)),
             }
         }
         let mut waiting: Vec<(i32, &String)> = observed

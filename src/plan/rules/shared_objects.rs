@@ -1,8 +1,11 @@
 //! Certificates, Services, PodDisruptionBudget, ConfigMap, and etcd's auth.
 
+use std::fmt;
+
 use quorate_api::reason::Reason;
 use serde_json::Value;
 
+use super::finding::IntoFinding;
 use super::roster::Roster;
 use super::{Ensure, Finding, Plan, budget, owns};
 use crate::kind::ObjectKind;
@@ -18,8 +21,10 @@ use crate::tls::rotation;
 pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     let Inputs { desired, observed } = inputs;
     let trust = if desired.secrets().is_some() {
-        plan.findings.extend(observed.credentials.problems.iter().map(|problem| tell(observed, problem)));
-        plan.findings.extend(unknown_authority(inputs));
+        plan.report_all(
+            observed.credentials.problems.iter().map(|problem| secret_problem(observed, problem)),
+        );
+        plan.report_all(unknown_authority(inputs));
         observed.credentials.trust.clone()
     } else if desired.tls() {
         certificates(inputs, plan)
@@ -70,15 +75,6 @@ fn want(observed: &Observed, kind: ObjectKind, mut manifest: Value, plan: &mut P
 fn certificates(inputs: Inputs, plan: &mut Plan) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     let secret = names::authority(&desired.name);
-    let damaged = |why: &str| {
-        Finding::stalled(
-            Reason::SecretDamaged,
-            None,
-            format!(
-                "The Secret {secret} with the cluster's certificate authorities {why}. Members keep their certificates, but none is created or renewed. Restore the Secret from a backup."
-            ),
-        )
-    };
     if observed.taken.contains_key(&(ObjectKind::Secret, secret.clone())) {
         return None;
     }
@@ -94,7 +90,7 @@ fn certificates(inputs: Inputs, plan: &mut Plan) -> Option<String> {
             Some(authority.client.trust(authority.stage))
         }
         SecretState::Damaged(why) => {
-            plan.findings.push(damaged(&format!("cannot be used: {why}")));
+            plan.report(TlsProblem::AuthorityDamaged { secret: &secret, why });
             None
         }
         SecretState::Missing if observed.credentials.leafs.is_empty() && observed.pods.is_empty() => {
@@ -109,7 +105,7 @@ fn certificates(inputs: Inputs, plan: &mut Plan) -> Option<String> {
             None
         }
         SecretState::Missing => {
-            plan.findings.push(damaged("is missing, although certificates signed by them exist"));
+            plan.report(TlsProblem::AuthorityMissing { secret: &secret });
             None
         }
     }
@@ -152,49 +148,19 @@ fn touches(inputs: Inputs, plan: &mut Plan) {
 }
 
 /// Reports a problem of the user's own Secrets. The operator never writes them, so only the user can solve it.
-fn tell(observed: &Observed, problem: &SecretProblem) -> Finding {
-    let SecretProblem { secret, what, ends } = problem;
-    match ends {
-        None => Finding::stalled(
-            Reason::SecretDamaged,
-            None,
-            format!(
-                "The Secret {secret} of spec.tls.secrets cannot be used: {what}. Existing connections stay, but new ones are refused as soon as the Pods have the changed Secret, within two minutes. Correct the Secret. The operator checks it again within seconds."
-            ),
-        ),
-        Some(end) if *end <= observed.credentials.looked_at => Finding::stalled(
-            Reason::CertificateExpired,
-            None,
-            format!(
-                "The certificate in the Secret {secret} of spec.tls.secrets has expired: {what}. Connections with it are refused. Renew it; members need no restart."
-            ),
-        ),
-        Some(_) => Finding::waiting(
-            Reason::CertificateExpiring,
-            None,
-            format!(
-                "The certificate in the Secret {secret} of spec.tls.secrets expires soon: {what}. Renew it; members need no restart."
-            ),
-        ),
+fn secret_problem<'a>(observed: &Observed, problem: &'a SecretProblem) -> TlsProblem<'a> {
+    match problem.ends {
+        None => TlsProblem::Unusable(problem),
+        Some(end) if end <= observed.credentials.looked_at => TlsProblem::Expired(problem),
+        Some(_) => TlsProblem::Expiring(problem),
     }
 }
 
 /// Reports running members that do not trust the authority of the user's new certificates.
-fn unknown_authority(inputs: Inputs) -> Option<Finding> {
+fn unknown_authority(inputs: Inputs<'_>) -> Option<TlsProblem<'_>> {
     let Inputs { desired, observed } = inputs;
     let members: Vec<&str> = observed.credentials.refused_by.iter().map(String::as_str).collect();
-    (!members.is_empty()).then(|| {
-        Finding::stalled(
-            Reason::CertificateRefused,
-            None,
-            format!(
-                "The certificates in spec.tls.secrets are signed by a new authority, which is unknown to {}: etcd reads ca.crt only when it starts. Restart the members together; their data stay: kubectl -n {} delete pod {}.",
-                members.join(", "),
-                desired.namespace,
-                members.join(" ")
-            ),
-        )
-    })
+    (!members.is_empty()).then_some(TlsProblem::UnknownAuthority { namespace: &desired.namespace, members })
 }
 
 /// Turns etcd's auth on or off as the spec says, once the cluster serves. The operator cannot lock itself out, because
@@ -203,22 +169,109 @@ fn auth(inputs: Inputs, plan: &mut Plan) {
     let Inputs { desired, observed } = inputs;
     let wanted = desired.spec.auth.enabled;
     let serves = observed.record.cluster_id.is_some() && observed.listed().is_some();
-    let is = match observed.credentials.auth {
-        Some(Auth::Off) if wanted => "off",
-        Some(Auth::Unfinished) if wanted => "on, but the cluster's clients have no user",
-        Some(Auth::Unfinished | Auth::On) if !wanted => "still on",
+    let pending = match observed.credentials.auth {
+        Some(Auth::Off) if wanted => AuthPending::Enable,
+        Some(Auth::Unfinished) if wanted => AuthPending::CreateUser,
+        Some(Auth::Unfinished | Auth::On) if !wanted => AuthPending::Disable,
         Some(_) | None => return,
     };
     if !desired.tls() {
         return;
     }
-    let to = if wanted { "on" } else { "off" };
-    plan.findings.push(Finding::waiting(
-        Reason::AuthPending,
-        None,
-        format!("spec.auth.enabled is {wanted}, but etcd's auth is {is}. It is turned {to} as soon as the cluster serves and no Secret of spec.tls.secrets is damaged."),
-    ));
+    plan.report(pending);
     if serves && observed.credentials.problems.is_empty() {
         plan.ensure.push(Ensure::Auth(wanted));
+    }
+}
+
+enum TlsProblem<'a> {
+    AuthorityDamaged { secret: &'a str, why: &'a str },
+    AuthorityMissing { secret: &'a str },
+    Unusable(&'a SecretProblem),
+    Expired(&'a SecretProblem),
+    Expiring(&'a SecretProblem),
+    UnknownAuthority { namespace: &'a str, members: Vec<&'a str> },
+}
+
+impl IntoFinding for TlsProblem<'_> {
+    fn reason(&self) -> Reason {
+        match self {
+            Self::AuthorityDamaged { .. } | Self::AuthorityMissing { .. } | Self::Unusable(_) => {
+                Reason::SecretDamaged
+            }
+            Self::Expired(_) => Reason::CertificateExpired,
+            Self::Expiring(_) => Reason::CertificateExpiring,
+            Self::UnknownAuthority { .. } => Reason::CertificateRefused,
+        }
+    }
+
+    fn is_stalled(&self) -> bool {
+        !matches!(self, Self::Expiring(_))
+    }
+}
+
+impl fmt::Display for TlsProblem<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        let mut authority = |secret: &str, why: &str| {
+            write!(
+                formatter,
+                "The Secret {secret} with the cluster's certificate authorities {why}. Members keep their certificates, but none is created or renewed. Restore the Secret from a backup."
+            )
+        };
+        match self {
+            Self::AuthorityDamaged { secret, why } => authority(secret, &format!("cannot be used: {why}")),
+            Self::AuthorityMissing { secret } => {
+                authority(secret, "is missing, although certificates signed by them exist")
+            }
+            Self::Unusable(SecretProblem { secret, what, .. }) => write!(
+                formatter,
+                "The Secret {secret} of spec.tls.secrets cannot be used: {what}. Existing connections stay, but new ones are refused as soon as the Pods have the changed Secret, within two minutes. Correct the Secret. The operator checks it again within seconds."
+            ),
+            Self::Expired(SecretProblem { secret, what, .. }) => write!(
+                formatter,
+                "The certificate in the Secret {secret} of spec.tls.secrets has expired: {what}. Connections with it are refused. Renew it; members need no restart."
+            ),
+            Self::Expiring(SecretProblem { secret, what, .. }) => write!(
+                formatter,
+                "The certificate in the Secret {secret} of spec.tls.secrets expires soon: {what}. Renew it; members need no restart."
+            ),
+            Self::UnknownAuthority { namespace, members } => write!(
+                formatter,
+                "The certificates in spec.tls.secrets are signed by a new authority, which is unknown to {}: etcd reads ca.crt only when it starts. Restart the members together; their data stay: kubectl -n {namespace} delete pod {}.",
+                members.join(", "),
+                members.join(" ")
+            ),
+        }
+    }
+}
+
+/// What is left to do until etcd's auth is as the spec says.
+enum AuthPending {
+    Enable,
+    CreateUser,
+    Disable,
+}
+
+impl IntoFinding for AuthPending {
+    fn reason(&self) -> Reason {
+        Reason::AuthPending
+    }
+
+    fn is_stalled(&self) -> bool {
+        false
+    }
+}
+
+impl fmt::Display for AuthPending {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        let (wanted, is, to) = match self {
+            Self::Enable => (true, "off", "on"),
+            Self::CreateUser => (true, "on, but the cluster's clients have no user", "on"),
+            Self::Disable => (false, "still on", "off"),
+        };
+        write!(
+            formatter,
+            "spec.auth.enabled is {wanted}, but etcd's auth is {is}. It is turned {to} as soon as the cluster serves and no Secret of spec.tls.secrets is damaged."
+        )
     }
 }

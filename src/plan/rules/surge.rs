@@ -8,13 +8,15 @@
 //! choosing that node.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 use quorate_api::cluster::PlacementSpec;
 use quorate_api::reason::Reason;
 
+use super::Plan;
+use super::finding::IntoFinding;
 use super::roster::Member;
-use super::{Finding, Plan};
 use crate::manifests::affinity;
 use crate::observed::{Inputs, NodeState, Observed};
 
@@ -23,7 +25,7 @@ use crate::observed::{Inputs, NodeState, Observed};
 const OF_KUBERNETES: &str = "node.kubernetes.io/";
 
 /// The reason to replace a healthy member by one on another node.
-pub(super) fn must_move(inputs: Inputs, member: &Member) -> Option<String> {
+pub(super) fn must_move(inputs: Inputs, member: &Member) -> Option<UnfitNode> {
     let Inputs { desired, observed } = inputs;
     if !desired.spec.disruption.surge {
         return None;
@@ -32,13 +34,13 @@ pub(super) fn must_move(inputs: Inputs, member: &Member) -> Option<String> {
     let name = pod.node.as_ref()?;
     let node = observed.nodes.as_ref().ok()?.get(name)?;
     if node.cordoned {
-        return Some(format!("its node {name} is cordoned"));
+        return Some(UnfitNode { name: name.clone(), why: Unfit::Cordoned });
     }
     let own = member.volume.map(|volume| volume.node_selector.clone()).unwrap_or_default();
     // Admission may add tolerations, so that the new Pod could be scheduled to the same node again.
     let tolerations = [desired.spec.placement.tolerations.as_slice(), &pod.tolerations].concat();
     let why = unfit(name, node, &desired.spec.placement, own, &tolerations)?;
-    Some(format!("its node {name} {why}"))
+    Some(UnfitNode { name: name.clone(), why })
 }
 
 /// The reason why the scheduler would not choose this node for the member now.
@@ -48,14 +50,14 @@ pub(super) fn unfit(
     placement: &PlacementSpec,
     own: BTreeMap<String, String>,
     tolerations: &[Toleration],
-) -> Option<String> {
+) -> Option<Unfit> {
     let mut wanted = placement.node_selector.clone();
     wanted.extend(own);
     if !affinity::admits(placement.affinity.as_ref(), name, &node.labels) {
-        return Some("does not match spec.placement.affinity".to_owned());
+        return Some(Unfit::Affinity);
     }
     if let Some((key, value)) = wanted.iter().find(|(key, value)| node.labels.get(*key) != Some(value)) {
-        return Some(format!("does not have the label {key}={value}"));
+        return Some(Unfit::Label { key: key.clone(), value: value.clone() });
     }
     let repels = |taint: &&Taint| {
         let lasts = !taint.key.starts_with(OF_KUBERNETES);
@@ -63,7 +65,7 @@ pub(super) fn unfit(
         lasts && forbids && !tolerations.iter().any(|toleration| tolerates(toleration, taint))
     };
     let taint = node.taints.iter().find(repels)?;
-    Some(format!("has the taint {}:{}, which is not tolerated", taint.key, taint.effect))
+    Some(Unfit::Taint { key: taint.key.clone(), effect: taint.effect.clone() })
 }
 
 /// Whether a toleration matches a taint, by the scheduler's rules (k8s.io/api/core/v1/toleration.go, `ToleratesTaint`).
@@ -81,10 +83,56 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 /// Reports that the operator may not read nodes.
 pub(super) fn rule(observed: &Observed, plan: &mut Plan) {
     if let Err(why) = &observed.nodes {
-        plan.findings.push(Finding::stalled(
-            Reason::RepairRefused,
-            None,
-            format!("spec.disruption.surge is true, but the operator cannot read nodes ({why}). So it replaces no member on a cordoned node, and none can be evicted. Allow the operator to get nodes, or set spec.disruption.surge to false."),
-        ));
+        plan.report(NodesUnreadable(why));
+    }
+}
+
+/// A node that its member must leave.
+pub(super) struct UnfitNode {
+    name: String,
+    why: Unfit,
+}
+
+pub(super) enum Unfit {
+    Cordoned,
+    Affinity,
+    Label { key: String, value: String },
+    Taint { key: String, effect: String },
+}
+
+impl fmt::Display for UnfitNode {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        write!(formatter, "its node {} ", self.name)?;
+        match &self.why {
+            Unfit::Cordoned => write!(formatter, "is cordoned"),
+            Unfit::Affinity => write!(formatter, "does not match spec.placement.affinity"),
+            Unfit::Label { key, value } => write!(formatter, "does not have the label {key}={value}"),
+            Unfit::Taint { key, effect } => {
+                write!(formatter, "has the taint {key}:{effect}, which is not tolerated")
+            }
+        }
+    }
+}
+
+/// With the apiserver's error.
+struct NodesUnreadable<'a>(&'a str);
+
+impl IntoFinding for NodesUnreadable<'_> {
+    fn reason(&self) -> Reason {
+        Reason::RepairRefused
+    }
+
+    fn is_stalled(&self) -> bool {
+        true
+    }
+}
+
+impl fmt::Display for NodesUnreadable<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        let Self(why) = self;
+        write!(
+            formatter,
+            "spec.disruption.surge is true, but the operator cannot read nodes ({why}). So it replaces no member on a cordoned node, and none can be evicted. Allow the operator to get nodes, or set spec.disruption.surge to false."
+        )
     }
 }

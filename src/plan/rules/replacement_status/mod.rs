@@ -6,22 +6,26 @@
 //! At most one replacement runs. The operator's own repairs come before the users' replacements, and before changes of
 //! the number of members. The steps of a running replacement are in `replacement`.
 
+mod messages;
+
+use std::fmt::Display;
+
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::condition;
 use quorate_api::condition::{READY, RECONCILING, STALLED, Statement};
-use quorate_api::quantity::{format_bytes, parse_bytes};
+use quorate_api::quantity::parse_bytes;
 use quorate_api::reason::Reason;
 use quorate_api::replacement::{
     EtcdMemberReplacementStatus, Phase, ReplacementStrategy, ReplacementVolume, StepStatus,
 };
 use quorate_etcd::quorum::may_be_replaced;
 
+use self::messages::{Accepted, NoNode, Outcome, Progress, Rejection, Replacing, Timeout, Wait};
 use super::repair::{counts, is_superseded, is_urgent};
 use super::replacement::{How, Running, is_another_bad, is_one_of_several};
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
-use super::{Finding, Plan, StatusUpdate, duration_or, is_usable, safety};
-use crate::desired::Desired;
+use super::{Plan, StatusUpdate, duration_or, is_usable, safety};
 use crate::observed::replacement::{Replacement, ReplacementCause};
 use crate::observed::{Inputs, Observed};
 
@@ -43,11 +47,15 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     replacements.sort_by_key(|replacement| (!urgent(replacement), !replacement.cause.is_repair()));
     for replacement in replacements {
         let verdict = match replacement.phase() {
-            Phase::Running if desired.deleting => Assessment::new(Phase::Failed, "Done", is_deleted(desired)),
-            Phase::Running if waits_again(inputs, roster, replacement) => {
-                Assessment::pending("Another member is not healthy, and is replaced first.".to_owned())
+            Phase::Running if desired.deleting => {
+                Assessment::new(Phase::Failed, "Done", Rejection::ClusterDeleting(desired.name.clone()))
             }
-            Phase::Running if roster.is_some_and(|roster| is_one_of_several(roster)) => several(),
+            Phase::Running if waits_again(inputs, roster, replacement) => {
+                Assessment::pending(Wait::UrgentRepair)
+            }
+            Phase::Running if roster.is_some_and(|roster| is_one_of_several(roster)) => {
+                Assessment::pending(Wait::CommonCause)
+            }
             Phase::Running => progress(inputs, roster, replacement),
             Phase::Pending => consider(inputs, roster, replacement, busy),
             Phase::Complete | Phase::Rejected | Phase::Failed => continue,
@@ -65,12 +73,7 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     }
     forget(observed, plan);
     if let Some(replacement) = Running::of(observed) {
-        let message = replacement.object.status.message.clone().unwrap_or_default();
-        plan.findings.push(Finding::waiting(
-            Reason::Replacing,
-            None,
-            format!("{} is being replaced ({}): {message}", replacement.name, replacement.object.name),
-        ));
+        plan.report(Replacing(&replacement));
     }
 }
 
@@ -102,29 +105,19 @@ fn waits_again(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacemen
     !is_urgent(roster, replacement) && observed.replacements.iter().any(waits) && !begun
 }
 
-fn is_deleted(desired: &Desired) -> String {
-    format!("The EtcdCluster {} is being deleted.", desired.name)
-}
-
 /// Whether a repair waits, because another member has bad data, too.
 fn is_left_to_a_user(roster: &Roster, replacement: &Replacement, member: &Member) -> bool {
     let cause = replacement.cause;
     cause.is_repair() && cause != ReplacementCause::Down && !member.healthy && is_another_bad(roster, member)
 }
 
-fn several() -> Assessment {
-    Assessment::pending("Another member has bad data, too. Check their storage, then replace one after the other: kubectl quorate replace.".to_owned())
-}
-
 /// The status of a replacement whose EtcdCluster does not exist; `None` if the replacement is finished. Kubernetes
 /// deletes repairs together with their EtcdCluster.
 pub fn without_cluster(replacement: &Replacement, now: Timestamp) -> Option<EtcdMemberReplacementStatus> {
-    let message = format!("There is no EtcdCluster {} in this namespace.", replacement.spec.cluster_ref.name);
+    let cluster = &replacement.spec.cluster_ref.name;
     let verdict = match replacement.phase() {
-        Phase::Pending => Assessment::rejected(&message),
-        Phase::Running => {
-            Assessment::new(Phase::Failed, "Done", format!("{message} It was deleted meanwhile."))
-        }
+        Phase::Pending => Assessment::rejected(&Rejection::NoCluster(cluster.clone())),
+        Phase::Running => Assessment::new(Phase::Failed, "Done", Outcome::ClusterDeleted(cluster)),
         Phase::Complete | Phase::Rejected | Phase::Failed => return None,
     };
     (!replacement.deleting && !replacement.cause.is_repair()).then(|| told(replacement, &verdict, now))
@@ -153,11 +146,11 @@ struct Resolved {
 }
 
 impl Assessment {
-    fn new(phase: Phase, step: &'static str, message: String) -> Self {
+    fn new(phase: Phase, step: &'static str, message: impl Display) -> Self {
         Self {
             phase,
             step,
-            message,
+            message: message.to_string(),
             resolved: None,
             new_member: None,
             progress: None,
@@ -166,12 +159,12 @@ impl Assessment {
         }
     }
 
-    fn pending(message: String) -> Self {
-        Self::new(Phase::Pending, "Waiting", message)
+    fn pending(why: Wait) -> Self {
+        Self::new(Phase::Pending, "Waiting", why)
     }
 
-    fn rejected(message: &str) -> Self {
-        Self::new(Phase::Rejected, "Preflight", format!("{message} Nothing was touched."))
+    fn rejected(why: &Rejection) -> Self {
+        Self::new(Phase::Rejected, "Preflight", Outcome::Rejected(why))
     }
 
     /// An event if the phase has changed.
@@ -257,16 +250,13 @@ fn statements(verdict: &Assessment) -> Vec<Statement> {
 fn consider(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement, busy: bool) -> Assessment {
     let Inputs { desired, observed } = inputs;
     if desired.deleting {
-        return Assessment::rejected(&is_deleted(desired));
+        return Assessment::rejected(&Rejection::ClusterDeleting(desired.name.clone()));
     }
     if desired.spec.paused {
-        return Assessment::pending("spec.paused of the EtcdCluster is true.".to_owned());
+        return Assessment::pending(Wait::Paused);
     }
     let Some(roster) = roster.filter(|roster| roster.has_quorum() && roster.strangers.is_empty()) else {
-        return Assessment::pending(format!(
-            "{} has no quorum, or has members that Quorate did not add. No member is replaced until that is solved.",
-            desired.name
-        ));
+        return Assessment::pending(Wait::NoQuorum { cluster: &desired.name });
     };
     let member = match named(roster, replacement) {
         Ok(member) => member,
@@ -277,49 +267,41 @@ fn consider(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement, 
         return no_longer_needed(member);
     }
     if busy {
-        return Assessment::pending(
-            "Another member of this cluster is being replaced. This replacement starts after that."
-                .to_owned(),
-        );
+        return Assessment::pending(Wait::AnotherReplacement);
     }
     let settled = roster.voters.len() == desired.replicas && roster.learners.is_empty();
     if !settled && !replacement.cause.is_repair() {
-        return Assessment::pending(format!(
-            "The cluster has {} of {} voters, and {} joining members. The replacement starts after that change.",
-            roster.voters.len(),
-            desired.replicas,
-            roster.learners.len()
-        ));
+        let (voters, learners) = (roster.voters.len(), roster.learners.len());
+        return Assessment::pending(Wait::Scaling { voters, wanted: desired.replicas, learners });
     }
     if is_left_to_a_user(roster, replacement, member) {
-        return several();
+        return Assessment::pending(Wait::CommonCause);
     }
     if replacement.cause.is_repair() && !super::repair::is_needed(inputs, member, replacement) {
         return no_longer_needed(member);
     }
     // If the member is healthy after all, the new one must join first.
     if replacement.spec.strategy == ReplacementStrategy::Auto && is_late(observed, member) {
-        return Assessment::pending(format!(
-            "{} does not answer at the moment, although its Pod is ready. If it answers again, the new member joins first; otherwise the old one leaves first.",
-            member.name
-        ));
+        return Assessment::pending(Wait::Late(&member.name));
     }
     // A repair waits where a user's replacement would be rejected with advice. Every replacement waits while a voter
     // may only be late.
     let waits = replacement.cause.is_repair() || roster.voters.iter().any(|voter| is_late(observed, voter));
-    let refused = |why: String| if waits { Assessment::pending(why) } else { Assessment::rejected(&why) };
+    let refused = |why: Rejection| {
+        if waits { Assessment::pending(Wait::Preflight(&why)) } else { Assessment::rejected(&why) }
+    };
     preflight(roster, replacement, member).unwrap_or_else(refused)
 }
 
 fn no_longer_needed(member: &Member) -> Assessment {
     // The member may be unhealthy for another reason than before, such as when its Pod has ended while its volume was being
     // deleted.
-    let why = if member.healthy {
-        "is healthy again."
+    let name = member.name.clone();
+    Assessment::rejected(&if member.healthy {
+        Rejection::HealthyAgain(name)
     } else {
-        "does not answer, but no longer for the reason of this replacement. The operator decides again."
-    };
-    Assessment::rejected(&format!("{} {why}", member.name))
+        Rejection::OtherCause(name)
+    })
 }
 
 /// Whether a member has only just stopped answering, although its Pod is ready.
@@ -329,9 +311,11 @@ fn is_late(observed: &Observed, member: &Member) -> bool {
 }
 
 /// Finds the member that the replacement names.
-pub(super) fn named<'r>(roster: &'r Roster<'r>, replacement: &Replacement) -> Result<&'r Member<'r>, String> {
+pub(super) fn named<'r>(
+    roster: &'r Roster<'r>,
+    replacement: &Replacement,
+) -> Result<&'r Member<'r>, Rejection> {
     let spec = &replacement.spec;
-    let known = || roster.members().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
     let found: Vec<&Member> = match (&spec.member, &spec.member_id, &spec.node) {
         (Some(name), _, _) => roster.members().filter(|member| member.name == *name).collect(),
         (_, Some(id), _) => roster.members().filter(|member| id.parse() == Ok(member.id)).collect(),
@@ -345,21 +329,21 @@ pub(super) fn named<'r>(roster: &'r Roster<'r>, replacement: &Replacement) -> Re
         [&spec.member, &spec.member_id, &spec.node].into_iter().flatten().next().cloned().unwrap_or_default();
     match found.as_slice() {
         [member] if roster.learners.iter().any(|learner| learner.id == member.id) => {
-            Err(format!("{} is still joining and does not vote yet.", member.name))
+            Err(Rejection::Learner(member.name.clone()))
         }
         [member] => Ok(member),
-        [] => Err(format!(
-            "{what} is not a member of this cluster, nor a node that runs one. The members are {}.",
-            known()
-        )),
-        several => {
-            let names: Vec<&str> = several.iter().map(|member| member.name.as_str()).collect();
-            Err(format!("{what} runs more than one member: {}. Name one of them.", names.join(", ")))
-        }
+        [] => Err(Rejection::NotAMember {
+            what,
+            members: roster.members().map(|member| member.name.clone()).collect(),
+        }),
+        several => Err(Rejection::Ambiguous {
+            what,
+            members: several.iter().map(|member| member.name.clone()).collect(),
+        }),
     }
 }
 
-fn preflight(roster: &Roster, replacement: &Replacement, member: &Member) -> Result<Assessment, String> {
+fn preflight(roster: &Roster, replacement: &Replacement, member: &Member) -> Result<Assessment, Rejection> {
     let observed = roster.inputs.observed;
     let name = &member.name;
     let (strategy, mut volume) = resolve(replacement, member);
@@ -368,46 +352,29 @@ fn preflight(roster: &Roster, replacement: &Replacement, member: &Member) -> Res
     }
     let voters = roster.voters.len();
     let joins_first = strategy == ReplacementStrategy::AddFirst;
-    let beside = may_be_replaced(name, member.healthy, roster.healthy(), voters, joins_first)?;
+    let beside = may_be_replaced(name, member.healthy, roster.healthy(), voters, joins_first)
+        .map_err(Rejection::Quorum)?;
     if volume == ReplacementVolume::Keep && !has_usable_volume(roster.inputs, name) {
-        return Err(format!(
-            "The volume {name} cannot be used again: it is gone, is being deleted, or belongs to another owner."
-        ));
+        return Err(Rejection::VolumeUnusable(name.clone()));
     }
     // An autoscaler may create a node when a Pod waits for one. Until then the old member must stay.
-    let wait = match placeless(observed, replacement) {
-        Some(why) if strategy != ReplacementStrategy::AddFirst => return Err(why),
-        Some(why) => format!(" {why} The new member waits for one until spec.timeLimit."),
-        None => String::new(),
+    let no_node = match placeless(observed, replacement) {
+        Some(no_node) if !joins_first => return Err(Rejection::NoNode(no_node)),
+        no_node => no_node,
     };
     storage(roster, replacement)?;
-    let how = match (strategy, volume) {
-        (ReplacementStrategy::AddFirst, _) => "another member joins, then it leaves",
-        (_, ReplacementVolume::Keep) => "it leaves, its data are put aside, and a new one uses its volume",
-        _ => "it leaves, then another joins with a new volume",
-    };
-    let why = replacement.why.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
-    let mut verdict = Assessment::new(
-        Phase::Running,
-        "Preflight",
-        format!(
-            "{name} is replaced{why}: {how}. {beside} of the {} other voters are healthy.{wait}",
-            voters - 1
-        ),
-    );
+    let why = replacement.why.as_deref();
+    let accepted = Accepted { name, why, strategy, volume, beside, others: voters - 1, no_node };
+    let mut verdict = Assessment::new(Phase::Running, "Preflight", accepted);
     verdict.resolved = Some(Resolved { member: name.clone(), id: member.id.to_string(), strategy, volume });
     Ok(verdict)
 }
 
-/// A message if no node has the labels that the new member needs.
-fn placeless(observed: &Observed, replacement: &Replacement) -> Option<String> {
+/// The labels that the new member needs, if no node has them.
+fn placeless(observed: &Observed, replacement: &Replacement) -> Option<NoNode> {
     let placement =
         replacement.spec.placement.clone().filter(|_| observed.placeless.contains(&replacement.name))?;
-    let labels = placement.node_selector.iter().map(|(key, value)| format!("{key}={value}"));
-    let labels = labels.collect::<Vec<_>>().join(" and ");
-    Some(format!(
-        "No node has the labels {labels} of spec.placement.nodeSelector together with those of the EtcdCluster."
-    ))
+    Some(NoNode(placement.node_selector))
 }
 
 /// Determines order and volume if the replacement does not set them.
@@ -427,31 +394,25 @@ fn resolve(replacement: &Replacement, member: &Member) -> (ReplacementStrategy, 
 }
 
 /// Checks that the storage class of the new volume exists, and that the data fit into it.
-fn storage(roster: &Roster, replacement: &Replacement) -> Result<(), String> {
+fn storage(roster: &Roster, replacement: &Replacement) -> Result<(), Rejection> {
     let Inputs { desired, observed } = roster.inputs;
     let Some(storage) = &replacement.spec.storage else { return Ok(()) };
     if let Some(class) =
         storage.storage_class_name.as_ref().filter(|class| observed.missing_classes.contains(*class))
     {
-        return Err(format!("The storage class {class} of spec.storage.storageClassName does not exist."));
+        return Err(Rejection::ClassMissing(class.clone()));
     }
     let Some(size) = &storage.size else { return Ok(()) };
-    let bytes = parse_bytes(size).map_err(|error| format!("spec.storage.size: {error}."))?;
+    let bytes = parse_bytes(size).map_err(Rejection::InvalidSize)?;
     // The same rule as for the EtcdCluster's own size. Otherwise the disk would be full before etcd refuses writes.
     if bytes <= desired.quota_bytes {
-        return Err(format!(
-            "spec.storage.size {size} must be larger than the EtcdCluster's quota {}: the log and snapshots need space too.",
-            desired.quota()
-        ));
+        return Err(Rejection::BelowQuota { size: size.clone(), quota: desired.quota() });
     }
     let largest =
         roster.voters.iter().filter_map(|member| member.answer).map(|answer| answer.db_size_bytes).max();
     let needed = u64::try_from(largest.unwrap_or_default()).unwrap_or_default() * 2 + SPARE_BYTES;
     if bytes < needed {
-        return Err(format!(
-            "spec.storage.size {size} is too small: twice the database and the log need {}.",
-            format_bytes(needed)
-        ));
+        return Err(Rejection::BelowData { size: size.clone(), needed });
     }
     Ok(())
 }
@@ -461,11 +422,7 @@ fn progress(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement) 
     let observed = inputs.observed;
     let step = replacement.status.step.clone().unwrap_or_default();
     let (Some(roster), Some(running)) = (roster, Running::of(observed)) else {
-        return Assessment::new(
-            Phase::Running,
-            known_step(&step),
-            "The replacement continues when the cluster has quorum.".to_owned(),
-        );
+        return Assessment::new(Phase::Running, known_step(&step), Progress::NoQuorum);
     };
     let new = new_member(roster, &running);
     let mut verdict = at(roster, &running, new.as_deref());
@@ -473,7 +430,7 @@ fn progress(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement) 
     if let Some(volume) = failed_meanwhile(roster, &running).filter(|_| verdict.phase == Phase::Running) {
         verdict.strategy = Some(ReplacementStrategy::RemoveFirst);
         verdict.volume = Some(volume);
-        verdict.message = format!("{} has failed meanwhile, so it leaves first.", running.name);
+        verdict.message = Progress::FailedMeanwhile(running.name).to_string();
         return verdict;
     }
     let held = observed.pods.get(running.name).is_some_and(|pod| pod.is_overdue(observed.now));
@@ -482,8 +439,8 @@ fn progress(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement) 
         && (held || !has_usable_volume(inputs, running.name))
     {
         verdict.volume = Some(ReplacementVolume::New);
-        let why = if held { "is used by a Pod that does not end" } else { "is gone or being deleted" };
-        verdict.message = format!("The volume {} {why}, so a new one is created.", running.name);
+        let why = if held { Progress::VolumeHeld(running.name) } else { Progress::VolumeGone(running.name) };
+        verdict.message = why.to_string();
     } else if verdict.phase == Phase::Running && overdue(observed, replacement) {
         late(roster, &running, &mut verdict);
     }
@@ -544,43 +501,38 @@ fn at(roster: &Roster, replacement: &Running, new: Option<&str>) -> Assessment {
     let voters = roster.voters.len();
     let whole = voters >= desired.replicas;
     let name = replacement.name;
-    let running = |step, message: String| Assessment::new(Phase::Running, step, message);
+    let running = |step, progress: Progress| Assessment::new(Phase::Running, step, progress);
     // The number of voters is restored by `membership`, which waits until all voters are healthy. So the replacement
     // ends here, because no other member can be replaced while it runs.
     if old.is_none() && !votes && !whole && !voters.is_multiple_of(2) {
-        let message = format!(
-            "{name} has left. The cluster needs {} voters; the missing ones join next.",
-            desired.replicas
+        return Assessment::new(
+            Phase::Complete,
+            "Done",
+            Outcome::OthersJoin { name, wanted: desired.replicas },
         );
-        return Assessment::new(Phase::Complete, "Done", message);
     }
     if old.is_none() && (votes || whole) {
-        let message = match new.filter(|_| votes) {
-            None => format!("{name} has left, and no new member joins, because spec.replicas was lowered."),
-            Some(new) if new == name => {
-                format!("{name} was replaced on its volume, and the new member votes.")
-            }
-            Some(new) => format!("{name} has left, and {new} has replaced it."),
+        let outcome = match new.filter(|_| votes) {
+            None => Outcome::ScaledDown(name),
+            Some(new) if new == name => Outcome::SameVolume(name),
+            Some(new) => Outcome::Replaced { name, new },
         };
-        return Assessment::new(Phase::Complete, "Done", message);
+        return Assessment::new(Phase::Complete, "Done", outcome);
     }
     if let Some(old) = old.filter(|_| replacement.how != How::AddFirst || votes) {
         // A new member that votes already is one voter more than the list will have.
         let list = if replacement.how == How::AddFirst { voters - 1 } else { voters };
         if let Err(why) = safety::allows(roster, Disruption::Leave { member: old, list }) {
-            return running("RemoveOld", format!("{name} stays for now: {why}."));
+            return running("RemoveOld", Progress::Stays(name, why));
         }
         if replacement.how == How::SameVolume && observed.pods.contains_key(name) {
-            return running(
-                "Stop",
-                format!("{name} is stopped before it is removed, because its volume is used again."),
-            );
+            return running("Stop", Progress::Stopping(name));
         }
-        return running("RemoveOld", format!("{name} is being removed from the member list."));
+        return running("RemoveOld", Progress::Removing(name));
     }
     let learner = new.and_then(|new| roster.learners.iter().find(|member| member.name == new));
     let Some(learner) = learner else {
-        return running("AddLearner", format!("The new member for {name} is being prepared."));
+        return running("AddLearner", Progress::Preparing(name));
     };
     let newest = roster
         .voters
@@ -592,7 +544,7 @@ fn at(roster: &Roster, replacement: &Running, new: Option<&str>) -> Assessment {
     let percent = has.saturating_mul(100).checked_div(newest).unwrap_or_default().min(100);
     // In steps of ten, because each change is a write.
     let rough = percent / 10 * 10;
-    let mut verdict = running("CatchUp", format!("{} copies the data ({rough}%).", learner.name));
+    let mut verdict = running("CatchUp", Progress::Copying { learner: &learner.name, percent: rough });
     verdict.progress = Some(format!("{rough}%"));
     verdict
 }
@@ -607,25 +559,17 @@ fn overdue(observed: &Observed, replacement: &Replacement) -> bool {
 
 /// After the time limit the replacement is undone while that is possible; otherwise it continues with another volume.
 fn late(roster: &Roster, replacement: &Running, verdict: &mut Assessment) {
-    let limit = &replacement.object.spec.time_limit;
-    if replacement.member(roster).is_some() {
+    let timeout = if replacement.member(roster).is_some() {
         verdict.phase = Phase::Failed;
-        verdict.message = format!(
-            "Not done within {limit}: {} The new member is removed again, and {} stays.",
-            verdict.message, replacement.name
-        );
+        Timeout::Undone(replacement.name)
     } else if replacement.how == How::SameVolume {
         verdict.volume = Some(ReplacementVolume::New);
-        verdict.message = format!(
-            "Not done within {limit}: {} The operator retries with a new volume, and keeps the old one.",
-            verdict.message
-        );
+        Timeout::Retried
     } else {
         // No other member could be replaced while this replacement runs.
         verdict.phase = Phase::Failed;
-        verdict.message = format!(
-            "Not done within {limit}: {} {} has left. Another member joins as the EtcdCluster's spec says; the requested volume and node no longer apply, unless it already runs there.",
-            verdict.message, replacement.name
-        );
-    }
+        Timeout::Abandoned(replacement.name)
+    };
+    let limit = &replacement.object.spec.time_limit;
+    verdict.message = Progress::TimedOut { limit, state: &verdict.message, timeout }.to_string();
 }

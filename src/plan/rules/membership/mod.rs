@@ -35,18 +35,24 @@
 //! - The PodDisruptionBudget (`budget`) counts every voter in the list. It protects enough of them for the current list
 //!   and for the next one, before the list changes.
 
-use quorate_api::reason::Reason;
+mod messages;
+
+use std::fmt::Display;
+
 use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Comparison, compare};
 use quorate_etcd::membership::Call;
 use quorate_etcd::quorum::quorum;
 use quorate_etcd::survey::Alarm;
 
+pub(super) use self::messages::ChangeCause;
+use self::messages::{Departure, JoinerState, Scaling};
+use super::deletion::PodDeletion;
 use super::replacement::{How, Running, is_marked, replaced_now, wanted};
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
 use super::scaling::{Joiners, learners_at_once, leaving, ready_to_vote};
-use super::{Ensure, Finding, MemberChange, Plan, Step, budget, owns, safety};
+use super::{Ensure, MemberChange, Plan, Step, budget, owns, safety};
 use crate::desired::Desired;
 use crate::kind::ObjectKind;
 use crate::manifests::volume as volumes;
@@ -58,7 +64,7 @@ use crate::observed::{Inputs, Observed};
 pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
     let joiners = Joiners::of(roster);
     if let Some((learner, why)) = joiners.unwanted.first() {
-        let why = format!("the learner {} is removed: {why}", learner.name);
+        let why = ChangeCause::LearnerRemoved { name: &learner.name, why };
         change(roster, plan, vec![Call::Remove(learner.id)], why);
         return;
     }
@@ -67,9 +73,9 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         return;
     }
     if let Some(member) = replaced_now(roster) {
-        let why = format!("{} is replaced by another member", member.name);
-        waiting(plan, Reason::Replacing, format!("{why}: it leaves next."));
-        leave(roster, &[member], &why, plan);
+        let why = Departure::Replaced(&member.name);
+        plan.report(Scaling::ReplacedLeaves(why));
+        leave(roster, &[member], why, plan);
         return;
     }
     match roster.voters.len().cmp(&wanted(roster)) {
@@ -90,12 +96,11 @@ fn nudge(roster: &Roster, plan: &mut Plan) {
         !member.healthy && runs.is_some_and(|runs| runs >= RETURNED && is_time(runs))
     };
     if let Some(member) = roster.voters.iter().find(returns) {
-        let why = format!("{} may need one more log entry to serve", member.name);
-        change(roster, plan, vec![Call::Nudge(1)], why);
+        change(roster, plan, vec![Call::Nudge(1)], ChangeCause::NudgeVoter(&member.name));
     }
 }
 
-pub(super) fn change(roster: &Roster, plan: &mut Plan, calls: Vec<Call>, why: String) {
+pub(super) fn change(roster: &Roster, plan: &mut Plan, calls: Vec<Call>, why: impl Display) {
     // Only the leader can move the leadership, even if its Pod is being deleted.
     let leads = |member: &&Member| Some(member.id) == roster.leader && member.answer.is_some();
     let leader = roster.voters.iter().find(leads);
@@ -107,13 +112,9 @@ pub(super) fn change(roster: &Roster, plan: &mut Plan, calls: Vec<Call>, why: St
         cluster_id: roster.cluster_id,
         members: roster.listed.to_vec(),
         leader: roster.leader,
-        why,
+        why: why.to_string(),
     });
     plan.step.get_or_insert(step);
-}
-
-fn waiting(plan: &mut Plan, reason: Reason, message: String) {
-    plan.findings.push(Finding { reason, member: None, message, stalled: false });
 }
 
 fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
@@ -123,15 +124,7 @@ fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
     // With an even number of voters one more is a repair. Otherwise growth waits until all voters are healthy.
     let safe = if under_way { roster.healthy() + 1 > quorum(voters + 1) } else { roster.all_healthy() };
     if !safe {
-        let healthy = roster.healthy();
-        waiting(
-            plan,
-            Reason::Scaling,
-            format!(
-                "{voters} of {} voters: no member joins, because only {healthy} of the {voters} voters are healthy. The operator continues when all are.",
-                desired.replicas
-            ),
-        );
+        plan.report(Scaling::CannotGrow { voters, wanted: desired.replicas, healthy: roster.healthy() });
         nudge(roster, plan);
         return;
     }
@@ -149,9 +142,7 @@ fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
     let pair_is_known = joiners.lacking == 0 || limit == 1;
     if !new.is_empty() && pair_is_known {
         let calls = new.iter().map(|name| Call::AddLearner(desired.peer_url(name))).collect();
-        let join = if new.len() == 1 { "joins as a learner" } else { "join as learners" };
-        let why = format!("{voters} of {} voters: {} {join}", desired.replicas, new.join(" and "));
-        change(roster, plan, calls, why);
+        change(roster, plan, calls, ChangeCause::Join { voters, wanted: desired.replicas, names: &new });
         return;
     }
     let ready = ready_to_vote(roster, joiners);
@@ -159,32 +150,16 @@ fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
         let promoted = roster.learners.iter().filter(|learner| ready.contains(&learner.id));
         let mut names: Vec<&str> = promoted.map(|learner| learner.name.as_str()).collect();
         names.sort_unstable();
-        let vote = if names.len() == 1 {
-            "has the data and becomes a voter"
-        } else {
-            "have the data and become voters"
-        };
-        let why = format!("{} {vote}", names.join(" and "));
+        let why = ChangeCause::Promote(&names);
         change(roster, plan, ready.into_iter().map(Call::Promote).collect(), why);
         return;
     }
     if let Some(silent) = roster.learners.iter().find(|member| is_silent(observed, member)) {
-        change(
-            roster,
-            plan,
-            vec![Call::Nudge(1)],
-            format!("the learner {} needs one more log entry to serve", silent.name),
-        );
+        change(roster, plan, vec![Call::Nudge(1)], ChangeCause::NudgeLearner(&silent.name));
     }
-    let mut progress: Vec<String> = joiners.names.iter().map(|name| progress(roster, name)).collect();
-    if joiners.lacking > 0 {
-        progress.push("a new volume is being created".to_owned());
-    }
-    waiting(
-        plan,
-        Reason::Scaling,
-        format!("{voters} of {} voters: {}.", desired.replicas, progress.join("; ")),
-    );
+    let states = joiners.names.iter().map(|name| joiner_state(roster, name));
+    let states = states.chain((joiners.lacking > 0).then_some(JoinerState::NoVolume)).collect();
+    plan.report(Scaling::Growing { voters, wanted: desired.replicas, states });
 }
 
 /// Plans volumes for members that do not exist yet. A member starts with its volume.
@@ -237,14 +212,14 @@ fn is_counted(roster: &Roster, learners: &[MemberId]) -> bool {
     of_them.into_iter().all(|member| member.pod.is_some_and(|pod| pod.in_budget))
 }
 
-fn progress(roster: &Roster, name: &str) -> String {
+fn joiner_state<'a>(roster: &Roster, name: &'a str) -> JoinerState<'a> {
     let Some(learner) = roster.learners.iter().find(|member| member.name == name) else {
-        return format!("{name} joins next");
+        return JoinerState::Next(name);
     };
     match (roster.lag(learner), learner.pod) {
-        (Some(lag), _) => format!("{name} is a learner and lacks {lag} entries"),
-        (None, Some(_)) => format!("{name} is a learner and is starting"),
-        (None, None) => format!("{name} is a learner, and its Pod is being created"),
+        (Some(lag), _) => JoinerState::Lags(name, lag),
+        (None, Some(_)) => JoinerState::Starting(name),
+        (None, None) => JoinerState::NoPod(name),
     }
 }
 
@@ -253,25 +228,17 @@ fn shrink(roster: &Roster, plan: &mut Plan) {
     let (voters, wanted) = (roster.voters.len(), desired.replicas);
     let leaving = leaving(roster);
     let names: Vec<&str> = leaving.iter().map(|member| member.name.as_str()).collect();
-    let names = names.join(" and ");
     if leaving.is_empty() {
-        let healthy = roster.healthy();
-        waiting(
-            plan,
-            Reason::Scaling,
-            format!(
-                "{voters} voters instead of {wanted}: no member leaves, because only {healthy} of them answer, although all their Pods are ready. The operator continues when all answer."
-            ),
-        );
+        plan.report(Scaling::CannotShrink { voters, wanted, healthy: roster.healthy() });
         return;
     }
-    waiting(plan, Reason::Scaling, format!("{voters} voters instead of {wanted}: {names} leave next."));
-    leave(roster, &leaving, &format!("{names} leave, because spec.replicas is {wanted}"), plan);
+    plan.report(Scaling::Shrinking { voters, wanted, names: &names });
+    leave(roster, &leaving, Departure::ScaledDown { names: &names, wanted }, plan);
 }
 
 /// Removes voters from the list. Before that their labels are removed, and the leadership moves to another member. If
 /// the volume is used again, its Pod is stopped before, too.
-fn leave(roster: &Roster, leaving: &[&Member], why: &str, plan: &mut Plan) {
+fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: &mut Plan) {
     // A leader that still answers can move the leadership, such as when only its kubelet has stopped reporting.
     let leader_is_lost =
         leaving.iter().any(|member| member.answer.is_none() && Some(member.id) == roster.leader);
@@ -300,7 +267,7 @@ fn leave(roster: &Roster, leaving: &[&Member], why: &str, plan: &mut Plan) {
                 roster,
                 plan,
                 vec![Call::MoveLeader(heir.id)],
-                format!("the leadership moves to {}: {why}", heir.name),
+                ChangeCause::LeaderLeaves { heir: &heir.name, why },
             );
         }
         return;
@@ -309,7 +276,7 @@ fn leave(roster: &Roster, leaving: &[&Member], why: &str, plan: &mut Plan) {
         return;
     }
     let calls = leaving.iter().map(|member| Call::Remove(member.id)).collect();
-    change(roster, plan, calls, why.to_owned());
+    change(roster, plan, calls, why);
 }
 
 /// Whether the Pod of a member must end before the member is removed, because its volume is wiped for a new member. The
@@ -328,8 +295,7 @@ fn still_uses_its_volume(roster: &Roster, member: &Member, plan: &mut Plan) -> b
     let marked = member.intent() == Some(Intent::Wipe(member.id));
     // Records are written before the step of the same plan.
     if let Some(pod) = own_pod(roster.inputs.desired, member) {
-        let why = "its member is replaced on the same volume, and must be stopped before it is removed";
-        plan.step.get_or_insert(Step::DeletePod(pod.premise(&member.name, why.to_owned())));
+        plan.step.get_or_insert(Step::DeletePod(pod.premise(&member.name, PodDeletion::VolumeReused)));
     }
     let others_are_well = safety::allows(roster, Disruption::OnlyFailure(member)).is_ok();
     !marked || member.pod.is_some_and(|pod| !(others_are_well && pod.has_ended_for_good()))
@@ -348,9 +314,7 @@ fn still_runs(inputs: Inputs, member: &Member, plan: &mut Plan) -> bool {
         return false;
     }
     let Some(pod) = own_pod(inputs.desired, member) else { return false };
-    let why = "its member does not answer and leaves the cluster, and must be stopped before it is removed"
-        .to_owned();
-    plan.step.get_or_insert(Step::DeletePod(pod.premise(&member.name, why)));
+    plan.step.get_or_insert(Step::DeletePod(pod.premise(&member.name, PodDeletion::MemberDown)));
     true
 }
 
@@ -363,7 +327,7 @@ fn labels_are_off(leaving: &[&Member]) -> bool {
 /// Finds an alarm that is over, because etcd keeps each until it is disarmed. One of a removed member: NOSPACE at once,
 /// CORRUPT when the data of all remaining voters are known to be equal; members that join do not matter, because etcd
 /// refuses writes until then. And NOSPACE of a current member when all databases have room again.
-fn outlived_alarm(roster: &Roster) -> Option<(Call, String)> {
+fn outlived_alarm<'a>(roster: &'a Roster) -> Option<(Call, ChangeCause<'a>)> {
     let observed = roster.inputs.observed;
     let quorum = observed.known_answers().find_map(|(_, answer)| answer.quorum.as_ref())?;
     let equal = observed.hashes.as_ref().map(compare) == Some(Comparison::Equal);
@@ -375,8 +339,8 @@ fn outlived_alarm(roster: &Roster) -> Option<(Call, String)> {
     };
     let (id, alarm) = quorum.alarms.iter().find(is_over)?;
     let why = match roster.members().find(|member| member.id == *id) {
-        Some(member) => format!("the alarm of {} is disarmed: all databases have room again", member.name),
-        None => format!("the alarm of the removed member {id} is disarmed"),
+        Some(member) => ChangeCause::SpaceFreed(&member.name),
+        None => ChangeCause::AlarmOfRemoved(*id),
     };
     Some((Call::Disarm(*id, *alarm), why))
 }

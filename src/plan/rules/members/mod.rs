@@ -1,20 +1,21 @@
 //! The volume and the Pod of each member.
 
+mod messages;
+
 use std::collections::BTreeSet;
 
 use quorate_api::backup::StartFrom;
 use quorate_api::quantity::parse_bytes;
-use quorate_api::reason::Reason;
 use quorate_etcd::failure::Failure;
 use quorate_etcd::flags::InitialState;
 use quorate_etcd::identity::bootstrap_member_id;
 use quorate_etcd::{ClusterId, MemberId};
 
+use self::messages::{AllVolumesLost, MemberState};
+use super::deletion::{PodDeletion, VolumeDeletion};
 use super::roster::{Member, Roster};
 use super::scaling::{Joiners, learners_at_once, leaving};
-use super::{
-    Ensure, Finding, Plan, Step, budget, is_ours, last_good, owns, quota_growth, rebalance, replacement,
-};
+use super::{Ensure, Plan, Step, budget, is_ours, last_good, owns, quota_growth, rebalance, replacement};
 use crate::desired::{Desired, mebibytes};
 use crate::kind::ObjectKind;
 use crate::manifests::backup_store::mark as mark_of_backup;
@@ -35,11 +36,7 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     let names = observed.record.member_names(&desired.name);
     let missing = names.iter().filter(|name| !observed.volumes.contains_key(*name)).count();
     if observed.record.cluster_id.is_some() && missing == names.len() {
-        plan.findings.push(Finding::stalled(
-            Reason::AllMembersLost,
-            None,
-            format!("All {missing} volumes of the cluster are gone, and its data with them. Nothing is started empty. Delete this EtcdCluster, and make it anew with a backup in spec.startFrom. `kubectl quorate backups {}` lists them.", desired.name),
-        ));
+        plan.report(AllVolumesLost { cluster: &desired.name, volumes: missing });
         return;
     }
     let leaving = roster.map(leaving).unwrap_or_default();
@@ -207,11 +204,7 @@ fn usable_volume<'a>(member: &Instance<'a>, plan: &mut Plan) -> Option<&'a Volum
             return None; // It has never voted: `membership` removes it and adds another one.
         }
         if observed.record.cluster_id.is_some() {
-            plan.findings.push(Finding::stalled(
-                Reason::VolumeMissing,
-                Some(name),
-                format!("The volume {name} is gone, and the member's data with it. The member is not started empty, because it has voted. It is replaced by one with a new volume as soon as the others have quorum and spec.repair allows it."),
-            ));
+            plan.report(MemberState::VolumeGone.of(name));
         } else {
             let incarnation = observed.record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation);
             plan.ensure.push(Ensure::Create {
@@ -222,30 +215,16 @@ fn usable_volume<'a>(member: &Instance<'a>, plan: &mut Plan) -> Option<&'a Volum
         return None;
     };
     if !is_ours(desired, volume) {
-        let owner = volume.cluster_uid.as_deref().unwrap_or("an unknown owner");
-        plan.findings.push(Finding::stalled(
-            Reason::ForeignVolume,
-            Some(name),
-            format!("The volume {name} belongs to {owner}, not to this EtcdCluster ({}). It is not mounted, changed or deleted. Delete it if you do not need its data.", desired.uid),
-        ));
+        let owner = volume.cluster_uid.as_deref();
+        plan.report(MemberState::VolumeForeign { owner, uid: &desired.uid }.of(name));
         return None;
     }
     if volume.deleting && (volume.identity.is_none() || member.joins) {
-        plan.findings.push(Finding::waiting(
-            Reason::VolumeTerminating,
-            Some(name),
-            format!(
-                "The volume {name} is being deleted. Its member has not voted yet, so a new volume is created."
-            ),
-        ));
+        plan.report(MemberState::UnusedVolumeDeleting.of(name));
         return None;
     }
     if volume.deleting {
-        plan.findings.push(Finding::stalled(
-            Reason::VolumeTerminating,
-            Some(name),
-            format!("The volume {name} is being deleted, and exists only as long as its Pod runs. Keep the Pod running. The member is replaced by one with a new volume while all members are healthy and spec.repair allows it."),
-        ));
+        plan.report(MemberState::VolumeDeleting.of(name));
         return None;
     }
     Some(volume)
@@ -300,11 +279,7 @@ fn reported_identity(member: &Instance, plan: &mut Plan) -> Option<(ClusterId, M
     if answer.member_id == expected && !another_cluster {
         return Some((answer.cluster_id, answer.member_id));
     }
-    plan.findings.push(Finding::stalled(
-        Reason::ClusterIDMismatch,
-        Some(name),
-        format!("{name} reports that it is member {} of cluster {}, but it should be {expected}. It is not recorded and serves no client. Check how it was started.", answer.member_id, answer.cluster_id),
-    ));
+    plan.report(MemberState::OtherIdentity { answer, expected }.of(name));
     None
 }
 
@@ -322,26 +297,16 @@ fn size(inputs: Inputs, name: &str, volume: &Volume, plan: &mut Plan) -> String 
     };
     let class = volume.storage_class.as_deref().unwrap_or_default();
     if observed.expandable_classes.contains(class) {
-        plan.findings.push(Finding::waiting(
-            Reason::VolumeGrowing,
-            Some(name),
-            format!("The volume {name} grows from {} to {wanted}.", volume.requested),
-        ));
+        plan.report(MemberState::VolumeGrows { volume, wanted: &wanted }.of(name));
         return wanted;
     }
     if is_for_quota {
-        plan.findings.push(Finding::stalled(
-            Reason::VolumeCannotGrow,
-            Some(name),
-            format!("The volume {name} has {}, and the data need a quota whose volumes have {wanted}, but its storage class {class} does not allow volume expansion. Allow that in the class, or replace the member: kubectl quorate replace {} {name} --size {wanted}.", volume.requested, desired.name),
-        ));
+        plan.report(
+            MemberState::VolumeBelowQuota { cluster: &desired.name, volume, class, wanted: &wanted }.of(name),
+        );
         return volume.requested.clone();
     }
-    plan.findings.push(Finding::stalled(
-        Reason::VolumeCannotGrow,
-        Some(name),
-        format!("The volume {name} has {}, spec.storage.size is {wanted}, but its storage class {class} does not allow volume expansion. The member keeps its volume, and new members get {wanted}. Set spec.storage.size back, allow volume expansion in the class, or replace the members (kubectl quorate replace).", volume.requested),
-    ));
+    plan.report(MemberState::VolumeBelowSpec { volume, class, wanted: &wanted }.of(name));
     volume.requested.clone()
 }
 
@@ -385,11 +350,7 @@ fn create(member: &Instance, volume: &Volume, plan: &mut Plan) {
     );
     plan.ensure.push(Ensure::Create { kind: ObjectKind::Pod, manifest });
     if observed.record.cluster_id.is_some() && !member.joins {
-        plan.findings.push(Finding::waiting(
-            Reason::Recovering,
-            Some(name),
-            format!("The Pod {name} was gone. It is recreated on its volume."),
-        ));
+        plan.report(MemberState::PodRecreated.of(name));
     }
 }
 
@@ -410,19 +371,11 @@ fn certificates_exist(observed: &Observed, member: &str) -> bool {
 fn existing(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
     let (desired, name) = (member.inputs.desired, member.name);
     if !owns(desired, pod) {
-        plan.findings.push(Finding::waiting(
-            Reason::Deleting,
-            Some(name),
-            format!("A Pod {name} of another owner exists. The operator waits until it is gone. Delete it if its owner does not."),
-        ));
+        plan.report(MemberState::PodForeign.of(name));
         return;
     }
     if pod.deleting {
-        plan.findings.push(Finding::waiting(
-            Reason::Recovering,
-            Some(name),
-            format!("The Pod {name} is being deleted. After that it is recreated on its volume."),
-        ));
+        plan.report(MemberState::PodDeleting.of(name));
         return;
     }
     label(member, pod, volume, plan);
@@ -464,9 +417,9 @@ fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
 /// Plans to delete a Pod that does not serve, if a new one is better.
 fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<Step> {
     let (Inputs { observed, .. }, name) = (member.inputs, member.name);
+    let delete = |why: PodDeletion| Some(Step::DeletePod(pod.premise(name, why)));
     if pod.ended() {
-        let why = format!("it has ended ({}) and is recreated on its volume", pod.phase);
-        return Some(Step::DeletePod(pod.premise(name, why)));
+        return delete(PodDeletion::Ended { phase: &pod.phase });
     }
     let answers = observed.survey.get(name).is_some_and(Result::is_ok);
     if pod.ready || answers {
@@ -474,22 +427,16 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
     }
     let not_restored = pod.lacks_backup.is_some() || pod.failure() == Some(Failure::RestoreFailed);
     if not_restored && pod.starts_from != backup(member, volume).map(mark_of_backup) {
-        let why = "spec.startFrom was edited".to_owned();
-        return Some(Step::DeletePod(pod.premise(name, why)));
+        return delete(PodDeletion::BackupEdited);
     }
     if pod.lacks_guard {
-        let why =
-            "its node cannot mount the guard from its image; in the new Pod an init container copies it"
-                .to_owned();
-        return Some(Step::DeletePod(pod.premise(name, why)));
+        return delete(PodDeletion::GuardNotMounted);
     }
     if pod.checked && matches!(volume.intent, Some(Intent::Compare(_))) {
-        let why = "etcd reports that some member's data differ: this member is restarted without etcd's own check, and serves no client until all members' data are compared";
-        return Some(Step::DeletePod(pod.premise(name, why.to_owned())));
+        return delete(PodDeletion::DataComparison);
     }
     if has_wrong_class(member.inputs, volume) {
-        let why = "it was never bound, and the spec has another storage class now".to_owned();
-        return Some(Step::DeleteVolume(volume.premise(name, why), None));
+        return Some(Step::DeleteVolume(volume.premise(name, VolumeDeletion::WrongClass), None));
     }
     // A learner without data can only join if its `--initial-cluster` is the current member list.
     let behind = member.joins
@@ -498,8 +445,7 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
             .initial(volume)
             .is_some_and(|initial| initial.into_iter().collect::<BTreeSet<_>>() != pod.initial);
     if behind {
-        let why = "it is joining, and the member list has changed since it was created".to_owned();
-        return Some(Step::DeletePod(pod.premise(name, why)));
+        return delete(PodDeletion::MemberListChanged);
     }
     // A member also counts as unable to start if etcd runs, but has not answered for a minute, such as when its peers
     // refuse it. Until then it may vote, even if only the operator cannot reach it, and also if etcd ended a moment ago:
@@ -515,8 +461,6 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
     // Nor would it find lost data. The report of the old one is the proof for the member's replacement, and the guard's
     // mark, by which it knows that data are missing, goes with the Pod.
     let has_bad_data = pod.fatal_failure().is_some();
-    (outdated && cannot_start && !lacks_room && !has_bad_data).then(|| {
-        let why = "it cannot start, and the spec has changed since it was created".to_owned();
-        Step::DeletePod(pod.premise(name, why))
-    })
+    (outdated && cannot_start && !lacks_room && !has_bad_data)
+        .then(|| Step::DeletePod(pod.premise(name, PodDeletion::CannotStart)))
 }

@@ -14,22 +14,24 @@
 //! - The other healthy voters must have quorum. Only one member is replaced at a time, and every unfinished
 //!   EtcdMemberReplacement counts.
 
+mod messages;
+
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::cluster::RepairMode;
-use quorate_api::reason::Reason;
 use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
 use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Comparison, compare};
-use quorate_etcd::quorum::quorum;
 use quorate_etcd::survey::{Alarm, QuorumAnswer};
 use serde_json::json;
 
+use self::messages::{Doubt, Obstacle, Refusal, Symptom};
+use super::finding::IntoFinding;
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
 use super::trial::has_less;
-use super::{Ensure, Finding, Plan, duration_or, is_ours, is_usable, rebalance, safety, surge};
+use super::{Ensure, Plan, duration_or, is_ours, is_usable, rebalance, safety, surge};
 use crate::kind::ObjectKind;
 use crate::manifests::{labels, owner};
 use crate::names;
@@ -49,39 +51,29 @@ struct Diagnosis<'a> {
     member: &'a Member<'a>,
     cause: ReplacementCause,
     volume: ReplacementVolume,
-    why: String,
+    why: Symptom<'a>,
 }
 
 pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
     let mut found: Vec<Diagnosis> =
         roster.voters.iter().filter_map(|member| diagnose(roster.inputs, member)).collect();
-    if let Some((member, why)) = rebalance::leaver(roster)
+    if let Some((member, crowded)) = rebalance::leaver(roster)
         && !found.iter().any(|one| one.member.id == member.id)
     {
-        let volume = ReplacementVolume::New;
+        let (volume, why) = (ReplacementVolume::New, Symptom::SharesPlace(crowded));
         found.push(Diagnosis { member, cause: ReplacementCause::SharesPlace, volume, why });
     }
     // Members with bad data come first, then those that are only down, and healthy ones last.
     found.sort_by_key(|one| (one.member.healthy, one.cause == ReplacementCause::Down));
     if found.iter().filter(|one| one.cause == ReplacementCause::BadData).count() > 1 {
-        let what: Vec<String> = found
-            .iter()
-            .filter(|one| one.cause != ReplacementCause::Down)
-            .map(|one| format!("{}: {}", one.member.name, one.why))
-            .collect();
+        found.retain(|one| one.cause != ReplacementCause::Down);
         // This message comes before those about each member.
-        plan.findings.insert(0, refusal(format!(
-            "Several members have bad data at once, so there is a common cause: {}. None of them is replaced automatically. Check their storage, then replace one after the other: kubectl quorate replace.",
-            what.join("; ")
-        )));
+        plan.findings.insert(0, Refusal::CommonCause(&found).into_finding());
         return;
     }
     if observed.hashes.as_ref().map(compare) == Some(Comparison::NoMajority) {
-        plan.findings.insert(0, refusal(format!(
-            "The members' data differ, and no majority has the same data (etcd's HashKV at one revision): {}. The operator changes nothing, because only you can decide which data are right. Compare them with kubectl quorate ctl, and take a snapshot of each.",
-            observed.holdings()
-        )));
+        plan.findings.insert(0, Refusal::NoMajority(observed).into_finding());
         return;
     }
     let Some(next) = found.first() else { return };
@@ -97,11 +89,12 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         }
         return;
     }
-    if let Some(finding) = obstacle(roster, next) {
+    if let Some(obstacle) = obstacle(roster, next) {
         // With `spec.repair.mode: Manual` the message about the member itself comes first. Otherwise it is the reason
         // why the operator does not replace it.
         let place = if desired.spec.repair.mode == RepairMode::Manual { plan.findings.len() } else { 0 };
-        plan.findings.insert(place, finding);
+        let refusal = Refusal::Member { cluster: &desired.name, diagnosis: next, obstacle };
+        plan.findings.insert(place, refusal.into_finding());
         return;
     }
     unstall(plan, next.member);
@@ -130,87 +123,42 @@ fn unstall(plan: &mut Plan, member: &Member) {
     }
 }
 
-fn refusal(message: String) -> Finding {
-    Finding::stalled(Reason::RepairRefused, None, message)
-}
-
 /// The reason why the member is not replaced now.
-fn obstacle(roster: &Roster, found: &Diagnosis) -> Option<Finding> {
+fn obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<'a>> {
     let Inputs { desired, observed } = roster.inputs;
-    let (name, voters, beside) =
-        (&found.member.name, roster.voters.len(), roster.healthy_beside(found.member));
+    let (member, voters) = (found.member, roster.voters.len());
     if desired.spec.repair.mode == RepairMode::Manual {
-        return Some(refusal(format!(
-            "{name} should be replaced ({}), but spec.repair.mode is Manual. To replace it: kubectl quorate replace {} {name}.",
-            found.why, desired.name
-        )));
+        return Some(Obstacle::Manual);
     }
-    let first = found.cause.strategy() == ReplacementStrategy::AddFirst;
-    if first && safety::allows(roster, Disruption::Choice).is_err() {
-        let message = format!(
-            "{name} should be replaced ({}). The operator waits until all {voters} voters are healthy.",
-            found.why
-        );
-        // No user has to act for an edit that is on its way.
-        let is_edit = found.member.volume.is_some_and(|volume| volume.is_outdated(desired));
-        return Some(if is_edit {
-            Finding::waiting(Reason::RollingOut, None, message)
-        } else {
-            refusal(message)
-        });
+    let joins_first = found.cause.strategy() == ReplacementStrategy::AddFirst;
+    if joins_first && safety::allows(roster, Disruption::Choice).is_err() {
+        let is_edit = member.volume.is_some_and(|volume| volume.is_outdated(desired));
+        return Some(Obstacle::NotAllHealthy { voters, is_edit });
     }
-    if !first && safety::allows(roster, Disruption::Absence(found.member)).is_err() {
-        return Some(refusal(format!(
-            "{name} should be replaced ({}), but without it only {beside} of {voters} voters would be healthy, and quorum is {}. Bring the others back first.",
-            found.why,
-            quorum(voters)
-        )));
+    if !joins_first && safety::allows(roster, Disruption::Absence(member)).is_err() {
+        return Some(Obstacle::NoQuorum { beside: roster.healthy_beside(member), voters });
     }
-    if let Some(failed) = failed_lately(observed, found.member) {
-        let said = failed.status.message.clone().unwrap_or_default();
-        return Some(refusal(format!(
-            "{name} should be replaced ({}), but the last replacement {} has failed: {said} The operator retries after {} minutes.",
-            found.why,
-            failed.name,
-            AGAIN.as_mins()
-        )));
+    if let Some(failed) = failed_lately(observed, member) {
+        return Some(Obstacle::FailedLately(failed));
     }
     if found.cause != ReplacementCause::Down {
         return None;
     }
-    if observed.homeless && found.member.pod.is_some_and(|pod| pod.unschedulable.is_some()) {
-        return Some(refusal(format!(
-            "{name} is down ({}) and finds no node. A new member would find none either, because no node matches nodeSelector and affinity of spec.placement. Correct them, or label a node.",
-            found.why
-        )));
+    if observed.homeless && member.pod.is_some_and(|pod| pod.unschedulable.is_some()) {
+        return Some(Obstacle::NoMatchingNode);
     }
-    if found.member.pod.is_some_and(|pod| requests_too_much(roster, pod)) {
-        return Some(refusal(format!(
-            "{name} is down ({}) and finds no node with room for spec.resources, which no healthy member has yet. A new member may find none either. Request less, add a node, or replace it yourself: kubectl quorate replace {} {name}.",
-            found.why, desired.name
-        )));
+    if member.pod.is_some_and(|pod| requests_too_much(roster, pod)) {
+        return Some(Obstacle::RequestsTooMuch);
     }
-    if let Some(doubt) = doubt(observed, found.member) {
-        return Some(refusal(format!(
-            "{name} seems to be down ({}), but {doubt}. So it is not replaced: it may still vote. The connections to a dead node end within three minutes. Check its node and network. If the node is gone for good: kubectl quorate replace {} {name}.",
-            found.why, desired.name
-        )));
+    if let Some(doubt) = doubt(observed, member) {
+        return Some(Obstacle::MayVote(doubt));
     }
-    if safety::allows(roster, Disruption::OnlyFailure(found.member)).is_err() {
-        return Some(refusal(format!(
-            "{name} is down ({}), and so is another of the {voters} voters. A member that is only down is replaced while all others are healthy. Bring the others back first.",
-            found.why
-        )));
+    if safety::allows(roster, Disruption::OnlyFailure(member)).is_err() {
+        return Some(Obstacle::AnotherDown { voters });
     }
     let recent = observed.replacements.iter().filter(|replacement| counts(observed, replacement));
     let (recent, most) = (recent.count(), desired.spec.repair.max_per_hour);
-    if i32::try_from(recent).unwrap_or(i32::MAX) >= most {
-        return Some(refusal(format!(
-            "{name} is down ({}), but {recent} members were replaced for that within an hour, and spec.repair.maxPerHour is {most}. Look for a common cause. Then wait, raise the limit, or replace it yourself: kubectl quorate replace {} {name}.",
-            found.why, desired.name
-        )));
-    }
-    None
+    (i32::try_from(recent).unwrap_or(i32::MAX) >= most).then_some(Obstacle::RateLimit { recent, most })
 }
 
 /// Whether a Pod finds no node because of raised resources. The scheduler's words alone do not tell: they name every full node,
@@ -238,23 +186,19 @@ fn failed_lately<'a>(observed: &'a Observed, member: &Member) -> Option<&'a Repl
 
 /// The reason why a member may still run and vote, although its kubelet does not report. The other members know: they
 /// have no connection with a member that has ended.
-fn doubt(observed: &Observed, member: &Member) -> Option<String> {
+fn doubt<'a>(observed: &'a Observed, member: &Member) -> Option<Doubt<'a>> {
     observed.out_of_sight.contains(&member.name).then_some(())?;
     let others = || observed.peers.iter().filter(|(name, _)| **name != member.name);
     let reaches = |peers: &Result<BTreeSet<MemberId>, String>| {
         peers.as_ref().is_ok_and(|peers| peers.contains(&member.id))
     };
     if let Some((other, _)) = others().find(|(_, peers)| reaches(peers)) {
-        return Some(format!("{other} is connected with it"));
+        return Some(Doubt::ConnectedWith(other));
     }
     if others().any(|(_, peers)| peers.is_ok()) {
         return None;
     }
-    let why =
-        others().find_map(|(_, peers)| peers.as_ref().err()).map_or("no member was asked", String::as_str);
-    Some(format!(
-        "the metrics of the other members, which show whether they are connected with it, cannot be read ({why})"
-    ))
+    Some(Doubt::NoMetrics(others().find_map(|(_, peers)| peers.as_ref().err()).map(String::as_str)))
 }
 
 /// Whether a member has been down for longer than the spec allows.
@@ -285,7 +229,7 @@ pub(super) fn is_superseded(inputs: Inputs, member: &Member, replacement: &Repla
 
 fn diagnose<'a>(inputs: Inputs, member: &'a Member<'a>) -> Option<Diagnosis<'a>> {
     let Inputs { desired, observed } = inputs;
-    let of = |cause, volume, why: String| Some(Diagnosis { member, cause, volume, why });
+    let of = |cause, volume, why| Some(Diagnosis { member, cause, volume, why });
     let name = &member.name;
     let volume = observed.volumes.get(name);
     let usable = volume.is_some_and(|volume| is_usable(desired, volume));
@@ -295,46 +239,39 @@ fn diagnose<'a>(inputs: Inputs, member: &'a Member<'a>) -> Option<Diagnosis<'a>>
     }
     if member.healthy {
         let goes = volume.is_some_and(|volume| volume.deleting);
-        let why = goes.then(|| format!("its volume {name} is being deleted"));
-        if let Some(why) = why.or_else(|| surge::must_move(inputs, member)) {
+        let why = goes.then_some(Symptom::VolumeDeleting(name));
+        let node = || surge::must_move(inputs, member).map(Symptom::Node);
+        if let Some(why) = why.or_else(node) {
             return of(ReplacementCause::Moves, ReplacementVolume::New, why);
         }
         let class = desired.spec.storage.storage_class_name.as_ref();
         let is_there = class.is_none_or(|class| !observed.missing_classes.contains(class));
         let outdated = is_there && volume.is_some_and(|volume| volume.is_outdated(desired));
-        let why = format!("spec.storage asks for another storage class or access mode than {name} has");
+        let why = Symptom::StorageEdited(name);
         return of(ReplacementCause::StorageEdited, ReplacementVolume::New, why).filter(|_| outdated);
     }
     // While its Pod is running, the member may answer again.
     let stopped = member.pod.is_none_or(|pod| !pod.running);
     match volume {
         None if stopped => {
-            return of(
-                ReplacementCause::BadData,
-                ReplacementVolume::New,
-                format!("its volume {name} is gone"),
-            );
+            return of(ReplacementCause::BadData, ReplacementVolume::New, Symptom::VolumeGone(name));
         }
         Some(volume) if stopped && !is_ours(desired, volume) => {
-            let why = format!("the volume {name} belongs to another owner");
+            let why = Symptom::VolumeForeign(name);
             return of(ReplacementCause::BadData, ReplacementVolume::New, why);
         }
         // Both the volume and the Pod are being deleted for good, so there is no reason to wait for the end of the Pod.
         Some(volume) if volume.deleting && (stopped || member.pod.is_some_and(|pod| pod.deleting)) => {
-            return of(
-                ReplacementCause::BadData,
-                ReplacementVolume::New,
-                format!("its volume {name} is being deleted"),
-            );
+            return of(ReplacementCause::BadData, ReplacementVolume::New, Symptom::VolumeDeleting(name));
         }
         None | Some(_) => {}
     }
     if let Some((volume, why)) = member.proven_failure() {
-        return of(ReplacementCause::BadData, kept(volume), why);
+        return of(ReplacementCause::BadData, kept(volume), Symptom::Failed(why));
     }
     let since = patience_ended(inputs, name, member.pod)?;
     (member.is_down() && is_merely_down(observed, member)).then_some(())?;
-    of(ReplacementCause::Down, ReplacementVolume::New, format!("it has been down since {since}"))
+    of(ReplacementCause::Down, ReplacementVolume::New, Symptom::DownSince(since))
 }
 
 /// Since when a member has been down, if that is longer than the spec allows.
@@ -350,15 +287,13 @@ fn patience_ended(inputs: Inputs, name: &str, pod: Option<&MemberPod>) -> Option
 
 /// The reason to replace this member, if a strict majority has the same data and this member has different ones. If
 /// etcd has raised the alarm for no particular member, a user must decide.
-fn differs(observed: &Observed, member: &Member) -> Option<String> {
+fn differs(observed: &Observed, member: &Member) -> Option<Symptom<'static>> {
     let hashes = observed.hashes.as_ref()?;
     let Comparison::Differ(minority) = compare(hashes) else { return None };
     let unnamed = |alarms: &QuorumAnswer| alarms.alarms.contains(&(MemberId(0), Alarm::Corrupt));
     let unclear = observed.known_answers().any(|(_, answer)| answer.quorum.as_ref().is_some_and(unnamed));
-    (minority.contains(&member.id) && !unclear).then(|| {
-        let (all, others) = (hashes.len(), hashes.len() - minority.len());
-        format!("its data differ from those of {others} of {all} members, which are equal (HashKV)")
-    })
+    (minority.contains(&member.id) && !unclear)
+        .then(|| Symptom::DataDiffer { others: hashes.len() - minority.len(), all: hashes.len() })
 }
 
 /// Whether the member is down for no other known reason. Errors of etcd or the guard, an invalid spec, and temporary
@@ -394,7 +329,7 @@ fn manifest(inputs: Inputs, found: &Diagnosis) -> serde_json::Value {
             "namespace": desired.namespace,
             "labels": labels,
             "annotations": {
-                names::WHY: found.why,
+                names::WHY: found.why.to_string(),
                 names::COUNTED: (found.cause == ReplacementCause::Down).to_string(),
                 names::APART: (found.cause == ReplacementCause::SharesPlace).to_string(),
             },
