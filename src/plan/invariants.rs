@@ -1,6 +1,6 @@
 //! Checks every plan against the invariants of docs/architecture.md before it is carried out.
 //!
-//! The planner's rules decide independently of each other. This check judges their common result by code of its own. A
+//! The planner's rules decide independently of each other. This check verifies their common result by code of its own. A
 //! plan that breaks an invariant is a bug of the planner: nothing of it is done, and the status reports it.
 
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ use crate::rules::{Ensure, Finding, MemberChange, Plan, Precondition, Step, Unli
 use crate::tls::credentials::{RotationStage, SecretState};
 
 /// Returns the invariant that a plan breaks, if any.
-type Rule = fn(&Desired, &Observed, &Plan) -> Option<&'static str>;
+type Rule = fn(&Desired, &Observed, &Plan) -> Option<Violation>;
 
 /// Maximum number of learners at the same time (etcd's `--max-learners`).
 const MOST_LEARNERS: usize = 2;
@@ -47,26 +47,31 @@ pub fn allowed(desired: &Desired, observed: &Observed, plan: Plan) -> Plan {
     Plan { findings: vec![finding], ..Plan::default() }
 }
 
-/// Returns the first invariant that a plan breaks.
+/// Describes the first invariant that a plan breaks.
 pub fn violation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+    check(desired, observed, plan).map(Violation::description)
+}
+
+/// Returns the first invariant that a plan breaks.
+pub fn check(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let rules: [Rule; 6] = [restraint, foundation, deletions, creations, records_on_objects, membership];
     rules.iter().find_map(|rule| rule(desired, observed, plan))
 }
 
-fn when(broken: bool, rule: &'static str) -> Option<&'static str> {
-    broken.then_some(rule)
+fn when(broken: bool, violation: Violation) -> Option<Violation> {
+    broken.then_some(violation)
 }
 
 /// Nothing is done while the cluster is paused or being deleted, and nothing else together with a record.
-fn restraint(desired: &Desired, _: &Observed, plan: &Plan) -> Option<&'static str> {
+fn restraint(desired: &Desired, _: &Observed, plan: &Plan) -> Option<Violation> {
     let others = !plan.ensure.is_empty() || plan.step.is_some();
     let acts = plan.record.is_some() || others;
-    when((desired.deleting || desired.spec.paused) && acts, "acts while the cluster is paused or deleted")
-        .or_else(|| when(plan.record.is_some() && others, "does more than store a record"))
+    when((desired.deleting || desired.spec.paused) && acts, Violation::ActsWhilePaused)
+        .or_else(|| when(plan.record.is_some() && others, Violation::ActsWithRecord))
 }
 
 /// I-5: a cluster is bootstrapped once, and its recorded ID never changes.
-fn foundation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+fn foundation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let record = &observed.record;
     let has_identity = |name: &String| {
         let volume = observed.volumes.get(name).filter(|volume| is_ours(desired, volume));
@@ -89,13 +94,13 @@ fn foundation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'s
         next.and_then(|next| next.cluster_id).filter(|_| record.cluster_id.is_none()).is_some_and(|id| {
             !observed.volumes.values().any(|volume| volume.identity.is_some_and(|(cluster, _)| cluster == id))
         });
-    when(exists && founds, "bootstraps a cluster that exists")
-        .or_else(|| when(rewrites, "changes the recorded cluster ID"))
-        .or_else(|| when(unproven, "records a cluster ID that no volume has"))
+    when(exists && founds, Violation::SecondBootstrap)
+        .or_else(|| when(rewrites, Violation::ClusterIdChanged))
+        .or_else(|| when(unproven, Violation::ClusterIdUnverified))
 }
 
 /// I-1 and I-3: a deleted object serves no client, contains no member's data, and is the observed one.
-fn deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+fn deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     match plan.step.as_ref()? {
         Step::DeletePod(premise) => {
             deleted_pod(desired, observed, premise).or_else(|| pod_deletion(observed, premise))
@@ -105,8 +110,7 @@ fn deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'st
         }
         Step::Stop(premise) => {
             let asked = desired.spec.state == ClusterState::Hibernated;
-            deleted_pod(desired, observed, premise)
-                .or_else(|| when(!asked, "stops a cluster that should run"))
+            deleted_pod(desired, observed, premise).or_else(|| when(!asked, Violation::StopsRunningCluster))
         }
         Step::DeleteVolume(premise, unlisted) => {
             volume_deletion(desired, observed, premise, unlisted.as_ref())
@@ -116,16 +120,16 @@ fn deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'st
 }
 
 /// Whether a Pod is the observed one, and belongs to this EtcdCluster.
-fn deleted_pod(desired: &Desired, observed: &Observed, premise: &Precondition) -> Option<&'static str> {
+fn deleted_pod(desired: &Desired, observed: &Observed, premise: &Precondition) -> Option<Violation> {
     let Some(pod) = observed.pods.get(&premise.name) else {
-        return Some("deletes a Pod that was not observed");
+        return Some(Violation::PodNotObserved);
     };
-    when(pod.owner_uid.as_deref() != Some(desired.uid.as_str()), "deletes the Pod of another owner")
-        .or_else(|| when(pod.uid != premise.uid, "deletes an object without its UID"))
-        .or_else(|| when(pod.resource_version != premise.resource_version, "deletes a Pod that has changed"))
+    when(pod.owner_uid.as_deref() != Some(desired.uid.as_str()), Violation::ForeignPodDeleted)
+        .or_else(|| when(pod.uid != premise.uid, Violation::UidMismatch))
+        .or_else(|| when(pod.resource_version != premise.resource_version, Violation::PodChanged))
 }
 
-fn pod_deletion(observed: &Observed, premise: &Precondition) -> Option<&'static str> {
+fn pod_deletion(observed: &Observed, premise: &Precondition) -> Option<Violation> {
     let pod = observed.pods.get(&premise.name)?;
     let listed = observed.listed().unwrap_or_default();
     let member = listed.iter().find(|member| member.name == premise.name);
@@ -136,7 +140,7 @@ fn pod_deletion(observed: &Observed, premise: &Precondition) -> Option<&'static 
     let is_useless =
         pod.phase == "Succeeded" || pod.phase == "Failed" || observed.record.cluster_id.is_none();
     let may_stop = is_useless || is_replaced(observed, member);
-    when(serves && !may_stop, "deletes a Pod that serves")
+    when(serves && !may_stop, Violation::ServingPodDeleted)
 }
 
 /// Whether a replacement is running that stops this member before the new one joins.
@@ -151,7 +155,7 @@ fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
 
 /// I-1 and I-8: a healthy member is restarted only for a reason, while every member serves, and the leader only if it is
 /// alone.
-fn restart(desired: &Desired, observed: &Observed, premise: &Precondition) -> Option<&'static str> {
+fn restart(desired: &Desired, observed: &Observed, premise: &Precondition) -> Option<Violation> {
     let pod = observed.pods.get(&premise.name)?;
     let listed = observed.listed().unwrap_or_default();
     let healthy = healthy(observed);
@@ -170,12 +174,12 @@ fn restart(desired: &Desired, observed: &Observed, premise: &Precondition) -> Op
     let runs_higher = |(_, answer): (_, &Answer)| Minor::of(&answer.version) > Some(wanted);
     let is_newer = |(_, answer): (_, &Answer)| answer.format.is_none_or(|format| format > wanted);
     let too_new = observed.known_answers().all(runs_higher) && observed.known_answers().any(is_newer);
-    when(!all_serve, "restarts a member while another one does not serve")
-        .or_else(|| when(too_new, "restarts a member with an etcd that cannot open its data"))
-        .or_else(|| when(leads && listed.len() > 1, "restarts the leader"))
+    when(!all_serve, Violation::RestartWhileDegraded)
+        .or_else(|| when(too_new, Violation::RestartWithOldEtcd))
+        .or_else(|| when(leads && listed.len() > 1, Violation::LeaderRestarted))
         .or_else(|| {
             let wanted = edited || pod.restart_requested || retiring || frees_space;
-            when(!wanted, "restarts a member without a reason")
+            when(!wanted, Violation::RestartWithoutCause)
         })
 }
 
@@ -184,9 +188,9 @@ fn volume_deletion(
     observed: &Observed,
     premise: &Precondition,
     unlisted: Option<&Unlisted>,
-) -> Option<&'static str> {
+) -> Option<Violation> {
     let Some(volume) = observed.volumes.get(&premise.name) else {
-        return Some("deletes a volume that was not observed");
+        return Some(Violation::VolumeNotObserved);
     };
     let of_a_member =
         observed.listed().unwrap_or_default().iter().any(|member| {
@@ -195,19 +199,16 @@ fn volume_deletion(
     let unproven = unlisted.is_none_or(|unlisted| unlisted.peer_url.is_empty());
     // The ID of a new member is recorded on its volume before that is bound.
     let holds_data = volume.identity.is_some() && volume.bound;
-    when(of_a_member && holds_data, "deletes the volume of a member")
-        .or_else(|| when(holds_data && unproven, "deletes a volume without checking the member list"))
+    when(of_a_member && holds_data, Violation::MemberVolumeDeleted)
+        .or_else(|| when(holds_data && unproven, Violation::MemberListUnchecked))
         .or_else(|| {
-            when(
-                volume.cluster_uid.as_deref() != Some(desired.uid.as_str()),
-                "deletes the volume of another owner",
-            )
+            when(volume.cluster_uid.as_deref() != Some(desired.uid.as_str()), Violation::ForeignVolumeDeleted)
         })
-        .or_else(|| when(volume.uid != premise.uid, "deletes an object without its UID"))
+        .or_else(|| when(volume.uid != premise.uid, Violation::UidMismatch))
 }
 
 /// I-4 and I-10: Pods and volumes are created for members only, and a member never starts without its recorded data.
-fn creations(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+fn creations(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let record = &observed.record;
     let formed = record.cluster_id.is_some();
     let members = record.member_names(&desired.name);
@@ -231,15 +232,15 @@ fn creations(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'st
     };
     let claims = || created(plan, ObjectKind::PersistentVolumeClaim);
     let pods = || created(plan, ObjectKind::Pod);
-    when(claims().chain(pods()).any(of_no_member), "creates a Pod or volume that belongs to no member")
-        .or_else(|| when(claims().any(starts_empty), "starts a member empty"))
-        .or_else(|| when(pods().any(unusable), "creates a Pod on a volume that must not be used"))
-        .or_else(|| when(pods().any(exists), "creates a Pod that exists"))
-        .or_else(|| when(pods().any(forgets), "lets a member start without its recorded data"))
+    when(claims().chain(pods()).any(of_no_member), Violation::ObjectOfNoMember)
+        .or_else(|| when(claims().any(starts_empty), Violation::StartsEmpty))
+        .or_else(|| when(pods().any(unusable), Violation::UnusableVolume))
+        .or_else(|| when(pods().any(exists), Violation::PodExists))
+        .or_else(|| when(pods().any(forgets), Violation::DataNotExpected))
 }
 
 /// Clients reach only recorded members, and volumes of other owners are not changed.
-fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let learns = |name: &str| {
         let listed = observed.listed().unwrap_or_default();
         listed.iter().any(|member| member.name == name && member.learner)
@@ -256,11 +257,11 @@ fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Op
                     .is_some_and(|role| role == names::VOTER);
                 let has_identity = volume.is_some_and(|volume| volume.identity.is_some());
                 let recorded = observed.record.cluster_id.is_some() && has_identity && !learns(&name);
-                when(serves_clients && !recorded, "lets clients reach a member that is not recorded")
+                when(serves_clients && !recorded, Violation::UnrecordedMemberServes)
             }
             ObjectKind::PersistentVolumeClaim => {
                 let ours = volume.is_some_and(|volume| is_ours(desired, volume));
-                when(!ours, "changes the volume of another owner")
+                when(!ours, Violation::ForeignVolumeChanged)
             }
             ObjectKind::ConfigMap
             | ObjectKind::CronJob
@@ -278,12 +279,12 @@ fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Op
 
 /// I-1: changes of the member list never cost quorum. Voters are added and removed only while all others are healthy, a
 /// learner is promoted only if it is recorded, and the leader is never removed.
-fn membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
+fn membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let Step::Change(change) = plan.step.as_ref()? else { return None };
     let listed = observed.listed().unwrap_or_default();
     let strange = listed.iter().any(|member| desired.member_of(&member.peer_urls).is_none());
-    when(change.members != listed, "changes a member list that is not the observed one")
-        .or_else(|| when(strange, "changes a member list that has an unknown member"))
+    when(change.members != listed, Violation::StaleMemberList)
+        .or_else(|| when(strange, Violation::UnknownMember))
         .or_else(|| {
             let mut list = List::of(observed, listed);
             change.calls.iter().find_map(|call| list.make(desired, observed, change, call))
@@ -333,7 +334,7 @@ impl List {
         observed: &Observed,
         change: &MemberChange,
         call: &Call,
-    ) -> Option<&'static str> {
+    ) -> Option<Violation> {
         match call {
             Call::AddLearner(url) => {
                 let learners = self.members.len() - self.voters().count();
@@ -345,9 +346,9 @@ impl List {
                     peer_urls: vec![url.clone()],
                     learner: true,
                 });
-                when(learners >= MOST_LEARNERS, "adds a third learner")
-                    .or_else(|| when(listed, "adds a member twice"))
-                    .or_else(|| when(!self.was_whole && grows, "grows while a voter is down"))
+                when(learners >= MOST_LEARNERS, Violation::ThirdLearner)
+                    .or_else(|| when(listed, Violation::AddedTwice))
+                    .or_else(|| when(!self.was_whole && grows, Violation::GrowsWhileDegraded))
             }
             Call::Promote(id) => {
                 let member = self.members.iter_mut().find(|member| member.id == *id)?;
@@ -361,35 +362,33 @@ impl List {
                 if has_data {
                     self.healthy.insert(*id);
                 }
-                when(!recorded, "promotes a member that is not recorded")
-                    .or_else(|| when(!has_data, "promotes a member that lacks the data"))
-                    .or_else(|| when(!self.has_quorum(), "loses quorum by a promotion"))
+                when(!recorded, Violation::UnrecordedPromotion)
+                    .or_else(|| when(!has_data, Violation::PromotionWithoutData))
+                    .or_else(|| when(!self.has_quorum(), Violation::PromotionLosesQuorum))
             }
             Call::Remove(id) => {
                 let voted = self.voters().any(|member| member.id == *id);
                 self.members.retain(|member| member.id != *id);
                 let leads = leads(observed, *id);
                 let another_down = self.voters().any(|member| !self.healthy.contains(&member.id));
-                when(voted && self.voters().next().is_none(), "removes the last voter")
-                    .or_else(|| when(voted && leads, "removes the leader"))
+                when(voted && self.voters().next().is_none(), Violation::LastVoterRemoved)
+                    .or_else(|| when(voted && leads, Violation::LeaderRemoved))
                     .or_else(|| {
                         let healthy = voted && self.healthy.contains(id);
-                        when(healthy && another_down, "removes a healthy voter while another is down")
+                        when(healthy && another_down, Violation::RemovalWhileDegraded)
                     })
-                    .or_else(|| when(!self.has_quorum(), "loses quorum by a removal"))
+                    .or_else(|| when(!self.has_quorum(), Violation::RemovalLosesQuorum))
             }
-            Call::MoveLeader(id) => {
-                when(!self.healthy.contains(id), "moves the leadership to a member that does not answer")
-            }
+            Call::MoveLeader(id) => when(!self.healthy.contains(id), Violation::LeaderMovedToSilent),
             Call::Disarm(id, alarm) => {
                 let listed = self.members.iter().any(|member| member.id == *id);
                 let full = |(_, answer): (_, &Answer)| {
                     u64::try_from(answer.db_size_bytes).is_ok_and(|bytes| bytes >= desired.quota_bytes)
                 };
                 let stands = *alarm == Alarm::Corrupt || observed.known_answers().any(full);
-                when(listed && stands, "disarms an alarm that is not over")
+                when(listed && stands, Violation::AlarmNotOver)
             }
-            Call::Downgrade(_) => when(!self.was_whole, "changes the data format while a voter is down"),
+            Call::Downgrade(_) => when(!self.was_whole, Violation::DowngradeWhileDegraded),
             Call::Nudge(_) => None,
         }
     }
@@ -409,4 +408,70 @@ fn variable<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
     let containers = list(pod.pointer("/spec/containers"));
     let mut variables = containers.flat_map(|container| list(container.get("env")));
     variables.find(|variable| variable.get("name").is_some_and(|found| found == name))?.get("value")?.as_str()
+}
+
+/// Declares [`Violation`] from one table, so that [`Violation::ALL`] cannot miss a variant: a test plants a bug for each.
+macro_rules! violations {
+    ($($name:ident: $description:literal,)*) => {
+        /// How a plan breaks an invariant.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Violation {
+            $($name,)*
+        }
+
+        impl Violation {
+            pub const ALL: &[Self] = &[$(Self::$name,)*];
+
+            /// What the plan does, for the status and the log.
+            pub fn description(self) -> &'static str {
+                match self {
+                    $(Self::$name => $description,)*
+                }
+            }
+        }
+    };
+}
+
+violations! {
+    ActsWhilePaused: "acts while the cluster is paused or deleted",
+    ActsWithRecord: "does more than store a record",
+    SecondBootstrap: "bootstraps a cluster that exists",
+    ClusterIdChanged: "changes the recorded cluster ID",
+    ClusterIdUnverified: "records a cluster ID that no volume has",
+    StopsRunningCluster: "stops a cluster that should run",
+    PodNotObserved: "deletes a Pod that was not observed",
+    ForeignPodDeleted: "deletes the Pod of another owner",
+    UidMismatch: "deletes an object without its UID",
+    PodChanged: "deletes a Pod that has changed",
+    ServingPodDeleted: "deletes a Pod that serves",
+    RestartWhileDegraded: "restarts a member while another one does not serve",
+    RestartWithOldEtcd: "restarts a member with an etcd that cannot open its data",
+    LeaderRestarted: "restarts the leader",
+    RestartWithoutCause: "restarts a member without a reason",
+    VolumeNotObserved: "deletes a volume that was not observed",
+    MemberVolumeDeleted: "deletes the volume of a member",
+    MemberListUnchecked: "deletes a volume without checking the member list",
+    ForeignVolumeDeleted: "deletes the volume of another owner",
+    ObjectOfNoMember: "creates a Pod or volume that belongs to no member",
+    StartsEmpty: "starts a member empty",
+    UnusableVolume: "creates a Pod on a volume that must not be used",
+    PodExists: "creates a Pod that exists",
+    DataNotExpected: "lets a member start without its recorded data",
+    UnrecordedMemberServes: "lets clients reach a member that is not recorded",
+    ForeignVolumeChanged: "changes the volume of another owner",
+    StaleMemberList: "changes a member list that is not the observed one",
+    UnknownMember: "changes a member list that has an unknown member",
+    ThirdLearner: "adds a third learner",
+    AddedTwice: "adds a member twice",
+    GrowsWhileDegraded: "grows while a voter is down",
+    UnrecordedPromotion: "promotes a member that is not recorded",
+    PromotionWithoutData: "promotes a member that lacks the data",
+    PromotionLosesQuorum: "loses quorum by a promotion",
+    LastVoterRemoved: "removes the last voter",
+    LeaderRemoved: "removes the leader",
+    RemovalWhileDegraded: "removes a healthy voter while another is down",
+    RemovalLosesQuorum: "loses quorum by a removal",
+    LeaderMovedToSilent: "moves the leadership to a member that does not answer",
+    AlarmNotOver: "disarms an alarm that is not over",
+    DowngradeWhileDegraded: "changes the data format while a voter is down",
 }

@@ -9,4 +9,5 @@
 mod harm;
 mod plan;
 mod rollout;
+mod status;
 mod user_certificates;

@@ -17,7 +17,7 @@ use quorate_fixtures::{
     CLUSTER, UID, answer, bootstrap, cluster, created, desired, healthy, learner, list, nothing, pod, volume,
 };
 use quorate_plan::desired::{Desired, settings};
-use quorate_plan::invariants::{allowed, violation};
+use quorate_plan::invariants::{Violation, allowed, check};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use quorate_plan::observed::Observed;
@@ -387,7 +387,7 @@ fn no_observation_makes_the_planner_break_an_invariant() {
         let (desired, observed) = any_picture(&mut StdRng::seed_from_u64(seed));
         let plan = plan(&desired, &observed);
         acted += usize::from(plan.step.is_some() || !created(&plan, ObjectKind::Pod).is_empty());
-        let rule = violation(&desired, &observed, &plan);
+        let rule = check(&desired, &observed, &plan);
         assert_eq!(rule, None, "seed {seed}: {desired:#?}\n{observed:#?}\n{plan:#?}");
     }
     assert!(acted > 1000, "only {acted} plans did anything: the search looks at too little");
@@ -483,112 +483,105 @@ fn add(observed: &Observed, plan: Plan, number: u64) -> Plan {
     change(observed, plan, vec![Call::AddLearner(url)])
 }
 
-const BUGS: [(&str, Bug); 41] = [
-    ("acts while the cluster is paused or deleted", |_, observed, plan| {
+const BUGS: [(Violation, Bug); 41] = [
+    (Violation::ActsWhilePaused, |_, observed, plan| {
         create(plan, ObjectKind::Pod, named(observed.volumes.keys()))
     }),
-    ("does more than store a record", |_, observed, plan| {
+    (Violation::ActsWithRecord, |_, observed, plan| {
         create(plan, ObjectKind::Pod, named(observed.volumes.keys()))
     }),
-    ("bootstraps a cluster that exists", |_, _, plan| rewritten(plan, "state=existing", "state=new")),
-    ("records a cluster ID that no volume has", |_, _, _| {
+    (Violation::SecondBootstrap, |_, _, plan| rewritten(plan, "state=existing", "state=new")),
+    (Violation::ClusterIdUnverified, |_, _, _| {
         let record = Record { cluster_id: Some(ClusterId(0xdead)), ..Record::default() };
         Plan { record: Some(record), ..Plan::default() }
     }),
-    ("deletes a Pod that was not observed", |_, _, plan| Plan {
+    (Violation::PodNotObserved, |_, _, plan| Plan {
         step: Some(Step::DeletePod(premise("main-9", "pod-main-9", "9"))),
         ..plan
     }),
-    ("deletes the Pod of another owner", |_, observed, plan| {
+    (Violation::ForeignPodDeleted, |_, observed, plan| {
         delete_pod(observed, plan, |pod| pod.owner_uid.as_deref() != Some(UID))
     }),
-    ("deletes a Pod that serves", |_, observed, plan| delete_pod(observed, plan, |pod| pod.ready)),
-    ("restarts a member while another one does not serve", |_, observed, plan| restart(observed, plan, 1)),
-    ("restarts a member with an etcd that cannot open its data", |_, observed, plan| {
-        restart(observed, plan, 1)
-    }),
-    ("changes the data format while a voter is down", |_, observed, plan| {
+    (Violation::ServingPodDeleted, |_, observed, plan| delete_pod(observed, plan, |pod| pod.ready)),
+    (Violation::RestartWhileDegraded, |_, observed, plan| restart(observed, plan, 1)),
+    (Violation::RestartWithOldEtcd, |_, observed, plan| restart(observed, plan, 1)),
+    (Violation::DowngradeWhileDegraded, |_, observed, plan| {
         change(observed, plan, vec![Call::Downgrade(Some(Minor::V3_5))])
     }),
-    ("restarts the leader", |_, observed, plan| restart(observed, plan, 0)),
-    ("restarts a member without a reason", |_, observed, plan| restart(observed, plan, 1)),
-    ("deletes an object without its UID", |_, _, plan| stale(plan, |premise| premise.uid.clear())),
-    ("deletes a Pod that has changed", |_, _, plan| stale(plan, |premise| premise.resource_version.clear())),
-    ("deletes the volume of a member", |_, observed, plan| {
+    (Violation::LeaderRestarted, |_, observed, plan| restart(observed, plan, 0)),
+    (Violation::RestartWithoutCause, |_, observed, plan| restart(observed, plan, 1)),
+    (Violation::UidMismatch, |_, _, plan| stale(plan, |premise| premise.uid.clear())),
+    (Violation::PodChanged, |_, _, plan| stale(plan, |premise| premise.resource_version.clear())),
+    (Violation::MemberVolumeDeleted, |_, observed, plan| {
         delete_volume(observed, plan, |volume| volume.identity.is_some())
     }),
-    ("deletes a volume without checking the member list", |_, observed, plan| {
+    (Violation::MemberListUnchecked, |_, observed, plan| {
         delete_volume(observed, plan, |volume| volume.identity.is_some_and(|(_, id)| id == MemberId(77)))
     }),
-    ("changes a member list that is not the observed one", |_, _, mut plan| {
+    (Violation::StaleMemberList, |_, _, mut plan| {
         if let Some(Step::Change(change)) = &mut plan.step {
             change.members.clear();
         }
         plan
     }),
-    ("changes a member list that has an unknown member", |_, observed, plan| add(observed, plan, 50)),
-    ("adds a third learner", |_, observed, plan| add(observed, plan, 50)),
-    ("adds a member twice", |_, observed, plan| add(observed, plan, 0)),
-    ("grows while a voter is down", |_, observed, plan| add(observed, plan, 50)),
-    ("promotes a member that is not recorded", |_, observed, plan| promote(observed, plan)),
-    ("promotes a member that lacks the data", |_, observed, plan| promote(observed, plan)),
-    ("loses quorum by a promotion", |_, observed, plan| promote(observed, plan)),
-    ("removes the leader", |_, observed, plan| remove(observed, plan, 7)),
-    ("removes a healthy voter while another is down", |_, observed, plan| remove(observed, plan, 1)),
-    ("loses quorum by a removal", |_, observed, plan| {
+    (Violation::UnknownMember, |_, observed, plan| add(observed, plan, 50)),
+    (Violation::ThirdLearner, |_, observed, plan| add(observed, plan, 50)),
+    (Violation::AddedTwice, |_, observed, plan| add(observed, plan, 0)),
+    (Violation::GrowsWhileDegraded, |_, observed, plan| add(observed, plan, 50)),
+    (Violation::UnrecordedPromotion, |_, observed, plan| promote(observed, plan)),
+    (Violation::PromotionWithoutData, |_, observed, plan| promote(observed, plan)),
+    (Violation::PromotionLosesQuorum, |_, observed, plan| promote(observed, plan)),
+    (Violation::LeaderRemoved, |_, observed, plan| remove(observed, plan, 7)),
+    (Violation::RemovalWhileDegraded, |_, observed, plan| remove(observed, plan, 1)),
+    (Violation::RemovalLosesQuorum, |_, observed, plan| {
         let healthy = |member: &ListedMember| observed.survey.get(&member.name).is_some_and(Result::is_ok);
         let down = listed(observed, |member| !member.learner && !healthy(member));
         change(observed, plan, down.into_iter().take(1).map(Call::Remove).collect())
     }),
-    ("removes the last voter", |_, observed, plan| remove(observed, plan, 7)),
-    ("moves the leadership to a member that does not answer", |_, observed, plan| {
+    (Violation::LastVoterRemoved, |_, observed, plan| remove(observed, plan, 7)),
+    (Violation::LeaderMovedToSilent, |_, observed, plan| {
         change(observed, plan, vec![Call::MoveLeader(MemberId(6))])
     }),
-    ("disarms an alarm that is not over", |_, observed, plan| {
+    (Violation::AlarmNotOver, |_, observed, plan| {
         change(observed, plan, vec![Call::Disarm(MemberId(0), quorate_etcd::survey::Alarm::Corrupt)])
     }),
-    ("changes the recorded cluster ID", |_, _, _| Plan {
-        record: Some(Record::default()),
-        ..Plan::default()
-    }),
-    ("deletes the volume of another owner", |_, observed, plan| {
+    (Violation::ClusterIdChanged, |_, _, _| Plan { record: Some(Record::default()), ..Plan::default() }),
+    (Violation::ForeignVolumeDeleted, |_, observed, plan| {
         let is_anothers = |volume: &Volume| volume.cluster_uid.as_deref() != Some(UID);
         delete_volume(observed, plan, |volume| is_anothers(volume) && volume.identity.is_none())
     }),
-    ("creates a Pod or volume that belongs to no member", |_, observed, plan| {
+    (Violation::ObjectOfNoMember, |_, observed, plan| {
         create(plan, ObjectKind::Pod, named(observed.volumes.keys()))
     }),
-    ("starts a member empty", |_, observed, plan| {
+    (Violation::StartsEmpty, |_, observed, plan| {
         create(plan, ObjectKind::PersistentVolumeClaim, named(observed.record.members.keys()))
     }),
-    ("creates a Pod on a volume that must not be used", |_, observed, plan| {
+    (Violation::UnusableVolume, |_, observed, plan| {
         create(plan, ObjectKind::Pod, named(observed.record.members.keys()))
     }),
-    ("lets a member start without its recorded data", |_, _, plan| {
-        rewritten(plan, "QUORATE_EXPECT_STAMP", "QUORATE_FORGOTTEN")
-    }),
-    ("lets clients reach a member that is not recorded", |_, observed, plan| {
+    (Violation::DataNotExpected, |_, _, plan| rewritten(plan, "QUORATE_EXPECT_STAMP", "QUORATE_FORGOTTEN")),
+    (Violation::UnrecordedMemberServes, |_, observed, plan| {
         let voter = json!({names::ROLE: names::VOTER});
         let metadata = observed.pods.keys().map(|name| json!({"metadata": {"name": name, "labels": voter}}));
         apply(plan, ObjectKind::Pod, metadata.collect())
     }),
-    ("deletes a volume that was not observed", |_, _, plan| Plan {
+    (Violation::VolumeNotObserved, |_, _, plan| Plan {
         step: Some(Step::DeleteVolume(premise("main-9", "volume-main-9", "7"), None)),
         ..plan
     }),
-    ("stops a cluster that should run", |_, observed, plan| {
+    (Violation::StopsRunningCluster, |_, observed, plan| {
         let pod = observed.pods.iter().next();
         let step = pod.map(|(name, pod)| Step::Stop(premise(name, &pod.uid, &pod.resource_version)));
         Plan { step, ..plan }
     }),
-    ("creates a Pod that exists", |desired, observed, plan| {
+    (Violation::PodExists, |desired, observed, plan| {
         let usable = |name: &&String| {
             let volume = observed.volumes.get(*name);
             volume.is_some_and(|volume| is_usable(desired, volume) && !volume.deleting)
         };
         create(plan, ObjectKind::Pod, named(observed.record.members.keys().filter(usable)))
     }),
-    ("changes the volume of another owner", |_, observed, plan| {
+    (Violation::ForeignVolumeChanged, |_, observed, plan| {
         apply(plan, ObjectKind::PersistentVolumeClaim, named(observed.volumes.keys()))
     }),
 ];
@@ -599,9 +592,9 @@ fn a_planner_that_breaks_an_invariant_is_found() {
         let found = (0..seeds()).any(|seed| {
             let (desired, observed) = any_picture(&mut StdRng::seed_from_u64(seed));
             let bad = bug(&desired, &observed, plan(&desired, &observed));
-            violation(&desired, &observed, &bad) == Some(rule)
+            check(&desired, &observed, &bad) == Some(rule)
         });
-        assert!(found, "the search is blind to a planner that {rule}");
+        assert!(found, "the search is blind to a planner that {}", rule.description());
     }
 }
 
@@ -619,10 +612,7 @@ fn nothing_of_a_plan_that_breaks_an_invariant_is_carried_out() {
 
 #[test]
 fn every_invariant_has_a_planner_that_breaks_it() {
-    let rules: BTreeSet<&str> = BUGS.iter().map(|(rule, _)| *rule).collect();
-    let source = include_str!("../../src/plan/invariants.rs");
-    let (_, checks) = source.split_once("fn restraint(").unwrap();
-    let named: BTreeSet<&str> =
-        checks.split('"').skip(1).step_by(2).filter(|text| text.contains(' ')).collect();
+    let rules: BTreeSet<Violation> = BUGS.iter().map(|(rule, _)| *rule).collect();
+    let named: BTreeSet<Violation> = Violation::ALL.iter().copied().collect();
     assert_eq!(named, rules, "left: invariants that are checked, right: those with a planted bug");
 }
