@@ -173,10 +173,12 @@ pub mod operator {
             fleet, high_water as marks, member_pod, member_volume, nat as translation, record,
             topology as places,
         };
-        pub use quorate_plan::{desired, invariants as judge, status, versions as version};
+        pub use quorate_plan::{desired, status, versions as version};
 
         pub mod brought {
-            pub use quorate_plan::tls::user_certificates::{UserCertificates as Brought, *};
+            pub use quorate_plan::tls::user_certificates::{
+                UserCertificates as Brought, required as brought, *,
+            };
         }
 
         pub mod choice {
@@ -197,6 +199,10 @@ pub mod operator {
 
         pub mod difference {
             pub use quorate_plan::observed::drift::{Drift as Difference, *};
+        }
+
+        pub mod judge {
+            pub use quorate_plan::invariants::{checked_plan as judged, *};
         }
 
         pub mod manifests {

@@ -7,7 +7,7 @@ use kube::Client;
 use kube::runtime::events::{Recorder, Reporter};
 use quorate_etcd::membership::Members;
 use quorate_plan::installation::Installation;
-use quorate_plan::invariants::judged;
+use quorate_plan::invariants::checked_plan;
 use quorate_plan::rules::Planner;
 
 use crate::clock::Clock;
@@ -30,7 +30,7 @@ pub struct Context {
     pub installation: Installation,
     /// Counters and gauges.
     pub metrics: Arc<Metrics>,
-    /// The function that plans: [`judged`], or in tests one with a planted bug.
+    /// The function that plans: [`checked_plan`], or in tests one with a planted bug.
     pub planner: Planner,
     /// Checked before every write.
     pub authority: Arc<WritePermit>,
@@ -56,7 +56,7 @@ impl Context {
             recorder,
             installation,
             metrics,
-            planner: judged,
+            planner: checked_plan,
             authority,
             memory: Memory::new(clock.clone()),
             clock,

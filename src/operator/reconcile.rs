@@ -130,7 +130,7 @@ pub async fn reconcile<K: Kind>(
             status.take();
         }
         let Ok(current) = found.clone().try_parse::<K>() else {
-            return tell_unreadable::<K>(&context, &found).await;
+            return report_unreadable::<K>(&context, &found).await;
         };
         match current.pass(&context, scope.as_deref()).await {
             Ok(Pass::Again) => {}
@@ -146,7 +146,7 @@ pub async fn reconcile<K: Kind>(
 
 /// Reports an object that this version cannot read, because it was stored under another version of the CRD. The report
 /// is in its status, unless it is the status that cannot be read and has a record.
-async fn tell_unreadable<K: Kind>(
+async fn report_unreadable<K: Kind>(
     context: &Context,
     found: &DynamicObject,
 ) -> Result<Action, ReconcileError> {

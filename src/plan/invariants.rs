@@ -32,7 +32,7 @@ type Rule = fn(&Desired, &Observed, &Plan) -> Option<Violation>;
 const MOST_LEARNERS: usize = 2;
 
 /// Makes a plan, and returns it if it breaks no invariant.
-pub fn judged(desired: &Desired, observed: &Observed) -> Plan {
+pub fn checked_plan(desired: &Desired, observed: &Observed) -> Plan {
     allowed(desired, observed, plan(desired, observed))
 }
 
@@ -54,7 +54,7 @@ pub fn violation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<
 
 /// Returns the first invariant that a plan breaks.
 pub fn check(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
-    let rules: [Rule; 6] = [restraint, foundation, deletions, creations, records_on_objects, membership];
+    let rules: [Rule; 6] = [no_action, bootstrap, deletions, creations, records_on_objects, membership];
     rules.iter().find_map(|rule| rule(desired, observed, plan))
 }
 
@@ -63,7 +63,7 @@ fn when(broken: bool, violation: Violation) -> Option<Violation> {
 }
 
 /// Nothing is done while the cluster is paused or being deleted, and nothing else together with a record.
-fn restraint(desired: &Desired, _: &Observed, plan: &Plan) -> Option<Violation> {
+fn no_action(desired: &Desired, _: &Observed, plan: &Plan) -> Option<Violation> {
     let others = !plan.ensure.is_empty() || plan.step.is_some();
     let acts = plan.record.is_some() || others;
     when((desired.deleting || desired.spec.paused) && acts, Violation::ActsWhilePaused)
@@ -71,14 +71,14 @@ fn restraint(desired: &Desired, _: &Observed, plan: &Plan) -> Option<Violation> 
 }
 
 /// I-5: a cluster is bootstrapped once, and its recorded ID never changes.
-fn foundation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
+fn bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let record = &observed.record;
     let has_identity = |name: &String| {
         let volume = observed.volumes.get(name).filter(|volume| is_ours(desired, volume));
         volume.is_some_and(|volume| volume.identity.is_some())
     };
     let exists = record.cluster_id.is_some() || record.member_names(&desired.name).iter().any(has_identity);
-    let founds = created(plan, ObjectKind::Pod).any(|pod| pod.to_string().contains("cluster-state=new"));
+    let bootstraps = created(plan, ObjectKind::Pod).any(|pod| pod.to_string().contains("cluster-state=new"));
     let next = plan.record.as_ref();
     // A user may give the data of a sleeping cluster up for a backup that was tried.
     let may_begin_again = desired.spec.start_from.as_ref().is_some_and(|from| {
@@ -90,51 +90,52 @@ fn foundation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Vio
         let begins_again = may_begin_again && next.cluster_id.is_none();
         record.cluster_id.is_some() && next.cluster_id != record.cluster_id && !begins_again
     });
-    let unproven =
+    let unverified =
         next.and_then(|next| next.cluster_id).filter(|_| record.cluster_id.is_none()).is_some_and(|id| {
             !observed.volumes.values().any(|volume| volume.identity.is_some_and(|(cluster, _)| cluster == id))
         });
-    when(exists && founds, Violation::SecondBootstrap)
+    when(exists && bootstraps, Violation::SecondBootstrap)
         .or_else(|| when(rewrites, Violation::ClusterIdChanged))
-        .or_else(|| when(unproven, Violation::ClusterIdUnverified))
+        .or_else(|| when(unverified, Violation::ClusterIdUnverified))
 }
 
 /// I-1 and I-3: a deleted object serves no client, contains no member's data, and is the observed one.
 fn deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     match plan.step.as_ref()? {
-        Step::DeletePod(premise) => {
-            deleted_pod(desired, observed, premise).or_else(|| pod_deletion(observed, premise))
+        Step::DeletePod(precondition) => {
+            deleted_pod(desired, observed, precondition).or_else(|| pod_deletion(observed, precondition))
         }
-        Step::Restart(premise) => {
-            deleted_pod(desired, observed, premise).or_else(|| restart(desired, observed, premise))
+        Step::Restart(precondition) => {
+            deleted_pod(desired, observed, precondition).or_else(|| restart(desired, observed, precondition))
         }
-        Step::Stop(premise) => {
+        Step::Stop(precondition) => {
             let asked = desired.spec.state == ClusterState::Hibernated;
-            deleted_pod(desired, observed, premise).or_else(|| when(!asked, Violation::StopsRunningCluster))
+            deleted_pod(desired, observed, precondition)
+                .or_else(|| when(!asked, Violation::StopsRunningCluster))
         }
-        Step::DeleteVolume(premise, unlisted) => {
-            volume_deletion(desired, observed, premise, unlisted.as_ref())
+        Step::DeleteVolume(precondition, unlisted) => {
+            volume_deletion(desired, observed, precondition, unlisted.as_ref())
         }
         Step::Change(_) => None,
     }
 }
 
 /// Whether a Pod is the observed one, and belongs to this EtcdCluster.
-fn deleted_pod(desired: &Desired, observed: &Observed, premise: &Precondition) -> Option<Violation> {
-    let Some(pod) = observed.pods.get(&premise.name) else {
+fn deleted_pod(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
+    let Some(pod) = observed.pods.get(&precondition.name) else {
         return Some(Violation::PodNotObserved);
     };
     when(pod.owner_uid.as_deref() != Some(desired.uid.as_str()), Violation::ForeignPodDeleted)
-        .or_else(|| when(pod.uid != premise.uid, Violation::UidMismatch))
-        .or_else(|| when(pod.resource_version != premise.resource_version, Violation::PodChanged))
+        .or_else(|| when(pod.uid != precondition.uid, Violation::UidMismatch))
+        .or_else(|| when(pod.resource_version != precondition.resource_version, Violation::PodChanged))
 }
 
-fn pod_deletion(observed: &Observed, premise: &Precondition) -> Option<Violation> {
-    let pod = observed.pods.get(&premise.name)?;
+fn pod_deletion(observed: &Observed, precondition: &Precondition) -> Option<Violation> {
+    let pod = observed.pods.get(&precondition.name)?;
     let listed = observed.listed().unwrap_or_default();
-    let member = listed.iter().find(|member| member.name == premise.name);
+    let member = listed.iter().find(|member| member.name == precondition.name);
     let votes = listed.is_empty() || member.is_some_and(|member| !member.learner);
-    let answer = observed.survey.get(&premise.name).and_then(|answer| answer.as_ref().ok());
+    let answer = observed.survey.get(&precondition.name).and_then(|answer| answer.as_ref().ok());
     // A member that is cut off from the others may still answer, but reads nothing with quorum.
     let serves = votes && (pod.ready || answer.is_some_and(|answer| answer.quorum.is_some()));
     let is_useless =
@@ -155,19 +156,19 @@ fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
 
 /// I-1 and I-8: a healthy member is restarted only for a reason, while every member serves, and the leader only if it is
 /// alone.
-fn restart(desired: &Desired, observed: &Observed, premise: &Precondition) -> Option<Violation> {
-    let pod = observed.pods.get(&premise.name)?;
+fn restart(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
+    let pod = observed.pods.get(&precondition.name)?;
     let listed = observed.listed().unwrap_or_default();
     let healthy = healthy(observed);
     let all_serve = !listed.is_empty() && listed.iter().all(|member| healthy.contains(&member.id));
-    let member = listed.iter().find(|member| member.name == premise.name);
+    let member = listed.iter().find(|member| member.name == precondition.name);
     let leads = member.is_some_and(|member| leads(observed, member.id));
     let retiring = matches!(
         &observed.credentials.authority,
         SecretState::Usable(authority) if authority.stage == RotationStage::Retiring
     );
     let edited = pod.settings.as_deref() != Some(&settings::hash(desired));
-    let answer = observed.survey.get(&premise.name).and_then(|answer| answer.as_ref().ok());
+    let answer = observed.survey.get(&precondition.name).and_then(|answer| answer.as_ref().ok());
     let frees_space =
         pod.defragments && answer.is_some_and(|answer| answer.db_used_bytes <= answer.db_size_bytes / 10 * 9);
     let wanted = desired.version.minor;
@@ -186,25 +187,24 @@ fn restart(desired: &Desired, observed: &Observed, premise: &Precondition) -> Op
 fn volume_deletion(
     desired: &Desired,
     observed: &Observed,
-    premise: &Precondition,
+    precondition: &Precondition,
     unlisted: Option<&Unlisted>,
 ) -> Option<Violation> {
-    let Some(volume) = observed.volumes.get(&premise.name) else {
+    let Some(volume) = observed.volumes.get(&precondition.name) else {
         return Some(Violation::VolumeNotObserved);
     };
-    let of_a_member =
-        observed.listed().unwrap_or_default().iter().any(|member| {
-            member.name == premise.name || volume.identity.is_some_and(|(_, id)| id == member.id)
-        });
-    let unproven = unlisted.is_none_or(|unlisted| unlisted.peer_url.is_empty());
+    let of_a_member = observed.listed().unwrap_or_default().iter().any(|member| {
+        member.name == precondition.name || volume.identity.is_some_and(|(_, id)| id == member.id)
+    });
+    let unverified = unlisted.is_none_or(|unlisted| unlisted.peer_url.is_empty());
     // The ID of a new member is recorded on its volume before that is bound.
     let holds_data = volume.identity.is_some() && volume.bound;
     when(of_a_member && holds_data, Violation::MemberVolumeDeleted)
-        .or_else(|| when(holds_data && unproven, Violation::MemberListUnchecked))
+        .or_else(|| when(holds_data && unverified, Violation::MemberListUnchecked))
         .or_else(|| {
             when(volume.cluster_uid.as_deref() != Some(desired.uid.as_str()), Violation::ForeignVolumeDeleted)
         })
-        .or_else(|| when(volume.uid != premise.uid, Violation::UidMismatch))
+        .or_else(|| when(volume.uid != precondition.uid, Violation::UidMismatch))
 }
 
 /// I-4 and I-10: Pods and volumes are created for members only, and a member never starts without its recorded data.
@@ -282,9 +282,9 @@ fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Op
 fn membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let Step::Change(change) = plan.step.as_ref()? else { return None };
     let listed = observed.listed().unwrap_or_default();
-    let strange = listed.iter().any(|member| desired.member_of(&member.peer_urls).is_none());
+    let has_unknown_member = listed.iter().any(|member| desired.member_of(&member.peer_urls).is_none());
     when(change.members != listed, Violation::StaleMemberList)
-        .or_else(|| when(strange, Violation::UnknownMember))
+        .or_else(|| when(has_unknown_member, Violation::UnknownMember))
         .or_else(|| {
             let mut list = List::of(observed, listed);
             change.calls.iter().find_map(|call| list.make(desired, observed, change, call))

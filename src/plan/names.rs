@@ -53,7 +53,7 @@ pub const APART: &str = "quorate.dev/apart";
 /// Annotation on an object: hash of the settings that it was created from.
 pub const TEMPLATE: &str = "quorate.dev/template";
 /// Annotation on a member's Pod: hash of the settings that the member can take over only by a restart
-/// (`cluster/settings.rs`).
+/// (`desired/settings.rs`).
 pub const SETTINGS: &str = "quorate.dev/settings";
 /// Annotation on a member's Pod: the `spec.resources` that it has, as JSON. Without it a member restarts for an edit of
 /// them.
@@ -95,7 +95,7 @@ pub const BACKUP_SCHEDULE: &str = "quorate.dev/backup-schedule";
 pub const STORE: &str = "quorate.dev/store";
 /// Label: name of the EtcdRestore.
 pub const RESTORE: &str = "quorate.dev/restore";
-/// Annotation on an EtcdCluster: what an EtcdRestore asks of it, as JSON (`cluster/order.rs`).
+/// Annotation on an EtcdCluster: what an EtcdRestore asks of it, as JSON (`desired/restore_order.rs`).
 pub const RESTORE_ORDER: &str = "quorate.dev/restore-order";
 /// Label: UID of the EtcdBackup, EtcdBackupSchedule or EtcdRestore.
 pub const BACKUP_UID: &str = "quorate.dev/backup-uid";

@@ -105,16 +105,16 @@ mod tests {
 
     #[test]
     fn the_owner_is_named_as_far_as_the_object_tells() {
-        let told = |metadata| match of(metadata) {
+        let owner_of = |metadata| match of(metadata) {
             Holder::Other(whose) => whose,
             holder @ (Holder::Cluster | Holder::Earlier) => panic!("{holder:?}"),
         };
-        assert_eq!(told(json!({"ownerReferences": owner("StatefulSet", "u2")})), "the StatefulSet shop");
+        assert_eq!(owner_of(json!({"ownerReferences": owner("StatefulSet", "u2")})), "the StatefulSet shop");
         assert_eq!(
-            told(json!({"annotations": {"meta.helm.sh/release-name": "web"}})),
+            owner_of(json!({"annotations": {"meta.helm.sh/release-name": "web"}})),
             "the Helm release web"
         );
-        assert_eq!(told(json!({"labels": {"app": "shop"}})), "an application with the label app=shop");
-        assert_eq!(told(json!({})), "another application");
+        assert_eq!(owner_of(json!({"labels": {"app": "shop"}})), "an application with the label app=shop");
+        assert_eq!(owner_of(json!({})), "another application");
     }
 }

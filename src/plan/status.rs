@@ -42,25 +42,25 @@ pub fn status(
     findings: &[Finding],
     now: Timestamp,
 ) -> EtcdClusterStatus {
-    let picture = Picture::of(Inputs { desired, observed }, findings);
+    let facts = Facts::of(Inputs { desired, observed }, findings);
     let mut status = recorded(before, desired, &observed.record);
     status.observed_generation = Some(desired.generation);
-    let members = members(&status, &picture);
+    let members = members(&status, &facts);
     let leader = members.iter().find(|member| member.role == "leader");
     status.leader = leader.map(|member| member.name.clone());
     status.raft_term = leader.and_then(|member| member.raft_term);
-    status.revision = picture.answers().map(|answer| answer.revision).max().or(before.revision);
-    status.db = db(picture.inputs, &members).or_else(|| before.db.clone());
+    status.revision = facts.answers().map(|answer| answer.revision).max().or(before.revision);
+    status.db = db(facts.inputs, &members).or_else(|| before.db.clone());
     status.member_quota =
         of_members(observed).and_then(|bytes| i64::try_from(bytes.min(desired.quota_bytes)).ok());
     status.alarms = observed
         .alarms()
         .into_iter()
-        .map(|(member, alarm)| format!("{} {member}", alarm_word(alarm)))
+        .map(|(member, alarm)| format!("{} {member}", alarm_name(alarm)))
         .collect();
-    status.ready_replicas = i32::try_from(picture.healthy.len()).unwrap_or_default();
-    status.replicas = i32::try_from(picture.names.len()).unwrap_or_default();
-    status.ready = Some(format!("{}/{}", picture.healthy.len(), picture.voters.max(desired.replicas)));
+    status.ready_replicas = i32::try_from(facts.healthy.len()).unwrap_or_default();
+    status.replicas = i32::try_from(facts.names.len()).unwrap_or_default();
+    status.ready = Some(format!("{}/{}", facts.healthy.len(), facts.voters.max(desired.replicas)));
     let running: BTreeSet<&str> = members.iter().filter_map(|member| member.version.as_deref()).collect();
     let running = (!running.is_empty()).then(|| running.into_iter().collect::<Vec<_>>().join(", "));
     status.version = status.version.map(|version| VersionStatus {
@@ -68,8 +68,8 @@ pub fn status(
         ..desired.release.status(observed)
     });
     status.members = members;
-    status.roll_out = roll_out(&picture);
-    status.proven_settings = last_good::recorded(picture.inputs);
+    status.roll_out = roll_out(&facts);
+    status.proven_settings = last_good::recorded(facts.inputs);
     status.authority = authority(before, observed);
     let auth = observed.credentials.auth.and_then(|auth| match auth {
         Auth::Off => Some("Disabled"),
@@ -78,9 +78,9 @@ pub fn status(
         Auth::On => Some("Enabled"),
     });
     status.auth = auth.map(str::to_owned).or_else(|| before.auth.clone());
-    let statements = statements(before, &picture, now);
+    let statements = statements(before, &facts, now);
     status.conditions = condition::set(&before.conditions, &statements, desired.generation, now);
-    tell(&mut status, &statements);
+    set_summary(&mut status, &statements);
     status
 }
 
@@ -137,11 +137,12 @@ pub fn invalid(
     let message = format!(
         "{error}. The running members stay as they are, but until the spec is valid none is repaired, and no certificate is renewed."
     );
-    let mut statements: Vec<Statement> = vec![say(STALLED, true, Reason::InvalidSpec, message.clone())];
-    statements.push(say(READY, false, Reason::InvalidSpec, message));
+    let mut statements: Vec<Statement> =
+        vec![statement_of(STALLED, true, Reason::InvalidSpec, message.clone())];
+    statements.push(statement_of(READY, false, Reason::InvalidSpec, message));
     let mut status = before.clone();
     status.observed_generation = Some(generation);
-    tell(&mut status, &statements);
+    set_summary(&mut status, &statements);
     status.conditions = condition::set(&before.conditions, &statements, generation, now);
     status
 }
@@ -174,7 +175,7 @@ fn moved(before: Option<i64>, after: Option<i64>, least: u64) -> bool {
 }
 
 /// The values from which the conditions are made.
-struct Picture<'a> {
+struct Facts<'a> {
     inputs: Inputs<'a>,
     names: Vec<String>,
     /// Number of voters.
@@ -190,7 +191,7 @@ struct Picture<'a> {
     findings: &'a [Finding],
 }
 
-impl<'a> Picture<'a> {
+impl<'a> Facts<'a> {
     fn of(inputs: Inputs<'a>, findings: &'a [Finding]) -> Self {
         let Inputs { desired, observed } = inputs;
         let names = observed.record.member_names(&desired.name);
@@ -233,7 +234,7 @@ impl<'a> Picture<'a> {
     }
 
     /// Set while no member runs, as the spec says.
-    fn asleep(&self) -> Option<&'a Finding> {
+    fn fully_hibernated(&self) -> Option<&'a Finding> {
         let Inputs { desired, observed } = self.inputs;
         let rests = desired.spec.state == ClusterState::Hibernated && observed.pods.is_empty();
         self.hibernated().filter(|_| rests)
@@ -252,10 +253,10 @@ impl<'a> Picture<'a> {
     /// All of their messages, because each problem needs its own solution.
     fn all_refusals(&self) -> String {
         let messages = || self.refusals().map(|finding| finding.message.as_str());
-        let told = messages().take(MOST_REFUSALS).collect::<Vec<_>>().join(" ");
+        let shown = messages().take(MOST_REFUSALS).collect::<Vec<_>>().join(" ");
         match messages().skip(MOST_REFUSALS).count() {
-            0 => told,
-            more => format!("{told} Other refused writes: {more}."),
+            0 => shown,
+            more => format!("{shown} Other refused writes: {more}."),
         }
     }
 
@@ -281,44 +282,44 @@ impl<'a> Picture<'a> {
         self.trouble_beside(None)
     }
 
-    fn trouble_beside(&self, told: Option<&String>) -> String {
-        let others = self.names.iter().filter(|name| Some(*name) != told);
+    fn trouble_beside(&self, except: Option<&String>) -> String {
+        let others = self.names.iter().filter(|name| Some(*name) != except);
         let silent = others.filter(|name| !self.healthy.iter().any(|(healthy, _)| healthy == name));
-        let words = silent.map(|name| {
+        let messages = silent.map(|name| {
             self.finding(name)
                 .map_or_else(|| format!("{name} does not answer."), |finding| finding.message.clone())
         });
-        words.collect::<Vec<_>>().join(" ")
+        messages.collect::<Vec<_>>().join(" ")
     }
 }
 
-fn say(type_: &'static str, status: bool, reason: Reason, message: String) -> Statement {
+fn statement_of(type_: &'static str, status: bool, reason: Reason, message: String) -> Statement {
     Statement { type_, status, reason, message }
 }
 
-fn statements(before: &EtcdClusterStatus, picture: &Picture, now: Timestamp) -> Vec<Statement> {
-    let unless_asleep = |type_, of: fn(&Picture) -> Statement| match picture.hibernated() {
-        Some(asleep) => say(type_, false, asleep.reason, asleep.message.clone()),
-        None => of(picture),
+fn statements(before: &EtcdClusterStatus, facts: &Facts, now: Timestamp) -> Vec<Statement> {
+    let unless_hibernated = |type_, of: fn(&Facts) -> Statement| match facts.hibernated() {
+        Some(finding) => statement_of(type_, false, finding.reason, finding.message.clone()),
+        None => of(facts),
     };
-    let ready = starting(before, picture, now).unwrap_or_else(|| unless_asleep(READY, ready));
-    let members = unless_asleep(ALL_MEMBERS_HEALTHY, all_members);
-    let mut statements = vec![members.clone(), up_to_date(picture)];
+    let ready = starting(before, facts, now).unwrap_or_else(|| unless_hibernated(READY, ready));
+    let members = unless_hibernated(ALL_MEMBERS_HEALTHY, all_members);
+    let mut statements = vec![members.clone(), up_to_date(facts)];
     // A cluster that sleeps on purpose is neither ready nor in trouble, and kstatus waits for a `Ready` that is False.
-    if picture.asleep().is_none() {
+    if facts.fully_hibernated().is_none() {
         statements.insert(0, ready.clone());
     }
-    statements.push(unless_asleep(QUORUM_SAFE, quorum_safe));
-    statements.extend(certificates(picture));
-    statements.extend(foreign_volumes(picture.inputs));
-    let stands = standstill(picture);
-    statements.extend(stands.or_else(|| progress(before, picture, &ready, &members, now)));
+    statements.push(unless_hibernated(QUORUM_SAFE, quorum_safe));
+    statements.extend(certificates(facts));
+    statements.extend(foreign_volumes(facts.inputs));
+    let stands = standstill(facts);
+    statements.extend(stands.or_else(|| progress(before, facts, &ready, &members, now)));
     statements
 }
 
 /// Reports members that start on their kept volumes, unless something is known to be wrong with them.
-fn starting(before: &EtcdClusterStatus, picture: &Picture, now: Timestamp) -> Option<Statement> {
-    let Inputs { desired, observed } = picture.inputs;
+fn starting(before: &EtcdClusterStatus, facts: &Facts, now: Timestamp) -> Option<Statement> {
+    let Inputs { desired, observed } = facts.inputs;
     let message = "The members start on their kept volumes, as soon as their former Pods have ended.";
     let starts = match before.conditions.iter().find(|condition| condition.type_ == READY) {
         None => desired.adopt.is_some() || before.reason == Some(Reason::Hibernated.to_string()),
@@ -331,9 +332,10 @@ fn starting(before: &EtcdClusterStatus, picture: &Picture, now: Timestamp) -> Op
         Some(_) => usual.contains(&finding.reason),
         None => !matches!(finding.reason, Reason::ReconcileError | Reason::Hibernated),
     };
-    let all_is_usual = picture.stalled().is_none() && picture.findings.iter().all(is_usual);
-    let waits = observed.record.cluster_id.is_some() && picture.healthy.is_empty() && !desired.deleting;
-    (starts && waits && all_is_usual).then(|| say(READY, false, Reason::Recovering, message.to_owned()))
+    let all_is_usual = facts.stalled().is_none() && facts.findings.iter().all(is_usual);
+    let waits = observed.record.cluster_id.is_some() && facts.healthy.is_empty() && !desired.deleting;
+    (starts && waits && all_is_usual)
+        .then(|| statement_of(READY, false, Reason::Recovering, message.to_owned()))
 }
 
 /// Whether [`starting`] made the `Ready` condition of this status. [`ready`] gives the reason Recovering, too, but only while a
@@ -344,10 +346,10 @@ fn was_starting(status: &EtcdClusterStatus, reason_of_ready: &str) -> bool {
         && status.members.iter().any(|member| member.unhealthy_since.is_some())
 }
 
-fn ready(picture: &Picture) -> Statement {
-    let Inputs { desired, observed } = picture.inputs;
+fn ready(facts: &Facts) -> Statement {
+    let Inputs { desired, observed } = facts.inputs;
     if desired.deleting {
-        return say(
+        return statement_of(
             READY,
             false,
             Reason::Deleting,
@@ -356,33 +358,33 @@ fn ready(picture: &Picture) -> Statement {
         );
     }
     let worst = || {
-        let stalled_or_refused = picture.stalled().or_else(|| picture.refused());
-        stalled_or_refused.or_else(|| picture.findings.iter().find(|finding| finding.member.is_some()))
+        let stalled_or_refused = facts.stalled().or_else(|| facts.refused());
+        stalled_or_refused.or_else(|| facts.findings.iter().find(|finding| finding.member.is_some()))
     };
     if observed.record.cluster_id.is_none() {
         return match worst() {
-            Some(finding) => say(READY, false, finding.reason, finding.message.clone()),
-            None => say(
+            Some(finding) => statement_of(READY, false, finding.reason, finding.message.clone()),
+            None => statement_of(
                 READY,
                 false,
                 Reason::Bootstrapping,
-                format!("The first start of {} members is under way.", picture.names.len().max(1)),
+                format!("The first start of {} members is under way.", facts.names.len().max(1)),
             ),
         };
     }
-    let (healthy, voters) = (picture.healthy.len(), picture.voters);
+    let (healthy, voters) = (facts.healthy.len(), facts.voters);
     if healthy == 0 {
-        return no_service(picture);
+        return no_service(facts);
     }
-    if let Some(alarm) = picture
+    if let Some(alarm) = facts
         .findings
         .iter()
         .find(|finding| matches!(finding.reason, Reason::NoSpaceAlarm | Reason::CorruptAlarm))
     {
-        return say(READY, false, alarm.reason, alarm.message.clone());
+        return statement_of(READY, false, alarm.reason, alarm.message.clone());
     }
-    if !picture.served {
-        return say(
+    if !facts.served {
+        return statement_of(
             READY,
             false,
             Reason::Recovering,
@@ -391,8 +393,8 @@ fn ready(picture: &Picture) -> Statement {
             ),
         );
     }
-    let rest = if healthy == voters { String::new() } else { format!(" {}", picture.trouble()) };
-    say(
+    let rest = if healthy == voters { String::new() } else { format!(" {}", facts.trouble()) };
+    statement_of(
         READY,
         true,
         Reason::Healthy,
@@ -401,15 +403,15 @@ fn ready(picture: &Picture) -> Statement {
 }
 
 /// The reason why no member has answered a linearizable read.
-fn no_service(picture: &Picture) -> Statement {
-    let (answering, voters) = (picture.answering, picture.voters);
+fn no_service(facts: &Facts) -> Statement {
+    let (answering, voters) = (facts.answering, facts.voters);
     let needed = quorum(voters);
     let causes = [Reason::AllMembersLost, Reason::CertificateRefused];
-    if let Some(cause) = picture.findings.iter().find(|finding| causes.contains(&finding.reason)) {
-        return say(READY, false, cause.reason, cause.message.clone());
+    if let Some(cause) = facts.findings.iter().find(|finding| causes.contains(&finding.reason)) {
+        return statement_of(READY, false, cause.reason, cause.message.clone());
     }
     if answering >= needed {
-        return say(
+        return statement_of(
             READY,
             false,
             Reason::NoLeader,
@@ -418,71 +420,81 @@ fn no_service(picture: &Picture) -> Statement {
             ),
         );
     }
-    if picture.ready_pods >= needed {
-        return say(
+    if facts.ready_pods >= needed {
+        return statement_of(
             READY,
             false,
             Reason::Unreachable,
             format!(
                 "{} Pods are ready, but the operator reaches no member. It changes nothing. Check the NetworkPolicies between the operator and port 2379.",
-                picture.ready_pods
+                facts.ready_pods
             ),
         );
     }
-    say(READY, false, Reason::QuorumLost, lost_quorum(picture))
+    statement_of(READY, false, Reason::QuorumLost, lost_quorum(facts))
 }
 
 /// A cause that a user can remove stands in the first sentence, which is the summary.
-fn lost_quorum(picture: &Picture) -> String {
-    let (answering, voters) = (picture.answering, picture.voters);
+fn lost_quorum(facts: &Facts) -> String {
+    let (answering, voters) = (facts.answering, facts.voters);
     let count = format!("{answering} of {voters} members answer; quorum is {}", quorum(voters));
     let of_member = |finding: &&Finding| finding.reason == Reason::ReconcileError && finding.member.is_some();
-    if let Some(refused) = picture.refusals().find(of_member) {
-        let others = picture.trouble_beside(refused.member.as_ref());
+    if let Some(refused) = facts.refusals().find(of_member) {
+        let others = facts.trouble_beside(refused.member.as_ref());
         return format!("{count}, and {} {others}", refused.message).trim_end().to_owned();
     }
-    let starved = picture.inputs.observed.pods.values().any(|pod| pod.out_of_memory && pod.ended_recently);
+    let starved = facts.inputs.observed.pods.values().any(|pod| pod.out_of_memory && pod.ended_recently);
     let cause = if starved { ", and etcd needs more memory" } else { "" };
     // In both cases no data are lost.
-    let backup = if starved || picture.refused().is_some() {
+    let backup = if starved || facts.refused().is_some() {
         ""
     } else {
         " If too few members can come back, go on from the data that are left: `kubectl quorate recover` shows the plan and changes nothing."
     };
     format!(
         "{count}{cause}. Missing Pods are recreated on their volumes; no member is added, removed or started empty. {}{backup}",
-        picture.trouble()
+        facts.trouble()
     )
 }
 
-fn all_members(picture: &Picture) -> Statement {
-    let desired = picture.inputs.desired;
-    let (healthy, wanted) = (picture.healthy.len(), picture.names.len().max(desired.replicas));
-    if healthy == wanted && picture.voters == desired.replicas {
-        return say(ALL_MEMBERS_HEALTHY, true, Reason::Healthy, format!("All {wanted} members are healthy."));
+fn all_members(facts: &Facts) -> Statement {
+    let desired = facts.inputs.desired;
+    let (healthy, wanted) = (facts.healthy.len(), facts.names.len().max(desired.replicas));
+    if healthy == wanted && facts.voters == desired.replicas {
+        return statement_of(
+            ALL_MEMBERS_HEALTHY,
+            true,
+            Reason::Healthy,
+            format!("All {wanted} members are healthy."),
+        );
     }
-    if healthy == picture.voters && picture.voters != desired.replicas && healthy > 0 {
-        return say(ALL_MEMBERS_HEALTHY, false, Reason::Scaling, picture.scaling());
+    if healthy == facts.voters && facts.voters != desired.replicas && healthy > 0 {
+        return statement_of(ALL_MEMBERS_HEALTHY, false, Reason::Scaling, facts.scaling());
     }
-    let of = |reason: Reason| picture.findings.iter().find(|finding| finding.reason == reason);
-    if let Some(replacing) = of(Reason::Replacing).filter(|_| picture.stalled().is_none()) {
+    let of = |reason: Reason| facts.findings.iter().find(|finding| finding.reason == reason);
+    if let Some(replacing) = of(Reason::Replacing).filter(|_| facts.stalled().is_none()) {
         let rest =
             of(Reason::MembershipRefused).map(|refused| format!(" {}", refused.message)).unwrap_or_default();
-        return say(ALL_MEMBERS_HEALTHY, false, Reason::Replacing, format!("{}{rest}", replacing.message));
+        return statement_of(
+            ALL_MEMBERS_HEALTHY,
+            false,
+            Reason::Replacing,
+            format!("{}{rest}", replacing.message),
+        );
     }
-    let worst = picture.findings.iter().find(|finding| finding.member.is_some());
+    let worst = facts.findings.iter().find(|finding| finding.member.is_some());
     let reason = worst.map_or(Reason::MemberDown, |finding| finding.reason);
-    say(
+    statement_of(
         ALL_MEMBERS_HEALTHY,
         false,
         reason,
-        format!("{healthy} of {wanted} members are healthy. {}", picture.trouble()),
+        format!("{healthy} of {wanted} members are healthy. {}", facts.trouble()),
     )
 }
 
-fn up_to_date(picture: &Picture) -> Statement {
-    let Inputs { desired, observed } = picture.inputs;
-    let pending = picture.findings.iter().find(|finding| {
+fn up_to_date(facts: &Facts) -> Statement {
+    let Inputs { desired, observed } = facts.inputs;
+    let pending = facts.findings.iter().find(|finding| {
         let rolls_out = matches!(
             finding.reason,
             Reason::RollingOut | Reason::RollOutStopped | Reason::RollOutPending | Reason::AuthPending
@@ -492,25 +504,30 @@ fn up_to_date(picture: &Picture) -> Statement {
             && matches!(finding.reason, Reason::VolumeGrowing | Reason::VolumeCannotGrow);
         rolls_out || waits_for_volumes
     });
-    if let Some(refused) = picture.refused() {
-        return say(UP_TO_DATE, false, refused.reason, picture.all_refusals());
+    if let Some(refused) = facts.refused() {
+        return statement_of(UP_TO_DATE, false, refused.reason, facts.all_refusals());
     }
-    if observed.record.cluster_id.is_some() && picture.voters != desired.replicas {
-        return say(UP_TO_DATE, false, Reason::Scaling, picture.scaling());
+    if observed.record.cluster_id.is_some() && facts.voters != desired.replicas {
+        return statement_of(UP_TO_DATE, false, Reason::Scaling, facts.scaling());
     }
     if let Some(finding) = pending {
-        let refused = picture.findings.iter().find(|finding| finding.reason == Reason::MembershipRefused);
+        let refused = facts.findings.iter().find(|finding| finding.reason == Reason::MembershipRefused);
         let refused = refused.map(|refused| format!(" {}", refused.message)).unwrap_or_default();
-        return say(UP_TO_DATE, false, finding.reason, format!("{}{refused}", finding.message));
+        return statement_of(UP_TO_DATE, false, finding.reason, format!("{}{refused}", finding.message));
     }
-    if let Some(asleep) = picture.hibernated() {
-        return say(UP_TO_DATE, true, asleep.reason, "The members start with this spec.".to_owned());
+    if let Some(finding) = facts.hibernated() {
+        return statement_of(
+            UP_TO_DATE,
+            true,
+            finding.reason,
+            "The members start with this spec.".to_owned(),
+        );
     }
-    let (pods, wanted) = (observed.pods.len(), picture.names.len());
+    let (pods, wanted) = (observed.pods.len(), facts.names.len());
     if pods < wanted || wanted == 0 {
         let reason =
             if observed.record.cluster_id.is_some() { Reason::Recovering } else { Reason::Bootstrapping };
-        return say(UP_TO_DATE, false, reason, format!("{pods} of {wanted} Pods exist."));
+        return statement_of(UP_TO_DATE, false, reason, format!("{pods} of {wanted} Pods exist."));
     }
     let minor = |(_, pod): &(&String, &MemberPod)| Drift::of(desired, pod) == Some(Drift::AtNextRestart);
     let minor: Vec<&str> = observed.pods.iter().filter(minor).map(|(name, _)| name.as_str()).collect();
@@ -522,41 +539,41 @@ fn up_to_date(picture: &Picture) -> Statement {
             desired.name
         );
     }
-    say(UP_TO_DATE, true, Reason::Healthy, message)
+    statement_of(UP_TO_DATE, true, Reason::Healthy, message)
 }
 
-fn quorum_safe(picture: &Picture) -> Statement {
-    let (healthy, voters) = (picture.healthy.len(), picture.voters);
-    let names: Vec<&str> = picture.healthy.iter().map(|(name, _)| *name).collect();
+fn quorum_safe(facts: &Facts) -> Statement {
+    let (healthy, voters) = (facts.healthy.len(), facts.voters);
+    let names: Vec<&str> = facts.healthy.iter().map(|(name, _)| *name).collect();
     match margin(voters, healthy) {
         Some(margin)
             if margin > 0
-                && let Some(shared) = shared_place(picture.inputs, &names, voters) =>
+                && let Some(shared) = shared_place(facts.inputs, &names, voters) =>
         {
-            say(QUORUM_SAFE, false, Reason::OneFailureFromOutage, shared)
+            statement_of(QUORUM_SAFE, false, Reason::OneFailureFromOutage, shared)
         }
         Some(margin) if margin > 0 => {
-            say(QUORUM_SAFE, true, Reason::Healthy, format!("{margin} more of {voters} members may fail."))
+            statement_of(QUORUM_SAFE, true, Reason::Healthy, format!("{margin} more of {voters} members may fail."))
         }
-        Some(_) if voters == 1 && picture.inputs.desired.spec.disruption.surge => say(
+        Some(_) if voters == 1 && facts.inputs.desired.spec.disruption.surge => statement_of(
             QUORUM_SAFE,
             false,
             Reason::OneFailureFromOutage,
             "The only member is a single point of failure. A drain waits until a member on another node has replaced it. Use three members to survive a failure.".to_owned(),
         ),
-        Some(_) if voters == 1 => say(
+        Some(_) if voters == 1 => statement_of(
             QUORUM_SAFE,
             false,
             Reason::OneFailureFromOutage,
             "The only member is a single point of failure. A drain evicts it, and the cluster does not serve until its Pod runs again. Use three members, or set spec.disruption.surge, so that the member is replaced before a drain.".to_owned(),
         ),
-        Some(_) => say(
+        Some(_) => statement_of(
             QUORUM_SAFE,
             false,
             Reason::OneFailureFromOutage,
             format!("{healthy} of {voters} members are healthy; one more failure stops writes."),
         ),
-        None => say(
+        None => statement_of(
             QUORUM_SAFE,
             false,
             Reason::QuorumLost,
@@ -584,8 +601,8 @@ fn shared_place(inputs: Inputs, healthy: &[&str], voters: usize) -> Option<Strin
     Some(format!("{members} run {place}: if it fails, writes stop. {next}"))
 }
 
-fn certificates(picture: &Picture) -> Option<Statement> {
-    let Inputs { desired, observed } = picture.inputs;
+fn certificates(facts: &Facts) -> Option<Statement> {
+    let Inputs { desired, observed } = facts.inputs;
     if !desired.tls() {
         return None;
     }
@@ -595,8 +612,8 @@ fn certificates(picture: &Picture) -> Option<Statement> {
         Reason::CertificateExpired,
         Reason::CertificateExpiring,
     ];
-    if let Some(found) = picture.findings.iter().find(|finding| bad.contains(&finding.reason)) {
-        return Some(say(CERTIFICATES_VALID, false, found.reason, found.message.clone()));
+    if let Some(found) = facts.findings.iter().find(|finding| bad.contains(&finding.reason)) {
+        return Some(statement_of(CERTIFICATES_VALID, false, found.reason, found.message.clone()));
     }
     let before = &desired.spec.tls.rotation.renew_before;
     if desired.secrets().is_some() {
@@ -604,15 +621,15 @@ fn certificates(picture: &Picture) -> Option<Statement> {
         for hint in &observed.credentials.hints {
             message = format!("{message} {hint}");
         }
-        return Some(say(CERTIFICATES_VALID, true, Reason::Healthy, message));
+        return Some(statement_of(CERTIFICATES_VALID, true, Reason::Healthy, message));
     }
     let good = observed.credentials.leafs.values().filter(|leaf| matches!(leaf, LeafState::Good(_))).count();
-    let wanted = picture.names.len() + 2;
+    let wanted = facts.names.len() + 2;
     if good < wanted {
         let message = format!(
             "{good} of {wanted} certificates are valid for more than {before}; the others are being created."
         );
-        return Some(say(CERTIFICATES_VALID, false, Reason::CertificateExpiring, message));
+        return Some(statement_of(CERTIFICATES_VALID, false, Reason::CertificateExpiring, message));
     }
     let SecretState::Usable(authority) = &observed.credentials.authority else { return None };
     let (reason, message) = match authority.stage {
@@ -628,15 +645,15 @@ fn certificates(picture: &Picture) -> Option<Statement> {
             "The old certificate authorities are being retired. Members that still trust them are restarted one at a time, while all members are healthy.".to_owned(),
         ),
     };
-    Some(say(CERTIFICATES_VALID, true, reason, message))
+    Some(statement_of(CERTIFICATES_VALID, true, reason, message))
 }
 
 /// The members that are restarted next. It also stays while the trial Pod exists, so that the operator looks for that.
-fn roll_out(picture: &Picture) -> Option<RollOutStatus> {
-    let Inputs { desired, observed } = picture.inputs;
+fn roll_out(facts: &Facts) -> Option<RollOutStatus> {
+    let Inputs { desired, observed } = facts.inputs;
     let waits = |name: &&String| {
         let pod = observed.pods.get(*name);
-        pod.is_some_and(|pod| restart_cause::cause(picture.inputs, name, pod).is_some())
+        pod.is_some_and(|pod| restart_cause::cause(facts.inputs, name, pod).is_some())
     };
     let waiting: Vec<String> = observed.record.members.keys().filter(waits).cloned().collect();
     let target = settings::hash(desired);
@@ -649,7 +666,7 @@ fn roll_out(picture: &Picture) -> Option<RollOutStatus> {
     let goes_on = !waiting.is_empty()
         || observed.trial.as_ref().is_some_and(|pod| pod.starts_from.is_none() || !tries_backup)
         || just_ended;
-    let failed = last_good::failed(picture.inputs);
+    let failed = last_good::failed(facts.inputs);
     goes_on.then_some(RollOutStatus { waiting, target, failed, raft_index })
 }
 
@@ -677,7 +694,7 @@ fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
     let earlier: Vec<String> = foreign()
         .filter_map(|(name, volume)| Some(format!("{name} (of {})", volume.cluster_uid.as_ref()?)))
         .collect();
-    let strange: Vec<&str> =
+    let unowned: Vec<&str> =
         foreign().filter(|(_, volume)| volume.cluster_uid.is_none()).map(|(name, _)| name.as_str()).collect();
     let members = observed.record.member_names(&desired.name);
     // Claims of this cluster that Kubernetes has bound to a volume with data. Their members were given new volumes.
@@ -697,10 +714,11 @@ fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
         let (name, namespace) = (&desired.name, &desired.namespace);
         sentences.push(format!("Volumes of an earlier EtcdCluster {name} exist: {}. No member uses them. To use their data, delete this EtcdCluster and recreate it with the annotation quorate.dev/adopt: <their UID>. To keep them unused: kubectl -n {namespace} annotate --overwrite etcdclusters.quorate.dev {name} quorate.dev/adopt=none. Or delete them.", earlier.join(", ")));
     }
-    if !strange.is_empty() {
-        sentences.push(format!("PersistentVolumeClaims that Quorate has not created have names of members: {}. They stay as they are, and new members get other names.", strange.join(", ")));
+    if !unowned.is_empty() {
+        sentences.push(format!("PersistentVolumeClaims that Quorate has not created have names of members: {}. They stay as they are, and new members get other names.", unowned.join(", ")));
     }
-    (!sentences.is_empty()).then(|| say(FOREIGN_VOLUMES, true, Reason::ForeignVolume, sentences.join(" ")))
+    (!sentences.is_empty())
+        .then(|| statement_of(FOREIGN_VOLUMES, true, Reason::ForeignVolume, sentences.join(" ")))
 }
 
 /// Reports a cluster that has started empty although volumes of an earlier one exist. Only the user knows whether that
@@ -720,41 +738,45 @@ fn undecided(inputs: Inputs) -> Option<Statement> {
 
 /// At most one of the conditions Paused, Stalled and Reconciling exists, and only while it is true (kstatus). This
 /// function returns those that need a user's action.
-fn standstill(picture: &Picture) -> Option<Statement> {
-    let desired = picture.inputs.desired;
+fn standstill(facts: &Facts) -> Option<Statement> {
+    let desired = facts.inputs.desired;
     if desired.spec.paused {
-        return Some(say(
+        return Some(statement_of(
             PAUSED,
             true,
             Reason::PausedByUser,
             "spec.paused is true: the operator changes nothing. Set it to false to continue.".to_owned(),
         ));
     }
-    if let Some(finding) = picture.stalled() {
-        return Some(say(STALLED, true, finding.reason, finding.message.clone()));
+    if let Some(finding) = facts.stalled() {
+        return Some(statement_of(STALLED, true, finding.reason, finding.message.clone()));
     }
-    undecided(picture.inputs)
+    undecided(facts.inputs)
 }
 
 /// Reports what the operator is doing, and whether it has taken too long; or that the cluster sleeps.
 fn progress(
     before: &EtcdClusterStatus,
-    picture: &Picture,
+    facts: &Facts,
     ready: &Statement,
     members: &Statement,
     now: Timestamp,
 ) -> Option<Statement> {
-    let desired = picture.inputs.desired;
-    let refused =
-        picture.refused().map(|refused| say(RECONCILING, true, refused.reason, refused.message.clone()));
-    if picture.hibernated().is_some() && picture.inputs.observed.pods.is_empty() && refused.is_none() {
-        return picture.asleep().map(|asleep| say(PAUSED, true, asleep.reason, asleep.message.clone()));
+    let desired = facts.inputs.desired;
+    let refused = facts
+        .refused()
+        .map(|refused| statement_of(RECONCILING, true, refused.reason, refused.message.clone()));
+    if facts.hibernated().is_some() && facts.inputs.observed.pods.is_empty() && refused.is_none() {
+        return facts
+            .fully_hibernated()
+            .map(|finding| statement_of(PAUSED, true, finding.reason, finding.message.clone()));
     }
     let under_way =
-        |reasons: &[Reason]| picture.findings.iter().find(|finding| reasons.contains(&finding.reason));
+        |reasons: &[Reason]| facts.findings.iter().find(|finding| reasons.contains(&finding.reason));
     let rolling = under_way(&[Reason::RollingOut, Reason::Hibernating]);
     let rolling = rolling.or_else(|| under_way(&[Reason::VolumeGrowing]));
-    let rolling = rolling.map(|finding| say(RECONCILING, true, finding.reason, finding.message.clone()));
+    let rolling =
+        rolling.map(|finding| statement_of(RECONCILING, true, finding.reason, finding.message.clone()));
     if ready.status && members.status && refused.is_none() && rolling.is_none() {
         return None;
     }
@@ -767,7 +789,7 @@ fn progress(
         condition.type_ == STALLED && condition.reason == Reason::ProgressDeadlineExceeded.to_string()
     });
     // Each restart of a member is progress.
-    let restarted = picture.inputs.observed.pods.values().filter_map(|pod| pod.created).max();
+    let restarted = facts.inputs.observed.pods.values().filter_map(|pod| pod.created).max();
     let since = since.map(|since| restarted.filter(|_| rolling.is_some()).map_or(since, |at| since.max(at)));
     let overdue =
         since.is_some_and(|since| now.duration_since(since).unsigned_abs() > desired.progress_deadline);
@@ -778,19 +800,19 @@ fn progress(
         (None, _) => members,
     };
     Some(if overdue || already {
-        say(
+        statement_of(
             STALLED,
             true,
             Reason::ProgressDeadlineExceeded,
             format!("No progress for more than {}. {}", desired.spec.progress_deadline, cause.message),
         )
     } else {
-        say(RECONCILING, true, cause.reason, cause.message.clone())
+        statement_of(RECONCILING, true, cause.reason, cause.message.clone())
     })
 }
 
 /// Sets the summary, and the reason at its beginning.
-fn tell(status: &mut EtcdClusterStatus, statements: &[Statement]) {
+fn set_summary(status: &mut EtcdClusterStatus, statements: &[Statement]) {
     let (reason, summary) = condition::headline(worst(statements));
     (status.reason, status.summary) = (Some(reason), Some(summary));
 }
@@ -804,10 +826,11 @@ fn worst(statements: &[Statement]) -> Option<&Statement> {
         .or_else(|| of(RECONCILING))
 }
 
-fn members(recorded: &EtcdClusterStatus, picture: &Picture) -> Vec<MemberStatus> {
-    let told = |name: &String| recorded.members.iter().find(|member| member.name == *name)?.version.clone();
-    let of = |name: &String| member(picture, name, told(name));
-    picture.names.iter().map(of).collect()
+fn members(recorded: &EtcdClusterStatus, facts: &Facts) -> Vec<MemberStatus> {
+    let last_version =
+        |name: &String| recorded.members.iter().find(|member| member.name == *name)?.version.clone();
+    let of = |name: &String| member(facts, name, last_version(name));
+    facts.names.iter().map(of).collect()
 }
 
 /// The etcd version that a member runs, or has run last. Its data have that version, so a change back to it is allowed
@@ -820,11 +843,11 @@ fn release(observed: &Observed, name: &str, before: Option<String>) -> Option<St
     }
 }
 
-fn member(picture: &Picture, name: &str, ran: Option<String>) -> MemberStatus {
-    let observed = picture.inputs.observed;
+fn member(facts: &Facts, name: &str, ran: Option<String>) -> MemberStatus {
+    let observed = facts.inputs.observed;
     let answer = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
-    let healthy = picture.healthy.iter().any(|(healthy, _)| *healthy == name);
-    let finding = picture.finding(name);
+    let healthy = facts.healthy.iter().any(|(healthy, _)| *healthy == name);
+    let finding = facts.finding(name);
     let role = match answer {
         None => "unknown",
         Some(answer) if answer.learner => "learner",
@@ -835,7 +858,7 @@ fn member(picture: &Picture, name: &str, ran: Option<String>) -> MemberStatus {
     let since = observed.record.unhealthy_since.get(name).unwrap_or(&observed.now);
     let health = match finding {
         _ if healthy => Reason::Healthy,
-        None if picture.hibernated().is_some() => Reason::Hibernated,
+        None if facts.hibernated().is_some() => Reason::Hibernated,
         Some(finding) => finding.reason,
         None if observed.record.cluster_id.is_none() => Reason::Bootstrapping,
         None if observed.record.joining.contains(name) => Reason::Scaling,
@@ -848,7 +871,7 @@ fn member(picture: &Picture, name: &str, ran: Option<String>) -> MemberStatus {
         joining: observed.record.joining.contains(name),
         health: health.to_string(),
         // A member that slept has not been down.
-        unhealthy_since: (!healthy && observed.record.cluster_id.is_some() && picture.hibernated().is_none())
+        unhealthy_since: (!healthy && observed.record.cluster_id.is_some() && facts.hibernated().is_none())
             .then(|| since.to_string()),
         message: finding.filter(|_| !healthy).map(|finding| finding.message.clone()),
         node: observed.pods.get(name).and_then(|pod| pod.node.clone()),
@@ -866,7 +889,7 @@ fn db(inputs: Inputs, members: &[MemberStatus]) -> Option<String> {
     Some(format!("{}/{}", format_bytes(bytes), inputs.desired.quota_text(in_force(inputs))))
 }
 
-fn alarm_word(alarm: Alarm) -> &'static str {
+fn alarm_name(alarm: Alarm) -> &'static str {
     match alarm {
         Alarm::NoSpace => "NOSPACE",
         Alarm::Corrupt => "CORRUPT",

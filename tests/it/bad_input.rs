@@ -52,7 +52,7 @@ fn version_change(old: &Value, version: &str) -> String {
 }
 
 /// The messages that refuse the last document of a case.
-fn judged(case: &Case) -> Vec<String> {
+fn rejections(case: &Case) -> Vec<String> {
     let (bad, before) = case.documents.split_last().unwrap();
     if let Some(before) = before.first() {
         assert_eq!(
@@ -70,7 +70,7 @@ fn judged(case: &Case) -> Vec<String> {
 fn every_bad_file_is_refused_with_exactly_its_message() {
     let wrong: Vec<String> = cases()
         .iter()
-        .map(|case| (case, judged(case)))
+        .map(|case| (case, rejections(case)))
         .filter(|(case, found)| found.len() != 1 || !found[0].contains(&case.expect))
         .map(|(case, found)| format!("{}: expected {:?}, found {found:#?}", case.file, case.expect))
         .collect();
@@ -83,7 +83,7 @@ fn every_refusal_says_what_to_do() {
     let verbs =
         ["Use ", "use ", "Keep ", "Choose ", "Leave out ", "Copy ", "Lower ", "remove it", "delete the "];
     for case in cases() {
-        for message in judged(&case) {
+        for message in rejections(&case) {
             assert!(verbs.iter().any(|verb| message.contains(verb)), "{}: no fix in: {message}", case.file);
         }
     }
@@ -97,9 +97,9 @@ fn an_empty_spec_is_accepted() {
 
 #[test]
 fn a_survivor_needs_consent_and_excludes_a_backup() {
-    let said = |from: &Value| refusals(&cluster(&json!({"startFrom": from})), None);
+    let refusals_of = |from: &Value| refusals(&cluster(&json!({"startFrom": from})), None);
     let good = json!({"survivor": "main-0", "givesUp": "a1"});
-    assert_eq!(said(&good), Vec::<String>::new());
+    assert_eq!(refusals_of(&good), Vec::<String>::new());
     let with = |field: &str, value: Value| {
         let mut from = good.clone();
         from[field] = value;
@@ -113,7 +113,7 @@ fn a_survivor_needs_consent_and_excludes_a_backup() {
         (with("revision", json!(7)), "takes no file"),
         (with("time", json!("2026-12-24T14:03:00Z")), "takes no file"),
     ] {
-        let found = said(&from);
+        let found = refusals_of(&from);
         assert!(found.len() == 1 && found[0].contains(words), "{from}: {found:?}");
     }
 }
@@ -207,7 +207,7 @@ fn an_empty_storage_class_can_be_corrected() {
     let empty = json!({"storage": {"storageClassName": ""}});
     assert_eq!(unbound(Some(""), &empty).step, None);
     assert!(
-        matches!(unbound(Some(""), &json!({})).step, Some(Step::DeleteVolume(premise, _)) if premise.name == "main-0")
+        matches!(unbound(Some(""), &json!({})).step, Some(Step::DeleteVolume(precondition, _)) if precondition.name == "main-0")
     );
 }
 
@@ -243,11 +243,15 @@ fn the_schema_and_the_operator_have_the_same_lowest_versions() {
     for minor in [Minor::V3_5, Minor::V3_6, Minor::V3_7] {
         let floor = minor.floor();
         let below = Version { patch: floor.patch - 1, ..floor };
-        let judged =
+        let rejections =
             |version: Version| refusals(&cluster(&json!({"version": version.to_string()})), None).join(" ");
-        assert_eq!(judged(floor), "", "{floor} is the floor");
-        assert_eq!(judged(minor.newest()), "");
-        assert!(judged(below).contains(&format!("Use {floor} or newer")), "{below}: {}", judged(below));
+        assert_eq!(rejections(floor), "", "{floor} is the floor");
+        assert_eq!(rejections(minor.newest()), "");
+        assert!(
+            rejections(below).contains(&format!("Use {floor} or newer")),
+            "{below}: {}",
+            rejections(below)
+        );
     }
 }
 

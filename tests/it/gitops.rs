@@ -26,7 +26,7 @@ fn object(spec: &Value, deleting: bool) -> EtcdCluster {
 }
 
 /// The object with the status that the operator writes for these observations, `minutes` after its first one.
-fn told(spec: &Value, observed: &Observed, minutes: i64) -> Value {
+fn with_status(spec: &Value, observed: &Observed, minutes: i64) -> Value {
     let mut object = object(spec, false);
     let desired = Desired::of(&object, &Installation::of("quorate:test")).unwrap();
     let findings = plan(&desired, observed).findings;
@@ -37,7 +37,7 @@ fn told(spec: &Value, observed: &Observed, minutes: i64) -> Value {
     serde_json::to_value(&object).unwrap()
 }
 
-fn judged(object: &Value) -> (&'static str, String) {
+fn health(object: &Value) -> (&'static str, String) {
     (kstatus(object), argo(object).0)
 }
 
@@ -46,15 +46,15 @@ fn a_new_object_is_in_progress() {
     let mut new = serde_json::to_value(object(&json!({}), false)).unwrap();
     assert_eq!(argo(&new), ("Progressing".to_owned(), "Waiting for the operator".to_owned()));
     new["status"] = json!({"observedGeneration": -1});
-    assert_eq!(judged(&new), ("InProgress", "Progressing".to_owned()));
+    assert_eq!(health(&new), ("InProgress", "Progressing".to_owned()));
 }
 
 #[test]
 fn an_edit_is_in_progress_until_the_operator_has_seen_it() {
-    let mut edited = told(&json!({}), &healthy(), 0);
-    assert_eq!(judged(&edited), ("Current", "Healthy".to_owned()));
+    let mut edited = with_status(&json!({}), &healthy(), 0);
+    assert_eq!(health(&edited), ("Current", "Healthy".to_owned()));
     edited["metadata"]["generation"] = 4.into();
-    assert_eq!(judged(&edited), ("InProgress", "Progressing".to_owned()));
+    assert_eq!(health(&edited), ("InProgress", "Progressing".to_owned()));
 }
 
 /// The operator may act only seconds after it has written the record. A tool that waits must not go on in between.
@@ -62,20 +62,20 @@ fn an_edit_is_in_progress_until_the_operator_has_seen_it() {
 fn a_cluster_is_in_progress_between_a_record_and_its_action() {
     let mut object = object(&json!({}), false);
     let desired = Desired::of(&object, &Installation::of("quorate:test")).unwrap();
-    let finished = told(&json!({}), &healthy(), 0);
+    let finished = with_status(&json!({}), &healthy(), 0);
     let finished: EtcdClusterStatus = serde_json::from_value(finished["status"].clone()).unwrap();
     let edited = EtcdClusterStatus { observed_generation: Some(2), ..finished };
     for before in [EtcdClusterStatus::default(), edited] {
         object.status = Some(recorded(&before, &desired, &healthy().record));
         let object = serde_json::to_value(&object).unwrap();
-        assert_eq!(judged(&object), ("InProgress", "Progressing".to_owned()), "{}", object["status"]);
+        assert_eq!(health(&object), ("InProgress", "Progressing".to_owned()), "{}", object["status"]);
     }
 }
 
 #[test]
 fn a_first_start_is_in_progress_and_fails_after_its_deadline() {
-    assert_eq!(judged(&told(&json!({}), &nothing(), 1)), ("InProgress", "Progressing".to_owned()));
-    assert_eq!(judged(&told(&json!({}), &nothing(), 16)), ("Failed", "Degraded".to_owned()));
+    assert_eq!(health(&with_status(&json!({}), &nothing(), 1)), ("InProgress", "Progressing".to_owned()));
+    assert_eq!(health(&with_status(&json!({}), &nothing(), 16)), ("Failed", "Degraded".to_owned()));
 }
 
 #[test]
@@ -91,8 +91,8 @@ fn a_member_without_a_node_is_a_failure_with_the_operators_message() {
         ..pod("main-2")
     };
     observed.pods.insert("main-2".to_owned(), waits);
-    let object = told(&json!({}), &observed, 0);
-    assert_eq!(judged(&object), ("Failed", "Degraded".to_owned()));
+    let object = with_status(&json!({}), &observed, 0);
+    assert_eq!(health(&object), ("Failed", "Degraded".to_owned()));
     let message = argo(&object).1;
     assert!(message.starts_with("main-2 finds no node: 0/3 nodes are available."), "{message}");
 }
@@ -101,22 +101,22 @@ fn a_member_without_a_node_is_a_failure_with_the_operators_message() {
 fn a_member_that_is_down_is_in_progress_and_a_pause_is_no_failure() {
     let mut observed = healthy();
     observed.survey.insert("main-2".to_owned(), Err("connection refused".to_owned()));
-    assert_eq!(judged(&told(&json!({}), &observed, 0)), ("InProgress", "Progressing".to_owned()));
-    let (verdict, shown) = judged(&told(&json!({"paused": true}), &healthy(), 0));
+    assert_eq!(health(&with_status(&json!({}), &observed, 0)), ("InProgress", "Progressing".to_owned()));
+    let (verdict, shown) = health(&with_status(&json!({"paused": true}), &healthy(), 0));
     assert_eq!((verdict, shown.as_str()), ("Current", "Suspended"));
 }
 
 /// Otherwise Flux waits until its deadline, and Argo CD calls the cluster degraded.
 #[test]
 fn a_cluster_that_sleeps_is_finished_and_never_ready() {
-    let stopping = told(&json!({"state": "Hibernated"}), &healthy(), 0);
-    assert_eq!(judged(&stopping), ("InProgress", "Progressing".to_owned()));
-    let mut asleep = healthy();
-    asleep.pods.clear();
-    asleep.survey.clear();
+    let stopping = with_status(&json!({"state": "Hibernated"}), &healthy(), 0);
+    assert_eq!(health(&stopping), ("InProgress", "Progressing".to_owned()));
+    let mut hibernated = healthy();
+    hibernated.pods.clear();
+    hibernated.survey.clear();
     for spec in [json!({"state": "Hibernated"}), json!({"state": "Hibernated", "paused": true})] {
-        let object = told(&spec, &asleep, 60);
-        assert_eq!(judged(&object), ("Current", "Suspended".to_owned()), "{object}");
+        let object = with_status(&spec, &hibernated, 60);
+        assert_eq!(health(&object), ("Current", "Suspended".to_owned()), "{object}");
         let conditions = object["status"]["conditions"].as_array().unwrap();
         // `kubectl wait --for=condition=Ready` succeeds only if there is one.
         assert!(conditions.iter().all(|condition| condition["type"] != "Ready"), "{object}");
@@ -130,7 +130,7 @@ fn an_unusable_spec_is_a_failure() {
     let before = EtcdClusterStatus::default();
     let status = quorate_plan::status::invalid(&before, &object, &error, Timestamp::UNIX_EPOCH);
     object.status = Some(status);
-    assert_eq!(judged(&serde_json::to_value(&object).unwrap()), ("Failed", "Degraded".to_owned()));
+    assert_eq!(health(&serde_json::to_value(&object).unwrap()), ("Failed", "Degraded".to_owned()));
 }
 
 #[test]

@@ -90,7 +90,7 @@ impl Secrets {
         }
     }
 
-    fn judge(&self, leaf: &Leaf) -> Option<LeafState> {
+    fn leaf_state(&self, leaf: &Leaf) -> Option<LeafState> {
         let fields = self.leafs.get(&leaf.secret)?;
         let before = self.desired.lives.renew_before;
         Some(credentials::leaf(leaf, &secret(fields), &self.read(), before, self.now))
@@ -101,7 +101,7 @@ impl Secrets {
         let authority = self.read();
         let mut made = 0;
         for leaf in credentials::wanted(&self.desired, &Self::members()) {
-            if !matches!(self.judge(&leaf), Some(LeafState::Good(_))) {
+            if !matches!(self.leaf_state(&leaf), Some(LeafState::Good(_))) {
                 let fields = issue_leaf(&self.desired, &leaf, &authority, self.now).unwrap();
                 self.leafs.insert(leaf.secret.clone(), fields);
                 made += 1;
@@ -122,10 +122,10 @@ impl Secrets {
 
     fn credentials(&self, seen: Presented) -> Credentials {
         let wanted = credentials::wanted(&self.desired, &Self::members());
-        let judged = wanted.iter().filter_map(|leaf| Some((leaf.secret.clone(), self.judge(leaf)?)));
+        let states = wanted.iter().filter_map(|leaf| Some((leaf.secret.clone(), self.leaf_state(leaf)?)));
         Credentials {
             authority: SecretState::Usable(self.read()),
-            leafs: judged.collect(),
+            leafs: states.collect(),
             looked_at: self.now,
             presented: Self::members().into_iter().map(|member| (member, seen)).collect(),
             ..Credentials::default()
@@ -377,7 +377,7 @@ fn in_retiring() -> Secrets {
 
 fn restarted(secrets: &Secrets, observed: &Observed) -> Option<String> {
     match plan(&secrets.desired, observed).step {
-        Some(Step::Restart(premise) | Step::Stop(premise)) => Some(premise.name),
+        Some(Step::Restart(precondition) | Step::Stop(precondition)) => Some(precondition.name),
         Some(Step::Change(change)) => Some(format!("{} hands over", change.via)),
         Some(Step::DeletePod(_) | Step::DeleteVolume(..)) | None => None,
     }

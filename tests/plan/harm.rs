@@ -85,8 +85,8 @@ fn a_foreign_object_in_the_way_is_reported_and_left_alone() {
         written.iter().any(|object| object == "Service main-peers"),
         "the other objects are still created: {written:?}"
     );
-    let told = finding(&plan, Reason::NameTaken);
-    assert!(told.stalled && told.message.contains("the Helm release web"), "{told:?}");
+    let reported = finding(&plan, Reason::NameTaken);
+    assert!(reported.stalled && reported.message.contains("the Helm release web"), "{reported:?}");
     let (status, reason, _) = condition(&desired, &found, &plan, "Stalled");
     assert_eq!((status.as_str(), reason.as_str()), ("True", "NameTaken"));
 }
@@ -176,8 +176,7 @@ fn left_by_a_joiner(preexisting: bool) -> Observed {
 
 #[test]
 fn a_volume_that_may_hold_data_is_kept() {
-    let deletes =
-        |plan: &Plan| matches!(&plan.step, Some(Step::DeleteVolume(premise, _)) if premise.name == "main-3");
+    let deletes = |plan: &Plan| matches!(&plan.step, Some(Step::DeleteVolume(precondition, _)) if precondition.name == "main-3");
     assert!(deletes(&of(left_by_a_joiner(false)).2), "a volume that was provisioned for its claim is empty");
     let kept = of(left_by_a_joiner(true)).2;
     assert!(!deletes(&kept), "{kept:?}");
@@ -198,7 +197,9 @@ fn an_abandoned_first_start_keeps_a_volume_that_may_hold_data() {
         (true, vec!["PersistentVolumeClaim main-7".to_owned()])
     );
     found.volumes.get_mut("main-7").unwrap().preexisting = false;
-    assert!(matches!(of(found).2.step, Some(Step::DeleteVolume(premise, None)) if premise.name == "main-7"));
+    assert!(
+        matches!(of(found).2.step, Some(Step::DeleteVolume(precondition, None)) if precondition.name == "main-7")
+    );
 }
 
 #[test]
@@ -268,22 +269,25 @@ fn a_new_authority_that_running_members_do_not_trust_is_reported_with_the_fix() 
 #[test]
 fn a_member_whose_disk_is_full_is_not_wiped() {
     let mut found = healthy();
-    let told = json!({"exit": 1, "lines": [
+    let reported = json!({"exit": 1, "lines": [
         r#"{"level":"warn","msg":"failed to copy","error":"write 0.wal.broken: no space left on device"}"#,
         r#"{"level":"fatal","msg":"failed to repair WAL","error":"unexpected EOF"}"#,
     ]});
     let down = MemberPod {
         ready: false,
         running: false,
-        last_exit: Some(serde_json::from_value(told).unwrap()),
+        last_exit: Some(serde_json::from_value(reported).unwrap()),
         ..quorate_fixtures::pod("main-1")
     };
     found.pods.insert("main-1".to_owned(), down);
     found.survey.insert("main-1".to_owned(), Err("no answer within 3s".to_owned()));
     let plan = of(found).2;
     assert!(created(&plan, ObjectKind::EtcdMemberReplacement).is_empty(), "{plan:?}");
-    let told = &finding(&plan, Reason::EtcdFailed).message;
-    assert!(told.contains("no space left on device. Its volume is full: raise spec.storage.size."), "{told}");
+    let reported = &finding(&plan, Reason::EtcdFailed).message;
+    assert!(
+        reported.contains("no space left on device. Its volume is full: raise spec.storage.size."),
+        "{reported}"
+    );
 }
 
 /// Three members, two of them on n1, and these nodes, each with whether it is cordoned.
@@ -349,7 +353,7 @@ fn a_volume_is_kept_when_the_user_removes_its_deletion_time() {
         plan(&desired, &found)
     };
     assert!(
-        matches!(of(retired.clone()).step, Some(Step::DeleteVolume(premise, _)) if premise.name == "main-3")
+        matches!(of(retired.clone()).step, Some(Step::DeleteVolume(precondition, _)) if precondition.name == "main-3")
     );
     let kept = of(Volume { delete_after: None, ..retired });
     assert!(
@@ -373,9 +377,9 @@ fn a_replacement_ends_with_the_deletion_of_its_cluster() {
     let mut desired = desired(&json!({}), &json!({}));
     desired.deleting = true;
     let plan = plan(&desired, &found);
-    let told = &plan.replacements[0].status;
-    assert_eq!(told.phase, Some(Phase::Failed));
-    assert!(told.message.as_ref().unwrap().contains("is being deleted"), "{told:?}");
+    let reported = &plan.replacements[0].status;
+    assert_eq!(reported.phase, Some(Phase::Failed));
+    assert!(reported.message.as_ref().unwrap().contains("is being deleted"), "{reported:?}");
     assert!(plan.step.is_none() && plan.ensure.is_empty(), "{plan:?}");
 }
 
@@ -462,7 +466,7 @@ fn a_member_that_runs_but_cannot_join_gets_the_corrected_spec() {
         };
         found.pods.insert("main-2".to_owned(), silent);
         found.survey.insert("main-2".to_owned(), Err("no answer within 3s".to_owned()));
-        matches!(of(found).2.step, Some(Step::DeletePod(premise)) if premise.name == "main-2")
+        matches!(of(found).2.step, Some(Step::DeletePod(precondition)) if precondition.name == "main-2")
     };
     let older = json!({"logLevel": "Warn"});
     assert!(is_recreated(&older, 90));
@@ -489,12 +493,12 @@ fn adopted_members_raise_no_alarm_while_they_start() {
     found.survey.clear();
     found.pods.values_mut().for_each(|pod| pod.owner_uid = Some(EARLIER_UID.to_owned()));
     let findings = plan(&desired, &found).findings;
-    let mut told = EtcdClusterStatus::default();
+    let mut reported = EtcdClusterStatus::default();
     for (second, reason) in
         [(0, "Recovering"), (119, "Recovering"), (120, "Unreachable"), (121, "Unreachable")]
     {
-        told = status(&told, &desired, &found, &findings, Timestamp::from_second(second).unwrap());
-        assert_eq!(told.reason.as_deref(), Some(reason), "after {second} s: {findings:?}");
+        reported = status(&reported, &desired, &found, &findings, Timestamp::from_second(second).unwrap());
+        assert_eq!(reported.reason.as_deref(), Some(reason), "after {second} s: {findings:?}");
     }
 }
 

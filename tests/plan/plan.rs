@@ -98,8 +98,8 @@ fn the_cluster_is_recorded_only_when_every_volume_carries_the_same_id() {
 #[test]
 fn clients_do_not_reach_a_member_that_answers_as_another() {
     let mut observed = healthy();
-    let stranger = Answer { cluster_id: ClusterId(0xbad), quorum: None, ..answer(1, &[]) };
-    observed.survey.insert("main-1".to_owned(), Ok(stranger));
+    let foreign = Answer { cluster_id: ClusterId(0xbad), quorum: None, ..answer(1, &[]) };
+    observed.survey.insert("main-1".to_owned(), Ok(foreign));
     let plan = plan(&desired(&json!({}), &json!({})), &observed);
     let applied = plan.ensure.iter().filter_map(|ensure| {
         let Ensure::Apply { kind: ObjectKind::Pod, manifest } = ensure else { return None };
@@ -155,10 +155,10 @@ fn a_pod_that_ended_is_deleted_under_its_uid_and_resource_version() {
     let ended = MemberPod { phase: "Succeeded".to_owned(), ready: false, running: false, ..pod("main-1") };
     observed.pods.insert("main-1".to_owned(), ended);
     observed.survey.remove("main-1");
-    let Some(Step::DeletePod(premise)) = plan(&desired(&json!({}), &json!({})), &observed).step else {
+    let Some(Step::DeletePod(precondition)) = plan(&desired(&json!({}), &json!({})), &observed).step else {
         panic!("the Pod stays");
     };
-    assert_eq!((premise.uid.as_str(), premise.resource_version.as_str()), ("pod-main-1", "9"));
+    assert_eq!((precondition.uid.as_str(), precondition.resource_version.as_str()), ("pod-main-1", "9"));
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn variable<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
 }
 
 /// Random observations, possible or not.
-fn any_picture(random: &mut StdRng) -> (Desired, Observed) {
+fn any_state(random: &mut StdRng) -> (Desired, Observed) {
     let (desired, mut observed) = any_cluster(random);
     for pod in observed.pods.values_mut() {
         let current = settings::hash(&desired);
@@ -306,12 +306,12 @@ fn almost_well(random: &mut StdRng, mut observed: Observed) -> Observed {
                 observed.record.next_serial = 7;
             }
             8 => {
-                let stranger = ListedMember {
+                let foreign = ListedMember {
                     peer_urls: vec!["http://elsewhere:2380".to_owned()],
                     ..list(&[99], &[]).remove(0)
                 };
                 for answer in observed.survey.values_mut().flatten() {
-                    answer.quorum.iter_mut().for_each(|quorum| quorum.members.push(stranger.clone()));
+                    answer.quorum.iter_mut().for_each(|quorum| quorum.members.push(foreign.clone()));
                 }
             }
             9 => {
@@ -384,7 +384,7 @@ fn any_list(observed: &Observed) -> Vec<ListedMember> {
 fn no_observation_makes_the_planner_break_an_invariant() {
     let mut acted = 0;
     for seed in 0..seeds() {
-        let (desired, observed) = any_picture(&mut StdRng::seed_from_u64(seed));
+        let (desired, observed) = any_state(&mut StdRng::seed_from_u64(seed));
         let plan = plan(&desired, &observed);
         acted += usize::from(plan.step.is_some() || !created(&plan, ObjectKind::Pod).is_empty());
         let rule = check(&desired, &observed, &plan);
@@ -397,27 +397,28 @@ fn no_observation_makes_the_planner_break_an_invariant() {
 type Bug = fn(&Desired, &Observed, Plan) -> Plan;
 
 /// The Pod or volume that a wrong step deletes.
-fn premise(name: &str, uid: &str, resource_version: &str) -> Precondition {
+fn precondition(name: &str, uid: &str, resource_version: &str) -> Precondition {
     let (name, uid) = (name.to_owned(), uid.to_owned());
     Precondition { name, uid, resource_version: resource_version.to_owned(), why: String::new() }
 }
 
 fn delete_pod(observed: &Observed, plan: Plan, wanted: impl Fn(&MemberPod) -> bool) -> Plan {
     let pod = observed.pods.iter().find(|(_, pod)| wanted(pod));
-    let step = pod.map(|(name, pod)| Step::DeletePod(premise(name, &pod.uid, &pod.resource_version)));
+    let step = pod.map(|(name, pod)| Step::DeletePod(precondition(name, &pod.uid, &pod.resource_version)));
     Plan { step, ..plan }
 }
 
 fn restart(observed: &Observed, plan: Plan, number: usize) -> Plan {
     let pod = observed.pods.iter().nth(number);
-    let step = pod.map(|(name, pod)| Step::Restart(premise(name, &pod.uid, &pod.resource_version)));
+    let step = pod.map(|(name, pod)| Step::Restart(precondition(name, &pod.uid, &pod.resource_version)));
     Plan { step, ..plan }
 }
 
 fn delete_volume(observed: &Observed, plan: Plan, wanted: impl Fn(&Volume) -> bool) -> Plan {
     let volume = observed.volumes.iter().find(|(_, volume)| wanted(volume));
-    let step = volume
-        .map(|(name, volume)| Step::DeleteVolume(premise(name, &volume.uid, &volume.resource_version), None));
+    let step = volume.map(|(name, volume)| {
+        Step::DeleteVolume(precondition(name, &volume.uid, &volume.resource_version), None)
+    });
     Plan { step, ..plan }
 }
 
@@ -445,8 +446,8 @@ fn rewritten(mut plan: Plan, from: &str, to: &str) -> Plan {
 }
 
 fn stale(mut plan: Plan, change: fn(&mut Precondition)) -> Plan {
-    if let Some(Step::DeletePod(premise) | Step::DeleteVolume(premise, _)) = &mut plan.step {
-        change(premise);
+    if let Some(Step::DeletePod(precondition) | Step::DeleteVolume(precondition, _)) = &mut plan.step {
+        change(precondition);
     }
     plan
 }
@@ -496,7 +497,7 @@ const BUGS: [(Violation, Bug); 41] = [
         Plan { record: Some(record), ..Plan::default() }
     }),
     (Violation::PodNotObserved, |_, _, plan| Plan {
-        step: Some(Step::DeletePod(premise("main-9", "pod-main-9", "9"))),
+        step: Some(Step::DeletePod(precondition("main-9", "pod-main-9", "9"))),
         ..plan
     }),
     (Violation::ForeignPodDeleted, |_, observed, plan| {
@@ -510,8 +511,8 @@ const BUGS: [(Violation, Bug); 41] = [
     }),
     (Violation::LeaderRestarted, |_, observed, plan| restart(observed, plan, 0)),
     (Violation::RestartWithoutCause, |_, observed, plan| restart(observed, plan, 1)),
-    (Violation::UidMismatch, |_, _, plan| stale(plan, |premise| premise.uid.clear())),
-    (Violation::PodChanged, |_, _, plan| stale(plan, |premise| premise.resource_version.clear())),
+    (Violation::UidMismatch, |_, _, plan| stale(plan, |precondition| precondition.uid.clear())),
+    (Violation::PodChanged, |_, _, plan| stale(plan, |precondition| precondition.resource_version.clear())),
     (Violation::MemberVolumeDeleted, |_, observed, plan| {
         delete_volume(observed, plan, |volume| volume.identity.is_some())
     }),
@@ -566,12 +567,12 @@ const BUGS: [(Violation, Bug); 41] = [
         apply(plan, ObjectKind::Pod, metadata.collect())
     }),
     (Violation::VolumeNotObserved, |_, _, plan| Plan {
-        step: Some(Step::DeleteVolume(premise("main-9", "volume-main-9", "7"), None)),
+        step: Some(Step::DeleteVolume(precondition("main-9", "volume-main-9", "7"), None)),
         ..plan
     }),
     (Violation::StopsRunningCluster, |_, observed, plan| {
         let pod = observed.pods.iter().next();
-        let step = pod.map(|(name, pod)| Step::Stop(premise(name, &pod.uid, &pod.resource_version)));
+        let step = pod.map(|(name, pod)| Step::Stop(precondition(name, &pod.uid, &pod.resource_version)));
         Plan { step, ..plan }
     }),
     (Violation::PodExists, |desired, observed, plan| {
@@ -590,7 +591,7 @@ const BUGS: [(Violation, Bug); 41] = [
 fn a_planner_that_breaks_an_invariant_is_found() {
     for (rule, bug) in BUGS {
         let found = (0..seeds()).any(|seed| {
-            let (desired, observed) = any_picture(&mut StdRng::seed_from_u64(seed));
+            let (desired, observed) = any_state(&mut StdRng::seed_from_u64(seed));
             let bad = bug(&desired, &observed, plan(&desired, &observed));
             check(&desired, &observed, &bad) == Some(rule)
         });
@@ -601,7 +602,8 @@ fn a_planner_that_breaks_an_invariant_is_found() {
 #[test]
 fn nothing_of_a_plan_that_breaks_an_invariant_is_carried_out() {
     let desired = desired(&json!({}), &json!({}));
-    let wrong = Plan { step: Some(Step::DeletePod(premise("main-9", "pod-main-9", "9"))), ..Plan::default() };
+    let wrong =
+        Plan { step: Some(Step::DeletePod(precondition("main-9", "pod-main-9", "9"))), ..Plan::default() };
     let left = allowed(&desired, &nothing(), wrong);
     assert_eq!(reasons(&left), [Reason::InvariantViolated]);
     assert!(

@@ -61,8 +61,8 @@ fn calls(plan: &Plan) -> Vec<Call> {
 }
 
 fn restarts(plan: &Plan) -> Option<&str> {
-    let Some(Step::Restart(premise)) = &plan.step else { return None };
-    Some(&premise.name)
+    let Some(Step::Restart(precondition)) = &plan.step else { return None };
+    Some(&precondition.name)
 }
 
 #[test]
@@ -94,8 +94,8 @@ fn a_failed_trial_stops_the_roll_out_with_the_words_of_etcd() {
     let failed = MemberPod { ready: false, running: false, phase, last_exit: Some(end), ..with(&spec) };
     let plan = plan(&spec, &tried(running(), Some(failed)));
     assert!(plan.step.is_none());
-    let told = plan.findings.iter().find(|finding| finding.reason == Reason::RollOutStopped).unwrap();
-    assert!(told.stalled && told.message.contains("-no-such-flag"), "{}", told.message);
+    let reported = plan.findings.iter().find(|finding| finding.reason == Reason::RollOutStopped).unwrap();
+    assert!(reported.stalled && reported.message.contains("-no-such-flag"), "{}", reported.message);
 }
 
 /// By a digest, an image of etcd 3.7 can be named under version 3.6. A drain has made a Pod with it before the trial.
@@ -114,8 +114,8 @@ fn a_member_with_another_minor_version_than_the_spec_proves_nothing() {
     let failed =
         MemberPod { ready: false, running: false, phase, template, last_exit: Some(end), ..with(&spec) };
     let plan = plan(&spec, &tried(observed, Some(failed)));
-    let told = plan.findings.iter().find(|finding| finding.reason == Reason::RollOutStopped).unwrap();
-    assert!(told.message.contains(sentence), "{}", told.message);
+    let reported = plan.findings.iter().find(|finding| finding.reason == Reason::RollOutStopped).unwrap();
+    assert!(reported.message.contains(sentence), "{}", reported.message);
     assert!(
         !plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::EndTrial { .. })),
         "it would begin again"
@@ -226,8 +226,8 @@ fn etcd_3_7_1_is_updated_before_it_goes_down() {
     runs(&mut observed, "3.7.1", Minor::V3_7, None);
     let plan = plan(&desired, &observed);
     assert_eq!(calls(&plan), []);
-    let told = plan.findings.iter().find(|finding| finding.reason == Reason::RollOutStopped).unwrap();
-    assert!(told.message.contains("Set spec.version to 3.7.3 first"), "{}", told.message);
+    let reported = plan.findings.iter().find(|finding| finding.reason == Reason::RollOutStopped).unwrap();
+    assert!(reported.message.contains("Set spec.version to 3.7.3 first"), "{}", reported.message);
     // The user did, and did not wait for the members.
     let status = json!({"clusterID": "c1", "version": {"requested": "3.7.3", "resolved": "3.7.3", "downgrade": "3.6"}});
     let desired = with_status(&json!({"version": "3.6"}), &status);
@@ -356,8 +356,8 @@ fn the_quota_grows_with_the_data_as_far_as_the_spec_permits_and_after_the_volume
 fn fitted(spec: &Value, observed: &Observed) -> (u64, Option<Reason>) {
     let desired = fitting(edited(spec), observed);
     let of_all = |finding: &&Finding| finding.member.is_none();
-    let told = plan(&desired, observed).findings.iter().find(of_all).map(|finding| finding.reason);
-    (desired.quota_bytes, told)
+    let reported = plan(&desired, observed).findings.iter().find(of_all).map(|finding| finding.reason);
+    (desired.quota_bytes, reported)
 }
 
 #[test]
@@ -401,16 +401,16 @@ fn a_cluster_is_not_called_healthy_while_its_volumes_grow_and_shows_the_quota_th
     for pod in observed.pods.values_mut() {
         (pod.quota, pod.settings) = (Some(4 << 30), Some(settings::hash(&desired)));
     }
-    let told = |observed: &Observed| {
+    let reported = |observed: &Observed| {
         let findings = plan(&desired, observed).findings;
         let now = observed.now;
         let status = status(&EtcdClusterStatus::default(), &desired, observed, &findings, now);
         (status.reason.unwrap(), status.db.unwrap())
     };
-    assert_eq!(told(&observed), ("Healthy".to_owned(), "4Ki/4Gi".to_owned()));
+    assert_eq!(reported(&observed), ("Healthy".to_owned(), "4Ki/4Gi".to_owned()));
     observed.pods.get_mut("main-2").unwrap().quota = Some(2 << 30);
     observed.volumes.get_mut("main-2").unwrap().capacity = Some(4 << 30);
-    assert_eq!(told(&observed), ("VolumeGrowing".to_owned(), "4Ki/2Gi".to_owned()));
+    assert_eq!(reported(&observed), ("VolumeGrowing".to_owned(), "4Ki/2Gi".to_owned()));
 }
 
 #[test]
@@ -459,8 +459,8 @@ fn members_keep_their_quota_until_the_database_fits_into_a_lower_one() {
 fn the_quota_of_the_members_is_known_without_their_pods() {
     let mut observed = running();
     observed.pods.values_mut().for_each(|pod| pod.quota = Some(2 << 30));
-    let told = status(&EtcdClusterStatus::default(), &edited(&json!({})), &observed, &[], observed.now);
-    observed.record = Record::of(Some(&told));
+    let reported = status(&EtcdClusterStatus::default(), &edited(&json!({})), &observed, &[], observed.now);
+    observed.record = Record::of(Some(&reported));
     observed.pods.clear();
     observed.survey.clear();
     for quota in ["1Gi", "10Gi"] {
@@ -507,9 +507,9 @@ fn a_member_that_waits_for_its_resources_proves_nothing() {
 }
 
 /// Checks that a message of the plan has these words.
-fn says(spec: &Desired, observed: &Observed, words: &str) {
+fn assert_message(spec: &Desired, observed: &Observed, text: &str) {
     let findings = plan(spec, observed).findings;
-    assert!(findings.iter().any(|finding| finding.message.contains(words)), "{words}: {findings:?}");
+    assert!(findings.iter().any(|finding| finding.message.contains(text)), "{text}: {findings:?}");
 }
 
 #[test]
@@ -522,19 +522,19 @@ fn a_pod_that_does_not_start_names_the_field_to_correct() {
         let end = GuardReport { exit: Some(exit), lines: vec![line.to_owned()], ..GuardReport::default() };
         MemberPod { last_exit: Some(end), ..down.clone() }
     };
-    for (pod, words) in [
+    for (pod, text) in [
         (pulls("etcd:v3.6.16"), "spec.image"),
         (pulls("quorate:test"), "`image` of Quorate's chart"),
         (ended(2, "flag provided but not defined: -no-such-flag"), "Correct spec.extraArgs"),
         (MemberPod { out_of_memory: true, ..ended(137, "OOMKilled") }, "memory in spec.resources"),
     ] {
-        says(&spec, &tried(running(), Some(pod.clone())), words);
+        assert_message(&spec, &tried(running(), Some(pod.clone())), text);
         let mut observed = running();
         observed.pods.insert("main-1".to_owned(), pod);
         observed.survey.remove("main-1");
-        says(&spec, &observed, words);
+        assert_message(&spec, &observed, text);
     }
-    says(&spec, &tried(running(), Some(without_room(down))), "edit spec.resources alone first");
+    assert_message(&spec, &tried(running(), Some(without_room(down))), "edit spec.resources alone first");
 }
 
 #[test]
@@ -546,14 +546,14 @@ fn a_first_start_that_takes_long_names_the_port_of_the_peers() {
         observed.volumes.insert(name.clone(), quorate_fixtures::volume(name, None));
         observed.survey.insert(name.clone(), Err("no answer".to_owned()));
     }
-    says(&edited(&json!({})), &observed, "port 2380");
+    assert_message(&edited(&json!({})), &observed, "port 2380");
 }
 
 #[test]
 fn a_volume_that_does_not_grow_names_a_cure() {
     let mut observed = running();
     observed.volumes.get_mut("main-2").unwrap().capacity = Some(4 << 30);
-    says(&edited(&json!({})), &observed, "kubectl quorate replace main");
+    assert_message(&edited(&json!({})), &observed, "kubectl quorate replace main");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Secret;
 use quorate_api::EtcdCluster;
 use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
-use quorate_plan::tls::user_certificates::{brought, hints, problems};
+use quorate_plan::tls::user_certificates::{hints, problems, required};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Usage, IsCa, Issuer, KeyPair,
 };
@@ -62,10 +62,10 @@ fn secret(fields: &Fields) -> Secret {
 
 /// What the operator reports about the four Secrets for a cluster with these members: first the problems, then the
 /// hints.
-fn said(members: &[&str], secrets: [&Fields; 4], now: Timestamp) -> Vec<String> {
+fn problem_messages(members: &[&str], secrets: [&Fields; 4], now: Timestamp) -> Vec<String> {
     let desired = desired();
     let members: Vec<String> = members.iter().map(|member| (*member).to_owned()).collect();
-    let wanted = brought(&desired, &members);
+    let wanted = required(&desired, &members);
     let secrets = secrets.map(|fields| Some(secret(fields)));
     let problems = problems(&wanted, &secrets, SignedDuration::from_hours(24 * 30), now);
     let problems = problems.into_iter().map(|problem| format!("{}: {}", problem.secret, problem.what));
@@ -107,12 +107,12 @@ impl Ca {
 fn keys_of_cert_manager_cfssl_and_openssl_are_accepted() {
     for pair in [PKCS1, SEC1] {
         let good = fields(pair, AUTHORITY);
-        assert_eq!(said(&THREE, [&good; 4], now()), Vec::<String>::new(), "{}", &pair.1[..40]);
+        assert_eq!(problem_messages(&THREE, [&good; 4], now()), Vec::<String>::new(), "{}", &pair.1[..40]);
     }
     // `openssl x509 -text` writes the same certificate with prose before it.
     let with_prose = format!("Certificate:\n    Data:\n        Version: 3 (0x2)\n{}", SEC1.0);
     let good = fields((&with_prose, SEC1.1), AUTHORITY);
-    assert_eq!(said(&THREE, [&good; 4], now()), Vec::<String>::new());
+    assert_eq!(problem_messages(&THREE, [&good; 4], now()), Vec::<String>::new());
 }
 
 /// The operator's TLS library ring does not support P-521, but etcd does. So P-521 is refused only for certificates
@@ -120,9 +120,9 @@ fn keys_of_cert_manager_cfssl_and_openssl_are_accepted() {
 #[test]
 fn a_curve_that_only_etcd_supports_is_refused_only_where_the_operator_needs_it() {
     let (good, curve) = (fields(SEC1, AUTHORITY), fields(P521, AUTHORITY));
-    assert_eq!(said(&THREE, [&good, &curve, &good, &curve], now()), Vec::<String>::new());
+    assert_eq!(problem_messages(&THREE, [&good, &curve, &good, &curve], now()), Vec::<String>::new());
     assert_eq!(
-        said(&THREE, [&curve, &good, &curve, &good], now()),
+        problem_messages(&THREE, [&curve, &good, &curve, &good], now()),
         [
             "own-server: tls.crt cannot be checked by the operator: its key is of the curve P-521. Use one of P-256, P-384 or Ed25519, or RSA of 2048 to 4096 bits",
             "own-operator: tls.key cannot be used by the operator: its key is of the curve P-521. Use one of P-256, P-384 or Ed25519, or RSA of 2048 to 4096 bits",
@@ -135,7 +135,7 @@ fn a_key_that_is_invalid_or_does_not_match_is_reported() {
     let good = fields(SEC1, AUTHORITY);
     let of = |key: &str| {
         let bad = fields((SEC1.0, key), AUTHORITY);
-        said(&THREE, [&good, &bad, &good, &good], now()).join("; ")
+        problem_messages(&THREE, [&good, &bad, &good, &good], now()).join("; ")
     };
     assert_eq!(of(PKCS1.1), "own-peer: tls.crt does not belong to its key");
     assert_eq!(of(P521.1), "own-peer: tls.crt does not belong to its key");
@@ -149,8 +149,8 @@ fn a_key_that_is_invalid_or_does_not_match_is_reported() {
 fn missing_fields_and_names_expiry_and_a_wrong_user_are_reported() {
     let ca = ca("clients");
     let good = ca.leaf(&NAMES, &BOTH);
-    assert_eq!(said(&THREE, [&good; 4], now()), Vec::<String>::new());
-    let with = |server: &Fields| said(&THREE, [server, &good, &good, &good], now()).join("; ");
+    assert_eq!(problem_messages(&THREE, [&good; 4], now()), Vec::<String>::new());
+    let with = |server: &Fields| problem_messages(&THREE, [server, &good, &good, &good], now()).join("; ");
     let mut broken = good.clone();
     broken.remove("tls.key");
     assert_eq!(with(&broken), "own-server: tls.key is missing");
@@ -161,11 +161,11 @@ fn missing_fields_and_names_expiry_and_a_wrong_user_are_reported() {
     assert_eq!(with(&leaf_for_trust), "own-server: ca.crt is not a certificate authority");
 
     let unknown_caller = ca.leaf(&["*.main-peers.test.svc"], &BOTH);
-    let found = said(&THREE, [&good, &unknown_caller, &good, &good], now());
+    let found = problem_messages(&THREE, [&good, &unknown_caller, &good, &good], now());
     assert!(found[0].contains("*.main-peers.test.svc.cluster.local"), "{found:?}");
 
     let old = fields(SEC1, AUTHORITY);
-    let at = |at: &str| said(&THREE, [&old; 4], at.parse().unwrap());
+    let at = |at: &str| problem_messages(&THREE, [&old; 4], at.parse().unwrap());
     assert!(at("2126-11-20T00:00:00Z")[0].starts_with("own-server: tls.crt ends at 2126-"));
     assert!(at("2127-01-01T00:00:00Z")[0].starts_with("own-server: tls.crt ended at 2126-"));
 
@@ -173,11 +173,11 @@ fn missing_fields_and_names_expiry_and_a_wrong_user_are_reported() {
     let mut user = parameters(&[], &BOTH);
     user.distinguished_name.push(DnType::CommonName, "app");
     let user = fields((&user.signed_by(&key, &ca.issuer).unwrap().pem(), &key.serialize_pem()), &ca.pem);
-    let found = said(&THREE, [&good, &good, &user, &user], now());
+    let found = problem_messages(&THREE, [&good, &good, &user, &user], now());
     assert_eq!(found, ["own-operator: tls.crt has the common name app, and auth needs root"]);
 
     let desired = desired();
-    let none = problems(&brought(&desired, &[]), &[None, None, None, None], SignedDuration::ZERO, now());
+    let none = problems(&required(&desired, &[]), &[None, None, None, None], SignedDuration::ZERO, now());
     assert_eq!((none.len(), none[0].what.as_str()), (4, "does not exist"));
 }
 
@@ -193,12 +193,12 @@ fn one_certificate_for_everything_is_refused_if_it_is_an_authority() {
     };
     let authority = one(IsCa::Ca(BasicConstraints::Unconstrained));
     assert_eq!(
-        said(&THREE, [&authority; 4], now()),
+        problem_messages(&THREE, [&authority; 4], now()),
         [
             "own-server: tls.crt is an authority (CA:TRUE), which the operator does not accept for a server. Use a certificate that it has signed, or one with CA:FALSE"
         ]
     );
-    assert_eq!(said(&THREE, [&one(IsCa::ExplicitNoCa); 4], now()), Vec::<String>::new());
+    assert_eq!(problem_messages(&THREE, [&one(IsCa::ExplicitNoCa); 4], now()), Vec::<String>::new());
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn a_certificate_that_would_be_refused_is_reported_with_the_missing_usage_or_aut
     let server_only = ca.leaf(&NAMES, &[Usage::ServerAuth]);
     let client_only = ca.leaf(&NAMES, &[Usage::ClientAuth]);
     assert_eq!(
-        said(&THREE, [&client_only, &server_only, &server_only, &good], now()),
+        problem_messages(&THREE, [&client_only, &server_only, &server_only, &good], now()),
         [
             "own-server: tls.crt lacks the usage serverAuth (extendedKeyUsage)",
             "own-peer: tls.crt lacks the usage clientAuth (extendedKeyUsage)",
@@ -216,11 +216,11 @@ fn a_certificate_that_would_be_refused_is_reported_with_the_missing_usage_or_aut
         ]
     );
     let mut untrusted = other.leaf(&NAMES, &BOTH);
-    for stranger in [other.leaf(&NAMES, &BOTH), anew.leaf(&NAMES, &BOTH)] {
-        untrusted = stranger;
+    for foreign in [other.leaf(&NAMES, &BOTH), anew.leaf(&NAMES, &BOTH)] {
+        untrusted = foreign;
         untrusted.insert("ca.crt", ca.pem.clone());
         assert_eq!(
-            said(&THREE, [&untrusted, &untrusted, &untrusted, &good], now()),
+            problem_messages(&THREE, [&untrusted, &untrusted, &untrusted, &good], now()),
             [
                 "own-server: tls.crt is not signed by an authority in the ca.crt of own-operator",
                 "own-peer: tls.crt is not signed by an authority in the ca.crt of own-peer",
@@ -230,7 +230,7 @@ fn a_certificate_that_would_be_refused_is_reported_with_the_missing_usage_or_aut
     }
     // A single member has no peers, and the certificate of the applications does not matter to members.
     assert_eq!(
-        said(&["main-0"], [&good, &server_only, &good, &untrusted], now()),
+        problem_messages(&["main-0"], [&good, &server_only, &good, &untrusted], now()),
         [
             "Members will refuse the certificate in own-peer: tls.crt lacks the usage clientAuth (extendedKeyUsage).",
             "Members will refuse the certificate in own-client: tls.crt is not signed by an authority in the ca.crt of own-server.",
@@ -244,7 +244,7 @@ fn what_only_applications_need_is_a_hint_and_no_problem() {
     let good = ca.leaf(&NAMES, &BOTH);
     let bare = ca.leaf(&["*.main-peers.test.svc"], &[Usage::ServerAuth]);
     assert_eq!(
-        said(&THREE, [&bare, &good, &good, &good], now()),
+        problem_messages(&THREE, [&bare, &good, &good, &good], now()),
         [
             "The certificate in own-server lacks the DNS name main.test.svc, by which applications dial the Service.",
             "The certificate in own-server lacks the DNS name localhost, which `kubectl quorate ctl` dials.",
@@ -252,27 +252,27 @@ fn what_only_applications_need_is_a_hint_and_no_problem() {
         ]
     );
     let by_address = ca.leaf(&["*.main-peers.test.svc", "main.test.svc", "127.0.0.1"], &BOTH);
-    assert_eq!(said(&THREE, [&by_address, &good, &good, &good], now()), Vec::<String>::new());
+    assert_eq!(problem_messages(&THREE, [&by_address, &good, &good, &good], now()), Vec::<String>::new());
 }
 
 /// Editors and shells of Windows write such files.
 #[test]
 fn an_encoding_that_etcd_cannot_read_is_named() {
     let (desired, good) = (desired(), fields(PKCS1, AUTHORITY));
-    let told = |name: &str, bytes: Vec<u8>| {
+    let problem_of = |name: &str, bytes: Vec<u8>| {
         let mut server = secret(&good);
         server.data.as_mut().unwrap().insert(name.to_owned(), ByteString(bytes));
-        let found = problems(&brought(&desired, &[]), &[Some(server)], SignedDuration::ZERO, now());
+        let found = problems(&required(&desired, &[]), &[Some(server)], SignedDuration::ZERO, now());
         found.into_iter().map(|problem| problem.what).collect::<String>()
     };
     for (&name, text) in &good {
         let marked = format!("\u{feff}{text}");
-        let wide = told(name, marked.encode_utf16().flat_map(u16::to_le_bytes).collect());
+        let wide = problem_of(name, marked.encode_utf16().flat_map(u16::to_le_bytes).collect());
         assert!(wide.starts_with(&format!("{name} is in UTF-16")), "{wide}");
-        let narrow = told(name, marked.into_bytes());
+        let narrow = problem_of(name, marked.into_bytes());
         assert!(narrow.starts_with(&format!("{name} has a byte-order mark")), "{narrow}");
         assert_eq!(
-            told(name, format!("\u{feff}Bag Attributes\n{text}").into_bytes()),
+            problem_of(name, format!("\u{feff}Bag Attributes\n{text}").into_bytes()),
             "",
             "etcd skips prose"
         );

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use super::operator::{Fault, Moment};
 use super::search::{self, Theme};
-use super::story::{Act, tell};
+use super::story::{Act, run_story};
 
 /// Each bug must be found within this many seeds.
 const SEEDS: u64 = 4_000;
@@ -35,7 +35,7 @@ struct Bug {
     planner: Planner,
 }
 
-fn premise(name: &str, uid: &str, version: &str) -> Precondition {
+fn precondition(name: &str, uid: &str, version: &str) -> Precondition {
     Precondition {
         name: name.to_owned(),
         uid: uid.to_owned(),
@@ -66,7 +66,7 @@ fn rolls_without_looking(desired: &Desired, observed: &Observed) -> Plan {
     let good = plan(desired, observed);
     let troubled = observed.pods.values().any(|pod| !pod.ready);
     let next = observed.pods.iter().find(|(_, pod)| troubled && pod.ready && !pod.deleting);
-    let step = next.map(|(name, pod)| Step::DeletePod(premise(name, &pod.uid, &pod.resource_version)));
+    let step = next.map(|(name, pod)| Step::DeletePod(precondition(name, &pod.uid, &pod.resource_version)));
     Plan { step: step.or(good.step), record: None, ..good }
 }
 
@@ -111,8 +111,9 @@ fn deletes_a_members_volume(desired: &Desired, observed: &Observed) -> Plan {
     let good = plan(desired, observed);
     let down = observed.record.members.keys().find(|name| !observed.pods.contains_key(*name));
     let volume = down.and_then(|name| Some((name, observed.volumes.get(name)?)));
-    let step = volume
-        .map(|(name, volume)| Step::DeleteVolume(premise(name, &volume.uid, &volume.resource_version), None));
+    let step = volume.map(|(name, volume)| {
+        Step::DeleteVolume(precondition(name, &volume.uid, &volume.resource_version), None)
+    });
     Plan { step: step.or(good.step), ..good }
 }
 
@@ -250,13 +251,13 @@ fn deletes_by_name_alone(desired: &Desired, observed: &Observed) -> Plan {
         static LAST: RefCell<Option<(String, String)>> = const { RefCell::new(None) };
     }
     let good = plan(desired, observed);
-    if let Some(Step::DeletePod(premise)) = &good.step {
-        LAST.set(Some((desired.uid.clone(), premise.name.clone())));
+    if let Some(Step::DeletePod(precondition)) = &good.step {
+        LAST.set(Some((desired.uid.clone(), precondition.name.clone())));
         return good;
     }
     let again = LAST.take().filter(|(uid, name)| *uid == desired.uid && observed.pods.contains_key(name));
     let Some((_, name)) = again.filter(|_| good.record.is_none() && good.step.is_none()) else { return good };
-    Plan { step: Some(Step::DeletePod(premise(&name, "", ""))), ..good }
+    Plan { step: Some(Step::DeletePod(precondition(&name, "", ""))), ..good }
 }
 
 fn decides_on_the_look_before(desired: &Desired, observed: &Observed) -> Plan {
@@ -290,7 +291,7 @@ fn believes_that_volumes_have_grown(desired: &Desired, observed: &Observed) -> P
 fn leaves_pods_of_who_left(desired: &Desired, observed: &Observed) -> Plan {
     let mut good = plan(desired, observed);
     let member = |name: &String| observed.record.members.contains_key(name);
-    if matches!(&good.step, Some(Step::DeletePod(premise)) if !member(&premise.name)) {
+    if matches!(&good.step, Some(Step::DeletePod(precondition)) if !member(&precondition.name)) {
         good.step = None;
     }
     good
@@ -409,7 +410,7 @@ fn restarts_the_leader(desired: &Desired, observed: &Observed) -> Plan {
         && matches!(change.calls.as_slice(), [Call::MoveLeader(_)])
         && let Some(pod) = observed.pods.get(&change.via)
     {
-        good.step = Some(Step::Restart(premise(&change.via, &pod.uid, &pod.resource_version)));
+        good.step = Some(Step::Restart(precondition(&change.via, &pod.uid, &pod.resource_version)));
     }
     good
 }
@@ -802,7 +803,7 @@ fn restarts_after_a_write(_: &Desired, observed: &Observed) -> Plan {
         annotation: "seen",
         value: "true".to_owned(),
     };
-    let step = Step::Restart(premise("main-1", &pod.uid, &pod.resource_version));
+    let step = Step::Restart(precondition("main-1", &pod.uid, &pod.resource_version));
     Plan { ensure: vec![write], step: Some(step), ..Plan::default() }
 }
 
@@ -812,7 +813,7 @@ fn a_restart_is_called_off_if_another_member_fails_after_the_look() {
     for (meanwhile, restarts) in [(Act::Put, true), (Act::Stop("main-2".to_owned()), false)] {
         let held = Act::Pass(0, Some(Fault::Hold(Moment::Named("PATCH Pod"))));
         let acts = [Act::Create(3, "3.6", false), Act::Settle, held, meanwhile, Act::GoOn(0)];
-        let report = tell(&acts, restarts_after_a_write);
+        let report = run_story(&acts, restarts_after_a_write);
         let journal = report.journal.join("\n");
         assert_eq!(report.violation, None, "{journal}");
         assert_eq!(journal.contains("POST Pod main-1/eviction"), restarts, "{journal}");

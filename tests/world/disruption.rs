@@ -78,7 +78,7 @@ pub(super) fn count(world: &mut World) {
         "currentHealthy": healthy, "desiredHealthy": wanted,
         "disruptionsAllowed": if expected == 0 { 0 } else { healthy.saturating_sub(wanted) },
     });
-    world.api.tell(&key(), status);
+    world.api.set_status(&key(), status);
     let version = world.api.get("PodDisruptionBudget", CLUSTER);
     let version = version.map(|budget| budget["metadata"]["resourceVersion"].clone()).unwrap_or_default();
     world.counted = Counted { looked: world.api.version(), budget: version, pods };
@@ -88,7 +88,7 @@ pub(super) fn count(world: &mut World) {
 pub(crate) fn evict(world: &mut World, name: &str) -> bool {
     let Some((pod, uid)) = world.pod(name) else { return false };
     // Evictions of other applications' Pods do not matter here.
-    let is_strange = world.strangers.values().any(|stranger| uid_of(stranger) == uid);
+    let is_strange = world.foreign_objects.values().any(|stranger| uid_of(stranger) == uid);
     if is_strange || !pod["metadata"]["deletionTimestamp"].is_null() {
         return false;
     }
@@ -109,7 +109,7 @@ pub(crate) fn evict(world: &mut World, name: &str) -> bool {
             let mut status = budget.map(|budget| budget["status"].clone()).unwrap_or_default();
             let left = status["disruptionsAllowed"].as_u64().unwrap_or_default().saturating_sub(1);
             status["disruptionsAllowed"] = left.into();
-            world.api.tell(&key(), status);
+            world.api.set_status(&key(), status);
         }
         Some((true, _)) | None => {}
     }

@@ -1,6 +1,6 @@
 //! Edits of the spec that all are taken back in the end, also while earlier ones are under way.
 
-use quorate_plan::invariants::judged;
+use quorate_plan::invariants::checked_plan;
 use quorate_support::size::quick_or_thorough;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -82,6 +82,7 @@ fn pause(random: &mut StdRng, longest: u64) -> Vec<Act> {
 #[test]
 fn every_sequence_of_edits_that_is_taken_back_ends_as_it_began() {
     let sequences = quick_or_thorough(20, 200);
-    let told = search(0..sequences, sequence, judged, || false).unwrap_or_else(|picture| panic!("{picture}"));
-    assert_eq!(told, sequences);
+    let totals =
+        search(0..sequences, sequence, checked_plan, || false).unwrap_or_else(|failure| panic!("{failure}"));
+    assert_eq!(totals, sequences);
 }

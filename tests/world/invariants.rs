@@ -22,12 +22,12 @@ const FRESH: Millis = 15_000;
 const PASS: Millis = 1_000;
 
 /// Term and index of each member when it last answered with quorum.
-type Proven = BTreeMap<MemberId, (u64, u64)>;
+type DurableMarks = BTreeMap<MemberId, (u64, u64)>;
 
 /// What one operator process has been told.
 #[derive(Default)]
 pub(crate) struct Known {
-    pub(crate) proven: Proven,
+    pub(crate) durable: DurableMarks,
     /// The spec that it has read last.
     pub(crate) spec: Value,
 }
@@ -40,7 +40,7 @@ pub(crate) struct Witness {
     /// The volume's data at that position.
     newest: BTreeMap<MemberId, etcd::Disk>,
     /// What members had proven to the operator that created a Pod, by the Pod's UID.
-    proven: BTreeMap<String, Proven>,
+    durable: BTreeMap<String, DurableMarks>,
     /// The etcd clusters to which clients have written, by the EtcdCluster's UID.
     served: BTreeMap<String, BTreeSet<ClusterId>>,
     /// When each member last failed to answer.
@@ -125,7 +125,7 @@ pub(crate) fn after_effect(world: &mut World, before: Option<&Truth>) {
         && before.cluster == after.cluster
         && before.has_quorum()
         && !after.has_quorum()
-        && !falls_asleep(world)
+        && !hibernates(world)
     {
         let sum = format!(
             "{} of {} voters alive before, {} of {} after",
@@ -139,7 +139,7 @@ pub(crate) fn after_effect(world: &mut World, before: Option<&Truth>) {
 }
 
 /// Whether a user has asked for all members to stop. A pass that was held may still stop one after the cluster was woken.
-fn falls_asleep(world: &World) -> bool {
+fn hibernates(world: &World) -> bool {
     let asked = world.cluster().is_some_and(|cluster| cluster["spec"]["state"] == "Hibernated");
     let ordered = super::restores::order(world).is_some_and(|order| order.contains("\"Stop\""));
     asked || ordered || world.stale && world.witness.slept
@@ -164,7 +164,7 @@ pub(crate) fn before_write(world: &mut World, request: &Request) {
         ("POST", "Pod") => makes_pod(world, request),
         ("POST", "EtcdMemberReplacement") => gives_up(world, request, &truth),
         ("PATCH", "Pod") => labels_pod(world, request, &truth),
-        ("PATCH", "EtcdCluster") if request.status => tells(world, request, &truth),
+        ("PATCH", "EtcdCluster") if request.status => check_status_write(world, request, &truth),
         _ => {}
     }
 }
@@ -222,7 +222,7 @@ fn deletes_pod(world: &mut World, request: &Request, truth: &Truth) {
     if world.etcd.read(&process).is_err() {
         return;
     }
-    if falls_asleep(world) {
+    if hibernates(world) {
         return;
     }
     let votes = truth.voters.contains_key(&status.member) && status.cluster == truth.cluster;
@@ -253,7 +253,7 @@ const RESTART: [&str; 8] =
 /// Remembers the spec from which a Pod was created, and what its operator knew.
 pub(crate) fn created(world: &mut World, pod: &str, known: &Known) {
     let pod: Value = serde_json::from_str(pod).unwrap();
-    world.witness.proven.insert(uid_of(&pod).to_owned(), known.proven.clone());
+    world.witness.durable.insert(uid_of(&pod).to_owned(), known.durable.clone());
     let mut spec = known.spec.clone();
     let etcd = &pod["spec"]["containers"][0];
     // After a failed trial a Pod gets the resources of an earlier spec.
@@ -387,7 +387,7 @@ fn labels_pod(world: &mut World, request: &Request, truth: &Truth) {
 }
 
 /// `Ready=True` may be written only while a member can answer a linearizable read.
-fn tells(world: &mut World, request: &Request, truth: &Truth) {
+fn check_status_write(world: &mut World, request: &Request, truth: &Truth) {
     let current = world.cluster().map(|cluster| cluster["metadata"]["resourceVersion"].clone());
     if current.as_ref() != Some(&request.body["metadata"]["resourceVersion"]) {
         return;
@@ -560,10 +560,9 @@ pub(crate) fn evicted(world: &mut World, name: &str) {
         let seen = cluster["status"]["observedGeneration"] == cluster["metadata"]["generation"];
         seen && cluster["spec"]["disruption"]["surge"] == true
     });
-    let unprotected = world
-        .api
-        .get("PodDisruptionBudget", super::CLUSTER)
-        .is_none_or(|budget| world.strangers.values().any(|stranger| uid_of(stranger) == uid_of(budget)));
+    let unprotected = world.api.get("PodDisruptionBudget", super::CLUSTER).is_none_or(|budget| {
+        world.foreign_objects.values().any(|stranger| uid_of(stranger) == uid_of(budget))
+    });
     let is_taken_for_healthy = |(id, name): (&MemberId, &String)| {
         let pod = world.pod(name);
         !truth.alive.contains(id) && pod.is_some_and(|(_, uid)| world.counted.takes_for_healthy(&uid))
@@ -584,8 +583,8 @@ pub(crate) fn before_unseen_roll_back(world: &World, pod: &str, disk: &etcd::Dis
     let end = (data.log.last_term(), data.log.last());
     let is_older = end < *world.witness.high.get(&data.member)?;
     let marked = world.containers.get(pod)?.mark.map(|mark| (mark.term, mark.index));
-    let proven = world.witness.proven.get(pod).and_then(|proven| proven.get(&data.member)).copied();
-    let is_unseen = is_older && Some(end) >= marked.max(proven);
+    let durable = world.witness.durable.get(pod).and_then(|durable| durable.get(&data.member)).copied();
+    let is_unseen = is_older && Some(end) >= marked.max(durable);
     let votes = || Truth::of(world).is_none_or(|truth| !truth.learners.contains_key(&data.member));
     world.witness.newest.get(&data.member).filter(|_| is_unseen && votes()).cloned()
 }

@@ -56,7 +56,7 @@ pub(crate) struct Container {
     since: String,
     restarts: u32,
     not_before: Millis,
-    last_words: Option<(Value, String)>,
+    termination_message: Option<(Value, String)>,
     pub(super) mark: Option<Mark>,
     /// The incarnation for which this Pod has put the old data aside.
     wiped: Option<u32>,
@@ -64,7 +64,7 @@ pub(crate) struct Container {
     claim: String,
     /// The last report: whether the node is up, whether the Pod is ready, whether etcd runs, the number of
     /// restarts, and whether images can be mounted.
-    told: Option<(bool, bool, bool, u32, bool)>,
+    reported: Option<(bool, bool, bool, u32, bool)>,
 }
 
 /// Lets this much time pass, in ticks.
@@ -110,10 +110,10 @@ fn tick(world: &mut World) {
 fn nodes(world: &mut World) {
     for (name, up) in &world.nodes {
         let word = if *up { "True" } else { "Unknown" };
-        let told =
+        let reported =
             world.api.get("Node", name).is_some_and(|node| node["status"]["conditions"][0]["status"] == word);
-        if !told {
-            world.api.tell(&("Node", String::new(), name.clone()), node_status(word));
+        if !reported {
+            world.api.set_status(&("Node", String::new(), name.clone()), node_status(word));
         }
     }
 }
@@ -133,7 +133,7 @@ fn node_of(world: &World, name: &str) -> Option<(String, bool)> {
 fn pod(world: &mut World, name: &str, uid: &str) {
     let Some(object) = world.api.get("Pod", name) else { return };
     let deleting = !object["metadata"]["deletionTimestamp"].is_null();
-    if world.strangers.contains_key(&key("Pod", name)) {
+    if world.foreign_objects.contains_key(&key("Pod", name)) {
         return;
     }
     let is_new = matches!(object["status"]["phase"].as_str(), None | Some("Pending"));
@@ -160,7 +160,7 @@ fn pod(world: &mut World, name: &str, uid: &str) {
         Some((_, true)) if !deleting => run(world, name, uid),
         Some(_) => {}
     }
-    tell(world, name, uid);
+    report_status(world, name, uid);
 }
 
 /// The kubelet says why only in events.
@@ -170,7 +170,7 @@ fn waits_to_mount(world: &mut World, name: &str) {
         let conditions =
             json!([{"type": "PodScheduled", "status": "True", "lastTransitionTime": world.clock()}]);
         let status = json!({"phase": "Pending", "conditions": conditions, "initContainerStatuses": waits("restore"), "containerStatuses": waits("etcd")});
-        world.api.tell(&key("Pod", name), status);
+        world.api.set_status(&key("Pod", name), status);
     }
 }
 
@@ -198,7 +198,7 @@ fn trial(world: &mut World, name: &str) {
     let line = format!("flag provided but not defined: -{BAD_FLAG}");
     if world.backup_is_lost && starts_from_backup(&pod) && pod["status"]["phase"] != "Running" {
         let ended = lost_backup(&world.clock());
-        world.api.tell(&key("Pod", name), json!({"phase": "Failed", "initContainerStatuses": [ended]}));
+        world.api.set_status(&key("Pod", name), json!({"phase": "Failed", "initContainerStatuses": [ended]}));
         return;
     }
     let (phase, state) = if text(etcd, "/image").is_some_and(|image| image.contains("nowhere")) {
@@ -206,8 +206,8 @@ fn trial(world: &mut World, name: &str) {
     } else if mounts_an_image(&pod) && !world.mounts_images {
         ("Pending", json!({"waiting": {"reason": "CreateContainerError", "message": NOT_MOUNTED}}))
     } else if etcd["command"].to_string().contains(BAD_FLAG) {
-        let words = json!({"exit": 2, "lines": [line]}).to_string();
-        ("Failed", json!({"terminated": {"exitCode": 2, "message": words, "finishedAt": world.clock()}}))
+        let message = json!({"exit": 2, "lines": [line]}).to_string();
+        ("Failed", json!({"terminated": {"exitCode": 2, "message": message, "finishedAt": world.clock()}}))
     } else {
         ("Running", json!({"running": {"startedAt": world.clock()}}))
     };
@@ -215,7 +215,7 @@ fn trial(world: &mut World, name: &str) {
         let ready = if phase == "Running" { "True" } else { "False" };
         let containers = json!([{"name": "etcd", "ready": ready == "True", "restartCount": 0, "image": "", "imageID": "", "state": state}]);
         let conditions = json!([{"type": "Ready", "status": ready, "lastTransitionTime": world.clock()}]);
-        world.api.tell(
+        world.api.set_status(
             &key("Pod", name),
             json!({"phase": phase, "conditions": conditions, "containerStatuses": containers}),
         );
@@ -271,11 +271,11 @@ fn keep(world: &mut World, uid: &str, data: etcd::Disk) {
     }
 }
 
-/// A container ends by itself or is killed, and the kubelet restarts it. `words` is null if its memory ran out. Otherwise
+/// A container ends by itself or is killed, and the kubelet restarts it. `message` is null if its memory ran out. Otherwise
 /// the guard adds where the log ends.
-pub(crate) fn ended(world: &mut World, uid: &str, data: etcd::Disk, mut words: Value) {
-    if let (false, Some(data)) = (words.is_null(), data.data.as_deref()) {
-        (words["term"], words["index"]) = (data.log.last_term().into(), data.log.last().into());
+pub(crate) fn ended(world: &mut World, uid: &str, data: etcd::Disk, mut message: Value) {
+    if let (false, Some(data)) = (message.is_null(), data.data.as_deref()) {
+        (message["term"], message["index"]) = (data.log.last_term().into(), data.log.last().into());
     }
     keep(world, uid, data);
     let (now, clock) = (world.now, world.clock());
@@ -283,7 +283,7 @@ pub(crate) fn ended(world: &mut World, uid: &str, data: etcd::Disk, mut words: V
         container.runs = false;
         container.restarts += 1;
         container.not_before = now + BACK_OFF;
-        container.last_words = Some((words, clock));
+        container.termination_message = Some((message, clock));
     }
 }
 
@@ -457,12 +457,12 @@ fn start(world: &mut World, uid: &str, pod: &Value) {
 }
 
 fn refuse(world: &mut World, uid: &str, refusal: &Refusal) {
-    let words = json!({"cause": format!("{:?}", refusal.cause), "message": refusal.sentence});
+    let message = json!({"cause": format!("{:?}", refusal.cause), "message": refusal.sentence});
     let (now, clock) = (world.now, world.clock());
     if let Some(container) = world.containers.get_mut(uid) {
         container.restarts += 1;
         container.not_before = now + BACK_OFF;
-        container.last_words = Some((words, clock));
+        container.termination_message = Some((message, clock));
     }
 }
 
@@ -503,32 +503,32 @@ fn flags(arguments: &[&str]) -> Start {
 
 /// The Pod's status as its kubelet reports it. A dead node reports nothing; after a while its Pods are marked as not
 /// ready.
-fn tell(world: &mut World, name: &str, uid: &str) {
+fn report_status(world: &mut World, name: &str, uid: &str) {
     let Some((_, up)) = node_of(world, name) else { return unscheduled(world, name) };
     let Some(container) = world.containers.get_mut(uid) else { return };
     let ready = up && container.runs && world.etcd.status(uid).is_ok_and(|status| status.leader.is_some());
-    let told = Some((up, ready, container.runs, container.restarts, world.mounts_images || !up));
-    if container.told == told {
+    let reported = Some((up, ready, container.runs, container.restarts, world.mounts_images || !up));
+    if container.reported == reported {
         return;
     }
-    container.told = told;
+    container.reported = reported;
     let container = container.clone();
     let mounts = world.api.get("Pod", name).is_some_and(mounts_an_image);
     let state = if container.runs {
         json!({"running": {"startedAt": container.since}})
     } else if mounts && !world.mounts_images {
         json!({"waiting": {"reason": "CreateContainerError", "message": NOT_MOUNTED}})
-    } else if container.last_words.is_some() || container.started {
+    } else if container.termination_message.is_some() || container.started {
         json!({"waiting": {"reason": "CrashLoopBackOff"}})
     } else {
         json!({"waiting": {"reason": "ImagePullBackOff", "message": "there is no such image"}})
     };
-    let last = container.last_words.map_or(json!({}), |(words, at)| {
-        if words.is_null() {
+    let last = container.termination_message.map_or(json!({}), |(message, at)| {
+        if message.is_null() {
             // The guard is killed together with etcd and leaves no termination message.
             return json!({"terminated": {"exitCode": 137, "reason": "OOMKilled", "finishedAt": at}});
         }
-        json!({"terminated": {"exitCode": 1, "message": words.to_string(), "finishedAt": at}})
+        json!({"terminated": {"exitCode": 1, "message": message.to_string(), "finishedAt": at}})
     });
     let word = |yes: bool| if yes { "True" } else { "False" };
     let now = world.clock();
@@ -564,7 +564,7 @@ fn tell(world: &mut World, name: &str, uid: &str) {
 fn unscheduled(world: &mut World, name: &str) {
     if world.pod(name).is_some_and(|(pod, _)| pod["status"]["phase"].is_null()) {
         let condition = json!({"type": "PodScheduled", "status": "False", "message": "0/4 nodes are available", "lastTransitionTime": world.clock()});
-        world.api.tell(&key("Pod", name), json!({"phase": "Pending", "conditions": [condition]}));
+        world.api.set_status(&key("Pod", name), json!({"phase": "Pending", "conditions": [condition]}));
     }
 }
 

@@ -88,7 +88,7 @@ pub(crate) struct World {
     /// When members were evicted.
     pub(crate) evicted: BTreeMap<String, Millis>,
     /// Objects of other applications, as they were created.
-    pub(crate) strangers: BTreeMap<Key, Value>,
+    pub(crate) foreign_objects: BTreeMap<Key, Value>,
     /// Restored volumes that wait for a claim of this name.
     pub(crate) restored: BTreeMap<String, Disk>,
     /// How long the operator waits for an answer of a running member without quorum.
@@ -144,7 +144,7 @@ impl World {
             counted: disruption::Counted::default(),
             drained: BTreeSet::new(),
             evicted: BTreeMap::new(),
-            strangers: BTreeMap::new(),
+            foreign_objects: BTreeMap::new(),
             restored: BTreeMap::new(),
             unanswered: 0,
             unreachable: BTreeSet::new(),

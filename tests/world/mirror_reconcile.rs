@@ -276,8 +276,8 @@ async fn what_goes_missing_is_told_and_cured_without_touching_the_agent() {
     assert_eq!(lock(&host).condition("Reconciling"), "", "never beside Stalled");
     lock(&host).make("Secret", "north-client", json!({"metadata": {}, "data": {"ca.crt": "eA=="}}));
     assert_eq!(look(&context, &host).await, ["EtcdMirror dc/status"]);
-    let said = ["Stalled", "Ready"].map(|type_| lock(&host).condition(type_));
-    assert_eq!(said, ["", "False AgentStarting"]);
+    let conditions = ["Stalled", "Ready"].map(|type_| lock(&host).condition(type_));
+    assert_eq!(conditions, ["", "False AgentStarting"]);
 }
 
 #[tokio::test]
@@ -323,11 +323,11 @@ async fn a_mirror_that_is_gone_leaves_no_metrics() {
     let host = host();
     let context = context(&host);
     look(&context, &host).await;
-    let told = |context: &Context| context.metrics.text().unwrap().contains("name=\"dc\"");
-    assert!(told(&context));
+    let is_exported = |context: &Context| context.metrics.text().unwrap().contains("name=\"dc\"");
+    assert!(is_exported(&context));
     lock(&host).api.remove(&Host::key("EtcdMirror", "dc"));
     look(&context, &host).await;
-    assert!(!told(&context));
+    assert!(!is_exported(&context));
 }
 
 #[tokio::test]

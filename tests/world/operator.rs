@@ -475,7 +475,7 @@ impl Members for Way {
             let serving = answers.values().flatten().filter(|answer| answer.quorum.is_some());
             world.named_leaders = serving.clone().filter_map(|answer| answer.leader).collect();
             lock(&self.0.known)
-                .proven
+                .durable
                 .extend(serving.map(|answer| (answer.member_id, (answer.raft_term, answer.applied_index))));
             if waits && world.unanswered > 0 {
                 world.stale = true;

@@ -20,7 +20,7 @@ const LONGEST: u64 = 5;
 /// Repairs all faults, then lets the operator work until it writes nothing more, and checks that the cluster is as it
 /// should be and stays so.
 pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
-    cure(&mut lock(shared));
+    remove_faults(&mut lock(shared));
     for operator in operators.iter_mut() {
         operator.goes_on().await;
     }
@@ -79,7 +79,7 @@ fn name_backup_again(world: &mut World) {
     }
 }
 
-fn cure(world: &mut World) {
+fn remove_faults(world: &mut World) {
     for up in world.nodes.values_mut() {
         *up = true;
     }
@@ -112,11 +112,11 @@ fn cure(world: &mut World) {
 
 /// Whether foreign objects or policies are in the way.
 fn is_obstructed(world: &World) -> bool {
-    !(world.strangers.is_empty() && world.api.policies.is_empty())
+    !(world.foreign_objects.is_empty() && world.api.policies.is_empty())
 }
 
 fn clear(world: &mut World) {
-    for (kind, _, name) in std::mem::take(&mut world.strangers).into_keys() {
+    for (kind, _, name) in std::mem::take(&mut world.foreign_objects).into_keys() {
         world.api.remove(&(kind, super::NAMESPACE.to_owned(), name));
     }
     world.api.policies.clear();
@@ -136,7 +136,7 @@ async fn endure(shared: &Shared, operator: &mut Operator) {
         name_backup_again(world);
         quiet = if world.wrote == 0 { quiet + 1 } else { 0 };
         // While a taken name holds the cluster up, an earlier write may no longer be needed. One that is needed is repeated.
-        if second == PATIENCE / 2 && !world.strangers.is_empty() {
+        if second == PATIENCE / 2 && !world.foreign_objects.is_empty() {
             world.refused.clear();
             not_before = second + REPEATED;
         }
@@ -167,10 +167,10 @@ fn complaint(world: &World) -> Option<String> {
     }
     let conditions = cluster["status"]["conditions"].as_array().into_iter().flatten();
     let word = |condition: &Value, field: &str| condition[field].as_str().unwrap_or_default().to_owned();
-    let told: String =
+    let reported: String =
         conditions.map(|one| word(one, "reason") + " " + &word(one, "message") + "\n").collect();
     if let Some(taken) = strangers::in_the_way(world).first()
-        && !told.contains("NameTaken")
+        && !reported.contains("NameTaken")
         && !waits_for_trial(world)
     {
         return Some(format!("the status does not say that {taken} belongs to another application"));
@@ -180,7 +180,7 @@ fn complaint(world: &World) -> Option<String> {
     // Nor does one for a name that a foreign object has taken meanwhile: that is reported instead.
     let stands = |what: &&String| {
         let (kind, name) = &world.refused[*what].0;
-        let is_taken = world.strangers.keys().any(|(of, _, taken)| (of, taken) == (kind, name));
+        let is_taken = world.foreign_objects.keys().any(|(of, _, taken)| (of, taken) == (kind, name));
         // Nor does the deletion of a Pod that serves by now.
         let serves =
             what.starts_with("delete Pod") && world.api.get(kind, name).is_some_and(kubelet::is_ready);
@@ -188,7 +188,7 @@ fn complaint(world: &World) -> Option<String> {
         let has_left = what.starts_with("create Pod")
             && names::serial(CLUSTER, name).is_some()
             && Truth::of(world).is_some_and(|truth| !truth.names().contains(name));
-        !(is_taken && told.contains("NameTaken") || serves || has_left)
+        !(is_taken && reported.contains("NameTaken") || serves || has_left)
             && (what.starts_with("create ") || world.api.get(kind, name).is_some())
     };
     let what = world.refused.keys().find(stands)?;
@@ -196,9 +196,9 @@ fn complaint(world: &World) -> Option<String> {
         return Some(format!("it says Healthy: {why}; {what} was refused"));
     }
     // The status has the words of three obstacles, and counts the others.
-    let is_counted = told.contains("Other refused writes: ");
-    let is_told = is_counted || world.refused.values().any(|(_, words)| told.contains(words));
-    (!is_told).then(|| format!("the status does not say that {what} was refused: {why}"))
+    let is_counted = reported.contains("Other refused writes: ");
+    let is_reported = is_counted || world.refused.values().any(|(_, words)| reported.contains(words));
+    (!is_reported).then(|| format!("the status does not say that {what} was refused: {why}"))
 }
 
 /// Before a cluster begins anew from a backup, that is tried in a Pod of its own.
@@ -222,7 +222,7 @@ fn has_formed(world: &World) -> bool {
         _ => true,
     };
     let hindered = !world.api.policies.is_empty() || !world.restored.is_empty();
-    hindered || world.strangers.keys().any(is_needed) || Truth::of(world).is_some()
+    hindered || world.foreign_objects.keys().any(is_needed) || Truth::of(world).is_some()
 }
 
 /// A voter without a Pod although its volume exists and nothing prevents the Pod.
@@ -263,9 +263,9 @@ fn missing_pod(world: &World) -> Option<String> {
 fn at_rest(world: &World) -> Option<String> {
     let cluster = world.cluster()?;
     if invariants::is_beyond_repair(world) {
-        let told = cluster["status"]["conditions"].to_string();
+        let reported = cluster["status"]["conditions"].to_string();
         let blocked =
-            ["QuorumLost", "AllMembersLost", "RepairRefused"].iter().any(|word| told.contains(word));
+            ["QuorumLost", "AllMembersLost", "RepairRefused"].iter().any(|word| reported.contains(word));
         let unnoticed = text(cluster, "/status/summary").as_deref() == Some("Healthy");
         return (!blocked && !unnoticed)
             .then(|| "it is beyond repair, and the status does not say so".to_owned());

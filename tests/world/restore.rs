@@ -3,12 +3,12 @@
 
 use std::sync::{Arc, Mutex};
 
-use quorate_plan::invariants::judged;
+use quorate_plan::invariants::checked_plan;
 use serde_json::json;
 
 use super::apiserver::{text, uid_of};
 use super::operator::{Fault, Moment, Operator, lock};
-use super::story::{Act, formed, spec, tell_from};
+use super::story::{Act, formed, run_story_from, spec};
 use super::{World, kubelet};
 
 /// In so many passes the members stop, and the restored cluster grows to its size.
@@ -17,7 +17,7 @@ const TO_GROW: u64 = 60;
 
 /// The world after these acts, and what has happened in it.
 fn after(world: &World, acts: &[Act]) -> (World, String) {
-    let (report, world) = tell_from(world.clone(), acts, judged);
+    let (report, world) = run_story_from(world.clone(), acts, checked_plan);
     let (world, journal) = (lock(&world).clone(), report.journal.join("\n"));
     assert_eq!(report.violation, None, "{journal}");
     (world, journal)
@@ -33,7 +33,7 @@ fn writes(world: &World, passes: u64) -> Vec<(u64, usize)> {
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
         let world = Arc::new(Mutex::new(world.clone()));
-        let (mut operator, mut all) = (Operator::new("A", &world, judged), Vec::new());
+        let (mut operator, mut all) = (Operator::new("A", &world, checked_plan), Vec::new());
         for pass in 0..passes {
             operator.passes(None).await;
             all.extend((1..=operator.writes()).map(|write| (pass, write)));

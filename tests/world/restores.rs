@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_api::EtcdRestore;
-use quorate_plan::invariants::judged;
+use quorate_plan::invariants::checked_plan;
 use quorate_plan::names;
 use serde_json::{Value, json};
 
@@ -40,7 +40,7 @@ struct Story {
 }
 
 /// A cluster whose spec still names the backup from which it once started, and an EtcdRestore for it.
-fn tell(story: impl AsyncFnOnce(&mut Story)) {
+fn run_story(story: impl AsyncFnOnce(&mut Story)) {
     let mut world = formed(3, "3.6", false);
     let (former, now) = (id(&world), world.clock());
     spec(&mut world, "startFrom", json!({"store": {"claimName": "backups"}, "file": "ancient.db"}));
@@ -51,7 +51,7 @@ fn tell(story: impl AsyncFnOnce(&mut Story)) {
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
         let world = Arc::new(Mutex::new(world));
-        let operators = ["A", "B"].map(|name| Operator::new(name, &world, judged));
+        let operators = ["A", "B"].map(|name| Operator::new(name, &world, checked_plan));
         story(&mut Story { world, operators, former }).await;
     });
 }
@@ -78,11 +78,11 @@ impl Story {
             }
             let world = &mut *lock(&self.world);
             kubelet::wait(world, 500);
-            let founds_otherwise = |pod: &Value| {
+            let bootstraps_otherwise = |pod: &Value| {
                 let is_new = names::serial(CLUSTER, name_of(pod)).is_some_and(|serial| serial >= 3);
                 is_new && !pod.to_string().contains("/backups/checked.db")
             };
-            if id(world).is_none() && world.api.all("Pod").any(founds_otherwise) {
+            if id(world).is_none() && world.api.all("Pod").any(bootstraps_otherwise) {
                 world.violate("restore", "a member founds the cluster without the checked backup");
             }
             assert_eq!(world.violation, None, "{}", world.journal.join("\n"));
@@ -101,7 +101,7 @@ impl Story {
         assert!(world.api.get("PersistentVolumeClaim", "main-0").is_some(), "{journal}");
     }
 
-    fn has_told(&self, words: &str) -> bool {
+    fn has_reported(&self, words: &str) -> bool {
         lock(&self.world).journal.iter().any(|line| line.contains(words))
     }
 
@@ -130,10 +130,10 @@ const MOMENTS: [fn(&World) -> bool; 4] = [
 #[test]
 fn a_restore_ends_also_if_the_operator_crashes_after_every_effect() {
     for crashes in [false, true] {
-        tell(async |story| {
+        run_story(async |story| {
             story.ends(crashes, "Complete", true).await;
-            assert!(story.has_told("the EtcdRestore undo"));
-            assert!(!story.has_told("spec.state") && !story.has_told("spec.startFrom"));
+            assert!(story.has_reported("the EtcdRestore undo"));
+            assert!(!story.has_reported("spec.state") && !story.has_reported("spec.startFrom"));
         });
     }
 }
@@ -141,7 +141,7 @@ fn a_restore_ends_also_if_the_operator_crashes_after_every_effect() {
 #[test]
 fn a_deleted_restore_wakes_the_cluster_until_a_member_has_the_backup() {
     for (moment, is_restored) in MOMENTS.into_iter().zip([false, false, false, true]) {
-        tell(async |story| {
+        run_story(async |story| {
             story.until(true, moment).await;
             story.delete();
             story.ends(false, "Deleted", is_restored).await;
@@ -152,7 +152,7 @@ fn a_deleted_restore_wakes_the_cluster_until_a_member_has_the_backup() {
 #[test]
 fn a_lost_order_is_written_again() {
     for moment in MOMENTS {
-        tell(async |story| {
+        run_story(async |story| {
             story.until(true, moment).await;
             lock(&story.world).api.change(&key("EtcdCluster", CLUSTER), |cluster| {
                 cluster["metadata"]["annotations"] = json!({});
@@ -165,13 +165,13 @@ fn a_lost_order_is_written_again() {
 
 #[test]
 fn a_backup_that_cannot_be_read_leaves_the_cluster_its_data() {
-    tell(async |story| {
+    run_story(async |story| {
         lock(&story.world).backup_is_lost = true;
         story.ends(false, "Rejected", false).await;
-        assert!(story.has_told("there is no such file") && !story.has_told("DELETE Pod main-"));
+        assert!(story.has_reported("there is no such file") && !story.has_reported("DELETE Pod main-"));
     });
     for moment in [MOMENTS[0], MOMENTS[2]] {
-        tell(async |story| {
+        run_story(async |story| {
             story.until(true, moment).await;
             lock(&story.world).backup_is_lost = true;
             story.ends(false, "Failed", false).await;
@@ -181,22 +181,25 @@ fn a_backup_that_cannot_be_read_leaves_the_cluster_its_data() {
 
 #[test]
 fn a_store_that_cannot_be_mounted_leaves_the_cluster_its_data() {
-    tell(async |story| {
+    run_story(async |story| {
         story.store_is_held_from(POD).await;
         story.ends(false, "Rejected", false).await;
-        assert!(story.has_told("kubectl describe pod undo-restore") && !story.has_told("DELETE Pod main-"));
+        assert!(
+            story.has_reported("kubectl describe pod undo-restore")
+                && !story.has_reported("DELETE Pod main-")
+        );
     });
-    tell(async |story| {
+    run_story(async |story| {
         story.until(false, MOMENTS[0]).await;
         story.store_is_held_from("main-trial").await;
         story.ends(false, "Failed", false).await;
-        assert!(story.has_told("kubectl describe pod main-trial"));
+        assert!(story.has_reported("kubectl describe pod main-trial"));
     });
 }
 
 #[test]
 fn a_restore_whose_member_does_not_start_is_stalled_until_it_does() {
-    tell(async |story| {
+    run_story(async |story| {
         story.until(true, MOMENTS[2]).await;
         story.store_is_held_from("main-3").await;
         let is_stalled = |world: &World| {
@@ -211,7 +214,7 @@ fn a_restore_whose_member_does_not_start_is_stalled_until_it_does() {
 
 #[test]
 fn the_delayed_order_of_a_deleted_restore_stops_no_member() {
-    tell(async |story| {
+    run_story(async |story| {
         story.until(true, |world| phase(world) == "Stopping").await;
         story.operators[1]
             .passes_over::<EtcdRestore>(NAME, Some(Fault::Hold(Moment::Named("PATCH EtcdCluster"))))
@@ -221,13 +224,13 @@ fn the_delayed_order_of_a_deleted_restore_stops_no_member() {
         story.operators[1].goes_on().await;
         assert!(order(&lock(&story.world)).is_some());
         story.ends(false, "Deleted", false).await;
-        assert!(!story.has_told("DELETE Pod main-"));
+        assert!(!story.has_reported("DELETE Pod main-"));
     });
 }
 
 #[test]
 fn the_volume_of_a_former_learner_is_kept() {
-    tell(async |story| {
+    run_story(async |story| {
         story.until(true, MOMENTS[2]).await;
         lock(&story.world).api.change(&key("PersistentVolumeClaim", "main-0"), |claim| {
             claim["metadata"]["annotations"][names::STATE] = "joining".into();
@@ -238,7 +241,7 @@ fn the_volume_of_a_former_learner_is_kept() {
 
 #[test]
 fn a_stopped_cluster_does_not_wait_for_the_roll_outs_of_others() {
-    tell(async |story| {
+    run_story(async |story| {
         story.until(true, MOMENTS[1]).await;
         story.operators[0].is_busy_elsewhere();
         story.operators[0].passes(None).await;
@@ -248,7 +251,7 @@ fn a_stopped_cluster_does_not_wait_for_the_roll_outs_of_others() {
 
 #[test]
 fn an_operator_that_loses_the_rights_for_restores_wakes_the_cluster() {
-    tell(async |story| {
+    run_story(async |story| {
         story.until(true, MOMENTS[1]).await;
         lock(&story.world).api.policies =
             vec![Policy::Revoke("get", "EtcdRestore"), Policy::Revoke("patch", "EtcdCluster")];
@@ -260,7 +263,7 @@ fn an_operator_that_loses_the_rights_for_restores_wakes_the_cluster() {
 
 #[test]
 fn a_complete_restore_names_the_mirrors_of_its_cluster() {
-    tell(async |story| {
+    run_story(async |story| {
         for (name, cluster) in [("ours", CLUSTER), ("theirs", "other")] {
             let asked = json!({"active": "a", "sites": [{"name": "a", "clusterRef": {"name": cluster}}]});
             let world = &mut *lock(&story.world);

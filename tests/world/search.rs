@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_plan::invariants::judged;
+use quorate_plan::invariants::checked_plan;
 use quorate_plan::rules::Planner;
 use quorate_support::seeds;
 use quorate_support::size::quick_or_thorough;
@@ -14,7 +14,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::apiserver::policy::Policy;
 use super::operator::{Fault, Moment, lock};
-use super::story::{Act, LEVELS, MEMORY, OWNERS, Report, STRATEGIES, VERSIONS, VOLUMES, tell};
+use super::story::{Act, LEVELS, MEMORY, OWNERS, Report, STRATEGIES, VERSIONS, VOLUMES, run_story};
 
 /// One story in so many uses certificates, since that takes four times as long.
 const TLS: u64 = 25;
@@ -52,7 +52,7 @@ pub(crate) fn story(seed: u64) -> Vec<Act> {
     let mut acts = vec![Act::Create(replicas, version, seed.is_multiple_of(TLS))];
     // Some names are taken before the cluster has any object.
     if Theme::of(seed) == Theme::Strangers && random.random_bool(0.3) {
-        acts.push(any_stranger(random));
+        acts.push(any_foreign_object(random));
     }
     // Most of what can go wrong needs a cluster that has formed.
     if random.random_bool(0.85) {
@@ -66,7 +66,7 @@ pub(crate) fn story(seed: u64) -> Vec<Act> {
     for _ in 0..random.random_range(5..LENGTH) {
         acts.push(match Theme::of(seed) {
             Theme::Harm if random.random_bool(0.2) => any_harm(random),
-            Theme::Strangers if random.random_bool(0.2) => any_stranger(random),
+            Theme::Strangers if random.random_bool(0.2) => any_foreign_object(random),
             Theme::Anything | Theme::Harm | Theme::Strangers => any_act(random, version),
         });
     }
@@ -123,7 +123,7 @@ fn any_act(random: &mut StdRng, version: &'static str) -> Act {
         94 => Act::Expandable(random.random_bool(0.5)),
         95 => Act::Delete,
         96..100 => any_harm(random),
-        100..106 => any_stranger(random),
+        100..106 => any_foreign_object(random),
         106..109 => Act::LogLevel(LEVELS.choose(random).unwrap()),
         _ => Act::Create(*[1, 3, 5].choose(random).unwrap(), version, false),
     }
@@ -162,7 +162,7 @@ fn any_harm(random: &mut StdRng) -> Act {
 }
 
 /// What others do in the same Kubernetes cluster: foreign objects, policies, drains and restored volumes.
-fn any_stranger(random: &mut StdRng) -> Act {
+fn any_foreign_object(random: &mut StdRng) -> Act {
     let member = format!("main-{}", random.random_range(0..6));
     let owned: [(&'static str, String); 10] = [
         ("Service", "main".to_owned()),
@@ -208,7 +208,8 @@ fn any_pass(random: &mut StdRng) -> Act {
 
 /// Removes the acts that are not needed to break the same rule.
 pub(crate) fn shortest(acts: &[Act], planner: Planner, rule: &str) -> Vec<Act> {
-    let breaks = |acts: &[Act]| tell(acts, planner).violation.is_some_and(|found| rule_of(&found) == rule);
+    let breaks =
+        |acts: &[Act]| run_story(acts, planner).violation.is_some_and(|found| rule_of(&found) == rule);
     let mut short = acts.to_vec();
     let mut size = short.len() / 2;
     while size > 0 {
@@ -233,11 +234,11 @@ pub(crate) fn rule_of(violation: &str) -> &str {
 }
 
 /// A readable report of a violation.
-fn picture(seed: u64, acts: &[Act], report: &Report, planner: Planner) -> String {
+fn failure(seed: u64, acts: &[Act], report: &Report, planner: Planner) -> String {
     let violation = report.violation.clone().unwrap_or_default();
     let short = shortest(acts, planner, rule_of(&violation));
     let lines: Vec<String> = short.iter().map(ToString::to_string).collect();
-    let journal = tell(&short, planner).journal;
+    let journal = run_story(&short, planner).journal;
     format!(
         "seed {seed}: {violation}\n\nthe shortest story:\n{}\n\nwhat happened in it:\n{}",
         lines.join("\n"),
@@ -253,16 +254,16 @@ pub(crate) fn search(
     over: impl Fn() -> bool + Sync,
 ) -> Result<u64, String> {
     let found = Mutex::new(None::<String>);
-    let told = seeds::each(seeds, |seed| {
+    let totals = seeds::each(seeds, |seed| {
         let acts = story(seed);
-        let report = tell(&acts, planner);
+        let report = run_story(&acts, planner);
         if report.violation.is_some() {
-            lock(&found).get_or_insert_with(|| picture(seed, &acts, &report, planner));
+            lock(&found).get_or_insert_with(|| failure(seed, &acts, &report, planner));
         }
         report.violation.is_some() || over()
     });
     let found = lock(&found).take();
-    found.map_or(Ok(told), Err)
+    found.map_or(Ok(totals), Err)
 }
 
 /// The first seed that is found whose story breaks this rule.
@@ -277,7 +278,7 @@ pub(crate) fn first(
         if theme.is_some_and(|theme| theme != Theme::of(seed)) {
             return false;
         }
-        let report = tell(&story(seed), planner);
+        let report = run_story(&story(seed), planner);
         let breaks = report.violation.as_deref().is_some_and(|violation| rule_of(violation) == rule);
         if breaks {
             lock(&found).get_or_insert(seed);
@@ -308,9 +309,9 @@ fn no_schedule_breaks_an_invariant() {
     let begun = std::time::Instant::now();
     let count = AtomicU64::new(0);
     let over = || count.fetch_add(1, Ordering::Relaxed) >= floor && begun.elapsed() > end;
-    let told = search(seeds, story, judged, over).unwrap_or_else(|picture| panic!("{picture}"));
-    println!("measured: {told} schedules, 0 violations, {:.0} s", begun.elapsed().as_secs_f64());
-    assert!(told >= floor, "only {told} schedules were told");
+    let totals = search(seeds, story, checked_plan, over).unwrap_or_else(|failure| panic!("{failure}"));
+    println!("measured: {totals} schedules, 0 violations, {:.0} s", begun.elapsed().as_secs_f64());
+    assert!(totals >= floor, "only {totals} schedules were told");
 }
 
 #[test]
@@ -326,7 +327,7 @@ fn every_act_is_read_back_from_its_line() {
 #[test]
 fn every_scenario_ends_as_it_says() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios");
-    let (mut told, mut failed) = (0, Vec::new());
+    let (mut totals, mut failed) = (0, Vec::new());
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let text = std::fs::read_to_string(&path).unwrap();
@@ -334,12 +335,12 @@ fn every_scenario_ends_as_it_says() {
         let acts: Vec<Act> = lines
             .map(|line| Act::parse(line).unwrap_or_else(|| panic!("{}: {line:?} is no act", path.display())))
             .collect();
-        let Report { violation, journal } = tell(&acts, judged);
+        let Report { violation, journal } = run_story(&acts, checked_plan);
         if violation.is_some() {
             failed.push(format!("{}:\n{}", path.display(), journal.join("\n")));
         }
-        told += 1;
+        totals += 1;
     }
     assert!(failed.is_empty(), "{}", failed.join("\n\n"));
-    assert!(told >= 5, "only {told} scenarios");
+    assert!(totals >= 5, "only {totals} scenarios");
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-use quorate_plan::invariants::judged;
+use quorate_plan::invariants::checked_plan;
 use quorate_plan::names;
 use quorate_plan::rules::Planner;
 use serde_json::{Value, json};
@@ -369,12 +369,12 @@ pub(crate) struct Report {
 }
 
 /// Runs a story in an empty world, with this planner in both operators.
-pub(crate) fn tell(acts: &[Act], planner: Planner) -> Report {
+pub(crate) fn run_story(acts: &[Act], planner: Planner) -> Report {
     match acts {
         [Act::Create(replicas, version, tls), Act::Settle, rest @ ..] => {
-            tell_from(formed(*replicas, version, *tls), rest, planner).0
+            run_story_from(formed(*replicas, version, *tls), rest, planner).0
         }
-        acts => tell_from(World::new(), acts, planner).0,
+        acts => run_story_from(World::new(), acts, planner).0,
     }
 }
 
@@ -384,7 +384,7 @@ pub(crate) fn formed(replicas: usize, version: &'static str, tls: bool) -> World
     let known = lock(&FORMED).get(&(replicas, version, tls)).cloned();
     known.unwrap_or_else(|| {
         let begin = [Act::Create(replicas, version, tls), Act::Settle];
-        let (report, world) = tell_from(World::new(), &begin, judged);
+        let (report, world) = run_story_from(World::new(), &begin, checked_plan);
         assert_eq!(report.violation, None, "{}", report.journal.join("\n"));
         let world = lock(&world).clone();
         lock(&FORMED).insert((replicas, version, tls), world.clone());
@@ -392,7 +392,7 @@ pub(crate) fn formed(replicas: usize, version: &'static str, tls: bool) -> World
     })
 }
 
-pub(crate) fn tell_from(world: World, acts: &[Act], planner: Planner) -> (Report, Shared) {
+pub(crate) fn run_story_from(world: World, acts: &[Act], planner: Planner) -> (Report, Shared) {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
@@ -664,7 +664,7 @@ fn ask(world: &mut World, wishes: &Value) {
 /// Only the cluster's own Service gets the port; changes to foreign Services do not matter here.
 fn add_port(world: &mut World) {
     let key = key("Service", CLUSTER);
-    if world.strangers.contains_key(&key) {
+    if world.foreign_objects.contains_key(&key) {
         return;
     }
     world.api.change(&key, |service| {

@@ -83,7 +83,7 @@ pub(crate) fn appears(world: &mut World, kind: &'static str, name: &str) {
         if kind == "PersistentVolumeClaim" {
             world.disks.entry(identity(&object).1).or_default().foreign = true;
         }
-        world.strangers.insert(key(kind, name), object);
+        world.foreign_objects.insert(key(kind, name), object);
     }
 }
 
@@ -91,14 +91,14 @@ pub(crate) fn appears(world: &mut World, kind: &'static str, name: &str) {
 pub(crate) fn removed(world: &mut World, kind: &'static str, name: &str) {
     let (key, now) = (key(kind, name), world.clock());
     // After the cluster's own keys are deleted only a backup helps, so no story does that.
-    if kind == "Secret" && !world.strangers.contains_key(&key) {
+    if kind == "Secret" && !world.foreign_objects.contains_key(&key) {
         return;
     }
     // The data on a volume that a user deletes may be lost.
     if let Some(disk) = world.api.get(kind, name).and_then(|object| world.disks.get_mut(uid_of(object))) {
         disk.foreign = false;
     }
-    if world.strangers.remove(&key).is_some() {
+    if world.foreign_objects.remove(&key).is_some() {
         world.api.remove(&key);
     } else {
         world.api.mark_deleted(&key, &now);
@@ -121,7 +121,7 @@ fn own(object: &Value) -> [&Value; 7] {
 
 /// Runs after every write.
 pub(crate) fn are_unharmed(world: &mut World) {
-    let harmed = world.strangers.iter().find_map(|(key, was)| {
+    let harmed = world.foreign_objects.iter().find_map(|(key, was)| {
         let is = world.api.get(key.0, &key.2).filter(|is| identity(is) == identity(was));
         match is {
             None => Some(format!("the foreign {} {} is gone", key.0, key.2)),
@@ -136,7 +136,7 @@ pub(crate) fn are_unharmed(world: &mut World) {
 /// Foreign objects whose names the EtcdCluster needs for its own.
 pub(crate) fn in_the_way(world: &World) -> Vec<String> {
     let always = ["Service", "PodDisruptionBudget", "ConfigMap"];
-    let taken = world.strangers.keys().filter(|(kind, ..)| always.contains(kind));
+    let taken = world.foreign_objects.keys().filter(|(kind, ..)| always.contains(kind));
     taken.map(|(kind, _, name)| format!("{kind} {name}")).collect()
 }
 

@@ -2,7 +2,7 @@
 //! for it.
 
 use quorate_etcd::quorum::quorum;
-use quorate_plan::invariants::judged;
+use quorate_plan::invariants::checked_plan;
 use quorate_plan::names;
 use quorate_support::seeds;
 use quorate_support::size::quick_or_thorough;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::operator::lock;
 use super::search::story;
-use super::story::{Act, formed, key, tell_from};
+use super::story::{Act, formed, key, run_story_from};
 use super::{CLUSTER, World};
 
 /// A cluster at rest as the first release left it: its PodDisruptionBudget selects Pods by the voter label, and its
@@ -48,7 +48,7 @@ fn a_cluster_of_the_first_release_is_taken_over_without_a_restart() {
     for (replicas, version, tls) in [(1, "3.5", false), (3, "3.6", true), (5, "3.6", false)] {
         let world = of_the_first_release(formed(replicas, version, tls));
         let (before, running) = (belongings(&world), world.etcd.running().count());
-        let (report, world) = tell_from(world, &[Act::Work(30), Act::Put], judged);
+        let (report, world) = run_story_from(world, &[Act::Work(30), Act::Put], checked_plan);
         assert_eq!(report.violation, None, "{}", report.journal.join("\n"));
         let world = lock(&world);
         assert_eq!(belongings(&world), before, "{}", report.journal.join("\n"));
@@ -64,12 +64,13 @@ fn a_cluster_of_the_first_release_is_taken_over_without_a_restart() {
 fn no_fault_during_an_upgrade_breaks_an_invariant() {
     let broken = std::sync::Mutex::new(None);
     let stories = quick_or_thorough(40, 400);
-    let told = seeds::each(0..stories, |seed| {
+    let totals = seeds::each(0..stories, |seed| {
         let acts = story(seed);
         let [Act::Create(replicas, version, tls), Act::Settle, rest @ ..] = acts.as_slice() else {
             return false;
         };
-        let (report, _) = tell_from(of_the_first_release(formed(*replicas, version, *tls)), rest, judged);
+        let (report, _) =
+            run_story_from(of_the_first_release(formed(*replicas, version, *tls)), rest, checked_plan);
         let violation =
             report.violation.map(|what| format!("seed {seed}: {what}\n{}", report.journal.join("\n")));
         let is_broken = violation.is_some();
@@ -79,5 +80,5 @@ fn no_fault_during_an_upgrade_breaks_an_invariant() {
         is_broken
     });
     let broken = lock(&broken).take();
-    assert!(broken.is_none() && told == stories, "{}", broken.unwrap_or_default());
+    assert!(broken.is_none() && totals == stories, "{}", broken.unwrap_or_default());
 }

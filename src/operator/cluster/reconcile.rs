@@ -23,7 +23,7 @@ use quorate_plan::{names, status};
 use serde_json::{Value, json};
 
 use super::apply::apply;
-use super::apply::objects::tell;
+use super::apply::objects::write_replacement_status;
 use super::metrics::ClusterSample;
 use super::observe::{observe, replacements};
 use super::restore_order::{has_orphan, put_order};
@@ -187,10 +187,10 @@ async fn carry_out(
     findings.sort_by_key(|finding| !finding.stalled);
     let mut after = status::status(&before, desired, observed, &findings, context.now());
     measure(context, object, &after, Some((desired, observed)));
-    let asleep = observed.pods.is_empty()
+    let hibernated = observed.pods.is_empty()
         && observed.trial.is_none()
         && after.reason == Some(Reason::Hibernated.to_string());
-    let quiet = after.reason == Some(Reason::Healthy.to_string()) || asleep;
+    let quiet = after.reason == Some(Reason::Healthy.to_string()) || hibernated;
     let changed = after.conditions.iter().map(|condition| condition.last_transition_time.0).max();
     let stands = changed.is_some_and(|at| context.now().duration_since(at) > STANDING);
     let notes = applied.as_mut().map(|applied| std::mem::take(&mut applied.notes)).unwrap_or_default();
@@ -235,7 +235,12 @@ async fn reject_orphans(context: &Context, namespace: &str, cluster: &str) -> Re
         let replacement = Replacement::of(&object);
         let Some(status) = without_cluster(&replacement, context.now()) else { continue };
         let Replacement { name, resource_version, .. } = replacement;
-        tell(context, namespace, &StatusUpdate { name, resource_version, status, note: None }).await?;
+        write_replacement_status(
+            context,
+            namespace,
+            &StatusUpdate { name, resource_version, status, note: None },
+        )
+        .await?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Reads and writes for the order of an EtcdRestore (`order.rs`).
+//! Reads and writes for the order of an EtcdRestore (`quorate_plan::desired::restore_order`).
 
 use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};

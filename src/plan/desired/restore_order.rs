@@ -1,5 +1,5 @@
 //! The order of an EtcdRestore: one annotation on the EtcdCluster, which is laid over `spec.state` and `spec.startFrom`. So the planner
-//! sees the two edits that a user could make (`plan/restore.rs`), and Git finds no edit to revert.
+//! sees the two edits that a user could make (`rules/restore.rs`), and Git finds no edit to revert.
 //!
 //! | stage | written by | the planner sees |
 //! |---|---|---|
@@ -13,7 +13,7 @@
 //! - A pass over the cluster follows an order only after it has seen that its EtcdRestore runs. So one that a delayed pass has
 //!   written, or an old copy of the EtcdCluster has brought back, does nothing.
 //! - To lose an order is to remove `spec.startFrom`: the cluster goes on with its former data, or with the backup if a member has
-//!   begun to restore it (`plan/records.rs`). A `spec.startFrom` of earlier days does not take the order's place.
+//!   begun to restore it (`rules/records.rs`). A `spec.startFrom` of earlier days does not take the order's place.
 
 use kube::ResourceExt;
 use quorate_api::backup::StartFrom;

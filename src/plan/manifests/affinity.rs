@@ -118,7 +118,7 @@ struct Spreading {
 /// `IgnoredNodes`), so members on bare metal would share nodes. And with a skew of 1 four members may share three
 /// nodes.
 fn spread(desired: &Desired) -> Spreading {
-    let apart = |key: &str| PodAffinityTerm {
+    let anti_affinity = |key: &str| PodAffinityTerm {
         topology_key: key.to_owned(),
         label_selector: Some(LabelSelector {
             match_labels: Some([(names::CLUSTER.to_owned(), desired.name.clone())].into()),
@@ -126,16 +126,16 @@ fn spread(desired: &Desired) -> Spreading {
         }),
         ..PodAffinityTerm::default()
     };
-    let rather_apart =
-        |key: &str, weight: i32| WeightedPodAffinityTerm { weight, pod_affinity_term: apart(key) };
+    let weighted =
+        |key: &str, weight: i32| WeightedPodAffinityTerm { weight, pod_affinity_term: anti_affinity(key) };
     let (host, zone) = ("kubernetes.io/hostname", ZONE);
     match desired.spec.placement.spread {
         Spread::None => Spreading::default(),
         Spread::Preferred => {
-            Spreading { required: vec![], preferred: vec![rather_apart(host, 100), rather_apart(zone, 50)] }
+            Spreading { required: vec![], preferred: vec![weighted(host, 100), weighted(zone, 50)] }
         }
         Spread::Required => {
-            Spreading { required: vec![apart(host)], preferred: vec![rather_apart(zone, 50)] }
+            Spreading { required: vec![anti_affinity(host)], preferred: vec![weighted(zone, 50)] }
         }
     }
 }

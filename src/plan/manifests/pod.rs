@@ -306,7 +306,7 @@ fn volumes(desired: &Desired, member: &PodIdentity) -> Vec<Value> {
     let mut volumes =
         vec![guard::volume(), json!({"name": "data", "persistentVolumeClaim": {"claimName": member.name}})];
     if let Some(secrets) = desired.secrets() {
-        volumes.push(brought(secrets));
+        volumes.push(user_secrets_volume(secrets));
     } else if desired.tls() {
         let secret = names::member_certificate(member.name);
         volumes.push(json!({"name": "tls", "secret": {"secretName": secret, "defaultMode": 0o440}}));
@@ -315,7 +315,7 @@ fn volumes(desired: &Desired, member: &PodIdentity) -> Vec<Value> {
 }
 
 /// Mounts the user's Secrets with the file names of the operator's own ones.
-fn brought(secrets: &TlsSecrets) -> Value {
+fn user_secrets_volume(secrets: &TlsSecrets) -> Value {
     let source = |secret: &str, use_: &str, trust: &str| {
         let item = |key: &str, path: String| json!({"key": key, "path": path});
         let items = [

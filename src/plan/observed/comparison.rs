@@ -1,4 +1,4 @@
-//! Decides when the voters' data are compared, and which member is asked next for the hash of its data; `verify` asks.
+//! Decides when the voters' data are compared, and which member is asked next for the hash of its data; the operator asks.
 //!
 //! To compute its hash, a member reads its whole database. It answers no client until that is done, even if the request
 //! was cancelled (etcd, `hashByRev` in server/storage/mvcc/kvstore.go, holds a lock that every write needs). So only

@@ -19,7 +19,7 @@ use super::record::Record;
 pub type Mark = (u64, u64);
 
 /// The mark that an answer proves. The status in it was requested before the linearizable read.
-fn proven(answer: &Answer) -> Option<Mark> {
+fn durable_mark(answer: &Answer) -> Option<Mark> {
     answer.quorum.as_ref().map(|_| (answer.raft_term, answer.applied_index))
 }
 
@@ -41,12 +41,14 @@ pub fn raise(
             continue;
         }
         let stored = record.high_water.get(name).copied();
-        let answered = answers.get(name).and_then(|answer| proven(answer.as_ref().ok()?));
+        let answered = answers.get(name).and_then(|answer| durable_mark(answer.as_ref().ok()?));
         // If the guard has refused the volume, the positions in its message are not trusted.
-        let words =
-            pods.get(name).and_then(|pod| pod.last_exit.as_ref()).filter(|words| words.cause.is_none());
-        let told = words.and_then(|words| words.term.zip(words.index));
-        let highest = [stored, answered, told].into_iter().flatten().max().unwrap_or_default();
+        let exit_report = pods
+            .get(name)
+            .and_then(|pod| pod.last_exit.as_ref())
+            .filter(|exit_report| exit_report.cause.is_none());
+        let reported = exit_report.and_then(|exit_report| exit_report.term.zip(exit_report.index));
+        let highest = [stored, answered, reported].into_iter().flatten().max().unwrap_or_default();
         let highest = remember(*id, highest);
         if highest != Mark::default() {
             record.high_water.insert(name.clone(), highest);
@@ -87,10 +89,12 @@ mod tests {
     fn only_what_is_proven_to_be_on_the_disk_is_a_mark() {
         let name = "main-0".to_owned();
         let memory = Cell::new(Mark::default());
-        let raised = |stored: Option<Mark>, answer: Result<Answer, String>, words: Option<GuardReport>| {
+        let raised = |stored: Option<Mark>,
+                      answer: Result<Answer, String>,
+                      exit_report: Option<GuardReport>| {
             let mut record = Record { members: [(name.clone(), MemberId(1))].into(), ..Record::default() };
             record.high_water.extend(stored.map(|mark| (name.clone(), mark)));
-            let pods = [(name.clone(), MemberPod { last_exit: words, ..MemberPod::default() })].into();
+            let pods = [(name.clone(), MemberPod { last_exit: exit_report, ..MemberPod::default() })].into();
             raise(&mut record, &pods, &[(name.clone(), answer)].into(), |_, mark| {
                 memory.set(memory.get().max(mark));
                 memory.get()

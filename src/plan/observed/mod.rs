@@ -187,9 +187,9 @@ impl Observed {
     /// The hash of each voter's data at the last comparison, as text for users.
     pub fn holdings(&self) -> String {
         let hashes = self.hashes.iter().flatten();
-        let told: Vec<String> =
+        let hashes_by_name: Vec<String> =
             hashes.map(|(id, held)| format!("{} {:08x}", self.name_of(*id), held.hash)).collect();
-        if told.is_empty() { "not compared yet".to_owned() } else { told.join(", ") }
+        if hashes_by_name.is_empty() { "not compared yet".to_owned() } else { hashes_by_name.join(", ") }
     }
 
     /// etcd's alarms, with the names of the members.

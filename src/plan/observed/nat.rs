@@ -24,14 +24,14 @@ pub struct Translated {
     pub is: String,
 }
 
-const WORDS: &str = " does not match any of DNSNames ";
+const MISMATCH: &str = " does not match any of DNSNames ";
 
 /// The newest such refusal in the log of `by`. An address of one of the members' Pods is no translation: then the names
 /// do not resolve yet.
 pub fn translated(by: &str, log: &str, pods: &BTreeMap<String, MemberPod>) -> Option<Translated> {
-    log.lines().rev().filter(|line| line.contains(WORDS)).find_map(|line| {
+    log.lines().rev().filter(|line| line.contains(MISMATCH)).find_map(|line| {
         let line: Value = serde_json::from_str(line).ok()?;
-        let (seen, names) = line.get("error")?.as_str()?.split_once(WORDS)?;
+        let (seen, names) = line.get("error")?.as_str()?.split_once(MISMATCH)?;
         let (seen, name) = (quoted(seen)?, quoted(names)?);
         let peer = name.split('.').next()?;
         let is = pods.get(peer)?.ip.clone()?;

@@ -156,7 +156,7 @@ pub struct Precondition {
 
 impl MemberPod {
     /// This Pod in its observed version.
-    pub(super) fn premise(&self, name: &str, why: impl Display) -> Precondition {
+    pub(super) fn precondition(&self, name: &str, why: impl Display) -> Precondition {
         let (uid, resource_version) = (self.uid.clone(), self.resource_version.clone());
         Precondition { name: name.to_owned(), uid, resource_version, why: why.to_string() }
     }
@@ -164,7 +164,7 @@ impl MemberPod {
 
 impl Volume {
     /// This volume in its observed version.
-    pub(super) fn premise(&self, name: &str, why: impl Display) -> Precondition {
+    pub(super) fn precondition(&self, name: &str, why: impl Display) -> Precondition {
         let (uid, resource_version) = (self.uid.clone(), self.resource_version.clone());
         Precondition { name: name.to_owned(), uid, resource_version, why: why.to_string() }
     }

@@ -44,9 +44,9 @@ pub(super) fn wanted(inputs: Inputs, roster: Option<&Roster>) -> Budget {
     };
     // With surge the operator replaces members before a drain, so no eviction is allowed.
     let may_be_missing = if desired.spec.disruption.surge { 0 } else { may_be_missing };
-    let asleep = desired.spec.state == ClusterState::Hibernated && observed.pods.is_empty();
+    let hibernated = desired.spec.state == ClusterState::Hibernated && observed.pods.is_empty();
     Budget {
-        min_available: if asleep { 0 } else { counted.len().saturating_sub(may_be_missing) },
+        min_available: if hibernated { 0 } else { counted.len().saturating_sub(may_be_missing) },
         labelled: is_labelled(inputs, roster),
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn rule(inputs: Inputs) -> Option<Plan> {
         .iter()
         .find(|(name, pod)| !wanted.contains(name) && owns(desired, pod) && !pod.deleting);
     if let Some((name, pod)) = pod {
-        return Some(step(Step::DeletePod(pod.premise(name, PodDeletion::FailedBootstrap))));
+        return Some(step(Step::DeletePod(pod.precondition(name, PodDeletion::FailedBootstrap))));
     }
     // A volume with an identity is kept, because users need it to find out why the first start has failed.
     let left = |(name, volume): &(&String, &Volume)| {
@@ -39,7 +39,7 @@ pub(super) fn rule(inputs: Inputs) -> Option<Plan> {
         let ensure = vec![Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest }];
         return Some(Plan { ensure, findings: vec![finding], ..Plan::default() });
     }
-    Some(step(Step::DeleteVolume(volume.premise(name, VolumeDeletion::FailedBootstrap), None)))
+    Some(step(Step::DeleteVolume(volume.precondition(name, VolumeDeletion::FailedBootstrap), None)))
 }
 
 fn step(step: Step) -> Plan {

@@ -24,9 +24,9 @@ pub struct Finding {
 
 impl Finding {
     /// The apiserver has refused a write to the object `object`.
-    pub fn refused(desired: &Desired, object: &str, why: &str, cure: &str) -> Self {
+    pub fn refused(desired: &Desired, object: &str, why: &str, remedy: &str) -> Self {
         let message =
-            format!("Kubernetes refuses a write: {why}. {cure} The operator tries again within 30 s.");
+            format!("Kubernetes refuses a write: {why}. {remedy} The operator tries again within 30 s.");
         let member = object.strip_suffix("-tls").unwrap_or(object);
         let member = names::serial(&desired.name, member).map(|_| member);
         Self::waiting(Reason::ReconcileError, member, message)

@@ -56,13 +56,13 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) -> 
     // The leader stops when the others are gone.
     if let Some((name, pod)) = next.filter(|(name, _)| !leads(name) || pods.len() == 1) {
         let why = restore::ordered_by(desired).map_or(PodDeletion::Hibernation, PodDeletion::Restore);
-        plan.step = Some(Step::Stop(pod.premise(name, why)));
+        plan.step = Some(Step::Stop(pod.precondition(name, why)));
     }
     true
 }
 
 /// The message about a cluster without Pods that sleeps. It also counts while `spec.paused` keeps all rules from acting.
-pub(super) fn asleep(inputs: Inputs) -> Option<Finding> {
+pub(super) fn idle_finding(inputs: Inputs) -> Option<Finding> {
     let Inputs { desired, observed } = inputs;
     let sleeps = desired.spec.state == ClusterState::Hibernated && !desired.deleting;
     (sleeps && observed.record.cluster_id.is_some() && observed.pods.is_empty()).then(|| hibernated(desired))

@@ -20,7 +20,7 @@ use crate::versions::can_open;
 /// The settings that can keep etcd from starting. Placement is not among them, because the former nodes may be gone.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Proven {
+struct LastGood {
     version: String,
     image: Option<ImageSpec>,
     extra_args: BTreeMap<String, String>,
@@ -39,14 +39,14 @@ pub(crate) fn recorded(inputs: Inputs) -> Option<String> {
     if !is_served(inputs) {
         return observed.record.proven_settings.clone();
     }
-    let proven = Proven {
+    let last_good = LastGood {
         version: desired.version.to_string(),
         image: desired.spec.image.clone(),
         extra_args: desired.spec.extra_args.clone(),
         resources: desired.spec.resources.clone(),
         pod_template: desired.spec.pod_template.clone(),
     };
-    serde_json::to_string(&proven).ok()
+    serde_json::to_string(&last_good).ok()
 }
 
 /// Hash of the current template, if it has failed its trial. The status keeps it, because a drain deletes the trial Pod, too.
@@ -72,8 +72,8 @@ pub(super) fn instead(inputs: Inputs) -> Option<Desired> {
     if record.cluster_id.is_none() || failed(inputs).is_none() {
         return None;
     }
-    let proven: Proven = serde_json::from_str(record.proven_settings.as_deref()?).ok()?;
-    let version: Version = proven.version.parse().ok()?;
+    let last_good: LastGood = serde_json::from_str(record.proven_settings.as_deref()?).ok()?;
+    let version: Version = last_good.version.parse().ok()?;
     // I-13: another minor version than that of the spec only while no member has left it.
     let is_present =
         record.versions.values().all(|ran| ran.minor == version.minor) && can_open(observed, version.minor);
@@ -81,10 +81,10 @@ pub(super) fn instead(inputs: Inputs) -> Option<Desired> {
         return None;
     }
     let spec = EtcdClusterSpec {
-        image: proven.image,
-        extra_args: proven.extra_args,
-        resources: proven.resources,
-        pod_template: proven.pod_template,
+        image: last_good.image,
+        extra_args: last_good.extra_args,
+        resources: last_good.resources,
+        pod_template: last_good.pod_template,
         ..desired.spec.clone()
     };
     let image = image(&spec, &desired.installation, version);

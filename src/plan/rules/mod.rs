@@ -75,11 +75,11 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
     let roster = Roster::of(inputs);
     let roster = roster.as_ref();
     // Members are added, removed, replaced or restarted only while this is known. Otherwise `health` reports the reason.
-    let in_order = roster.filter(|roster| roster.strangers.is_empty() && roster.has_quorum());
+    let in_order = roster.filter(|roster| roster.unknown_ids.is_empty() && roster.has_quorum());
     let mut plan = Plan::default();
     if desired.deleting || desired.spec.paused {
         replacement_status::rule(inputs, roster, &mut plan);
-        return Plan { findings: hibernation::asleep(inputs).into_iter().collect(), ..plan };
+        return Plan { findings: hibernation::idle_finding(inputs).into_iter().collect(), ..plan };
     }
     if let Some(plan) = restore::rule(inputs) {
         return plan;

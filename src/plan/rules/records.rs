@@ -22,17 +22,17 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
     let observed = inputs.observed;
     let record = &observed.record;
     let Some(bootstrap) = &record.bootstrap else {
-        return Some(taken_over(inputs).unwrap_or_else(|| first_start(inputs)));
+        return Some(adopted(inputs).unwrap_or_else(|| first_start(inputs)));
     };
     if record.cluster_id.is_some() {
         return changed(inputs, roster);
     }
-    taken_back(inputs).or_else(|| begun_anew(inputs, bootstrap)).or_else(|| formed(inputs))
+    cancelled_restore(inputs).or_else(|| repeated_bootstrap(inputs, bootstrap)).or_else(|| formed(inputs))
 }
 
 /// A user has taken the backup back before a member has started from it. So the cluster goes on with its former data: an empty one
 /// in their place was never asked for. A Pod that can fetch the backup counts as a start: its kubelet restores it without the operator.
-fn taken_back(inputs: Inputs) -> Option<Plan> {
+fn cancelled_restore(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
     let has_begun = |name: &String| {
         let has_run = |volume: &Volume| volume.started || volume.identity.is_some();
@@ -42,7 +42,7 @@ fn taken_back(inputs: Inputs) -> Option<Plan> {
         && !observed.record.member_names(&desired.name).iter().any(has_begun);
     let gone = || stop(Start::FormerDataGone);
     // The Pod of a failed restore keeps its volume, which would be taken for a former member's.
-    let back = || failed_bootstrap::rule(inputs).or_else(|| taken_over(inputs)).unwrap_or_else(gone);
+    let back = || failed_bootstrap::rule(inputs).or_else(|| adopted(inputs)).unwrap_or_else(gone);
     (observed.record.gives_data_up() && is_back).then(back)
 }
 
@@ -103,7 +103,7 @@ fn stop(why: Start) -> Plan {
 
 /// Adopts existing volumes if no first start is recorded: those with the UID in `quorate.dev/adopt`, or this cluster's
 /// own if the status was lost. Their members are the members of the cluster.
-fn taken_over(inputs: Inputs) -> Option<Plan> {
+fn adopted(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
     // Members that have left the cluster, or have never voted in it, do not count.
     let is_member = |volume: &Volume| match volume.state {
@@ -145,7 +145,7 @@ fn taken_over(inputs: Inputs) -> Option<Plan> {
 
 /// Repeats a first start that has failed before the cluster was recorded. The new members are created beside the old
 /// ones. No write was acknowledged, because no Pod had the label by which clients reach it.
-fn begun_anew(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Plan> {
+fn repeated_bootstrap(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
     let names = observed.record.member_names(&desired.name);
     let refusal = names.iter().find_map(|name| {
@@ -208,7 +208,7 @@ fn changed(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
     let observed = inputs.observed;
     let record = &observed.record;
     let mut new = record.clone();
-    if let Some(roster) = roster.filter(|roster| roster.strangers.is_empty()) {
+    if let Some(roster) = roster.filter(|roster| roster.unknown_ids.is_empty()) {
         new.members = roster.members().map(|member| (member.name.clone(), member.id)).collect();
         new.joining = roster.learners.iter().map(|member| member.name.clone()).collect();
         // A new member has no high-water mark yet, even if its name was used before.

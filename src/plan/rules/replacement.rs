@@ -262,7 +262,7 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
                 plan.ensure.push(Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest });
             }
             Some(pod) if !pod.deleting && owns(desired, pod) => {
-                plan.step.get_or_insert(Step::DeletePod(pod.premise(name, PodDeletion::MemberRemoved)));
+                plan.step.get_or_insert(Step::DeletePod(pod.precondition(name, PodDeletion::MemberRemoved)));
             }
             Some(_) | None => {}
         }

@@ -15,7 +15,7 @@ use super::membership::{ChangeCause, change};
 use super::restart_cause::{RestartCause, cause};
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
-use super::trial::is_proven;
+use super::trial::is_verified;
 use super::{Ensure, Finding, Plan, Step, safety};
 use crate::kind::ObjectKind;
 use crate::observed::Inputs;
@@ -40,20 +40,20 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         plan.ensure.extend(resize(roster, &outdated));
         return;
     };
-    if !can_open(roster.inputs.observed, roster.inputs.desired.version.minor) || !is_proven(roster, plan) {
+    if !can_open(roster.inputs.observed, roster.inputs.desired.version.minor) || !is_verified(roster, plan) {
         return;
     }
     if let Some(lacking) = entries_before_3_7(roster) {
         change(roster, plan, vec![Call::Nudge(lacking.min(MOST_ENTRIES))], "");
         return;
     }
-    let heir = roster.voters.iter().find(|member| member.id != next.id);
-    match (heir, next.pod) {
-        (Some(heir), _) if leads(next) => {
-            let why = ChangeCause::LeaderRestarts { heir: &heir.name, leader: &next.name };
-            change(roster, plan, vec![Call::MoveLeader(heir.id)], why);
+    let successor = roster.voters.iter().find(|member| member.id != next.id);
+    match (successor, next.pod) {
+        (Some(successor), _) if leads(next) => {
+            let why = ChangeCause::LeaderRestarts { successor: &successor.name, leader: &next.name };
+            change(roster, plan, vec![Call::MoveLeader(successor.id)], why);
         }
-        (_, Some(pod)) => plan.step = Some(Step::Restart(pod.premise(&next.name, why))),
+        (_, Some(pod)) => plan.step = Some(Step::Restart(pod.precondition(&next.name, why))),
         (_, None) => {}
     }
 }
@@ -71,7 +71,7 @@ fn resize(roster: &Roster, due: &[(&Member, RestartCause)]) -> Option<Ensure> {
     let pod = member.pod?;
     let has = pod.unrecorded.as_ref().or(pod.resources.as_ref());
     Some(Ensure::Resize {
-        pod: pod.premise(&member.name, ""),
+        pod: pod.precondition(&member.name, ""),
         after: pod.unrecorded.is_none().then_some(pod.generation),
         resources: changed(&json!(has), &json!(desired.spec.resources)),
         annotations: marks_of_resources(desired, pod),

@@ -77,7 +77,7 @@ pub(super) fn rule(inputs: Inputs) -> Option<Plan> {
 }
 
 /// A running cluster does not stop by itself for that.
-pub(super) fn must_sleep_first(inputs: Inputs<'_>) -> Option<Restoring<'_>> {
+pub(super) fn must_hibernate_first(inputs: Inputs<'_>) -> Option<Restoring<'_>> {
     let Inputs { desired, observed } = inputs;
     let runs = observed.pods.values().any(|pod| owns(desired, pod));
     wanted(desired, observed).filter(|_| runs).map(|_| stopped(desired).unwrap_or(Restoring::StillRunning))

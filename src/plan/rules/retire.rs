@@ -43,7 +43,7 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
     let leftover_pods = observed.pods.iter().filter(|(name, _)| !stays(name));
     for (name, pod) in leftover_pods {
         if owns(desired, pod) && !pod.deleting {
-            plan.step.get_or_insert(Step::DeletePod(pod.premise(name, PodDeletion::MemberLeft)));
+            plan.step.get_or_insert(Step::DeletePod(pod.precondition(name, PodDeletion::MemberLeft)));
         }
     }
     for (name, volume) in
@@ -88,12 +88,12 @@ fn retire(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) {
             None if !voted => Retired::MayHoldOtherData(name),
             None => Retired::Kept(name),
         });
-    } else if let (true, None, Some(speaker)) = (goes, observed.pods.get(name), roster.speaker()) {
+    } else if let (true, None, Some(endpoint)) = (goes, observed.pods.get(name), roster.endpoint()) {
         let why = if kept { VolumeDeletion::Expired } else { VolumeDeletion::NeverVoted };
         plan.step.get_or_insert(Step::DeleteVolume(
-            volume.premise(name, why),
+            volume.precondition(name, why),
             Some(Unlisted {
-                via: speaker.name.clone(),
+                via: endpoint.name.clone(),
                 peer_url: desired.peer_url(name),
                 id: volume.identity.map(|(_, id)| id),
             }),

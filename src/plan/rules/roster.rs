@@ -38,7 +38,7 @@ pub(crate) struct Roster<'a> {
     /// Learners, by number.
     pub(crate) learners: Vec<Member<'a>>,
     /// IDs of unknown members, whose peer URLs are not those of this cluster's Pods.
-    pub(crate) strangers: Vec<MemberId>,
+    pub(crate) unknown_ids: Vec<MemberId>,
 }
 
 /// A member of the list.
@@ -68,11 +68,11 @@ impl<'a> Roster<'a> {
             leader: leader(observed),
             voters: Vec::new(),
             learners: Vec::new(),
-            strangers: Vec::new(),
+            unknown_ids: Vec::new(),
         };
         for entry in listed {
             match Member::of(inputs, roster.cluster_id, entry) {
-                None => roster.strangers.push(entry.id),
+                None => roster.unknown_ids.push(entry.id),
                 Some(member) if entry.learner => roster.learners.push(member),
                 Some(member) => roster.voters.push(member),
             }
@@ -116,7 +116,7 @@ impl<'a> Roster<'a> {
     }
 
     /// The member that is asked for changes: the leader if it is healthy, otherwise any healthy voter.
-    pub(crate) fn speaker(&self) -> Option<&Member<'a>> {
+    pub(crate) fn endpoint(&self) -> Option<&Member<'a>> {
         let healthy = || self.voters.iter().filter(|member| member.healthy);
         healthy().find(|member| Some(member.id) == self.leader).or_else(|| healthy().next())
     }
@@ -185,7 +185,7 @@ impl<'a> Member<'a> {
     }
 
     /// The failure that the guard or etcd has proven, and whether the volume can be used again.
-    pub(crate) fn proven_failure(&self) -> Option<(ReplacementVolume, String)> {
+    pub(crate) fn replaceable_failure(&self) -> Option<(ReplacementVolume, String)> {
         let pod = self.pod?;
         let failure = pod.failure()?;
         let volume = match failure.remedy() {
@@ -201,12 +201,12 @@ impl<'a> Member<'a> {
     /// Whether the member's data are proven to be useless, while its volume works.
     pub(crate) fn has_bad_data(&self) -> bool {
         let keeps_volume = |(volume, _)| volume == ReplacementVolume::Keep;
-        !self.healthy && self.proven_failure().is_some_and(keeps_volume)
+        !self.healthy && self.replaceable_failure().is_some_and(keeps_volume)
     }
 
     /// The reason why this learner will never vote, if there is one: its data are lost, or the guard refuses to start
     /// etcd on them.
-    pub(crate) fn ruin(&self) -> Option<Unwanted> {
+    pub(crate) fn defect(&self) -> Option<Unwanted> {
         let Some(volume) = self.volume else { return Some(Unwanted::VolumeGone) };
         if volume.deleting {
             return Some(Unwanted::VolumeDeleting);

@@ -56,7 +56,7 @@ pub enum Stays {
 
 impl fmt::Display for Stays {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
-        let words = match self {
+        let text = match self {
             Self::MayVote => "its Pod is ready, although the operator does not reach it",
             Self::Needed(needed) => return write!(formatter, "{needed}"),
             Self::OtherSilent => "a voter that is to remain does not answer",
@@ -70,7 +70,7 @@ impl fmt::Display for Stays {
             Self::RecordChanged => "the EtcdCluster has changed meanwhile, or could not be read again",
             Self::ServesAgain => "the member that was down serves again",
         };
-        formatter.write_str(words)
+        formatter.write_str(text)
     }
 }
 
@@ -107,7 +107,7 @@ fn restart(roster: &Roster) -> Result<(), Stays> {
     let Inputs { desired, observed } = roster.inputs;
     let voters = &roster.voters;
     let settled = roster.learners.is_empty()
-        && roster.strangers.is_empty()
+        && roster.unknown_ids.is_empty()
         && voters.len() == observed.record.members.len()
         && voters.len() == observed.pods.len()
         && voters.iter().all(|member| member.recorded);

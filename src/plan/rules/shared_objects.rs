@@ -134,9 +134,9 @@ fn touches(inputs: Inputs, plan: &mut Plan) {
             continue;
         };
         let ours = owns(desired, pod) && !pod.deleting;
-        let told = pod.certificates.as_ref() == Some(&stored.version);
+        let annotated = pod.certificates.as_ref() == Some(&stored.version);
         let older = pod.created.is_some_and(|created| created < stored.issued);
-        if ours && !told && older {
+        if ours && !annotated && older {
             plan.ensure.push(Ensure::Annotate {
                 pod: name.clone(),
                 uid: pod.uid.clone(),

@@ -25,7 +25,7 @@ use crate::observed::drift::was_made_from;
 use crate::observed::member_pod::{GuardReport, MemberPod};
 
 /// Whether members may be restarted with the current spec. If that is not known yet, the trial begins.
-pub(super) fn is_proven(roster: &Roster, plan: &mut Plan) -> bool {
+pub(super) fn is_verified(roster: &Roster, plan: &mut Plan) -> bool {
     let Inputs { desired, observed } = roster.inputs;
     if roster.voters.iter().any(|member| member.healthy && runs_spec(roster.inputs, &member.name)) {
         return true;
@@ -89,10 +89,10 @@ pub(super) fn rule(inputs: Inputs, plan: &mut Plan) {
     let current = Some(settings::hash(desired));
     let waits =
         observed.pods.iter().any(|(name, pod)| pod.settings != current || cause(inputs, name, pod).is_some());
-    let proven = observed.pods.keys().any(|name| runs_spec(inputs, name));
+    let verified = observed.pods.keys().any(|name| runs_spec(inputs, name));
     let in_vain = pod.ended() && failure(pod).is_none();
     let of_backup = pod.starts_from.is_some();
-    if of_backup || !waits || proven || !tries_spec(desired, pod) || in_vain {
+    if of_backup || !waits || verified || !tries_spec(desired, pod) || in_vain {
         plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
     }
 }

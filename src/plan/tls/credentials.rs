@@ -304,14 +304,14 @@ pub fn leaf(
     renew_before: SignedDuration,
     now: Timestamp,
 ) -> LeafState {
-    let judged = leaf.pairs(authority).into_iter().map(|(certificate, key, signer)| {
+    let checked = leaf.pairs(authority).into_iter().map(|(certificate, key, signer)| {
         let pair = KeyPairPem { certificate: field(secret, certificate)?, key: field(secret, key)? };
         let end = check_pair(&pair, certificate)?;
         check_signature(&pair.certificate, &signer.pair.certificate)
             .map_err(|why| format!("{certificate} {why}"))?;
         Ok(end)
     });
-    let ends: Result<Vec<Timestamp>, String> = judged.collect();
+    let ends: Result<Vec<Timestamp>, String> = checked.collect();
     let trust_differs =
         leaf.trust(authority).into_iter().any(|(name, pem)| field(secret, name).as_ref() != Ok(&pem));
     match ends {

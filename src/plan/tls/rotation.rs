@@ -14,7 +14,7 @@
 //! | retiring | B | B | the same | every member was *observed* to refuse a certificate that A has just signed |
 //! | settled | B | B | the cross certificate until they are renewed | |
 //!
-//! In `retiring` the members are restarted one at a time (`plan/restart.rs`), so a rotation restarts each member once.
+//! In `retiring` the members are restarted one at a time (`rules/restart.rs`), so a rotation restarts each member once.
 //!
 //! **Storage:** all of it is in the Secret of the authorities. Each change of the stage is one write with the
 //! resourceVersion of the observed Secret, so a crash leaves either the old stage or the new one. The fields are

@@ -63,7 +63,7 @@ pub struct UserCertificates<'a> {
 }
 
 /// The Secrets that a cluster with these members needs, in the order of `tls.secrets`.
-pub fn brought<'a>(desired: &'a Desired, members: &[String]) -> Vec<UserCertificates<'a>> {
+pub fn required<'a>(desired: &'a Desired, members: &[String]) -> Vec<UserCertificates<'a>> {
     let Some(secrets) = desired.secrets() else { return Vec::new() };
     let addresses: Vec<String> = members.iter().map(|member| desired.address(member)).collect();
     let of = |use_, secret| UserCertificates {
@@ -102,18 +102,18 @@ pub fn trust(secret: &Secret) -> Option<String> {
 
 /// Finds the problems that prevent members from serving, now or soon.
 pub fn problems(
-    brought: &[UserCertificates],
+    supplied: &[UserCertificates],
     secrets: &[Option<Secret>],
     renew_before: SignedDuration,
     now: Timestamp,
 ) -> Vec<SecretProblem> {
     let mut found = Vec::new();
-    for (one, secret) in brought.iter().zip(secrets) {
+    for (one, secret) in supplied.iter().zip(secrets) {
         let (what, ends) = match secret.as_ref().map(|secret| check(one, secret)) {
             None => ("does not exist".to_owned(), None),
             Some(Err(what)) => (secret.as_ref().and_then(wrong_encoding).unwrap_or(what), None),
             Some(Ok(end)) if end <= now => (format!("tls.crt ended at {end}"), Some(end)),
-            Some(Ok(end)) => match refusal(one, brought, secrets, now) {
+            Some(Ok(end)) => match refusal(one, supplied, secrets, now) {
                 Some(why) if one.is_needed_by_members() => (why, None),
                 Some(_) | None if end <= now + renew_before => (format!("tls.crt ends at {end}"), Some(end)),
                 Some(_) | None => continue,
@@ -125,9 +125,9 @@ pub fn problems(
 }
 
 /// Finds properties that the certificates lack and that only other clients need, not the members.
-pub fn hints(brought: &[UserCertificates], secrets: &[Option<Secret>], now: Timestamp) -> Vec<String> {
+pub fn hints(supplied: &[UserCertificates], secrets: &[Option<Secret>], now: Timestamp) -> Vec<String> {
     let mut found = Vec::new();
-    for (one, secret) in brought.iter().zip(secrets) {
+    for (one, secret) in supplied.iter().zip(secrets) {
         let leaf = secret.as_ref().and_then(|secret| chain(secret, "tls.crt").ok()?.into_iter().next());
         let Some((_, certificate)) = leaf.as_ref().and_then(|leaf| X509Certificate::from_der(leaf).ok())
         else {
@@ -145,7 +145,7 @@ pub fn hints(brought: &[UserCertificates], secrets: &[Option<Secret>], now: Time
             ));
         }
         if !one.is_needed_by_members()
-            && let Some(why) = refusal(one, brought, secrets, now)
+            && let Some(why) = refusal(one, supplied, secrets, now)
         {
             found.push(format!("Members will refuse the certificate in {}: {why}.", one.secret));
         }
@@ -167,7 +167,7 @@ impl UserCertificates<'_> {
 
 impl Use {
     /// The Secret with the authorities against which the certificate is checked.
-    fn judge(self) -> Self {
+    fn verifier(self) -> Self {
         match self {
             Self::Server => Self::Operator,
             Self::Peer => Self::Peer,
@@ -177,14 +177,14 @@ impl Use {
 }
 
 /// Checks a Secret on its own. Returns when its certificate expires.
-fn check(brought: &UserCertificates, secret: &Secret) -> Result<Timestamp, String> {
+fn check(supplied: &UserCertificates, secret: &Secret) -> Result<Timestamp, String> {
     let (leafs, key) = (chain(secret, "tls.crt")?, field(secret, "tls.key")?);
     let leaf = leafs.first().ok_or("tls.crt is not a certificate in PEM")?;
     let (_, certificate) =
         X509Certificate::from_der(leaf).map_err(|_| "tls.crt is not a certificate".to_owned())?;
-    check_key(brought.use_, &key, &certificate)?;
+    check_key(supplied.use_, &key, &certificate)?;
     check_authorities(&chain(secret, "ca.crt")?, leaf)?;
-    check_names(brought, &certificate).map_err(|why| format!("tls.crt {why}"))?;
+    check_names(supplied, &certificate).map_err(|why| format!("tls.crt {why}"))?;
     Timestamp::from_second(certificate.validity().not_after.timestamp()).map_err(|error| error.to_string())
 }
 
@@ -295,13 +295,13 @@ fn missing_usage(use_: Use, certificate: &X509Certificate) -> Option<&'static st
     }
 }
 
-fn check_names(brought: &UserCertificates, certificate: &X509Certificate) -> Result<(), String> {
+fn check_names(supplied: &UserCertificates, certificate: &X509Certificate) -> Result<(), String> {
     let names = names_of(certificate);
-    if let Some(missing) = brought.names.iter().find(|name| !names.iter().any(|own| covers(own, name))) {
+    if let Some(missing) = supplied.names.iter().find(|name| !names.iter().any(|own| covers(own, name))) {
         return Err(format!("lacks the DNS name {missing}"));
     }
-    if let Some(reverse) = &brought.reverse
-        && !brought.names.iter().all(|name| names.contains(name))
+    if let Some(reverse) = &supplied.reverse
+        && !supplied.names.iter().all(|name| names.contains(name))
         && !names.iter().any(|own| own.starts_with(reverse.as_str()))
     {
         return Err(format!(
@@ -309,7 +309,7 @@ fn check_names(brought: &UserCertificates, certificate: &X509Certificate) -> Res
         ));
     }
     let common_name = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
-    match brought.common_name {
+    match supplied.common_name {
         Some(wanted) if common_name != Some(wanted) => {
             Err(format!("has the common name {}, and auth needs {wanted}", common_name.unwrap_or("(none)")))
         }
@@ -340,16 +340,16 @@ fn covers(own: &str, name: &str) -> bool {
 /// reported elsewhere.
 fn refusal(
     one: &UserCertificates,
-    brought: &[UserCertificates],
+    supplied: &[UserCertificates],
     secrets: &[Option<Secret>],
     now: Timestamp,
 ) -> Option<String> {
     let read = |use_: Use, name: &str| {
-        let (found, secret) = brought.iter().zip(secrets).find(|(brought, _)| brought.use_ == use_)?;
+        let (found, secret) = supplied.iter().zip(secrets).find(|(supplied, _)| supplied.use_ == use_)?;
         Some((found.secret, chain(secret.as_ref()?, name).ok()?))
     };
     let (_, chain) = read(one.use_, "tls.crt")?;
-    let (judge, authorities) = read(one.use_.judge(), "ca.crt")?;
+    let (verifier, authorities) = read(one.use_.verifier(), "ca.crt")?;
     let (leaf, between) = chain.split_first()?;
     check_authorities(&authorities, leaf).ok()?;
     let (_, certificate) = X509Certificate::from_der(leaf).ok()?;
@@ -364,7 +364,7 @@ fn refusal(
     let seconds = u64::try_from(now.as_second()).unwrap_or_default();
     let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
     let provider = default_provider();
-    let judged = if one.use_ == Use::Server {
+    let verified = if one.use_ == Use::Server {
         let algorithms = provider.signature_verification_algorithms.all;
         ParsedCertificate::try_from(leaf).and_then(|leaf| {
             verify_server_cert_signed_by_trust_anchor(&leaf, &roots, between, now, algorithms)
@@ -373,7 +373,7 @@ fn refusal(
         let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(provider));
         builder.build().ok()?.verify_client_cert(leaf, between, now).map(drop)
     };
-    let error = judged.err()?;
+    let error = verified.err()?;
     // An authority that was recreated with the same name has another key.
     let is_unknown = matches!(
         error,
@@ -385,7 +385,7 @@ fn refusal(
         Use::Peer | Use::Operator | Use::Client if !is_unknown || authorities.contains(leaf) => None,
         Use::Server if !is_unknown => Some(format!("the operator refuses tls.crt ({error})")),
         Use::Server | Use::Peer | Use::Operator | Use::Client => {
-            Some(format!("tls.crt is not signed by an authority in the ca.crt of {judge}"))
+            Some(format!("tls.crt is not signed by an authority in the ca.crt of {verifier}"))
         }
     }
 }

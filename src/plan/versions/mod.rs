@@ -97,8 +97,8 @@ pub fn can_go_down(observed: &Observed) -> bool {
 
 /// The lower minor version for which etcd keeps the data now, if any; `None` if no member tells.
 pub fn going_down(observed: &Observed) -> Option<Option<Minor>> {
-    let tells = |version: &str| Minor::of(version) > Some(Minor::V3_5);
-    let answers = observed.known_answers().filter(|(_, answer)| tells(&answer.version));
+    let reports_downgrade = |version: &str| Minor::of(version) > Some(Minor::V3_5);
+    let answers = observed.known_answers().filter(|(_, answer)| reports_downgrade(&answer.version));
     let mut answers = answers.map(|(_, answer)| answer.downgrade).peekable();
     answers.peek()?;
     Some(answers.flatten().next())

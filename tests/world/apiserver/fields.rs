@@ -8,18 +8,18 @@ use serde_json::Value;
 const ATOMIC: [&str; 2] = ["selector", "nodeSelector"];
 
 /// The fields that an apply sets, without those that only identify the object.
-pub(super) fn said(body: &Value) -> Value {
-    let mut said = body.clone();
-    if let Some(object) = said.as_object_mut() {
+pub(super) fn applied_fields(body: &Value) -> Value {
+    let mut applied_fields = body.clone();
+    if let Some(object) = applied_fields.as_object_mut() {
         object.remove("apiVersion");
         object.remove("kind");
     }
-    if let Some(metadata) = said.get_mut("metadata").and_then(Value::as_object_mut) {
+    if let Some(metadata) = applied_fields.get_mut("metadata").and_then(Value::as_object_mut) {
         for field in ["name", "namespace", "uid", "resourceVersion"] {
             metadata.remove(field);
         }
     }
-    said
+    applied_fields
 }
 
 /// The fields that identify an item of a list. `None`: the list is replaced as a whole.
@@ -44,23 +44,23 @@ fn find(items: &[Value], wanted: &Value, keys: &[&str]) -> Option<usize> {
 }
 
 /// Merges what a manager sends into the object.
-pub(super) fn merge(live: &mut Value, said: &Value, field: &str) {
-    match (live, said) {
-        (Value::Object(live), Value::Object(said)) if !ATOMIC.contains(&field) => {
-            for (key, value) in said {
+pub(super) fn merge(live: &mut Value, applied_fields: &Value, field: &str) {
+    match (live, applied_fields) {
+        (Value::Object(live), Value::Object(applied_fields)) if !ATOMIC.contains(&field) => {
+            for (key, value) in applied_fields {
                 merge(live.entry(key).or_insert(Value::Null), value, key);
             }
         }
-        (Value::Array(live), Value::Array(said)) if keys(field, said).is_some() => {
-            let keys = keys(field, said).unwrap_or_default();
-            for item in said {
+        (Value::Array(live), Value::Array(applied_fields)) if keys(field, applied_fields).is_some() => {
+            let keys = keys(field, applied_fields).unwrap_or_default();
+            for item in applied_fields {
                 match find(live, item, keys) {
                     Some(at) => merge(&mut live[at], item, ""),
                     None => live.push(item.clone()),
                 }
             }
         }
-        (live, said) => *live = said.clone(),
+        (live, applied_fields) => *live = applied_fields.clone(),
     }
 }
 
@@ -105,11 +105,11 @@ pub(super) fn take_back(live: &mut Value, before: &Value, after: &Value, others:
 
 /// Takes the ownership of all fields from a manager that another manager sets to a different value. Returns these
 /// fields.
-pub(super) fn yield_to(own: &mut Value, said: &Value, path: &str, field: &str) -> Vec<String> {
+pub(super) fn yield_to(own: &mut Value, applied_fields: &Value, path: &str, field: &str) -> Vec<String> {
     let mut taken = Vec::new();
-    match (own, said) {
-        (Value::Object(own), Value::Object(said)) => {
-            for (key, value) in said {
+    match (own, applied_fields) {
+        (Value::Object(own), Value::Object(applied_fields)) => {
+            for (key, value) in applied_fields {
                 let path = format!("{path}.{key}");
                 let Some(inner) = own.get_mut(key) else { continue };
                 let parts = (value.is_object() && inner.is_object() && !ATOMIC.contains(&key.as_str()))
@@ -122,9 +122,9 @@ pub(super) fn yield_to(own: &mut Value, said: &Value, path: &str, field: &str) -
                 }
             }
         }
-        (Value::Array(own), Value::Array(said)) => {
-            let keys = keys(field, said).unwrap_or_default();
-            for item in said {
+        (Value::Array(own), Value::Array(applied_fields)) => {
+            let keys = keys(field, applied_fields).unwrap_or_default();
+            for item in applied_fields {
                 if let Some(at) = find(own, item, keys) {
                     taken.extend(yield_to(&mut own[at], item, &format!("{path}[{at}]"), ""));
                 }

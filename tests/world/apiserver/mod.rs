@@ -32,7 +32,7 @@ pub(crate) struct Apiserver {
 struct Object {
     value: Value,
     /// The fields that each field manager sent last.
-    said: BTreeMap<String, Value>,
+    applied_fields: BTreeMap<String, Value>,
     /// The same as JSON text, computed when it is read first.
     text: OnceLock<String>,
 }
@@ -303,7 +303,7 @@ impl Apiserver {
         if self.objects.contains_key(&key) {
             return Err(failure(409, "AlreadyExists", &format!("{} {} already exists", key.0, key.2)));
         }
-        let said = BTreeMap::from([(manager.to_owned(), fields::said(&object))]);
+        let applied_fields = BTreeMap::from([(manager.to_owned(), fields::applied_fields(&object))]);
         let version = self.next_version();
         object["apiVersion"] = resource(key.0).1.into();
         object["kind"] = key.0.into();
@@ -325,7 +325,7 @@ impl Apiserver {
                 policy.rewrite(key.0, &mut object);
             }
         }
-        self.objects.insert(key, Arc::new(Object { value: object, said, text: OnceLock::new() }));
+        self.objects.insert(key, Arc::new(Object { value: object, applied_fields, text: OnceLock::new() }));
         Ok(())
     }
 
@@ -350,7 +350,7 @@ impl Apiserver {
     }
 
     /// Sets an object's status, as a controller does.
-    pub(crate) fn tell(&mut self, key: &Key, status: Value) {
+    pub(crate) fn set_status(&mut self, key: &Key, status: Value) {
         if self.objects.get(key).is_none_or(|object| object.value["status"] == status) {
             return;
         }
@@ -365,7 +365,7 @@ impl Apiserver {
 
     fn apply_status(&mut self, key: &Key, body: &Value) -> Result<(), Answer> {
         agrees(&self.objects.get(key).ok_or_else(not_found)?.value, &body["metadata"])?;
-        self.tell(key, body["status"].clone());
+        self.set_status(key, body["status"].clone());
         Ok(())
     }
 
@@ -405,10 +405,12 @@ impl Apiserver {
         };
         agrees(&object.value, &body["metadata"])?;
         is_valid(&object.value, body)?;
-        let (now, mut all) = (fields::said(body), object.said.clone());
+        let (now, mut all) = (fields::applied_fields(body), object.applied_fields.clone());
         let before = all.remove(MANAGER).unwrap_or_default();
-        let taken: Vec<String> =
-            all.values_mut().flat_map(|said| fields::yield_to(said, &now, "", "")).collect();
+        let taken: Vec<String> = all
+            .values_mut()
+            .flat_map(|applied_fields| fields::yield_to(applied_fields, &now, "", ""))
+            .collect();
         if !taken.is_empty() && !request.force {
             let message = format!("Apply failed with {} conflicts: {}", taken.len(), taken.join(", "));
             return Err(failure(409, "Conflict", &message));
@@ -425,7 +427,7 @@ impl Apiserver {
         });
         all.insert(MANAGER.to_owned(), now);
         if let Some(object) = self.objects.get_mut(&key) {
-            Arc::make_mut(object).said = all;
+            Arc::make_mut(object).applied_fields = all;
         }
         Ok(())
     }

@@ -40,7 +40,7 @@ use serde_json::{Value, json};
 use super::apply::issue::change_authority;
 use super::apply::objects::{
     Done, create, create_authority, create_pod, delete, fields_patch, merge, put, put_leaf, stored_authority,
-    tell,
+    write_replacement_status,
 };
 use super::observe::pods;
 use crate::context::Context;
@@ -112,15 +112,15 @@ pub async fn apply(
     while let Some(done) = writes.try_next().await? {
         applied.add(done);
     }
-    for told in &plan.replacements {
+    for update in &plan.replacements {
         let subject =
-            Subject { part: "/status", ..Subject::of(ObjectKind::EtcdMemberReplacement, &told.name) };
+            Subject { part: "/status", ..Subject::of(ObjectKind::EtcdMemberReplacement, &update.name) };
         let work = async {
-            tell(context, &desired.namespace, told).await?;
+            write_replacement_status(context, &desired.namespace, update).await?;
             Ok(Done::Changed)
         };
         if attempt(context, desired, &mut applied, subject, work).await? {
-            applied.notes.extend(told.note.clone());
+            applied.notes.extend(update.note.clone());
         }
     }
     for name in &plan.forgotten {
@@ -265,10 +265,10 @@ async fn attempt(
 ) -> Result<bool, ApplyError> {
     let Subject { kind, name, part } = subject;
     let what = format!("{kind} {name}{part}");
-    let told = if let Some(told) = context.memory.standing_refusal(desired, &what) {
-        told
+    let finding = if let Some(finding) = context.memory.standing_refusal(desired, &what) {
+        finding
     } else {
-        let told = match work.await {
+        let finding = match work.await {
             Ok(done @ (Done::Changed | Done::Unchanged)) => {
                 context.memory.was_accepted(desired, &what);
                 let changed = matches!(done, Done::Changed);
@@ -287,12 +287,12 @@ async fn attempt(
             }
             Err(error) => return Err(error),
         };
-        if context.memory.was_refused(desired, &what, told.clone()) {
-            applied.notes.push((told.reason, told.message.clone()));
+        if context.memory.was_refused(desired, &what, finding.clone()) {
+            applied.notes.push((finding.reason, finding.message.clone()));
         }
-        told
+        finding
     };
-    applied.refusals.push(told);
+    applied.refusals.push(finding);
     // If only a part was refused, such as more space or an annotation, the object still has everything that a step
     // needs.
     if part.is_empty() {
@@ -324,8 +324,8 @@ fn concerns(step: &Step, inputs: Inputs, lacking: &BTreeSet<(ObjectKind, String)
         known.map(|(name, _)| name.as_str()).unwrap_or_default()
     };
     match step {
-        Step::DeletePod(premise) | Step::Restart(premise) | Step::DeleteVolume(premise, _) => {
-            lacks(&premise.name)
+        Step::DeletePod(precondition) | Step::Restart(precondition) | Step::DeleteVolume(precondition, _) => {
+            lacks(&precondition.name)
         }
         Step::Stop(_) => false,
         Step::Change(change) => change.calls.iter().any(|call| match call {
@@ -353,47 +353,47 @@ async fn take(
         return Ok(());
     }
     match step {
-        Step::DeletePod(premise) => {
-            if let Err(why) = still_expendable(context, inputs, &premise.name).await {
+        Step::DeletePod(precondition) => {
+            if let Err(why) = still_expendable(context, inputs, &precondition.name).await {
                 applied.refused = Some(called_off(why));
                 return Ok(());
             }
-            let subject = Subject { part: "/deletion", ..Subject::of(ObjectKind::Pod, &premise.name) };
-            let mut deleted = premise.clone();
+            let subject = Subject { part: "/deletion", ..Subject::of(ObjectKind::Pod, &precondition.name) };
+            let mut deleted = precondition.clone();
             let work = async {
-                deleted = delete_pod(context, inputs, premise).await?;
+                deleted = delete_pod(context, inputs, precondition).await?;
                 Ok(Done::Changed)
             };
             if attempt(context, desired, applied, subject, work).await? {
                 applied.deleted(Reason::PodDeleted, ObjectKind::Pod, &deleted);
             }
         }
-        Step::Stop(premise) => {
-            let subject = Subject { part: "/deletion", ..Subject::of(ObjectKind::Pod, &premise.name) };
+        Step::Stop(precondition) => {
+            let subject = Subject { part: "/deletion", ..Subject::of(ObjectKind::Pod, &precondition.name) };
             let work = async {
-                delete(context, desired, ObjectKind::Pod, premise).await?;
+                delete(context, desired, ObjectKind::Pod, precondition).await?;
                 Ok(Done::Changed)
             };
             if attempt(context, desired, applied, subject, work).await? {
-                applied.deleted(Reason::PodDeleted, ObjectKind::Pod, premise);
+                applied.deleted(Reason::PodDeleted, ObjectKind::Pod, precondition);
             }
         }
         Step::Restart(_) if !context.memory.takes_turn(&desired.uid) => {}
-        Step::Restart(premise) => {
+        Step::Restart(precondition) => {
             if let Err(why) = still_answer(context, inputs).await {
                 applied.refused = Some(called_off(why));
                 return Ok(());
             }
-            let subject = Subject { part: "/restart", ..Subject::of(ObjectKind::Pod, &premise.name) };
+            let subject = Subject { part: "/restart", ..Subject::of(ObjectKind::Pod, &precondition.name) };
             let work = async {
-                restart(context, desired, premise).await?;
+                restart(context, desired, precondition).await?;
                 Ok(Done::Changed)
             };
             if attempt(context, desired, applied, subject, work).await? {
-                applied.deleted(Reason::PodDeleted, ObjectKind::Pod, premise);
+                applied.deleted(Reason::PodDeleted, ObjectKind::Pod, precondition);
             }
         }
-        Step::DeleteVolume(premise, evidence) => {
+        Step::DeleteVolume(precondition, evidence) => {
             if let Some(evidence) = evidence
                 && let Err(finding) = still_unlisted(context, observed, evidence).await
             {
@@ -401,13 +401,13 @@ async fn take(
                 return Ok(());
             }
             let kind = ObjectKind::PersistentVolumeClaim;
-            let subject = Subject { part: "/deletion", ..Subject::of(kind, &premise.name) };
+            let subject = Subject { part: "/deletion", ..Subject::of(kind, &precondition.name) };
             let work = async {
-                delete(context, desired, kind, premise).await?;
+                delete(context, desired, kind, precondition).await?;
                 Ok(Done::Changed)
             };
             if attempt(context, desired, applied, subject, work).await? {
-                applied.deleted(Reason::VolumeDeleted, kind, premise);
+                applied.deleted(Reason::VolumeDeleted, kind, precondition);
             }
         }
         Step::Change(change) => make(context, inputs, change, applied).await?,
@@ -426,8 +426,8 @@ impl Applied {
         self.lacking.extend(lacking);
     }
 
-    fn deleted(&mut self, reason: Reason, kind: ObjectKind, premise: &Precondition) {
-        self.notes.push((reason, format!("{kind} {} was deleted: {}", premise.name, premise.why)));
+    fn deleted(&mut self, reason: Reason, kind: ObjectKind, precondition: &Precondition) {
+        self.notes.push((reason, format!("{kind} {} was deleted: {}", precondition.name, precondition.why)));
     }
 }
 
@@ -451,33 +451,37 @@ async fn still_expendable(context: &Context, inputs: Inputs<'_>, member: &str) -
 async fn delete_pod(
     context: &Context,
     inputs: Inputs<'_>,
-    premise: &Precondition,
+    precondition: &Precondition,
 ) -> Result<Precondition, ApplyError> {
     let desired = inputs.desired;
-    let conflict = match delete(context, desired, ObjectKind::Pod, premise).await {
-        Ok(()) => return Ok(premise.clone()),
+    let conflict = match delete(context, desired, ObjectKind::Pod, precondition).await {
+        Ok(()) => return Ok(precondition.clone()),
         Err(error) if error.is_conflict() => error,
         Err(error) => return Err(error),
     };
-    let Some(premise) = once_more(context, inputs, premise).await else { return Err(conflict) };
-    delete(context, desired, ObjectKind::Pod, &premise).await?;
-    Ok(premise)
+    let Some(precondition) = once_more(context, inputs, precondition).await else { return Err(conflict) };
+    delete(context, desired, ObjectKind::Pod, &precondition).await?;
+    Ok(precondition)
 }
 
 /// Evicts the Pod of a healthy member, which is recreated on its volume. The eviction, unlike a deletion, needs the
 /// permission of the PodDisruptionBudget, so it waits for a drain that takes the last member that the quorum can do without.
-async fn restart(context: &Context, desired: &Desired, premise: &Precondition) -> Result<(), ApplyError> {
+async fn restart(
+    context: &Context,
+    desired: &Desired,
+    precondition: &Precondition,
+) -> Result<(), ApplyError> {
     // With `surge` the budget permits no eviction at all.
     if desired.spec.disruption.surge {
-        return delete(context, desired, ObjectKind::Pod, premise).await;
+        return delete(context, desired, ObjectKind::Pod, precondition).await;
     }
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let eviction = Eviction {
-        metadata: ObjectMeta { name: Some(premise.name.clone()), ..ObjectMeta::default() },
+        metadata: ObjectMeta { name: Some(precondition.name.clone()), ..ObjectMeta::default() },
         delete_options: Some(DeleteOptions {
             // With a resourceVersion that has changed, the apiserver would try for ten seconds.
             preconditions: Some(meta::Preconditions {
-                uid: Some(premise.uid.clone()),
+                uid: Some(precondition.uid.clone()),
                 resource_version: None,
             }),
             ..DeleteOptions::default()
@@ -486,8 +490,9 @@ async fn restart(context: &Context, desired: &Desired, premise: &Precondition) -
     let (mut tries, parameters) = (0, PostParams::default());
     loop {
         tries += 1;
-        let request = api.create_subresource::<_, Status>("eviction", &premise.name, &parameters, &eviction);
-        match write(context, "evict", format!("Pod {}", premise.name), request).await {
+        let request =
+            api.create_subresource::<_, Status>("eviction", &precondition.name, &parameters, &eviction);
+        match write(context, "evict", format!("Pod {}", precondition.name), request).await {
             // The budget's status lags behind the Pods for a moment.
             Err(error) if error.is_too_early() && tries < MOST_EVICTIONS => {
                 tokio::time::sleep(EVICTION_PAUSE).await;
@@ -541,18 +546,22 @@ async fn resize(
 
 /// Returns the new version of the same Pod, if the planner would still delete it. If the Pod has become ready,
 /// everything is observed again.
-async fn once_more(context: &Context, inputs: Inputs<'_>, premise: &Precondition) -> Option<Precondition> {
+async fn once_more(
+    context: &Context,
+    inputs: Inputs<'_>,
+    precondition: &Precondition,
+) -> Option<Precondition> {
     let Inputs { desired, observed } = inputs;
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
-    let found = read(&format!("Pod {}", premise.name), api.get_opt(&premise.name)).await.ok()??;
+    let found = read(&format!("Pod {}", precondition.name), api.get_opt(&precondition.name)).await.ok()??;
     let pod = MemberPod::of(&found, context.now());
-    if pod.uid != premise.uid || pod.ready {
+    if pod.uid != precondition.uid || pod.ready {
         return None;
     }
     let mut now = observed.clone();
-    now.pods.insert(premise.name.clone(), pod);
+    now.pods.insert(precondition.name.clone(), pod);
     match (context.planner)(desired, &now).step {
-        Some(Step::DeletePod(again)) if again.uid == premise.uid => Some(again),
+        Some(Step::DeletePod(again)) if again.uid == precondition.uid => Some(again),
         Some(_) | None => None,
     }
 }
@@ -606,7 +615,7 @@ async fn make(
             return Ok(());
         }
     };
-    if !is_premise(change, &roll) {
+    if !is_as_observed(change, &roll) {
         applied.refused = Some(changed_meanwhile());
         return Ok(());
     }
@@ -661,7 +670,7 @@ async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Result<(), Stays
 
 /// Whether the member list is still the observed one. Names are not compared, because a member publishes its own name
 /// when it starts.
-fn is_premise(change: &MemberChange, roll: &Roll) -> bool {
+fn is_as_observed(change: &MemberChange, roll: &Roll) -> bool {
     let rows = |members: &[ListedMember]| -> BTreeSet<(MemberId, bool, Vec<String>)> {
         members.iter().map(|member| (member.id, member.learner, member.peer_urls.clone())).collect()
     };

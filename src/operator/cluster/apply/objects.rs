@@ -77,8 +77,12 @@ fn secret(desired: &Desired, name: &str, type_: &str, data: &BTreeMap<String, St
 }
 
 /// Writes the status of an EtcdMemberReplacement, if the object has not changed since it was read.
-pub(crate) async fn tell(context: &Context, namespace: &str, told: &StatusUpdate) -> Result<(), ApplyError> {
-    let StatusUpdate { name, resource_version, status, note: _ } = told;
+pub(crate) async fn write_replacement_status(
+    context: &Context,
+    namespace: &str,
+    update: &StatusUpdate,
+) -> Result<(), ApplyError> {
+    let StatusUpdate { name, resource_version, status, note: _ } = update;
     put_status::<EtcdMemberReplacement>(context, (namespace, name), Some(resource_version), status)
         .await
         .map(drop)
@@ -210,14 +214,20 @@ pub(crate) async fn delete(
     context: &Context,
     desired: &Desired,
     kind: ObjectKind,
-    premise: &Precondition,
+    precondition: &Precondition,
 ) -> Result<(), ApplyError> {
-    let (uid, resource_version) = (Some(premise.uid.clone()), Some(premise.resource_version.clone()));
+    let (uid, resource_version) =
+        (Some(precondition.uid.clone()), Some(precondition.resource_version.clone()));
     let preconditions = Preconditions { uid, resource_version };
     let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
     let api = api(context, &desired.namespace, kind);
-    write(context, "delete", format!("{kind} {}", premise.name), api.delete(&premise.name, &parameters))
-        .await?;
+    write(
+        context,
+        "delete",
+        format!("{kind} {}", precondition.name),
+        api.delete(&precondition.name, &parameters),
+    )
+    .await?;
     Ok(())
 }
 

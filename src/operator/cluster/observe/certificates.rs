@@ -42,7 +42,7 @@ pub(crate) async fn certificates(
     }
     let members = holders(desired, record, volumes);
     if desired.secrets().is_some() {
-        return brought_certificates(context, desired, &members).await;
+        return supplied_certificates(context, desired, &members).await;
     }
     let wanted = credentials::wanted(desired, &members);
     let mut names = vec![names::authority(&desired.name)];
@@ -54,8 +54,9 @@ pub(crate) async fn certificates(
     let mut found = Credentials { authority, looked_at: context.now(), ..Credentials::default() };
     // A Secret that was restored from a copy may have lost its labels. Its certificates then prove that it belongs to
     // this cluster.
-    let strange = stored.as_ref().filter(|_| !matches!(found.authority, SecretState::Usable(_))).map(whose);
-    if let Some(holder @ (Holder::Earlier | Holder::Other(_))) = strange {
+    let unusable_holder =
+        stored.as_ref().filter(|_| !matches!(found.authority, SecretState::Usable(_))).map(whose);
+    if let Some(holder @ (Holder::Earlier | Holder::Other(_))) = unusable_holder {
         found.taken.insert(names::authority(&desired.name), holder);
     }
     for (leaf, secret) in wanted.iter().zip(secrets) {
@@ -93,19 +94,19 @@ pub(crate) async fn certificates(
 
 /// Reads the Secrets of `spec.tls.secrets`. A member can start as soon as the Secrets that it mounts have all fields;
 /// whether the certificates are valid is checked separately.
-async fn brought_certificates(
+async fn supplied_certificates(
     context: &Context,
     desired: &Desired,
     members: &[String],
 ) -> Result<Credentials, ObserveError> {
-    let brought = user_certificates::brought(desired, members);
-    let names: Vec<String> = brought.iter().map(|brought| brought.secret.to_owned()).collect();
+    let supplied = user_certificates::required(desired, members);
+    let names: Vec<String> = supplied.iter().map(|supplied| supplied.secret.to_owned()).collect();
     let secrets = secrets(context, desired, &names).await?;
     let now = context.now();
     let mut found = Credentials {
         looked_at: now,
-        problems: user_certificates::problems(&brought, &secrets, desired.lives.renew_before, now),
-        hints: user_certificates::hints(&brought, &secrets, now),
+        problems: user_certificates::problems(&supplied, &secrets, desired.lives.renew_before, now),
+        hints: user_certificates::hints(&supplied, &secrets, now),
         ..Credentials::default()
     };
     let mounted =
@@ -189,8 +190,8 @@ pub(crate) async fn refused_by(
     addresses: &BTreeMap<String, Address>,
     survey: &Survey,
 ) -> BTreeSet<String> {
-    let brought = credentials.trust.is_some() && credentials.problems.is_empty();
-    let Some(identity) = credentials.operator.as_ref().filter(|_| brought) else { return BTreeSet::new() };
+    let supplied = credentials.trust.is_some() && credentials.problems.is_empty();
+    let Some(identity) = credentials.operator.as_ref().filter(|_| supplied) else { return BTreeSet::new() };
     let silent = addresses.iter().filter(|(name, _)| survey.get(*name).is_some_and(Result::is_err));
     let ask = async |(name, address): (&String, &Address)| {
         (probe(address, identity).await == Handshake::UnknownAuthority).then(|| name.clone())

@@ -147,7 +147,7 @@ pub async fn observe(
     };
     verify(context, desired, &mut observed).await;
     observed.room = room(context, Inputs { desired, observed: &observed }).await;
-    observed.homeless = is_homeless(context, Inputs { desired, observed: &observed }).await?;
+    observed.homeless = matches_no_node(context, Inputs { desired, observed: &observed }).await?;
     observed.out_of_sight = out_of_sight(context, Inputs { desired, observed: &observed }).await?;
     observed.peers = peers(context, &observed).await;
     observed.translated = refused_peer(context, Inputs { desired, observed: &observed }).await;
@@ -229,8 +229,8 @@ pub(super) async fn replacements(
     let typed = |object: DynamicObject| {
         let name = object.name_any();
         let parsed = object.try_parse::<EtcdMemberReplacement>();
-        let told = |error| tracing::warn!(name, %error, "cannot read an EtcdMemberReplacement; another version of Quorate may have written it");
-        parsed.map_err(told).ok()
+        let warn = |error| tracing::warn!(name, %error, "cannot read an EtcdMemberReplacement; another version of Quorate may have written it");
+        parsed.map_err(warn).ok()
     };
     let typed = list.items.into_iter().filter_map(typed);
     let mut found: Vec<_> =
@@ -308,7 +308,7 @@ fn labelled(wanted: &BTreeMap<String, String>) -> ListParams {
 
 /// Whether a member would be replaced because it finds no node, although the new member would not find one either: no
 /// node has the labels of `spec.placement`.
-async fn is_homeless(context: &Context, inputs: Inputs<'_>) -> Result<bool, ObserveError> {
+async fn matches_no_node(context: &Context, inputs: Inputs<'_>) -> Result<bool, ObserveError> {
     let Inputs { desired, observed } = inputs;
     let is_at_stake = |(name, pod): (&String, &MemberPod)| {
         pod.unschedulable.is_some() && has_been_down_too_long(inputs, name)

@@ -28,7 +28,7 @@ const FORMING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     let Inputs { desired, observed } = inputs;
     plan.report_all(storage_class(inputs));
-    plan.report_all(restore::must_sleep_first(inputs));
+    plan.report_all(restore::must_hibernate_first(inputs));
     for name in &observed.record.member_names(&desired.name) {
         let of_pod = observed.pods.get(name).and_then(|pod| pod_problem(observed, name, pod));
         plan.report_all(of_pod.map(|problem| problem.of(name)));
@@ -223,7 +223,7 @@ fn alarms(inputs: Inputs, plan: &mut Plan) {
 
 /// Reports members in etcd's list that Quorate did not add.
 fn unknown_members<'a>(roster: &'a Roster) -> Option<ClusterProblem<'a>> {
-    let (cluster, ids) = (&roster.inputs.desired.name, &roster.strangers);
+    let (cluster, ids) = (&roster.inputs.desired.name, &roster.unknown_ids);
     (!ids.is_empty()).then_some(ClusterProblem::UnknownMembers { cluster, ids })
 }
 

@@ -359,8 +359,8 @@ fn backup<'a>(member: &Instance<'a>, volume: &Volume) -> Option<&'a StartFrom> {
     let Inputs { desired, observed } = member.inputs;
     let bootstrap = observed.record.bootstrap.as_ref()?;
     // Several members could restore different backups.
-    let founds = observed.record.cluster_id.is_none() && bootstrap.serials.len() == 1;
-    desired.spec.start_from.as_ref().filter(|_| founds && !volume.started && volume.identity.is_none())
+    let bootstraps = observed.record.cluster_id.is_none() && bootstrap.serials.len() == 1;
+    desired.spec.start_from.as_ref().filter(|_| bootstraps && !volume.started && volume.identity.is_none())
 }
 
 fn certificates_exist(observed: &Observed, member: &str) -> bool {
@@ -417,7 +417,7 @@ fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
 /// Plans to delete a Pod that does not serve, if a new one is better.
 fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<Step> {
     let (Inputs { observed, .. }, name) = (member.inputs, member.name);
-    let delete = |why: PodDeletion| Some(Step::DeletePod(pod.premise(name, why)));
+    let delete = |why: PodDeletion| Some(Step::DeletePod(pod.precondition(name, why)));
     if pod.ended() {
         return delete(PodDeletion::Ended { phase: &pod.phase });
     }
@@ -436,7 +436,7 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
         return delete(PodDeletion::DataComparison);
     }
     if has_wrong_class(member.inputs, volume) {
-        return Some(Step::DeleteVolume(volume.premise(name, VolumeDeletion::WrongClass), None));
+        return Some(Step::DeleteVolume(volume.precondition(name, VolumeDeletion::WrongClass), None));
     }
     // A learner without data can only join if its `--initial-cluster` is the current member list.
     let behind = member.joins
@@ -462,5 +462,5 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
     // mark, by which it knows that data are missing, goes with the Pod.
     let has_bad_data = pod.fatal_failure().is_some();
     (outdated && cannot_start && !lacks_room && !has_bad_data)
-        .then(|| Step::DeletePod(pod.premise(name, PodDeletion::CannotStart)))
+        .then(|| Step::DeletePod(pod.precondition(name, PodDeletion::CannotStart)))
 }

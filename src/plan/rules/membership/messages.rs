@@ -16,8 +16,8 @@ pub(crate) enum ChangeCause<'a> {
     LearnerRemoved { name: &'a str, why: &'a Unwanted },
     NudgeVoter(&'a str),
     NudgeLearner(&'a str),
-    LeaderLeaves { heir: &'a str, why: Departure<'a> },
-    LeaderRestarts { heir: &'a str, leader: &'a str },
+    LeaderLeaves { successor: &'a str, why: Departure<'a> },
+    LeaderRestarts { successor: &'a str, leader: &'a str },
     SpaceFreed(&'a str),
     AlarmOfRemoved(MemberId),
     Downgrade(Minor),
@@ -44,9 +44,11 @@ impl fmt::Display for ChangeCause<'_> {
             Self::NudgeLearner(name) => {
                 write!(formatter, "the learner {name} needs one more log entry to serve")
             }
-            Self::LeaderLeaves { heir, why } => write!(formatter, "the leadership moves to {heir}: {why}"),
-            Self::LeaderRestarts { heir, leader } => {
-                write!(formatter, "the leadership moves to {heir}, because {leader} is restarted")
+            Self::LeaderLeaves { successor, why } => {
+                write!(formatter, "the leadership moves to {successor}: {why}")
+            }
+            Self::LeaderRestarts { successor, leader } => {
+                write!(formatter, "the leadership moves to {successor}, because {leader} is restarted")
             }
             Self::SpaceFreed(name) => {
                 write!(formatter, "the alarm of {name} is disarmed: all databases have room again")

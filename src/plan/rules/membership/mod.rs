@@ -105,9 +105,9 @@ pub(super) fn change(roster: &Roster, plan: &mut Plan, calls: Vec<Call>, why: im
     let leads = |member: &&Member| Some(member.id) == roster.leader && member.answer.is_some();
     let leader = roster.voters.iter().find(leads);
     let hands_over = calls.iter().any(|call| matches!(call, Call::MoveLeader(_)));
-    let Some(speaker) = leader.filter(|_| hands_over).or_else(|| roster.speaker()) else { return };
+    let Some(endpoint) = leader.filter(|_| hands_over).or_else(|| roster.endpoint()) else { return };
     let step = Step::Change(MemberChange {
-        via: speaker.name.clone(),
+        via: endpoint.name.clone(),
         calls,
         cluster_id: roster.cluster_id,
         members: roster.listed.to_vec(),
@@ -258,16 +258,16 @@ fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: &mut Plan) 
         return;
     }
     if leaving.iter().any(|member| Some(member.id) == roster.leader) {
-        let heir = roster
+        let successor = roster
             .voters
             .iter()
             .find(|member| member.healthy && !leaving.iter().any(|left| left.id == member.id));
-        if let Some(heir) = heir {
+        if let Some(successor) = successor {
             change(
                 roster,
                 plan,
-                vec![Call::MoveLeader(heir.id)],
-                ChangeCause::LeaderLeaves { heir: &heir.name, why },
+                vec![Call::MoveLeader(successor.id)],
+                ChangeCause::LeaderLeaves { successor: &successor.name, why },
             );
         }
         return;
@@ -295,7 +295,7 @@ fn still_uses_its_volume(roster: &Roster, member: &Member, plan: &mut Plan) -> b
     let marked = member.intent() == Some(Intent::Wipe(member.id));
     // Records are written before the step of the same plan.
     if let Some(pod) = own_pod(roster.inputs.desired, member) {
-        plan.step.get_or_insert(Step::DeletePod(pod.premise(&member.name, PodDeletion::VolumeReused)));
+        plan.step.get_or_insert(Step::DeletePod(pod.precondition(&member.name, PodDeletion::VolumeReused)));
     }
     let others_are_well = safety::allows(roster, Disruption::OnlyFailure(member)).is_ok();
     !marked || member.pod.is_some_and(|pod| !(others_are_well && pod.has_ended_for_good()))
@@ -314,7 +314,7 @@ fn still_runs(inputs: Inputs, member: &Member, plan: &mut Plan) -> bool {
         return false;
     }
     let Some(pod) = own_pod(inputs.desired, member) else { return false };
-    plan.step.get_or_insert(Step::DeletePod(pod.premise(&member.name, PodDeletion::MemberDown)));
+    plan.step.get_or_insert(Step::DeletePod(pod.precondition(&member.name, PodDeletion::MemberDown)));
     true
 }
 

@@ -128,10 +128,10 @@ impl Obstacle<'_> {
                 quorum(*voters)
             ),
             Self::FailedLately(failed) => {
-                let said = failed.status.message.as_deref().unwrap_or_default();
+                let message = failed.status.message.as_deref().unwrap_or_default();
                 write!(
                     formatter,
-                    "{name} should be replaced ({why}), but the last replacement {} has failed: {said} The operator retries after {} minutes.",
+                    "{name} should be replaced ({why}), but the last replacement {} has failed: {message} The operator retries after {} minutes.",
                     failed.name,
                     AGAIN.as_mins()
                 )

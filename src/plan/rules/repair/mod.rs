@@ -204,7 +204,7 @@ fn doubt<'a>(observed: &'a Observed, member: &Member) -> Option<Doubt<'a>> {
 /// Whether a member has been down for longer than the spec allows.
 pub fn has_been_down_too_long(inputs: Inputs, name: &str) -> bool {
     let observed = inputs.observed;
-    patience_ended(inputs, name, observed.pods.get(name)).is_some()
+    down_too_long_since(inputs, name, observed.pods.get(name)).is_some()
 }
 
 /// Whether a member still needs the requested repair. If the new member was to join first, the old one may have failed
@@ -266,23 +266,23 @@ fn diagnose<'a>(inputs: Inputs, member: &'a Member<'a>) -> Option<Diagnosis<'a>>
         }
         None | Some(_) => {}
     }
-    if let Some((volume, why)) = member.proven_failure() {
+    if let Some((volume, why)) = member.replaceable_failure() {
         return of(ReplacementCause::BadData, kept(volume), Symptom::Failed(why));
     }
-    let since = patience_ended(inputs, name, member.pod)?;
+    let since = down_too_long_since(inputs, name, member.pod)?;
     (member.is_down() && is_merely_down(observed, member)).then_some(())?;
     of(ReplacementCause::Down, ReplacementVolume::New, Symptom::DownSince(since))
 }
 
 /// Since when a member has been down, if that is longer than the spec allows.
-fn patience_ended(inputs: Inputs, name: &str, pod: Option<&MemberPod>) -> Option<Timestamp> {
+fn down_too_long_since(inputs: Inputs, name: &str, pod: Option<&MemberPod>) -> Option<Timestamp> {
     let Inputs { desired, observed } = inputs;
     let since = *observed.record.unhealthy_since.get(name)?;
     // The time starts again with a recreated Pod, because it is not known yet whether that fails, too.
     let made = pod.filter(|pod| !pod.deleting).and_then(|pod| pod.created);
     let since = made.map_or(since, |made| since.max(made));
-    let patience = duration_or(&desired.spec.repair.unhealthy_after, UNHEALTHY_AFTER);
-    (observed.now.duration_since(since) >= patience).then_some(since)
+    let limit = duration_or(&desired.spec.repair.unhealthy_after, UNHEALTHY_AFTER);
+    (observed.now.duration_since(since) >= limit).then_some(since)
 }
 
 /// The reason to replace this member, if a strict majority has the same data and this member has different ones. If
@@ -304,8 +304,8 @@ fn is_merely_down(observed: &Observed, member: &Member) -> bool {
         // The kubelet has not ended the Pod in time, so it does not run either.
         return pod.is_overdue(observed.now);
     }
-    let spoke = pod.failure().is_some() && pod.ended_recently;
-    !spoke && pod.waiting.as_deref().is_none_or(|waiting| !waiting.contains("Image"))
+    let has_reported_error = pod.failure().is_some() && pod.ended_recently;
+    !has_reported_error && pod.waiting.as_deref().is_none_or(|waiting| !waiting.contains("Image"))
 }
 
 fn manifest(inputs: Inputs, found: &Diagnosis) -> serde_json::Value {

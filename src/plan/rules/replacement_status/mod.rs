@@ -46,7 +46,7 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     let urgent = |replacement: &Replacement| roster.is_some_and(|roster| is_urgent(roster, replacement));
     replacements.sort_by_key(|replacement| (!urgent(replacement), !replacement.cause.is_repair()));
     for replacement in replacements {
-        let verdict = match replacement.phase() {
+        let assessment = match replacement.phase() {
             Phase::Running if desired.deleting => {
                 Assessment::new(Phase::Failed, "Done", Rejection::ClusterDeleting(desired.name.clone()))
             }
@@ -60,14 +60,14 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
             Phase::Pending => consider(inputs, roster, replacement, busy),
             Phase::Complete | Phase::Rejected | Phase::Failed => continue,
         };
-        busy |= verdict.phase == Phase::Running;
-        let status = told(replacement, &verdict, observed.now);
+        busy |= assessment.phase == Phase::Running;
+        let status = new_status(replacement, &assessment, observed.now);
         if status != replacement.status {
             plan.replacements.push(StatusUpdate {
                 name: replacement.name.clone(),
                 resource_version: replacement.resource_version.clone(),
                 status,
-                note: verdict.note(replacement),
+                note: assessment.note(replacement),
             });
         }
     }
@@ -115,12 +115,13 @@ fn is_left_to_a_user(roster: &Roster, replacement: &Replacement, member: &Member
 /// deletes repairs together with their EtcdCluster.
 pub fn without_cluster(replacement: &Replacement, now: Timestamp) -> Option<EtcdMemberReplacementStatus> {
     let cluster = &replacement.spec.cluster_ref.name;
-    let verdict = match replacement.phase() {
+    let assessment = match replacement.phase() {
         Phase::Pending => Assessment::rejected(&Rejection::NoCluster(cluster.clone())),
         Phase::Running => Assessment::new(Phase::Failed, "Done", Outcome::ClusterDeleted(cluster)),
         Phase::Complete | Phase::Rejected | Phase::Failed => return None,
     };
-    (!replacement.deleting && !replacement.cause.is_repair()).then(|| told(replacement, &verdict, now))
+    (!replacement.deleting && !replacement.cause.is_repair())
+        .then(|| new_status(replacement, &assessment, now))
 }
 
 /// The result of checking a replacement, from which its status is made.
@@ -186,63 +187,67 @@ fn reason(phase: Phase) -> Reason {
 }
 
 /// The new status.
-fn told(replacement: &Replacement, verdict: &Assessment, now: Timestamp) -> EtcdMemberReplacementStatus {
+fn new_status(
+    replacement: &Replacement,
+    assessment: &Assessment,
+    now: Timestamp,
+) -> EtcdMemberReplacementStatus {
     let mut status = replacement.status.clone();
     status.observed_generation = Some(replacement.generation);
-    status.phase = Some(verdict.phase);
-    if let Some(resolved) = &verdict.resolved {
+    status.phase = Some(assessment.phase);
+    if let Some(resolved) = &assessment.resolved {
         status.member = Some(resolved.member.clone());
         status.member_id = Some(resolved.id.clone());
         status.strategy = Some(resolved.strategy);
         status.volume = Some(resolved.volume);
         status.started_at = Some(now.to_string());
     }
-    if verdict.volume.is_some_and(|volume| Some(volume) != status.volume) {
+    if assessment.volume.is_some_and(|volume| Some(volume) != status.volume) {
         // The time limit starts again with another volume.
-        (status.volume, status.started_at) = (verdict.volume, Some(now.to_string()));
+        (status.volume, status.started_at) = (assessment.volume, Some(now.to_string()));
     }
-    status.strategy = verdict.strategy.or(status.strategy);
-    if verdict.new_member.is_some() {
-        status.new_member.clone_from(&verdict.new_member);
+    status.strategy = assessment.strategy.or(status.strategy);
+    if assessment.new_member.is_some() {
+        status.new_member.clone_from(&assessment.new_member);
     }
-    status.progress.clone_from(&verdict.progress);
-    if status.step.as_deref() != Some(verdict.step) {
+    status.progress.clone_from(&assessment.progress);
+    if status.step.as_deref() != Some(assessment.step) {
         if let Some(last) = status.steps.last_mut() {
             last.finished_at = Some(now.to_string());
         }
         // A step that is repeated with another volume replaces the earlier one of that name.
-        status.steps.retain(|step| step.name != verdict.step);
+        status.steps.retain(|step| step.name != assessment.step);
         status.steps.push(StepStatus {
-            name: verdict.step.to_owned(),
+            name: assessment.step.to_owned(),
             started_at: now.to_string(),
             finished_at: None,
         });
-        status.step = Some(verdict.step.to_owned());
+        status.step = Some(assessment.step.to_owned());
     }
-    status.message = Some(verdict.message.clone());
-    if verdict.phase.is_over() && status.finished_at.is_none() {
+    status.message = Some(assessment.message.clone());
+    if assessment.phase.is_over() && status.finished_at.is_none() {
         status.finished_at = Some(now.to_string());
         if let Some(last) = status.steps.last_mut() {
             last.finished_at = Some(now.to_string());
         }
     }
     status.conditions =
-        condition::set(&replacement.status.conditions, &statements(verdict), replacement.generation, now);
+        condition::set(&replacement.status.conditions, &statements(assessment), replacement.generation, now);
     status
 }
 
 /// The conditions for kstatus: InProgress, then Current or Failed.
-fn statements(verdict: &Assessment) -> Vec<Statement> {
-    let say = |type_, status| Statement {
+fn statements(assessment: &Assessment) -> Vec<Statement> {
+    let statement = |type_, status| Statement {
         type_,
         status,
-        reason: reason(verdict.phase),
-        message: verdict.message.clone(),
+        reason: reason(assessment.phase),
+        message: assessment.message.clone(),
     };
-    match verdict.phase {
-        Phase::Pending | Phase::Running => vec![say(READY, false), say(RECONCILING, true)],
-        Phase::Complete => vec![say(READY, true)],
-        Phase::Rejected | Phase::Failed => vec![say(READY, false), say(STALLED, true)],
+    match assessment.phase {
+        Phase::Pending | Phase::Running => vec![statement(READY, false), statement(RECONCILING, true)],
+        Phase::Complete => vec![statement(READY, true)],
+        Phase::Rejected | Phase::Failed => vec![statement(READY, false), statement(STALLED, true)],
     }
 }
 
@@ -255,7 +260,7 @@ fn consider(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement, 
     if desired.spec.paused {
         return Assessment::pending(Wait::Paused);
     }
-    let Some(roster) = roster.filter(|roster| roster.has_quorum() && roster.strangers.is_empty()) else {
+    let Some(roster) = roster.filter(|roster| roster.has_quorum() && roster.unknown_ids.is_empty()) else {
         return Assessment::pending(Wait::NoQuorum { cluster: &desired.name });
     };
     let member = match named(roster, replacement) {
@@ -358,20 +363,21 @@ fn preflight(roster: &Roster, replacement: &Replacement, member: &Member) -> Res
         return Err(Rejection::VolumeUnusable(name.clone()));
     }
     // An autoscaler may create a node when a Pod waits for one. Until then the old member must stay.
-    let no_node = match placeless(observed, replacement) {
+    let no_node = match missing_node(observed, replacement) {
         Some(no_node) if !joins_first => return Err(Rejection::NoNode(no_node)),
         no_node => no_node,
     };
     storage(roster, replacement)?;
     let why = replacement.why.as_deref();
     let accepted = Accepted { name, why, strategy, volume, beside, others: voters - 1, no_node };
-    let mut verdict = Assessment::new(Phase::Running, "Preflight", accepted);
-    verdict.resolved = Some(Resolved { member: name.clone(), id: member.id.to_string(), strategy, volume });
-    Ok(verdict)
+    let mut assessment = Assessment::new(Phase::Running, "Preflight", accepted);
+    assessment.resolved =
+        Some(Resolved { member: name.clone(), id: member.id.to_string(), strategy, volume });
+    Ok(assessment)
 }
 
 /// The labels that the new member needs, if no node has them.
-fn placeless(observed: &Observed, replacement: &Replacement) -> Option<NoNode> {
+fn missing_node(observed: &Observed, replacement: &Replacement) -> Option<NoNode> {
     let placement =
         replacement.spec.placement.clone().filter(|_| observed.placeless.contains(&replacement.name))?;
     Some(NoNode(placement.node_selector))
@@ -425,26 +431,26 @@ fn progress(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement) 
         return Assessment::new(Phase::Running, known_step(&step), Progress::NoQuorum);
     };
     let new = new_member(roster, &running);
-    let mut verdict = at(roster, &running, new.as_deref());
-    verdict.new_member = new;
-    if let Some(volume) = failed_meanwhile(roster, &running).filter(|_| verdict.phase == Phase::Running) {
-        verdict.strategy = Some(ReplacementStrategy::RemoveFirst);
-        verdict.volume = Some(volume);
-        verdict.message = Progress::FailedMeanwhile(running.name).to_string();
-        return verdict;
+    let mut assessment = at(roster, &running, new.as_deref());
+    assessment.new_member = new;
+    if let Some(volume) = failed_meanwhile(roster, &running).filter(|_| assessment.phase == Phase::Running) {
+        assessment.strategy = Some(ReplacementStrategy::RemoveFirst);
+        assessment.volume = Some(volume);
+        assessment.message = Progress::FailedMeanwhile(running.name).to_string();
+        return assessment;
     }
     let held = observed.pods.get(running.name).is_some_and(|pod| pod.is_overdue(observed.now));
-    if verdict.phase == Phase::Running
+    if assessment.phase == Phase::Running
         && running.how == How::SameVolume
         && (held || !has_usable_volume(inputs, running.name))
     {
-        verdict.volume = Some(ReplacementVolume::New);
+        assessment.volume = Some(ReplacementVolume::New);
         let why = if held { Progress::VolumeHeld(running.name) } else { Progress::VolumeGone(running.name) };
-        verdict.message = why.to_string();
-    } else if verdict.phase == Phase::Running && overdue(observed, replacement) {
-        late(roster, &running, &mut verdict);
+        assessment.message = why.to_string();
+    } else if assessment.phase == Phase::Running && overdue(observed, replacement) {
+        late(roster, &running, &mut assessment);
     }
-    verdict
+    assessment
 }
 
 const STEPS: [&str; 6] = ["Preflight", "Stop", "RemoveOld", "AddLearner", "CatchUp", "Done"];
@@ -468,8 +474,8 @@ fn has_usable_volume(inputs: Inputs, name: &str) -> bool {
     observed.volumes.get(name).is_some_and(|volume| is_usable(desired, volume))
 }
 
-fn known_step(word: &str) -> &'static str {
-    STEPS.into_iter().find(|step| *step == word).unwrap_or("Preflight")
+fn known_step(name: &str) -> &'static str {
+    STEPS.into_iter().find(|step| *step == name).unwrap_or("Preflight")
 }
 
 fn new_member(roster: &Roster, replacement: &Running) -> Option<String> {
@@ -544,9 +550,9 @@ fn at(roster: &Roster, replacement: &Running, new: Option<&str>) -> Assessment {
     let percent = has.saturating_mul(100).checked_div(newest).unwrap_or_default().min(100);
     // In steps of ten, because each change is a write.
     let rough = percent / 10 * 10;
-    let mut verdict = running("CatchUp", Progress::Copying { learner: &learner.name, percent: rough });
-    verdict.progress = Some(format!("{rough}%"));
-    verdict
+    let mut assessment = running("CatchUp", Progress::Copying { learner: &learner.name, percent: rough });
+    assessment.progress = Some(format!("{rough}%"));
+    assessment
 }
 
 fn overdue(observed: &Observed, replacement: &Replacement) -> bool {
@@ -558,18 +564,18 @@ fn overdue(observed: &Observed, replacement: &Replacement) -> bool {
 }
 
 /// After the time limit the replacement is undone while that is possible; otherwise it continues with another volume.
-fn late(roster: &Roster, replacement: &Running, verdict: &mut Assessment) {
+fn late(roster: &Roster, replacement: &Running, assessment: &mut Assessment) {
     let timeout = if replacement.member(roster).is_some() {
-        verdict.phase = Phase::Failed;
+        assessment.phase = Phase::Failed;
         Timeout::Undone(replacement.name)
     } else if replacement.how == How::SameVolume {
-        verdict.volume = Some(ReplacementVolume::New);
+        assessment.volume = Some(ReplacementVolume::New);
         Timeout::Retried
     } else {
         // No other member could be replaced while this replacement runs.
-        verdict.phase = Phase::Failed;
+        assessment.phase = Phase::Failed;
         Timeout::Abandoned(replacement.name)
     };
     let limit = &replacement.object.spec.time_limit;
-    verdict.message = Progress::TimedOut { limit, state: &verdict.message, timeout }.to_string();
+    assessment.message = Progress::TimedOut { limit, state: &assessment.message, timeout }.to_string();
 }
