@@ -3,6 +3,7 @@
 //! **Invariant (I-1):** quorum is counted from this list, never from the spec or from Pods.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use jiff::Timestamp;
 use quorate_api::replacement::ReplacementVolume;
@@ -37,7 +38,7 @@ pub(crate) struct Roster<'a> {
     /// Learners, by number.
     pub(crate) learners: Vec<Member<'a>>,
     /// IDs of unknown members, whose peer URLs are not those of this cluster's Pods.
-    pub(crate) strangers: Vec<MemberId>,
+    pub(crate) unknown_ids: Vec<MemberId>,
 }
 
 /// A member of the list.
@@ -67,11 +68,11 @@ impl<'a> Roster<'a> {
             leader: leader(observed),
             voters: Vec::new(),
             learners: Vec::new(),
-            strangers: Vec::new(),
+            unknown_ids: Vec::new(),
         };
         for entry in listed {
             match Member::of(inputs, roster.cluster_id, entry) {
-                None => roster.strangers.push(entry.id),
+                None => roster.unknown_ids.push(entry.id),
                 Some(member) if entry.learner => roster.learners.push(member),
                 Some(member) => roster.voters.push(member),
             }
@@ -115,7 +116,7 @@ impl<'a> Roster<'a> {
     }
 
     /// The member that is asked for changes: the leader if it is healthy, otherwise any healthy voter.
-    pub(crate) fn speaker(&self) -> Option<&Member<'a>> {
+    pub(crate) fn endpoint(&self) -> Option<&Member<'a>> {
         let healthy = || self.voters.iter().filter(|member| member.healthy);
         healthy().find(|member| Some(member.id) == self.leader).or_else(|| healthy().next())
     }
@@ -184,7 +185,7 @@ impl<'a> Member<'a> {
     }
 
     /// The failure that the guard or etcd has proven, and whether the volume can be used again.
-    pub(crate) fn proven_failure(&self) -> Option<(ReplacementVolume, String)> {
+    pub(crate) fn replaceable_failure(&self) -> Option<(ReplacementVolume, String)> {
         let pod = self.pod?;
         let failure = pod.failure()?;
         let volume = match failure.remedy() {
@@ -200,22 +201,22 @@ impl<'a> Member<'a> {
     /// Whether the member's data are proven to be useless, while its volume works.
     pub(crate) fn has_bad_data(&self) -> bool {
         let keeps_volume = |(volume, _)| volume == ReplacementVolume::Keep;
-        !self.healthy && self.proven_failure().is_some_and(keeps_volume)
+        !self.healthy && self.replaceable_failure().is_some_and(keeps_volume)
     }
 
     /// The reason why this learner will never vote, if there is one: its data are lost, or the guard refuses to start
     /// etcd on them.
-    pub(crate) fn ruin(&self) -> Option<String> {
-        let Some(volume) = self.volume else { return Some("its volume is gone".to_owned()) };
+    pub(crate) fn defect(&self) -> Option<Unwanted> {
+        let Some(volume) = self.volume else { return Some(Unwanted::VolumeGone) };
         if volume.deleting {
-            return Some("its volume is being deleted".to_owned());
+            return Some(Unwanted::VolumeDeleting);
         }
         if volume.identity.is_some_and(|(_, id)| id != self.id) {
-            return Some("its volume belongs to another member".to_owned());
+            return Some(Unwanted::VolumeOfAnother);
         }
         // A Pod that is being deleted may still be that of the previous member on the same volume.
         let pod = self.pod.filter(|pod| !pod.deleting)?;
-        pod.fatal_failure().and(pod.last_exit.as_ref()).map(GuardReport::sentence)
+        pod.fatal_failure().and(pod.last_exit.as_ref()).map(|report| Unwanted::Failed(report.sentence()))
     }
 }
 
@@ -224,4 +225,30 @@ fn leader(observed: &Observed) -> Option<MemberId> {
     let healthy = || observed.known_answers().filter(|(_, answer)| answer.quorum.is_some());
     let leader = healthy().find_map(|(_, answer)| answer.leader)?;
     healthy().all(|(_, answer)| answer.leader == Some(leader)).then_some(leader)
+}
+
+/// Why a learner is removed.
+pub(crate) enum Unwanted {
+    VolumeGone,
+    VolumeDeleting,
+    VolumeOfAnother,
+    /// What the guard or etcd has reported.
+    Failed(String),
+    TooSlow,
+    ReplacementOver,
+    NotNeeded,
+}
+
+impl fmt::Display for Unwanted {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::VolumeGone => "its volume is gone",
+            Self::VolumeDeleting => "its volume is being deleted",
+            Self::VolumeOfAnother => "its volume belongs to another member",
+            Self::Failed(report) => report,
+            Self::TooSlow => "it did not catch up in time",
+            Self::ReplacementOver => "its volume or node was requested for a replacement that is over",
+            Self::NotNeeded => "it is no longer needed",
+        })
+    }
 }
