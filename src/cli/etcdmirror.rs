@@ -118,7 +118,7 @@ fn annotation(name: &str, value: &str) -> Value {
 async fn show(named: &MirrorName) -> anyhow::Result<Exit> {
     let host = named.connection.open().await?;
     let object = get(&host, &named.name).await?;
-    terminal::print(&picture(&object))?;
+    terminal::print(&details(&object))?;
     Ok(verdict(&object))
 }
 
@@ -294,7 +294,7 @@ async fn follow(
         return ended;
     }
     let seconds = longest.as_secs();
-    terminal::complain(&format!(
+    terminal::print_error(&format!(
         "not done within {seconds} s; the switch continues: kubectl quorate mirror status {name}"
     ));
     Ok(Exit::Timeout)
@@ -343,7 +343,7 @@ fn verdict(object: &EtcdMirror) -> Exit {
 }
 
 /// The state of a mirror, with one fact per line.
-fn picture(object: &EtcdMirror) -> String {
+fn details(object: &EtcdMirror) -> String {
     let status = object.status.clone().unwrap_or_default();
     let text = |field: &Option<String>| field.clone().unwrap_or_else(|| "?".to_owned());
     let mut lines = format!(
@@ -516,7 +516,7 @@ mod tests {
               Site        north  ok  cluster 1860
               What now    Nothing.
         "#]]
-        .assert_eq(&picture(&object));
+        .assert_eq(&details(&object));
         assert_eq!(verdict(&object), Exit::Done);
     }
 
@@ -540,7 +540,7 @@ mod tests {
               Site        north  ok  cluster 1860
               Plan        waits for approval: 0 keys to add, 12 to overwrite, 4,100 to delete; kubectl quorate mirror resync dc --approve b3a1
               What now    SourceRewound: The source is at revision 700, and was at 1000.
-        "#]].assert_eq(&picture(&object));
+        "#]].assert_eq(&details(&object));
         assert_eq!(verdict(&object), Exit::Unavailable);
     }
 
@@ -551,7 +551,7 @@ mod tests {
             dc (prod)  ? -> ?  ?
               What now    The operator has not looked at it yet.
         "#]]
-        .assert_eq(&picture(&object));
+        .assert_eq(&details(&object));
         assert_eq!(verdict(&object), Exit::Degraded);
     }
 

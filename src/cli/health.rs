@@ -65,7 +65,7 @@ async fn of_endpoints(arguments: &Arguments) -> anyhow::Result<Exit> {
     let of =
         |url: &String| Some((survey.get(url)?.as_ref().ok()?.member_id, *found.get(url)?.as_ref().ok()?));
     let compared: Hashes = survey.keys().filter_map(of).collect();
-    let (words, exit) = judge(&survey, &compared);
+    let (words, exit) = summarize(&survey, &compared);
     terminal::print(&format!("{words}\n"))?;
     Ok(exit)
 }
@@ -93,7 +93,7 @@ fn line(url: &str, answer: &Result<Answer, String>) -> String {
 }
 
 /// Judges the cluster by the answers of all members.
-fn judge(survey: &Survey, compared: &Hashes) -> (String, Exit) {
+fn summarize(survey: &Survey, compared: &Hashes) -> (String, Exit) {
     let answers = || survey.values().flatten();
     let clusters: BTreeSet<_> = answers().map(|answer| answer.cluster_id).collect();
     if clusters.len() > 1 {
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn silent_members_give_no_all_clear() {
         let silent = Survey::from([("http://a:1".to_owned(), Err("connection refused".to_owned()))]);
-        let (words, exit) = judge(&silent, &Hashes::new());
+        let (words, exit) = summarize(&silent, &Hashes::new());
         assert_eq!(
             (words.as_str(), exit),
             ("UNAVAILABLE  no member can read with quorum", Exit::Unavailable)

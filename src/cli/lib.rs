@@ -144,7 +144,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         // print.
         Err(error) if terminal::reader_left(&error) => Exit::Done.into(),
         Err(error) => {
-            terminal::complain(&problem::sentences(&error));
+            terminal::print_error(&problem::sentences(&error));
             problem::exit(&error).into()
         }
     }

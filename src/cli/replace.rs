@@ -231,7 +231,7 @@ async fn follow(
     match tokio::time::timeout(longest, watched).await {
         Err(_) => {
             let more = format!("not done in {} s; it continues: kubectl get emr {name}", longest.as_secs());
-            terminal::complain(&more);
+            terminal::print_error(&more);
             Ok(Exit::Timeout)
         }
         Ok(ended) => match ended? {

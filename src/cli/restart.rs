@@ -105,6 +105,6 @@ async fn follow(
         }
     }
     let more = format!("not done in {} s; it continues: kubectl get ec {cluster}", longest.as_secs());
-    terminal::complain(&more);
+    terminal::print_error(&more);
     Ok(Exit::Timeout)
 }

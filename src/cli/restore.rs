@@ -199,9 +199,9 @@ impl InPlace {
                 Ok(Exit::Done)
             }
             Err(error) => {
-                terminal::complain(&problem::sentences(&error));
+                terminal::print_error(&problem::sentences(&error));
                 let now = self.cluster().await.ok();
-                terminal::complain(&way_back(&self.name, now.as_ref(), from, &self.place));
+                terminal::print_error(&recovery_advice(&self.name, now.as_ref(), from, &self.place));
                 Ok(problem::exit(&error))
             }
         }
@@ -229,7 +229,7 @@ impl InPlace {
         longest: Duration,
         reached: impl Fn(&EtcdCluster, bool) -> anyhow::Result<bool>,
     ) -> anyhow::Result<EtcdCluster> {
-        let (begun, mut told) = (Instant::now(), String::new());
+        let (begun, mut shown) = (Instant::now(), String::new());
         while begun.elapsed() < longest {
             let cluster = self.cluster().await?;
             let runs = !restart::pods(&self.host, &self.name).await?.is_empty();
@@ -237,10 +237,10 @@ impl InPlace {
                 return Ok(cluster);
             }
             let summary = current(&cluster).and_then(|status| status.summary.clone());
-            if let Some(summary) = summary.filter(|summary| *summary != told) {
+            if let Some(summary) = summary.filter(|summary| *summary != shown) {
                 // Not on standard output: a closed pipe must not leave the cluster asleep.
-                terminal::complain(&summary);
-                told = summary;
+                terminal::print_error(&summary);
+                shown = summary;
             }
             tokio::time::sleep(LOOK).await;
         }
@@ -369,7 +369,7 @@ fn serves(cluster: &EtcdCluster, from: &StartFrom) -> anyhow::Result<bool> {
 }
 
 /// The state after a failure, and the command that wakes the cluster with its former data while there is one.
-fn way_back(name: &str, cluster: Option<&EtcdCluster>, from: &StartFrom, place: &str) -> String {
+fn recovery_advice(name: &str, cluster: Option<&EtcdCluster>, from: &StartFrom, place: &str) -> String {
     let summary = cluster.and_then(|cluster| cluster.status.as_ref()?.summary.as_deref());
     let state = format!("State of {name}: {}\n", summary.unwrap_or("not known"));
     let limit = match cluster.and_then(EtcdCluster::cluster_id) {
@@ -453,7 +453,8 @@ mod tests {
     #[test]
     fn the_way_back_is_offered_until_the_cluster_has_a_new_id() {
         for (id, offered) in [(Some("a1"), true), (None, true), (Some("b2"), false)] {
-            let said = way_back("main", Some(&cluster(id, "Stalled", "RestoreFailed")), &from(), "-n prod");
+            let said =
+                recovery_advice("main", Some(&cluster(id, "Stalled", "RestoreFailed")), &from(), "-n prod");
             assert_eq!(said.contains("main -n prod --type=merge"), offered, "{said}");
         }
     }

@@ -118,7 +118,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     }
     let progress = Progress::new("written");
     let value = |record: &[u8]| value_of(&snapshot.database, record);
-    let overtaken = restore(&mut client, wanted, value, |done| progress.tell(done as u64, count as u64))
+    let overtaken = restore(&mut client, wanted, value, |done| progress.report(done as u64, count as u64))
         .await
         .context("not all keys were written; repeat the command")?;
     drop(progress);

@@ -137,7 +137,7 @@ pub(crate) fn table(rows: &[Vec<Cell>], style: &Style) -> String {
 }
 
 /// Removes control characters, so that text from outside cannot control the terminal.
-pub(crate) fn harmless(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     let one_line = |character: char| if character.is_control() { ' ' } else { character };
     text.trim().chars().map(one_line).collect()
 }
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn what_comes_from_outside_cannot_steer_the_terminal() {
-        assert_eq!(harmless("panic:\n\x1b[2Jgone\t"), "panic:  [2Jgone");
+        assert_eq!(printable("panic:\n\x1b[2Jgone\t"), "panic:  [2Jgone");
     }
 
     #[test]

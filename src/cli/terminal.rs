@@ -62,7 +62,7 @@ pub(crate) fn reader_left(error: &anyhow::Error) -> bool {
 }
 
 /// Writes lines to standard error. If that is closed, there is no other way to report anything.
-pub(crate) fn complain(text: &str) {
+pub(crate) fn print_error(text: &str) {
     let mut output = io::stderr().lock();
     let written = writeln!(output, "{text}");
     drop(written);
@@ -92,7 +92,7 @@ impl Progress {
     }
 
     /// Shows that `done` of `all` is done.
-    pub(crate) fn tell(&self, done: u64, all: u64) {
+    pub(crate) fn report(&self, done: u64, all: u64) {
         let is_new = self.shown.get().is_none_or(|at| at.elapsed() >= PAUSE);
         if io::stderr().is_terminal() && is_new {
             let percent = done.saturating_mul(100).checked_div(all).unwrap_or(100);

@@ -54,7 +54,7 @@ fn guard(config: &Config) -> (Report, Ending) {
         Ok(lock) => lock,
         Err(refusal) => return refused(Report::default(), &refusal),
     };
-    let (volume, tail) = match look(config) {
+    let (volume, tail) = match inspect_volume(config) {
         Ok(found) => found,
         Err(refusal) => return refused(Report::default(), &refusal),
     };
@@ -83,7 +83,7 @@ fn guard(config: &Config) -> (Report, Ending) {
 }
 
 /// Inspects the volume, and fills an empty one first if the member starts from a backup.
-fn look(config: &Config) -> Result<(Volume, Tail), Refusal> {
+fn inspect_volume(config: &Config) -> Result<(Volume, Tail), Refusal> {
     let inspect =
         || volume::inspect(config).map_err(|error| Refusal::new(Cause::VolumeUnwritable, log::chain(&error)));
     let (volume, tail) = inspect()?;

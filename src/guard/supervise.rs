@@ -173,7 +173,7 @@ impl<'a> Supervisor<'a> {
         if self.stamp.phase == Phase::Fresh {
             self.restamp(Stamp { phase: Phase::Starting, ..self.stamp.clone() })?;
         }
-        self.look();
+        self.poll();
         let mut boots_left = FIRST_BOOTS;
         loop {
             let ended = self.run_once()?;
@@ -210,7 +210,7 @@ impl<'a> Supervisor<'a> {
         let status = self.watch(pid);
         let ran_for = begun.elapsed();
         self.wait_for_log();
-        self.look();
+        self.poll();
         let lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner).kept();
         Ok(Ended { status, ran_for, lines, refusal: self.refusal.take() })
     }
@@ -245,7 +245,7 @@ impl<'a> Supervisor<'a> {
 
     /// Waits for etcd's end. Every path calls `reap` at least every [`MARK_INTERVAL`].
     fn watch(&mut self, etcd: Pid) -> Status {
-        let mut look_at = Instant::now() + self.look_interval();
+        let mut look_at = Instant::now() + self.poll_interval();
         let mut prune_at = self.config.keep_old_data.map(|kept| Instant::now() + kept.min(PROVEN));
         loop {
             if let Some(status) = reap(etcd) {
@@ -253,14 +253,14 @@ impl<'a> Supervisor<'a> {
             }
             let now = Instant::now();
             if now >= look_at {
-                self.look();
-                look_at = Instant::now() + self.look_interval();
+                self.poll();
+                look_at = Instant::now() + self.poll_interval();
             }
             if prune_at.is_some_and(|prune_at| now >= prune_at) {
                 self.prune();
                 prune_at = Some(Instant::now() + PRUNE_INTERVAL);
             }
-            self.look_for_publication(etcd);
+            self.check_publication(etcd);
             if self.refusal.is_some() || self.kill_at.is_some_and(|kill_at| now >= kill_at) {
                 send(etcd, Signal::KILL);
             }
@@ -276,7 +276,7 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Stops an etcd that has missed its publication, once.
-    fn look_for_publication(&mut self, etcd: Pid) {
+    fn check_publication(&mut self, etcd: Pid) {
         if self.publication != Publication::Awaited {
             return;
         }
@@ -298,7 +298,7 @@ impl<'a> Supervisor<'a> {
         database.is_ok_and(|database| database.len() <= SMALL_DATABASE)
     }
 
-    fn look_interval(&self) -> Duration {
+    fn poll_interval(&self) -> Duration {
         if self.has_started() { MARK_INTERVAL } else { FIRST_LOOK }
     }
 
@@ -353,7 +353,7 @@ impl<'a> Supervisor<'a> {
 
     /// Reads the log, sets the stamp to `started` as soon as the log is more than blank, and raises the mark. Failures
     /// are retried at the next check; they are no reason to stop a database.
-    fn look(&mut self) {
+    fn poll(&mut self) {
         let unreadable = match self.tail.advance() {
             Err(TailError::Absent(_)) => return,
             Err(_) => true,

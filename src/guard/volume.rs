@@ -100,7 +100,7 @@ pub fn inspect(config: &Config) -> Result<(Volume, Tail), VolumeError> {
         stamp: read(volume, STAMP)?,
         mark: read(&config.state, MARK)?,
         note: read(&config.state, NOTE)?,
-        log: judge(&mut tail)?,
+        log: check_log(&mut tail)?,
         database: database_bytes.is_some(),
         database_bytes: database_bytes.unwrap_or_default(),
         data: entries.iter().any(|name| name == DATA) && has_entries(&config.data())?,
@@ -111,7 +111,7 @@ pub fn inspect(config: &Config) -> Result<(Volume, Tail), VolumeError> {
     Ok((found, tail))
 }
 
-fn judge(tail: &mut Tail) -> Result<LogFound, VolumeError> {
+fn check_log(tail: &mut Tail) -> Result<LogFound, VolumeError> {
     match tail.read_all() {
         Ok(()) => Ok(tail.log().summary().map_or(LogFound::Empty, LogFound::Whole)),
         Err(TailError::Absent(_)) => Ok(LogFound::Absent),

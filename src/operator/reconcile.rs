@@ -167,7 +167,7 @@ async fn report_unreadable<K: Kind>(
         Some((field, why)) => format!("spec.{field}: {why}"),
         None => "spec: a field is missing".to_owned(),
     };
-    tell_invalid(
+    report_invalid(
         context,
         &object,
         &format!("{why}. It may have been written for another version of Quorate; change it"),
@@ -176,7 +176,7 @@ async fn report_unreadable<K: Kind>(
 }
 
 /// Reports an invalid spec. Only a change of the object ends that.
-pub(crate) async fn tell_invalid<K: Kind>(
+pub(crate) async fn report_invalid<K: Kind>(
     context: &Context,
     object: &K,
     why: &(dyn Display + Sync),

@@ -12,6 +12,7 @@ use quorate_api::condition::{
     ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, FOREIGN_VOLUMES, PAUSED, QUORUM_SAFE, READY, RECONCILING,
     STALLED, Statement, UP_TO_DATE,
 };
+use quorate_api::db_usage::DbUsage;
 use quorate_api::quantity::format_bytes;
 use quorate_api::reason::Reason;
 use quorate_etcd::quorum::{margin, quorum};
@@ -886,7 +887,10 @@ fn member(facts: &Facts, name: &str, ran: Option<String>) -> MemberStatus {
 fn db(inputs: Inputs, members: &[MemberStatus]) -> Option<String> {
     let largest = members.iter().filter_map(|member| member.db_size).max()?;
     let bytes = u64::try_from(largest).unwrap_or_default();
-    Some(format!("{}/{}", format_bytes(bytes), inputs.desired.quota_text(in_force(inputs))))
+    Some(
+        DbUsage { used: &format_bytes(bytes), quota: &inputs.desired.quota_text(in_force(inputs)) }
+            .to_string(),
+    )
 }
 
 fn alarm_name(alarm: Alarm) -> &'static str {

@@ -100,7 +100,8 @@ fn alerts_and_dashboards_use_metrics_that_exist() {
 fn judge(cases: &str) {
     let cases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it").join(cases);
     let promtool = Some(programs::directory().join("promtool")).filter(|path| path.exists());
-    let output = Command::new(promtool.unwrap_or("promtool".into())).args(["test", "rules"]).arg(cases).output();
+    let output =
+        Command::new(promtool.unwrap_or("promtool".into())).args(["test", "rules"]).arg(cases).output();
     let output = output.expect("there is no promtool: run `cargo cluster programs`");
     let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");

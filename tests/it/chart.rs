@@ -15,8 +15,7 @@ use quorate_standins::schema::yaml;
 use quorate_support::programs::tool;
 use serde_json::{Value, json};
 
-const HEADER: &str =
-    "# generated from crds/ and deploy/chart by `UPDATE_EXPECT=1 cargo test --test it chart -- --include-ignored`, do not edit\n";
+const HEADER: &str = "# generated from crds/ and deploy/chart by `UPDATE_EXPECT=1 cargo test --test it chart -- --include-ignored`, do not edit\n";
 /// The first line of what Helm renders.
 const RENDERED: &str = "---\n# Source: ";
 const POD_MONITOR: &str = "--api-versions=monitoring.coreos.com/v1/PodMonitor";

@@ -59,7 +59,7 @@ pub(super) async fn keep_changes(arguments: Follow) -> anyhow::Result<Exit> {
         if failures == FAILURES {
             return Err(problem);
         }
-        terminal::complain(&sentences(&problem));
+        terminal::print_error(&sentences(&problem));
         tokio::time::sleep(AGAIN).await;
     }
 }

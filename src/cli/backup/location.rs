@@ -167,7 +167,7 @@ impl Location {
 
     pub(super) async fn fetch(&self, name: &str) -> anyhow::Result<Local> {
         let progress = Progress::new("read");
-        Ok(self.store.fetch(name, |done, all| progress.tell(done, all)).await?)
+        Ok(self.store.fetch(name, |done, all| progress.report(done, all)).await?)
     }
 
     /// Checks the named snapshot, or all of them.
@@ -259,7 +259,7 @@ impl Location {
             anyhow::Ok(())
         };
         if let Err(error) = deleted.await {
-            terminal::complain(&sentences(&error));
+            terminal::print_error(&sentences(&error));
         }
         Ok(())
     }

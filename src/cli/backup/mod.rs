@@ -172,7 +172,7 @@ async fn bring(
                 what
             } else {
                 let progress = Progress::new("read");
-                from.store.copy(&name, part.as_file_mut(), |done, all| progress.tell(done, all)).await?;
+                from.store.copy(&name, part.as_file_mut(), |done, all| progress.report(done, all)).await?;
                 from.store.place(&name)
             };
             (what, Some(name), None)
@@ -311,7 +311,7 @@ async fn snapshot_of(
     if let (Some(keep), true) = (keep, proven)
         && let Err(error) = place.tidy(&series, keep, Some(&name)).await
     {
-        terminal::complain(&sentences(&error));
+        terminal::print_error(&sentences(&error));
     }
     if let Some(report) = report {
         // Credentials that may only write do not tell.
@@ -341,7 +341,7 @@ async fn keep_it(
     about: &Manifest,
 ) -> anyhow::Result<()> {
     let progress = Progress::new("written");
-    match place.store.keep(part, name, replaces, |done, all| progress.tell(done, all)).await {
+    match place.store.keep(part, name, replaces, |done, all| progress.report(done, all)).await {
         Err(StoreError::Exists(file)) => {
             let what = format!(
                 "{file} exists, and is not replaced by a snapshot that is not proven. {}",
@@ -367,7 +367,7 @@ async fn fetch(
     mut part: NamedTempFile,
 ) -> anyhow::Result<(NamedTempFile, Sum)> {
     let progress = Progress::new("saved");
-    let on_progress = |written, missing| progress.tell(written, written + missing);
+    let on_progress = |written, missing| progress.report(written, written + missing);
     match save(client, part.as_file_mut(), on_progress).await {
         Ok(sum) => Ok((part, sum)),
         Err(error @ SaveError::Silent) => Err(Problem::Late(format!("{member}: {error}")).into()),

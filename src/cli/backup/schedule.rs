@@ -143,7 +143,7 @@ impl Schedule {
         if let Err(problem) =
             host.call(self.request("delete", "pods", Some(&name)), pods.delete(&name, &at_once)).await
         {
-            terminal::complain(&sentences(&problem.into()));
+            terminal::print_error(&sentences(&problem.into()));
         }
         exit
     }
@@ -178,7 +178,7 @@ impl Schedule {
                 return Ok(shown);
             }
             if let Some(why) = stuck(&pod).filter(|why| reported.as_ref() != Some(why)) {
-                terminal::complain(&format!("The Pod {name} waits: {why}"));
+                terminal::print_error(&format!("The Pod {name} waits: {why}"));
                 reported = Some(why);
             }
             sleep(PAUSE).await;

@@ -63,7 +63,7 @@ async fn serve(listener: TcpListener, first: Portforwarder, host: Host, pod: Str
             connections.join_next().await;
         }
         let Ok((socket, _)) = listener.accept().await else {
-            terminal::complain("The local port was closed.");
+            terminal::print_error("The local port was closed.");
             return;
         };
         let (ready, host, pod) = (ready.take(), host.clone(), pod.clone());
@@ -77,7 +77,7 @@ async fn serve(listener: TcpListener, first: Portforwarder, host: Host, pod: Str
                 Err(problem) => Some(problem.to_string()),
             };
             if let Some(failure) = failure {
-                terminal::complain(&format!("The connection to {pod} failed: {failure}."));
+                terminal::print_error(&format!("The connection to {pod} failed: {failure}."));
             }
         });
     }

@@ -82,7 +82,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let mut ended = 0;
     for member in &members {
         if members.len() > 1 {
-            terminal::complain(&format!("{member}:"));
+            terminal::print_error(&format!("{member}:"));
         }
         ended = ask(&arguments, &host, &cluster, credentials.as_ref(), member).await?;
         if ended != 0 {
@@ -207,7 +207,7 @@ async fn any_member(host: &Host, cluster: &str) -> anyhow::Result<String> {
         ))
     })?;
     if use_ == Use::Runs {
-        terminal::complain(&format!("No member of {cluster} is ready; using {name}."));
+        terminal::print_error(&format!("No member of {cluster} is ready; using {name}."));
     }
     Ok(name)
 }

@@ -121,7 +121,7 @@ pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
     };
     if let Some(line) = line {
         line.abort();
-        terminal::complain("");
+        terminal::print_error("");
     }
     match ended.map_err(|error| Problem::Usage(error.to_string()))? {
         Ended::Told => Ok(Exit::Done),

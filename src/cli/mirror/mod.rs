@@ -42,7 +42,7 @@ fn stopped(stop: &Stop) -> Exit {
         Stop::Done => return Exit::Done,
         Stop::Counted { counts, .. } => {
             let alike = counts.missing + counts.differing + counts.extra == 0;
-            terminal::complain(&stop.to_string());
+            terminal::print_error(&stop.to_string());
             return if alike { Exit::Done } else { Exit::Degraded };
         }
         Stop::SameCluster(_) => 3,
@@ -58,12 +58,12 @@ fn stopped(stop: &Stop) -> Exit {
         }
         Stop::Denied(..) | Stop::Apart(_) => 18,
         Stop::Agent(problem) => {
-            terminal::complain(&format!("{}: {stop}", problem.reason));
+            terminal::print_error(&format!("{}: {stop}", problem.reason));
             let is_of_sites =
                 matches!(problem.reason, ProblemReason::SiteReturned | ProblemReason::FenceRefused);
             return Exit::Program(if is_of_sites { 14 } else { 3 });
         }
     };
-    terminal::complain(&format!("{}: {stop}", stop.reason()));
+    terminal::print_error(&format!("{}: {stop}", stop.reason()));
     Exit::Program(code)
 }

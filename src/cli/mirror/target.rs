@@ -24,14 +24,14 @@ pub(super) async fn promote(of: OfTarget) -> anyhow::Result<Exit> {
     let whole =
         done.checkpoint.is_some_and(|checkpoint| matches!(checkpoint.position, Position::Stream { .. }));
     if !whole {
-        terminal::complain("a scan was not complete: the target has a mix of old and new keys");
+        terminal::print_error("a scan was not complete: the target has a mix of old and new keys");
     }
     match &done.leased {
         Ok(0) => {}
         Ok(leased) => terminal::print(&format!(
             "{leased} keys that had a lease in the source expire in 60 s, unless their owners write them again\n"
         ))?,
-        Err(why) => terminal::complain(&format!(
+        Err(why) => terminal::print_error(&format!(
             "keys that had a lease in the source may stay for ever: {why}; repeat the command"
         )),
     }
@@ -40,7 +40,7 @@ pub(super) async fn promote(of: OfTarget) -> anyhow::Result<Exit> {
         Ok(true) => {
             terminal::print("writers that an earlier switch kept out have their permissions again\n")?;
         }
-        Err(why) => terminal::complain(&format!(
+        Err(why) => terminal::print_error(&format!(
             "writers may still be kept out by an earlier switch: {why}; repeat the command with --target-user root"
         )),
     }

@@ -104,7 +104,7 @@ impl Inspection<'_> {
         let at_once = DeleteParams::default().grace_period(0);
         let deleted = host.call(request(host, "delete", "pods"), pods(host).delete(&name, &at_once)).await;
         if let Err(problem) = deleted {
-            terminal::complain(&sentences(&problem.into()));
+            terminal::print_error(&sentences(&problem.into()));
         }
         volume
     }

@@ -18,7 +18,7 @@ use quorate_etcd::quorum::quorum;
 use quorate_plan::observed::member_pod::MemberPod;
 use serde::Deserialize;
 
-use crate::style::{Ink, Style, harmless, table};
+use crate::style::{Ink, Style, printable, table};
 
 /// A Pod on a dead node looks like one behind a cut, and Kubernetes never ends it.
 const DEAD_NODES: &str = "If a node is dead, make sure that it is switched off, and let Kubernetes end its Pods: \
@@ -141,7 +141,7 @@ pub(super) fn evidence(members: &[Voter]) -> String {
         [member.status.name.clone(), node.to_owned(), term, index, above, member.state()]
     };
     let rows = std::iter::once(heading).chain(members.iter().map(row));
-    let rows: Vec<_> = rows.map(|row| row.map(|text| (harmless(&text), Ink::Plain)).to_vec()).collect();
+    let rows: Vec<_> = rows.map(|row| row.map(|text| (printable(&text), Ink::Plain)).to_vec()).collect();
     table(&rows, &Style { color: false, ascii: true, width: None, now: Timestamp::UNIX_EPOCH })
 }
 

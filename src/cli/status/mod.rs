@@ -76,7 +76,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Some(name) = &arguments.name else {
         let objects = list(&host, arguments.scope(&host)).await?;
         if objects.is_empty() && arguments.output == Output::Table {
-            terminal::complain(&none(&host, arguments.all_namespaces).await);
+            terminal::print_error(&none(&host, arguments.all_namespaces).await);
             return Ok(Exit::Done);
         }
         let backups = match objects.as_slice() {
@@ -116,13 +116,13 @@ impl Arguments {
     fn show(&self, object: &DynamicObject, backups: Option<&str>) -> anyhow::Result<Exit> {
         let cluster = understand(object)?;
         let text = match self.output {
-            Output::Table => render::picture(&cluster, backups, &self.style()),
+            Output::Table => render::details(&cluster, backups, &self.style()),
             Output::Json => json_text(&plain(object)?)?,
             Output::Yaml => yaml_text(&plain(object)?)?,
             Output::Name => name_text(object),
         };
         terminal::print(&text)?;
-        Ok(summary::judge(&cluster).exit())
+        Ok(summary::summarize(&cluster).exit())
     }
 
     /// Shows the result of a list: the details of a single cluster, else one row per cluster.
@@ -140,7 +140,7 @@ impl Arguments {
 
     fn table(&self, clusters: &[EtcdCluster], backups: Option<&str>) -> String {
         match clusters {
-            [only] if !self.all_namespaces => render::picture(only, backups, &self.style()),
+            [only] if !self.all_namespaces => render::details(only, backups, &self.style()),
             clusters => render::overview(clusters, self.all_namespaces, &self.style()),
         }
     }
@@ -148,13 +148,13 @@ impl Arguments {
 
 /// The state of a cluster as a word, a phrase and an exit code.
 pub(crate) fn verdict(cluster: &EtcdCluster) -> (&'static str, String, Exit) {
-    let verdict = summary::judge(cluster);
+    let verdict = summary::summarize(cluster);
     (verdict.state.word(), verdict.phrase.clone(), verdict.exit())
 }
 
 /// The exit code for several clusters.
 fn worst(clusters: &[EtcdCluster]) -> Exit {
-    worst_of(clusters.iter().map(|cluster| summary::judge(cluster).exit()))
+    worst_of(clusters.iter().map(|cluster| summary::summarize(cluster).exit()))
 }
 
 /// The worst exit code.

@@ -8,7 +8,7 @@ use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 
 use crate::Exit;
-use crate::style::harmless;
+use crate::style::printable;
 
 /// State of a cluster, the worst first, which is the order of the overview.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -128,7 +128,7 @@ const KEPT_VOLUMES: &str = "volumes of an earlier cluster of this name exist: ad
 const PAUSED_EARLY: &str = "not started yet, the operator changes nothing";
 
 /// Determines the state of a cluster.
-pub(super) fn judge(cluster: &EtcdCluster) -> Summary {
+pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
     let unknown = EtcdClusterStatus::default();
     let status = cluster.status.as_ref().unwrap_or(&unknown);
     let serving = is(status, condition::READY, "True");
@@ -144,7 +144,8 @@ pub(super) fn judge(cluster: &EtcdCluster) -> Summary {
     if let Some(stalled) = find(status, condition::STALLED).filter(|condition| condition.status == "True") {
         // The reason of Ready comes first: what is lost tells more than the obstacle to the recovery.
         let mut reasons = ready.iter().chain([&stalled]).map(|condition| condition.reason.as_str());
-        let what = reasons.find_map(in_words).map_or_else(|| unknown_reason(&stalled.reason), str::to_owned);
+        let what =
+            reasons.find_map(phrase_for).map_or_else(|| unknown_reason(&stalled.reason), str::to_owned);
         return verdict(State::Stalled, &format!("{what}; you have to act"));
     }
     // A cluster that sleeps has no condition Ready, and may also be paused.
@@ -170,7 +171,7 @@ pub(super) fn judge(cluster: &EtcdCluster) -> Summary {
             verdict(State::Starting, &format!("starting again, {}", progress(cluster, status)))
         }
         Some(ready) => {
-            let what = in_words(&ready.reason).map_or_else(|| unknown_reason(&ready.reason), str::to_owned);
+            let what = phrase_for(&ready.reason).map_or_else(|| unknown_reason(&ready.reason), str::to_owned);
             verdict(State::Unavailable, &what)
         }
     }
@@ -240,7 +241,7 @@ fn progress(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> String {
 }
 
 /// Why a cluster does not serve, for the most frequent reasons.
-fn in_words(reason: &str) -> Option<&'static str> {
+fn phrase_for(reason: &str) -> Option<&'static str> {
     const WORDS: [(Reason, &str); 11] = [
         (Reason::QuorumLost, "quorum lost"),
         (Reason::NoLeader, "no leader"),
@@ -259,5 +260,5 @@ fn in_words(reason: &str) -> Option<&'static str> {
 
 /// Other reasons, such as those of a newer operator, are shown as they are.
 fn unknown_reason(reason: &str) -> String {
-    format!("not serving ({})", harmless(reason))
+    format!("not serving ({})", printable(reason))
 }

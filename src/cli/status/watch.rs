@@ -103,7 +103,7 @@ fn endure(error: watcher::Error, request: &Request<'_>, host: &Host, shown: bool
         | Problem::Timeout { .. }
             if shown =>
         {
-            terminal::complain(&format!("{problem}; retrying."));
+            terminal::print_error(&format!("{problem}; retrying."));
             Ok(())
         }
         problem @ (Problem::Unreachable { .. }
@@ -175,12 +175,12 @@ impl Scene {
 
     fn redraw(&self, arguments: &Arguments) -> anyhow::Result<()> {
         let clusters = self.clusters()?;
-        let picture = match clusters.as_slice() {
+        let details = match clusters.as_slice() {
             [] => "There is no EtcdCluster any more.\n".to_owned(),
             clusters => arguments.table(clusters, None),
         };
         let seen = Timestamp::now();
-        terminal::print(&format!("{CLEAR}{picture}\nLast change at {seen:.0}. Press Ctrl-C to stop.\n"))
+        terminal::print(&format!("{CLEAR}{details}\nLast change at {seen:.0}. Press Ctrl-C to stop.\n"))
     }
 }
 

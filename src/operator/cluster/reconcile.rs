@@ -30,7 +30,7 @@ use super::restore_order::{has_orphan, put_order};
 use super::watch::watch;
 use crate::context::Context;
 use crate::failure::ReconcileError;
-use crate::reconcile::{Kind, Pass, tell_invalid, write_status};
+use crate::reconcile::{Kind, Pass, report_invalid, write_status};
 use crate::scope::{Scope, Seen};
 use crate::write::{ApplyError, Notes, end_trial, publish};
 
@@ -116,7 +116,7 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     let object = without_order.as_ref().unwrap_or(object);
     let desired = match Desired::of(object, &context.installation) {
         Ok(desired) => desired,
-        Err(error) => return tell_invalid(context, object, &error).await.map(Pass::Done),
+        Err(error) => return report_invalid(context, object, &error).await.map(Pass::Done),
     };
     let observed = observe(context, &desired, object.status.as_ref()).await?;
     let desired = fitting(desired, &observed);

@@ -175,8 +175,8 @@ struct Input {
 fn input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<Input, MirrorFinding> {
     match (&site.external, &site.cluster_ref) {
         (Some(external), _) => {
-            let tls = brought(observed, site, external.tls_secret_ref.as_ref(), check_tls)?;
-            let auth = brought(observed, site, external.auth_secret_ref.as_ref(), check_auth)?;
+            let tls = user_secrets(observed, site, external.tls_secret_ref.as_ref(), check_tls)?;
+            let auth = user_secrets(observed, site, external.auth_secret_ref.as_ref(), check_auth)?;
             let (credentials, mounts) = mounted("site", &site.name, tls, auth);
             Ok(Input {
                 site: Site { name: site.name.clone(), endpoints: external.endpoints.clone(), credentials },
@@ -280,7 +280,7 @@ fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result
 type Named<'a> = Option<(&'a str, &'a Fields)>;
 
 /// A Secret that the spec names, if it is valid.
-fn brought<'a>(
+fn user_secrets<'a>(
     observed: &'a Observed,
     site: &MirrorSite,
     reference: Option<&'a SecretRef>,
@@ -355,8 +355,8 @@ fn root(desired: &Desired, observed: &Observed) -> Result<(Option<Fence>, Vec<Mo
     let (mut root, mut mounts) = (BTreeMap::new(), Vec::new());
     for access in &fence.root {
         let site = MirrorSite { name: access.site.clone(), ..MirrorSite::default() };
-        let tls = brought(observed, &site, access.tls_secret_ref.as_ref(), check_tls)?;
-        let auth = brought(observed, &site, access.auth_secret_ref.as_ref(), check_auth)?;
+        let tls = user_secrets(observed, &site, access.tls_secret_ref.as_ref(), check_tls)?;
+        let auth = user_secrets(observed, &site, access.auth_secret_ref.as_ref(), check_auth)?;
         let (credentials, more) = mounted("fence", &access.site, tls, auth);
         root.insert(access.site.clone(), credentials);
         mounts.extend(more);

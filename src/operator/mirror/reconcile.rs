@@ -23,7 +23,7 @@ use super::status;
 use super::watch::watch;
 use crate::context::Context;
 use crate::failure::ReconcileError;
-use crate::reconcile::{Kind, Pass, tell_invalid, write_status};
+use crate::reconcile::{Kind, Pass, report_invalid, write_status};
 use crate::scope::{Scope, Seen};
 use crate::write::{ApplyError, Notes, refusal};
 
@@ -93,7 +93,7 @@ async fn pass(context: &Context, object: &EtcdMirror, scope: Option<&str>) -> Re
     let before = object.status.clone().unwrap_or_default();
     let desired = match Desired::of(object, &context.installation) {
         Ok(desired) => desired,
-        Err(error) => return tell_invalid(context, object, &error).await.map(Pass::Done),
+        Err(error) => return report_invalid(context, object, &error).await.map(Pass::Done),
     };
     // Kubernetes deletes the mirror's objects by their owner references. The records in etcd stay, for a new
     // EtcdMirror.

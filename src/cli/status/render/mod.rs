@@ -1,23 +1,23 @@
 //! Clusters as text: details of one, an overview of many, and a line for a change. Pure.
 
-use quorate_api::db_usage::DbUsage;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
 use quorate_api::cluster::MemberStatus;
+use quorate_api::db_usage::DbUsage;
 use quorate_api::quantity::format_bytes;
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 use quorate_etcd::version::Version;
 
-use super::summary::{HEALTHY, State, Summary, Voters, find, judge, votes};
-use crate::style::{Cell, Ink, Style, grouped, harmless, table};
+use super::summary::{HEALTHY, State, Summary, Voters, find, summarize, votes};
+use crate::style::{Cell, Ink, Style, grouped, printable, table};
 
 /// Width of the labels.
 const LABEL: usize = 10;
 
 /// Details of one cluster, with a line about its backups. Lines without data are left out.
-pub(super) fn picture(cluster: &EtcdCluster, backups: Option<&str>, style: &Style) -> String {
-    let summary = judge(cluster);
+pub(super) fn details(cluster: &EtcdCluster, backups: Option<&str>, style: &Style) -> String {
+    let summary = summarize(cluster);
     let mut text = header(cluster, &summary, style);
     text.push('\n');
     let unknown = EtcdClusterStatus::default();
@@ -47,7 +47,7 @@ pub(super) fn picture(cluster: &EtcdCluster, backups: Option<&str>, style: &Styl
 /// One row per cluster, the worst first.
 pub(super) fn overview(clusters: &[EtcdCluster], with_namespace: bool, style: &Style) -> String {
     let mut judged: Vec<(Summary, &EtcdCluster)> =
-        clusters.iter().map(|cluster| (judge(cluster), cluster)).collect();
+        clusters.iter().map(|cluster| (summarize(cluster), cluster)).collect();
     judged.sort_by_key(|(summary, cluster)| (summary.state, cluster.namespace(), cluster.name_any()));
     let mut titles = vec!["NAMESPACE", "NAME", "STATE", "MEMBERS", "LEADER", "VERSION", "DB", "AGE", "WHAT"];
     if !with_namespace {
@@ -66,7 +66,7 @@ pub(super) fn overview(clusters: &[EtcdCluster], with_namespace: bool, style: &S
 
 /// One line about a changed cluster. It has no time, so that repeated lines can be recognised.
 pub(super) fn line(cluster: &EtcdCluster) -> String {
-    let summary = judge(cluster);
+    let summary = summarize(cluster);
     let text = format!(
         "{}/{} {} - {}",
         cluster.namespace().unwrap_or_default(),
@@ -175,8 +175,10 @@ fn leader(status: &EtcdClusterStatus) -> Option<String> {
 
 fn db(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     let text = status.db.as_ref()?;
-    let Some((DbUsage { used, quota }, percent)) = DbUsage::parse(text).and_then(|usage| Some((usage, usage.percent()?))) else {
-        return Some(harmless(text));
+    let Some((DbUsage { used, quota }, percent)) =
+        DbUsage::parse(text).and_then(|usage| Some((usage, usage.percent()?)))
+    else {
+        return Some(printable(text));
     };
     let ink = match percent {
         0..80 => Ink::Good,
@@ -187,7 +189,7 @@ fn db(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
 }
 
 fn alarms(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
-    let text = harmless(&status.alarms.join(", "));
+    let text = printable(&status.alarms.join(", "));
     (!text.is_empty()).then(|| style.paint(&text, Ink::Bad))
 }
 
@@ -200,12 +202,12 @@ fn spec(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
     match find(status, condition::UP_TO_DATE) {
         _ if observed < newest => parts.push("changed, not seen by the operator yet".to_owned()),
         Some(condition) if condition.status == "True" => parts.push("up to date".to_owned()),
-        Some(condition) => parts.push(format!("not everywhere yet ({})", harmless(&condition.reason))),
+        Some(condition) => parts.push(format!("not everywhere yet ({})", printable(&condition.reason))),
         None => {}
     }
     match find(status, condition::CERTIFICATES_VALID) {
         Some(condition) if condition.status == "True" => parts.push("Certificates ok".to_owned()),
-        Some(condition) => parts.push(format!("Certificates: {}", harmless(&condition.reason))),
+        Some(condition) => parts.push(format!("Certificates: {}", printable(&condition.reason))),
         None => {}
     }
     parts.extend(newer_patch(status).map(|newer| format!("etcd {newer} is out: set spec.version to it")));
@@ -225,7 +227,7 @@ fn members(status: &EtcdClusterStatus, style: &Style) -> String {
     for member in &status.members {
         let mut row = member_row(member);
         if told {
-            row.push((member.message.as_deref().map(harmless).unwrap_or_default(), Ink::Plain));
+            row.push((member.message.as_deref().map(printable).unwrap_or_default(), Ink::Plain));
         }
         rows.push(row);
     }
@@ -233,14 +235,14 @@ fn members(status: &EtcdClusterStatus, style: &Style) -> String {
 }
 
 fn member_row(member: &MemberStatus) -> Vec<Cell> {
-    let or_dash = |text: Option<&str>| match text.map(harmless).filter(|text| !text.is_empty()) {
+    let or_dash = |text: Option<&str>| match text.map(printable).filter(|text| !text.is_empty()) {
         Some(text) => (text, Ink::Plain),
         None => ("-".to_owned(), Ink::Faint),
     };
     let health = match member.health.as_str() {
         HEALTHY => ("ok".to_owned(), Ink::Good),
         "" => ("-".to_owned(), Ink::Faint),
-        reason => (harmless(reason), if is_on_its_way(member) { Ink::Warning } else { Ink::Bad }),
+        reason => (printable(reason), if is_on_its_way(member) { Ink::Warning } else { Ink::Bad }),
     };
     let db = member.db_size.and_then(|bytes| u64::try_from(bytes).ok()).map(format_bytes);
     vec![
@@ -311,11 +313,11 @@ fn goes_without_saying(status: &EtcdClusterStatus, condition: &Condition) -> boo
 }
 
 fn sentence(condition: &Condition) -> String {
-    let message = harmless(&condition.message);
+    let message = printable(&condition.message);
     let stop = if message.is_empty() || message.ends_with(['.', '!', '?']) { "" } else { "." };
     match message.as_str() {
-        "" => format!("{}: {} is {}.", harmless(&condition.reason), condition.type_, condition.status),
-        message => format!("{}: {message}{stop}", harmless(&condition.reason)),
+        "" => format!("{}: {} is {}.", printable(&condition.reason), condition.type_, condition.status),
+        message => format!("{}: {message}{stop}", printable(&condition.reason)),
     }
 }
 
@@ -333,7 +335,7 @@ fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, 
     }
     let told = format!("{} ({})", sentence(worst), style.since(worst.last_transition_time.0));
     text.push_str(&labelled("What now", &style.wrap(&told, LABEL)));
-    let more = format!("More: kubectl quorate explain {}", harmless(&worst.reason));
+    let more = format!("More: kubectl quorate explain {}", printable(&worst.reason));
     text.push_str(&labelled("", &style.paint(&more, Ink::Faint)));
     text
 }
@@ -358,7 +360,7 @@ fn nothing_wrong(cluster: &EtcdCluster, summary: &Summary) -> &'static str {
 fn overview_row(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> Vec<Cell> {
     let status = cluster.status.as_ref();
     let or_dash = |text: Option<String>| match text {
-        Some(text) => (harmless(&text), Ink::Plain),
+        Some(text) => (printable(&text), Ink::Plain),
         None => ("-".to_owned(), Ink::Faint),
     };
     vec![

@@ -4,8 +4,8 @@ use super::*;
 use crate::Exit;
 
 fn check(cluster: &EtcdCluster, exit: Exit, expected: &Expect) {
-    expected.assert_eq(&picture(cluster, None, &samples::style()));
-    assert_eq!(judge(cluster).exit(), exit);
+    expected.assert_eq(&details(cluster, None, &samples::style()));
+    assert_eq!(summarize(cluster).exit(), exit);
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn healthy() {
 fn a_newer_patch_than_the_cluster_has_is_named() {
     let mut cluster = samples::healthy();
     cluster.status.as_mut().unwrap().version.as_mut().unwrap().resolved = "3.6.14".to_owned();
-    let text = picture(&cluster, None, &samples::style());
+    let text = details(&cluster, None, &samples::style());
     assert!(text.contains("etcd 3.6.16 is out: set spec.version to it\n"), "{text}");
 }
 
@@ -91,7 +91,7 @@ fn a_decision_that_is_waited_for_is_named_in_the_headline() {
     let conditions = &mut cluster.status.as_mut().unwrap().conditions;
     let stalled = Condition { type_: condition::STALLED.to_owned(), ..conditions.last().unwrap().clone() };
     conditions.push(stalled);
-    let verdict = judge(&cluster);
+    let verdict = summarize(&cluster);
     assert_eq!((verdict.exit(), verdict.state), (Exit::Degraded, State::Degraded));
     assert!(verdict.phrase.contains("adopt, keep or delete"), "{}", verdict.phrase);
 }
@@ -305,14 +305,14 @@ fn a_learner_a_newer_spec_and_hostile_text() {
 
 #[test]
 fn a_growing_cluster_is_degraded_only_if_a_member_fails() {
-    let verdict = judge(&samples::growing("Scaling"));
+    let verdict = summarize(&samples::growing("Scaling"));
     assert_eq!((verdict.state.word(), verdict.phrase.as_str()), ("SCALING", "serving, can lose 1 member"));
     assert_eq!(
         verdict.exit(),
         Exit::Degraded,
         "scripts wait for the exit code 0 until all members are there"
     );
-    assert_eq!(judge(&samples::growing("EtcdFailed")).state, State::Degraded);
+    assert_eq!(summarize(&samples::growing("EtcdFailed")).state, State::Degraded);
 }
 
 #[test]
@@ -342,7 +342,7 @@ fn being_deleted() {
 #[test]
 fn in_ascii() {
     let style = Style { ascii: true, ..samples::style() };
-    let text = picture(&samples::degraded(), None, &style);
+    let text = details(&samples::degraded(), None, &style);
     assert!(text.is_ascii(), "{text}");
     expect![[r#"
         main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  * DEGRADED - serving, one failure from outage
@@ -380,13 +380,13 @@ fn in_colour() {
         Also      OneFailureFromOutage: 2 of 3 voters are healthy: one more failure costs quorum. (12m)
         What now  MemberDown: main-2 is down since its node has no room for it. The operator waits for the node. Free memory on worker-3. (12m)
                   ESC[2mMore: kubectl quorate explain MemberDownESC[0m
-    "#]].assert_eq(&picture(&samples::degraded(), None, &style).replace('\u{1b}', "ESC"));
+    "#]].assert_eq(&details(&samples::degraded(), None, &style).replace('\u{1b}', "ESC"));
 }
 
 #[test]
 fn colour_changes_no_alignment() {
-    let plain = picture(&samples::quorum_lost(), None, &samples::style());
-    let mut colored = picture(&samples::quorum_lost(), None, &Style { color: true, ..samples::style() });
+    let plain = details(&samples::quorum_lost(), None, &samples::style());
+    let mut colored = details(&samples::quorum_lost(), None, &Style { color: true, ..samples::style() });
     for code in ["0", "1", "2", "31", "32", "33"] {
         colored = colored.replace(&format!("\u{1b}[{code}m"), "");
     }
@@ -413,7 +413,7 @@ fn on_a_narrow_terminal() {
                   automatically. Bring back the node of main-2. (12m)
                   More: kubectl quorate explain QuorumLost
     "#]]
-    .assert_eq(&picture(&samples::quorum_lost(), None, &style));
+    .assert_eq(&details(&samples::quorum_lost(), None, &style));
 }
 
 #[test]

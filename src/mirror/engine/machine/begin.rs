@@ -21,7 +21,7 @@ const PLAN_DIGITS: usize = 12;
 impl Machine {
     /// Handles the mirror's own keys in the target, which are read first.
     pub(super) fn on_own_keys(&mut self, own: Own) {
-        match self.judged(&own) {
+        match self.checked_own_keys(&own) {
             Ok(checkpoint) => {
                 self.stored = checkpoint;
                 self.own = own;
@@ -30,7 +30,7 @@ impl Machine {
         }
     }
 
-    fn judged(&self, own: &Own) -> Result<Option<(Checkpoint, Vec<u8>)>, Box<Stop>> {
+    fn checked_own_keys(&self, own: &Own) -> Result<Option<(Checkpoint, Vec<u8>)>, Box<Stop>> {
         let owner = self.parsed("owner", own.owner.as_ref(), Owner::parse)?;
         if owner.as_ref().is_some_and(|owner| owner.role == Role::Promoted) {
             return Err(Box::new(Stop::Promoted));
