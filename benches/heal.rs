@@ -104,6 +104,7 @@ struct Sample {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
+    assert!(rustix::process::geteuid().is_root(), "this bench damages the members' files: run it as root");
     let runs = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(RUNS);
     let load = shared::load();
     let (bench, own) = Bench::start().await;

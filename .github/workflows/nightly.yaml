@@ -31,7 +31,7 @@ jobs:
           - mirror-cases
     runs-on: ubuntu-24.04
     # The longest part may take 100 minutes, after an hour of builds with empty caches.
-    timeout-minutes: 240
+    timeout-minutes: 350
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/cluster

@@ -37,12 +37,12 @@ impl Bench {
     pub(crate) async fn start() -> (Self, Option<Own>) {
         let named = std::env::var_os("KUBECONFIG");
         let own = if named.is_none() { Some(Own) } else { None };
-        let kubeconfig = named.map_or_else(up, PathBuf::from);
+        let (kubeconfig, kubectl) = named.map_or_else(up, |named| (named.into(), "kubectl".into()));
         let options = kube::config::KubeConfigOptions::default();
         let file = kube::config::Kubeconfig::read_from(&kubeconfig).unwrap();
         let config = kube::Config::from_custom_kubeconfig(file, &options).await.unwrap();
         let client = Client::try_from(config).unwrap();
-        let bench = Self { client, kubectl: kubectl(own.is_some()), kubeconfig };
+        let bench = Self { client, kubectl, kubeconfig };
         bench.install();
         (bench, own)
     }
@@ -80,15 +80,13 @@ pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) 
 }
 
 /// Starts a cluster with Kubernetes' default settings, where the tests use faster ones.
-fn up() -> PathBuf {
-    let said = tool(&["up", "--name", CLUSTER, "--default-back-off"]);
+/// Returns its kubeconfig and its kubectl.
+fn up() -> (PathBuf, PathBuf) {
+    let output = tool(&["up", "--name", CLUSTER, "--default-back-off"]);
     tool(&["load", "--name", CLUSTER]);
-    let kubeconfig = said.lines().find_map(|line| line.strip_prefix("export KUBECONFIG=")).unwrap();
-    PathBuf::from(kubeconfig)
-}
-
-fn kubectl(own: bool) -> PathBuf {
-    if own { Path::new(tool(&["programs"]).trim()).join("kubectl") } else { PathBuf::from("kubectl") }
+    let exported = |prefix| output.lines().find_map(|line| line.strip_prefix(prefix)).unwrap();
+    let programs = exported("export PATH=").trim_end_matches(":$PATH");
+    (exported("export KUBECONFIG=").into(), Path::new(programs).join("kubectl"))
 }
 
 fn tool(arguments: &[&str]) -> String {

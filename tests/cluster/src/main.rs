@@ -233,7 +233,9 @@ fn run(command: Command) -> Result<()> {
         Command::Up { name: Name { name }, kind } => {
             let root = setup::for_a_cluster()?;
             session::run(&root, &Job::Up(Blueprint::build(&name, kind, Extent::Tests)?))?;
-            println!("export KUBECONFIG={}", Cluster::existing(&name)?.kubeconfig().display());
+            let cluster = Cluster::existing(&name)?;
+            println!("export KUBECONFIG={}", cluster.kubeconfig().display());
+            println!("export PATH={}:$PATH", cluster.programs.display());
         }
         Command::Down(Name { name }) => {
             state::check_name(&name)?;

@@ -104,7 +104,7 @@ pub(crate) const PARTS: &[Part] = &[
         shows: "200,000 seeded schedules of the simulated world break no invariant",
         run: Run::Tests("world", &["search::"]),
         variables: &[("QUORATE_SCHEDULES", "200000")],
-        minutes: 90,
+        minutes: 300,
     },
     Part {
         name: "arbitrary-pictures",

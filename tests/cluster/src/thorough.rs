@@ -42,7 +42,7 @@ pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) ->
         verify::compile(stop, tally)
     };
     let programs = tally.at_once(compile, |tally| {
-        verify::programs(tally, || programs::ensure(Some(programs::sooner()), Extent::WithoutCluster))
+        verify::programs(tally, || programs::ensure(Some(Kubernetes::Built), Extent::WithoutCluster))
     })?;
     verify::workflows(stop, tally)?;
     let guard = workspace::build()?.guard;

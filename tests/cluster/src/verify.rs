@@ -115,15 +115,13 @@ pub(crate) fn programs<T>(tally: &mut Tally, build: impl FnOnce() -> Result<T>) 
     Ok(built)
 }
 
-/// Lints the workflows, where actionlint can be downloaded.
+/// Lints the workflows, on machines for which there is a package of actionlint.
 pub(crate) fn workflows(stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
-    let mut actionlint = match programs::download(packages::ACTIONLINT) {
-        Ok(directory) => Command::new(directory.join("actionlint")),
-        Err(error) => {
-            println!("the workflows are not linted, since actionlint cannot be downloaded: {error:#}");
-            return Ok(());
-        }
-    };
+    if let Err(error) = packages::check_machine() {
+        println!("the workflows are not linted: {error:#}");
+        return Ok(());
+    }
+    let mut actionlint = Command::new(programs::download(packages::ACTIONLINT)?.join("actionlint"));
     // It would use these two wherever they are installed, and so report other things on other machines.
     actionlint.args(["-shellcheck=", "-pyflakes="]);
     // By itself it finds the files only in a git repository, and `.ci/run` checks a copy.
