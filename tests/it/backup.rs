@@ -18,7 +18,7 @@ use quorate_etcd::address::Address;
 use quorate_pair::etcd::{Etcd, Settings};
 use quorate_pair::programs::{Running, own_addresses, program, until};
 use quorate_standins::s3::{buckets, s3_settings, serve_at};
-use quorate_support::size::minors;
+use quorate_support::size::{minors, quick_or_thorough};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
@@ -224,7 +224,7 @@ async fn a_deleted_prefix_comes_back_and_newer_keys_stay() {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn what_is_no_whole_snapshot_is_refused_with_the_reason() {
-    let etcd = Etcd::start(Settings::of("3.7")).await;
+    let etcd = Etcd::start(Settings::of(quick_or_thorough("3.6", "3.7"))).await;
     fill(&etcd).await;
     let folder = TempDir::new().unwrap();
     let file = folder.path().join("main.db");

@@ -13,7 +13,7 @@
 //! # use std::path::Path;
 //! # use std::sync::atomic::{AtomicBool, Ordering};
 //! # use std::time::Duration;
-//! # use quorate::etcd::connect::{Address, ClientIdentity};
+//! # use quorate_etcd::address::{Address, ClientIdentity};
 //! # struct Story;
 //! # impl Story {
 //! #     async fn addresses(&self) -> BTreeMap<String, Address> { BTreeMap::new() }

@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use quorate_support::size::quick_or_thorough;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -76,7 +77,7 @@ fn nothing_acknowledged_is_lost_since_the_rolled_back_member_is_refused() {
 #[test]
 #[ignore = "needs etcd"]
 fn nothing_acknowledged_is_lost_if_only_the_operator_remembers() {
-    let (cluster, high_water) = roll_back("3.7");
+    let (cluster, high_water) = roll_back(quick_or_thorough("3.6", "3.7"));
     let member = cluster.members[0].clone().in_new_pod();
     member.variable("QUORATE_HIGH_WATER", high_water).assert_refused("RolledBack");
     assert_nothing_is_lost(&cluster);
