@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 
 use quorate_guard::identity::Identity;
-use rustix::process::{Resource, Rlimit, prlimit};
 use tempfile::TempDir;
 
 use super::cluster::{Cluster, Guard, Member, copy, replace};
@@ -176,11 +175,21 @@ fn end_by_writing(member: &Member, guard: &Guard, value: &str) {
 fn run_out_of_memory(reports: &Reports, member: &Member, old: &TempDir) {
     let member = restored(member, old).variable("GOGC", "off");
     let guard = member.serve();
-    let used = Some(1 << 20);
-    prlimit(Some(guard.etcd()), Resource::As, Rlimit { current: used, maximum: used }).unwrap();
+    limit_memory(&guard, 1 << 20);
     let value = "x".repeat(1_000_000);
     end_by_writing(&member, &guard, &value);
     reports.take("OutOfMemory", &message(&member, guard));
+}
+
+#[cfg(target_os = "linux")]
+fn limit_memory(guard: &Guard, bytes: u64) {
+    use rustix::process::{Resource, Rlimit, prlimit};
+    prlimit(Some(guard.etcd()), Resource::As, Rlimit { current: Some(bytes), maximum: Some(bytes) }).unwrap();
+}
+
+#[cfg(not(target_os = "linux"))]
+fn limit_memory(_: &Guard, _: u64) {
+    panic!("only Linux can limit the memory of a running process");
 }
 
 /// Data that a newer minor has written.

@@ -115,7 +115,7 @@ impl Mirror {
 
     fn spawn(mut command: Command, listen: SocketAddr) -> Self {
         let log = NamedTempFile::new().unwrap();
-        command.env("RUST_LOG", "info,quorate::mirror::listen=debug").stdin(Stdio::null());
+        command.env("RUST_LOG", "info,quorate_mirror::client::watch=debug").stdin(Stdio::null());
         command.stdout(log.reopen().unwrap()).stderr(log.reopen().unwrap());
         Self { child: command.spawn().unwrap(), log, listen }
     }
