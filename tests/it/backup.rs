@@ -127,6 +127,18 @@ async fn a_snapshot_is_proven_by_the_hash_of_another_member() {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
+async fn a_snapshot_that_differs_from_all_other_members_is_not_kept() {
+    let mut etcd = Etcd::start(Settings::of("3.6").members(3)).await;
+    etcd.client().await.put("/rots", "a value that rots", None).await.unwrap();
+    etcd.corrupt("/rots", "a value that rots").await;
+    let directory = TempDir::new().unwrap();
+    let (code, output) = save(&etcd, &directory.path().join("main.db"));
+    assert_eq!((code, output.matches("has other data (HashKV ").count()), (Some(2), 2), "{output}");
+    assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
 async fn the_last_member_still_gives_its_data_and_etcds_own_program_restores_them() {
     let mut etcd = Etcd::start(Settings::of("3.6").members(3)).await;
     fill(&etcd).await;

@@ -273,6 +273,25 @@ impl Etcd {
         self.go_on().await;
     }
 
+    /// Changes the last byte of a value in every member's database, each differently, like disks that rot.
+    pub async fn corrupt(&mut self, key: &str, value: &str) {
+        for member in 0..self.size() {
+            let mut client = self.client_of(member).await;
+            // After the read the member has applied the value, and after the defragmentation its file has it.
+            client.get(key, None).await.unwrap();
+            client.defragment().await.unwrap();
+        }
+        self.stop();
+        for member in 0..self.size() {
+            let file = self.data(member).join("member/snap/db");
+            let mut bytes = fs::read(&file).unwrap();
+            let at = bytes.windows(value.len()).position(|part| part == value.as_bytes()).unwrap();
+            bytes[at + value.len() - 1] ^= u8::try_from(member + 1).unwrap();
+            fs::write(file, bytes).unwrap();
+        }
+        self.go_on().await;
+    }
+
     /// Saves a snapshot in the file of that name.
     pub fn snapshot(&self, name: &str) {
         let file = self.folder.path().join(name);
