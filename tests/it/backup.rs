@@ -128,13 +128,22 @@ async fn a_snapshot_is_proven_by_the_hash_of_another_member() {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn a_snapshot_that_differs_from_all_other_members_is_not_kept() {
-    let mut etcd = Etcd::start(Settings::of("3.6").members(3)).await;
-    etcd.client().await.put("/rots", "a value that rots", None).await.unwrap();
-    etcd.corrupt("/rots", "a value that rots").await;
-    let directory = TempDir::new().unwrap();
-    let (code, output) = save(&etcd, &directory.path().join("main.db"));
-    assert_eq!((code, output.matches("has other data (HashKV ").count()), (Some(2), 2), "{output}");
-    assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
+    for (minor, is_compacted) in minors().flat_map(|minor| [(minor, false), (minor, true)]) {
+        let mut etcd = Etcd::start(Settings::of(minor).members(3)).await;
+        if is_compacted {
+            fill(&etcd).await;
+        }
+        etcd.client().await.put("/rots", "a value that rots", None).await.unwrap();
+        let directory = TempDir::new().unwrap();
+        let (code, output) = save(&etcd, &directory.path().join("before.db"));
+        assert!(code == Some(0) && output.contains("has the same data"), "{minor}: {output}");
+        etcd.corrupt("/rots", "a value that rots").await;
+        let directory = TempDir::new().unwrap();
+        let (code, output) = save(&etcd, &directory.path().join("after.db"));
+        let differing = output.matches("has other data (HashKV ").count();
+        assert_eq!((code, differing), (Some(2), 2), "{minor}, compacted: {is_compacted}: {output}");
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
+    }
 }
 
 #[tokio::test]

@@ -110,8 +110,8 @@ async fn ask(
         return Ok(MemberResult::Same(ours));
     }
     // The snapshot may lack history that the other member still has. And of the revision of its last compaction a member may give a
-    // hash that it has computed before that.
-    let is_comparable = contents.compacted <= theirs.compact_revision
+    // hash that it has computed before that. A member that has never compacted reports -1, and its snapshot 0.
+    let is_comparable = contents.compacted <= theirs.compact_revision.max(0)
         && theirs.compact_revision < contents.revision
         && contents.keys() > 0;
     Ok(if is_comparable {
