@@ -430,7 +430,7 @@ fn settle(pair: &mut Pair, seen: &mut Seen) -> Result<(), String> {
             if pair.repair {
                 made_good(pair, seen)?;
             }
-            return if recreates(pair) { keep(pair) } else { Ok(()) };
+            return if recreates(pair) && !awaits_approval(pair) { keep(pair) } else { Ok(()) };
         }
     }
     let view = pair.agents[0].machine.view();
@@ -438,12 +438,16 @@ fn settle(pair: &mut Pair, seen: &mut Seen) -> Result<(), String> {
     Err(format!("stuck: {} at {} of {}", view.phase, view.revision, pair.source.revision))
 }
 
+/// A repair that would delete from the copy of an empty source waits for a user.
+fn awaits_approval(pair: &Pair) -> bool {
+    matches!(pair.agents[0].over, Some(Stop::PruneGuard { .. }))
+}
+
 /// Only another client's write happens, and the mirror must notice it by itself.
 fn made_good(pair: &mut Pair, seen: &mut Seen) -> Result<(), String> {
     meddle(pair, seen);
     for round in 0..ROUNDS {
-        let asks = matches!(pair.agents[0].over, Some(Stop::PruneGuard { .. }));
-        if asks || judge::end(pair).is_ok() {
+        if awaits_approval(pair) || judge::end(pair).is_ok() {
             return Ok(());
         }
         calm(pair, round);
@@ -685,6 +689,14 @@ fn a_target_that_is_set_back_to_before_a_run_is_no_takeover() {
         pair.agents[0].over.as_ref().map(Stop::reason)
     };
     assert_eq!((reason(true), reason(false)), (Some("CheckpointChanged"), Some("Fenced")));
+}
+
+/// An earlier scan of the same run has deleted two keys. Then the source is empty, and another client creates one.
+#[test]
+fn a_plan_counts_only_the_differences_of_its_own_scan() {
+    let report = history(3_323_686_313, Bug::None);
+    let plan = report.journal.iter().rfind(|line| line.contains("Stop(PruneGuard")).unwrap();
+    assert!(report.violation.is_none() && plan.contains("extra: 1 "), "{:?}: {plan}", report.violation);
 }
 
 /// Only the history uses its random generator, so a seed must always give the same history.

@@ -315,6 +315,7 @@ impl Machine {
         self.stats.scans += 1;
         self.scanning = (why, self.stats);
         self.scan.forget();
+        self.counts = super::Counts::default();
         self.foreign.scan_begins();
         self.drop_waiting();
         self.position = match &self.position {
