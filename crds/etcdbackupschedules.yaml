@@ -68,6 +68,9 @@ spec:
                 required:
                 - name
                 type: object
+              compress:
+                description: "Whether files are compressed with zstd. Default: false."
+                type: boolean
               continuous:
                 default: false
                 description: "Whether every change between the backups is kept, too, a few seconds after it has happened. Then any revision since the oldest backup can come back. Default: false."
@@ -81,10 +84,38 @@ spec:
                 type: integer
               keep:
                 default: 48
-                description: "Number of proven backups that are kept. Older ones of this cluster are deleted, but only after a new one is proven. Default: 48."
+                description: "Number of this schedule's newest proven backups that are kept, also from before a restore. Older ones are deleted after a new one is proven, unless another keep field keeps them. Default: 48."
                 format: int32
                 maximum: 10000.0
                 minimum: 1.0
+                type: integer
+              keepDaily:
+                description: "The last backup of each of so many days (UTC) is kept, without the changes after it. Default: none."
+                format: int32
+                maximum: 10000.0
+                minimum: 1.0
+                nullable: true
+                type: integer
+              keepDays:
+                description: "All backups of so many days are kept, and with continuous all changes. Default: none."
+                format: int32
+                maximum: 10000.0
+                minimum: 1.0
+                nullable: true
+                type: integer
+              keepMonthly:
+                description: "The last backup of each of so many months is kept, without the changes after it. Default: none."
+                format: int32
+                maximum: 10000.0
+                minimum: 1.0
+                nullable: true
+                type: integer
+              keepWeekly:
+                description: "The last backup of each of so many weeks is kept, without the changes after it. Default: none."
+                format: int32
+                maximum: 10000.0
+                minimum: 1.0
+                nullable: true
                 type: integer
               paused:
                 default: false
@@ -128,6 +159,11 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+                x-kubernetes-validations:
+                - message: "schedule must have the five fields of cron: minute (0-59), hour (0-23), day (1-31), month (1-12) and weekday (0-6). Use one such as \"17 3 * * *\" or @daily."
+                  rule: >-
+                    self.matches('^(@(yearly|annually|monthly|weekly|daily|midnight|hourly|every
+                    [0-9.hms]+)|(?i)[[:space:]]*([*?]|(0*[0-5]?[0-9])(-(0*[0-5]?[0-9]))?)(/0*[1-9][0-9]*)?(,([*?]|(0*[0-5]?[0-9])(-(0*[0-5]?[0-9]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*([01]?[0-9]|2[0-3]))(-(0*([01]?[0-9]|2[0-3])))?)(/0*[1-9][0-9]*)?(,([*?]|(0*([01]?[0-9]|2[0-3]))(-(0*([01]?[0-9]|2[0-3])))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*([1-9]|[12][0-9]|3[01]))(-(0*([1-9]|[12][0-9]|3[01])))?)(/0*[1-9][0-9]*)?(,([*?]|(0*([1-9]|[12][0-9]|3[01]))(-(0*([1-9]|[12][0-9]|3[01])))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?(,([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*[0-6]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-6]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?(,([*?]|(0*[0-6]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-6]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?)*[[:space:]]*)$')
               store:
                 description: Where the backups are kept.
                 properties:
@@ -137,6 +173,98 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  podTemplate:
+                    description: "Settings of the Pods that use the store. Default: none."
+                    nullable: true
+                    properties:
+                      metadata:
+                        description: "Additional labels and annotations. Default: none."
+                        nullable: true
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            description: "Additional annotations of the Pods. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none."
+                            maxProperties: 32
+                            type: object
+                            x-kubernetes-validations:
+                            - message: "podTemplate.metadata.annotations may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its Pods by them. Use a prefix of your own."
+                              rule: >-
+                                self.all(key, !key.startsWith('quorate.dev/') &&
+                                !key.startsWith('app.kubernetes.io/'))
+                          labels:
+                            additionalProperties:
+                              type: string
+                            description: "Additional labels of the Pods. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none."
+                            maxProperties: 32
+                            type: object
+                            x-kubernetes-validations:
+                            - message: "podTemplate.metadata.labels may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its Pods by them. Use a prefix of your own."
+                              rule: >-
+                                self.all(key, !key.startsWith('quorate.dev/') &&
+                                !key.startsWith('app.kubernetes.io/'))
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: "Labels that a node must have. Default: none."
+                        maxProperties: 32
+                        type: object
+                      priorityClassName:
+                        description: "Priority class. Default: the default class of the Kubernetes cluster."
+                        maxLength: 253
+                        nullable: true
+                        type: string
+                      serviceAccountName:
+                        description: "Service account in this namespace. It needs no permission in Kubernetes. Default: the namespace's default one."
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      tolerations:
+                        description: "Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members."
+                        items:
+                          description: >-
+                            The pod this Toleration is attached to tolerates any taint that matches the
+                            triple <key,value,effect> using the matching operator <operator>.
+                          properties:
+                            effect:
+                              description: >-
+                                Effect indicates the taint effect to match. Empty means match all taint
+                                effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                              type: string
+                            key:
+                              description: >-
+                                Key is the taint key that the toleration applies to. Empty means match all
+                                taint keys. If the key is empty, operator must be Exists; this combination means to
+                                match all values and all keys.
+                              type: string
+                            operator:
+                              description: >-
+                                Operator represents a key's relationship to the value. Valid operators are
+                                Exists, Equal, Lt, and Gt. Defaults to Equal. Exists is equivalent to wildcard for
+                                value, so that a pod can tolerate all taints of a particular category. Lt and Gt
+                                perform numeric comparisons (requires feature gate
+                                TaintTolerationComparisonOperators).
+                              type: string
+                            tolerationSeconds:
+                              description: >-
+                                TolerationSeconds represents the period of time the toleration (which must be
+                                of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
+                                default, it is not set, which means tolerate the taint forever (do not evict). Zero
+                                and negative values will be treated as 0 (evict immediately) by the system.
+                              format: int64
+                              type: integer
+                            value:
+                              description: >-
+                                Value is the taint value the toleration matches to. If the operator is Exists,
+                                the value should be empty, otherwise just a regular string.
+                              type: string
+                          type: object
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
                   secretRef:
                     description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the authorities of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                     nullable: true
@@ -159,18 +287,28 @@ spec:
                         url must name a bucket, and may name a folder in it. Use one such as
                         s3://backups/etcd, gs://… or az://….
                       rule: self.matches('^(s3|gs|az)://[^/]+(/.*)?$')
+                  workloadIdentity:
+                    description: "Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), in place of keys in a Secret. Default: false."
+                    type: boolean
                 type: object
                 x-kubernetes-validations:
                 - message: backups are kept in a bucket or on a volume. Set either url or claimName.
                   rule: has(self.url) != has(self.claimName)
-                - message: a bucket needs credentials. Set secretRef together with url.
-                  rule: "!has(self.url) || has(self.secretRef)"
+                - message: a bucket needs credentials. Set secretRef or workloadIdentity together with url.
+                  rule: "!has(self.url) || has(self.secretRef) || (has(self.workloadIdentity) && self.workloadIdentity)"
               timeZone:
                 default: Etc/UTC
                 description: "Time zone of the schedule, such as Europe/Berlin. Default: Etc/UTC."
                 maxLength: 64
                 minLength: 1
                 type: string
+                x-kubernetes-validations:
+                - message: >-
+                    timeZone must be a name of the tz database. Use one such as Europe/Berlin or
+                    Etc/UTC.
+                  rule: >-
+                    self.matches('^[A-Za-z][-+_/A-Za-z0-9]*$') && self != 'Local' &&
+                    timestamp('2026-01-01T00:00:00Z').getHours(self) >= 0
             required:
             - clusterRef
             - store
@@ -182,7 +320,7 @@ spec:
             nullable: true
             properties:
               conditions:
-                description: "Conditions: Ready (the last backup was made and proven). Present only while true: Reconciling (a backup waits or is being made), Paused, and Stalled (the user has to act)."
+                description: "Conditions: Ready (the last backup was made and proven). Present only while true: Reconciling (a backup waits or is being made), Paused, and Stalled (the user has to act). With continuous: ChangesKept. With drillEveryDays: BackupProven."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -251,10 +389,18 @@ spec:
                 required:
                 - time
                 type: object
+              due:
+                description: When the next backup is due, or was. An hour later the schedule is Stalled.
+                nullable: true
+                type: string
               last:
                 description: The last proven backup.
                 nullable: true
                 properties:
+                  encrypted:
+                    description: Whether it is encrypted.
+                    nullable: true
+                    type: boolean
                   file:
                     description: Name of the file.
                     type: string
@@ -262,6 +408,10 @@ spec:
                     description: Number of keys.
                     format: int64
                     type: integer
+                  notDeleted:
+                    description: Why outdated files were not deleted after it.
+                    nullable: true
+                    type: string
                   proof:
                     description: How it was compared with another member.
                     type: string
@@ -313,7 +463,7 @@ spec:
                       format: int64
                       type: integer
                     to:
-                      description: Time of the last revision, or up to ten seconds before.
+                      description: The time until which all changes are kept.
                       type: string
                   required:
                   - firstRevision

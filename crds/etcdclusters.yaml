@@ -995,8 +995,23 @@ spec:
                 description: "The backup from which the cluster starts, with all keys, users and leases. Default: none, and the cluster starts empty. Only the first start reads it; an edit after that changes nothing."
                 nullable: true
                 properties:
+                  cluster:
+                    description: "Name of the cluster whose backups are meant. Default: this cluster, or else the only one in the store."
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  clusterID:
+                    description: "Cluster ID whose backups are meant, where several could be. Default: the one that follows from the other fields."
+                    maxLength: 16
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  dropLeases:
+                    description: "Whether all leases and their keys, such as locks and elections, are left out. Default: false."
+                    type: boolean
                   file:
-                    description: "File name of the backup, as quorate backup list shows it. Default: the newest one."
+                    description: "File name of the backup, as quorate backup list shows it. With revision or time, the backup to which the changes are applied. Default: the newest one."
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -1008,6 +1023,12 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  memberFile:
+                    description: "Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false."
+                    type: boolean
+                  orEmpty:
+                    description: "Whether the cluster starts empty if the store has no backup of it. A store that cannot be read is still an error. Default: false."
+                    type: boolean
                   revision:
                     description: "Revision of etcd whose state is restored, where every change was kept (continuous: true). Default: that of the backup."
                     format: int64
@@ -1024,6 +1045,98 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      podTemplate:
+                        description: "Settings of the Pods that use the store. Default: none."
+                        nullable: true
+                        properties:
+                          metadata:
+                            description: "Additional labels and annotations. Default: none."
+                            nullable: true
+                            properties:
+                              annotations:
+                                additionalProperties:
+                                  type: string
+                                description: "Additional annotations of the Pods. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none."
+                                maxProperties: 32
+                                type: object
+                                x-kubernetes-validations:
+                                - message: "podTemplate.metadata.annotations may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its Pods by them. Use a prefix of your own."
+                                  rule: >-
+                                    self.all(key, !key.startsWith('quorate.dev/') &&
+                                    !key.startsWith('app.kubernetes.io/'))
+                              labels:
+                                additionalProperties:
+                                  type: string
+                                description: "Additional labels of the Pods. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none."
+                                maxProperties: 32
+                                type: object
+                                x-kubernetes-validations:
+                                - message: "podTemplate.metadata.labels may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its Pods by them. Use a prefix of your own."
+                                  rule: >-
+                                    self.all(key, !key.startsWith('quorate.dev/') &&
+                                    !key.startsWith('app.kubernetes.io/'))
+                            type: object
+                          nodeSelector:
+                            additionalProperties:
+                              type: string
+                            description: "Labels that a node must have. Default: none."
+                            maxProperties: 32
+                            type: object
+                          priorityClassName:
+                            description: "Priority class. Default: the default class of the Kubernetes cluster."
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                          serviceAccountName:
+                            description: "Service account in this namespace. It needs no permission in Kubernetes. Default: the namespace's default one."
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          tolerations:
+                            description: "Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members."
+                            items:
+                              description: >-
+                                The pod this Toleration is attached to tolerates any taint that matches the
+                                triple <key,value,effect> using the matching operator <operator>.
+                              properties:
+                                effect:
+                                  description: >-
+                                    Effect indicates the taint effect to match. Empty means match all taint
+                                    effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                                  type: string
+                                key:
+                                  description: >-
+                                    Key is the taint key that the toleration applies to. Empty means match all
+                                    taint keys. If the key is empty, operator must be Exists; this combination means to
+                                    match all values and all keys.
+                                  type: string
+                                operator:
+                                  description: >-
+                                    Operator represents a key's relationship to the value. Valid operators are
+                                    Exists, Equal, Lt, and Gt. Defaults to Equal. Exists is equivalent to wildcard for
+                                    value, so that a pod can tolerate all taints of a particular category. Lt and Gt
+                                    perform numeric comparisons (requires feature gate
+                                    TaintTolerationComparisonOperators).
+                                  type: string
+                                tolerationSeconds:
+                                  description: >-
+                                    TolerationSeconds represents the period of time the toleration (which must be
+                                    of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
+                                    default, it is not set, which means tolerate the taint forever (do not evict). Zero
+                                    and negative values will be treated as 0 (evict immediately) by the system.
+                                  format: int64
+                                  type: integer
+                                value:
+                                  description: >-
+                                    Value is the taint value the toleration matches to. If the operator is Exists,
+                                    the value should be empty, otherwise just a regular string.
+                                  type: string
+                              type: object
+                            maxItems: 32
+                            type: array
+                            x-kubernetes-list-type: atomic
+                        type: object
                       secretRef:
                         description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the authorities of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
@@ -1046,12 +1159,15 @@ spec:
                             url must name a bucket, and may name a folder in it. Use one such as
                             s3://backups/etcd, gs://… or az://….
                           rule: self.matches('^(s3|gs|az)://[^/]+(/.*)?$')
+                      workloadIdentity:
+                        description: "Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), in place of keys in a Secret. Default: false."
+                        type: boolean
                     type: object
                     x-kubernetes-validations:
                     - message: backups are kept in a bucket or on a volume. Set either url or claimName.
                       rule: has(self.url) != has(self.claimName)
-                    - message: a bucket needs credentials. Set secretRef together with url.
-                      rule: "!has(self.url) || has(self.secretRef)"
+                    - message: a bucket needs credentials. Set secretRef or workloadIdentity together with url.
+                      rule: "!has(self.url) || has(self.secretRef) || (has(self.workloadIdentity) && self.workloadIdentity)"
                   survivor:
                     description: "Name of a member whose volume is copied in place of a backup, when the quorum is lost for good. It needs givesUp. kubectl quorate recover finds the best member and sets both. Default: none."
                     maxLength: 63
@@ -1060,24 +1176,32 @@ spec:
                     pattern: ^[a-z0-9][-a-z0-9]*-[0-9]+$
                     type: string
                   time:
-                    description: "The same by its time, such as 2026-12-24T14:03:00Z. Default: that of the backup."
+                    description: "The same by its time, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup."
                     maxLength: 64
                     minLength: 1
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: time must name the day and the zone. Use one such as 2026-12-24T14:03:00Z.
-                      rule: self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]+(Z|[+-][0-9:]+)$')
+                    - message: >-
+                        time must name the day and the zone. Use one such as 2026-12-24T14:03:00Z, or
+                        latest.
+                      rule: >-
+                        self.matches('^(latest|[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]+(Z|
+                        UTC|[+-][0-9:]+))$')
                 type: object
                 x-kubernetes-validations:
-                - message: startFrom names one state. Use one of file, revision and time.
-                  rule: "[has(self.file), has(self.revision), has(self.time)].filter(set, set).size() <= 1"
+                - message: startFrom names one state. Use either revision or time.
+                  rule: "!has(self.revision) || !has(self.time)"
                 - message: startFrom names a backup or a member's volume. Set either store or survivor.
                   rule: has(self.store) != has(self.survivor)
                 - message: >-
                     survivor needs givesUp, and takes no file, revision or time. Use kubectl
                     quorate recover.
                   rule: "!has(self.survivor) || (has(self.givesUp) && !has(self.file) && !has(self.revision) && !has(self.time))"
+                - message: >-
+                    orEmpty is for a new cluster that takes the newest state. Remove givesUp, file,
+                    revision and clusterID, and any time but latest.
+                  rule: "!has(self.orEmpty) || !self.orEmpty || !(has(self.givesUp) || has(self.file) || has(self.revision) || has(self.clusterID) || (has(self.time) && self.time != 'latest'))"
               state:
                 default: Running
                 description: "Whether the members run: Running, or Hibernated (all of them stop, the leader last; volumes, certificates and Services are kept). Default: Running. An edit takes effect at once; a cluster first finishes what its members are doing."
@@ -1540,6 +1664,39 @@ spec:
                 - name
                 - uid
                 type: object
+              restoredFrom:
+                description: The backup from which the present cluster ID has started.
+                nullable: true
+                properties:
+                  clusterID:
+                    default: ""
+                    description: The cluster ID that has begun with it.
+                    type: string
+                  contents:
+                    description: Revision, number of keys and size.
+                    type: string
+                  file:
+                    description: The backup. Absent if the store was empty.
+                    nullable: true
+                    type: string
+                  parent:
+                    description: Cluster ID and revision of that state, if the store knows them.
+                    nullable: true
+                    properties:
+                      clusterID:
+                        description: Its cluster ID.
+                        type: string
+                      revision:
+                        description: Its revision.
+                        format: int64
+                        type: integer
+                    required:
+                    - clusterID
+                    - revision
+                    type: object
+                required:
+                - contents
+                type: object
               revision:
                 description: >-
                   Revision of the database. It is written only together with another change, or
@@ -1553,6 +1710,25 @@ spec:
                   member waits for its restart.
                 nullable: true
                 properties:
+                  backup:
+                    description: The backup for which a minor upgrade waits.
+                    nullable: true
+                    properties:
+                      done:
+                        description: Whether it is made.
+                        type: boolean
+                      revision:
+                        description: The backup must have at least this revision.
+                        format: int64
+                        type: integer
+                      schedule:
+                        description: Name of the EtcdBackupSchedule.
+                        type: string
+                    required:
+                    - done
+                    - revision
+                    - schedule
+                    type: object
                   failed:
                     description: Hash of the Pod template, if it has failed its trial.
                     nullable: true

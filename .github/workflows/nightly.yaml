@@ -26,6 +26,7 @@ jobs:
           - buckets
           - scaling
           - certificates
+          - lifetime
           - schedules
           - arbitrary-pictures
           - mirror-cases

@@ -54,6 +54,33 @@ groups:
         annotations:
           description: 'The EtcdBackupSchedule {{ $labels.name }} in {{ $labels.namespace }} makes no proven backups.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackupfailing
+      - alert: EtcdBackupOverdue
+        expr: >-
+          time() - max by (namespace, name) (quorate_backup_due_timestamp_seconds) > 3600
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The EtcdBackupSchedule {{ $labels.name }} in {{ $labels.namespace }} lacks a backup that was due {{ $value | humanizeDuration }} ago.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackupoverdue
+      - alert: EtcdBackupChangesLagging
+        expr: >-
+          min by (namespace, name) (quorate_backup_changes_kept) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The EtcdBackupSchedule {{ $labels.name }} in {{ $labels.namespace }} does not keep the last changes.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackupchangeslagging
+      - alert: EtcdBackupRetentionFailing
+        expr: >-
+          max by (namespace, name) (quorate_backup_retention_failed) == 1
+        for: 1d
+        labels:
+          severity: warning
+        annotations:
+          description: 'The EtcdBackupSchedule {{ $labels.name }} in {{ $labels.namespace }} cannot delete outdated files.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackupretentionfailing
       # Kubelets know a volume by its claim only, which has the name of its cluster.
       - alert: EtcdVolumeLowSpace
         expr: >-

@@ -11,6 +11,24 @@ spec:
   #     url: s3://backups/etcd
   #     secretRef:
   #       name: s3-credentials
+  #     # Take credentials from the service account's workload identity.
+  #     workloadIdentity: true
+  #     # For the Pods that read the store.
+  #     podTemplate:
+  #       serviceAccountName: backups
+  #       metadata:
+  #         labels: {team: platform}
+  #         annotations: {example.com/owner: platform}
+  #       nodeSelector: {kubernetes.io/os: linux}
+  #       priorityClassName: high
+  #       tolerations: [{key: dedicated, operator: Exists}]
+  #   # Whose backups are meant, where the store has several.
+  #   cluster: main
+  #   clusterID: 7c3a1f0e
+  #   # Leave out leases and their keys.
+  #   dropLeases: true
+  #   # Also take a copy of member/snap/db, which has no checksum.
+  #   memberFile: true
   #   # The newest one where absent.
   #   file: main-7c3a1f0e-20261224T021700Z.db
   #   # The ID of a sleeping cluster whose data are given up for the backup.

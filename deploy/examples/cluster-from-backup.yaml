@@ -1,4 +1,4 @@
-# A new cluster with all keys, users and leases of the newest backup that backup.yaml has made.
+# A new cluster with all keys, users and leases of the last state that backup.yaml has kept.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
@@ -7,8 +7,11 @@ spec:
   startFrom:
     store:
       claimName: main-backups
-    # Another one than the newest, as `quorate backup list` shows it:
-    # file: main-7c3a1f0e-20261224T021700Z.db
-    # Or a state in between, where the schedule has continuous: true. One of these:
+    cluster: main
+    time: latest
+    # Or a backup as `kubectl quorate backups` shows it, or a state in between where the schedule has continuous: true:
+    # file: main-7c3a1f0e-20261224T021700Z.by-main.db
     # revision: 48211
     # time: "2026-12-24T14:03:00Z"
+    # With latest, the same manifest can serve the first day, when the store has no backup of that cluster:
+    # orEmpty: true

@@ -37,6 +37,9 @@ spec:
     ports:
     - port: 2379
     - port: 2380
+  # The bucket with backups, from which the first member fetches in a restore. Narrow this to its addresses, or remove it without one.
+  - ports:
+    - port: 443
   # Their names.
   - ports:
     - port: 53

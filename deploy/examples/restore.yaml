@@ -1,4 +1,4 @@
-# Puts the newest backup of the schedule in backup.yaml in the place of the data of the EtcdCluster main.
+# Puts the last state that the schedule in backup.yaml has kept in the place of the data of the EtcdCluster main.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdRestore
 metadata:
@@ -10,7 +10,7 @@ spec:
     # Or backupRef, or a store as in backup.yaml.
     scheduleRef:
       name: main
-    # Another state than the newest, by one of file, revision and time:
-    # time: "2026-12-24T14:03:00Z"
+    # Or a time such as "2026-12-24T14:03:00Z", or a revision or a file in place of this field.
+    time: latest
   # Your word that the present data may go: kubectl get ec main -o jsonpath={.status.clusterID}
   givesUp: "7c3a1f0e"

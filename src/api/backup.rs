@@ -8,7 +8,10 @@
     reason = "kube's KubeSchema derive repeats each struct, as pub, inside a function"
 )]
 
-use k8s_openapi::api::core::v1::ResourceRequirements;
+use std::collections::BTreeMap;
+use std::ops::Not;
+
+use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSONSchemaProps,
 };
@@ -19,6 +22,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::crd::{bound_resources, change};
+use crate::pod::PodMetadata;
 use crate::reference::{ClusterRef, SecretRef};
 use crate::{crd, rules};
 
@@ -87,6 +91,9 @@ pub struct EtcdBackupSpec {
     pub cluster_ref: ClusterRef,
     /// Where the backup is kept.
     pub store: BackupStore,
+    /// Whether files are compressed with zstd. Default: false.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub compress: bool,
     /// CPU and memory of the containers that make backups, as in a Pod. Default: requests of 50m CPU and 128Mi memory, limits of
     /// 1 CPU and 1Gi memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -160,19 +167,40 @@ pub struct EtcdBackupScheduleSpec {
     pub cluster_ref: ClusterRef,
     /// Where the backups are kept.
     pub store: BackupStore,
+    /// Whether files are compressed with zstd. Default: false.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub compress: bool,
     /// When backups are made, as in a CronJob, such as "17 3 * * *". Default: every hour, at a minute that the operator chooses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
+    #[x_kube(validation = is_a_cron_line())]
     pub schedule: Option<String>,
     /// Time zone of the schedule, such as Europe/Berlin. Default: Etc/UTC.
     #[serde(default = "default_time_zone")]
     #[schemars(length(min = 1, max = 64))]
+    #[x_kube(validation = is_a_time_zone())]
     pub time_zone: String,
-    /// Number of proven backups that are kept. Older ones of this cluster are deleted, but only after a new one is proven.
-    /// Default: 48.
+    /// Number of this schedule's newest proven backups that are kept, also from before a restore. Older ones are deleted after a new
+    /// one is proven, unless another keep field keeps them. Default: 48.
     #[serde(default = "default_keep")]
     #[schemars(range(min = 1, max = 10000))]
     pub keep: i32,
+    /// All backups of so many days are kept, and with continuous all changes. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 10000))]
+    pub keep_days: Option<i32>,
+    /// The last backup of each of so many days (UTC) is kept, without the changes after it. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 10000))]
+    pub keep_daily: Option<i32>,
+    /// The last backup of each of so many weeks is kept, without the changes after it. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 10000))]
+    pub keep_weekly: Option<i32>,
+    /// The last backup of each of so many months is kept, without the changes after it. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 10000))]
+    pub keep_monthly: Option<i32>,
     /// Whether every change between the backups is kept, too, a few seconds after it has happened. Then any revision since the
     /// oldest backup can come back. Default: false.
     #[serde(default)]
@@ -202,6 +230,9 @@ pub struct BackupStatus {
     /// The last proven backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<BackupMade>,
+    /// When the next backup is due, or was. An hour later the schedule is Stalled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub due: Option<String>,
     /// With continuous: the revisions that could come back when the last backup was made, at most the last ten ranges. Between two
     /// ranges changes are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -217,7 +248,7 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// Conditions: Ready (the last backup was made and proven). Present only while true: Reconciling (a backup waits or is
-    /// being made), Paused, and Stalled (the user has to act).
+    /// being made), Paused, and Stalled (the user has to act). With continuous: ChangesKept. With drillEveryDays: BackupProven.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -239,6 +270,12 @@ pub struct BackupMade {
     pub size: String,
     /// How it was compared with another member.
     pub proof: String,
+    /// Whether it is encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted: Option<bool>,
+    /// Why outdated files were not deleted after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_deleted: Option<String>,
 }
 
 /// Revisions without a gap.
@@ -251,7 +288,7 @@ pub struct BackupWindow {
     pub last_revision: i64,
     /// Time of the first revision.
     pub from: String,
-    /// Time of the last revision, or up to ten seconds before.
+    /// The time until which all changes are kept.
     pub to: String,
 }
 
@@ -300,6 +337,7 @@ fn name_leaves_room_for_jobs() -> Rule {
 #[x_kube(validation = is_one_moment())]
 #[x_kube(validation = is_one_source())]
 #[x_kube(validation = a_survivor_has_only_consent())]
+#[x_kube(validation = only_a_new_cluster_starts_empty())]
 pub struct StartFrom {
     /// Where the backup is kept. Default: none, which needs survivor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -309,7 +347,8 @@ pub struct StartFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9][-a-z0-9]*-[0-9]+$"))]
     pub survivor: Option<String>,
-    /// File name of the backup, as quorate backup list shows it. Default: the newest one.
+    /// File name of the backup, as quorate backup list shows it. With revision or time, the backup to which the changes are
+    /// applied. Default: the newest one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = "^[^/]+$"))]
     pub file: Option<String>,
@@ -317,11 +356,29 @@ pub struct StartFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub revision: Option<i64>,
-    /// The same by its time, such as 2026-12-24T14:03:00Z. Default: that of the backup.
+    /// The same by its time, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     #[x_kube(validation = has_day_and_zone())]
     pub time: Option<String>,
+    /// Name of the cluster whose backups are meant. Default: this cluster, or else the only one in the store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub cluster: Option<String>,
+    /// Cluster ID whose backups are meant, where several could be. Default: the one that follows from the other fields.
+    #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 16))]
+    pub cluster_id: Option<String>,
+    /// Whether all leases and their keys, such as locks and elections, are left out. Default: false.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub drop_leases: bool,
+    /// Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub member_file: bool,
+    /// Whether the cluster starts empty if the store has no backup of it. A store that cannot be read is still an error. Default:
+    /// false.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub or_empty: bool,
     /// Cluster ID of an existing cluster whose present data are given up for the backup, as status.clusterID shows it. The cluster
     /// must sleep first (state: Hibernated). The volumes with the present data are kept. The new cluster has another ID, so this
     /// happens once. Default: none.
@@ -352,11 +409,104 @@ pub struct BackupStore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub claim_name: Option<String>,
+    /// Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), in place of keys in a
+    /// Secret. Default: false.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub workload_identity: bool,
+    /// Settings of the Pods that use the store. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<StorePodTemplate>,
+}
+
+/// Settings of the Pods that use a store. Those that restore a backup are placed like members, and take only metadata and
+/// serviceAccountName.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Default)]
+#[serde(rename_all = "camelCase")]
+pub struct StorePodTemplate {
+    /// Additional labels and annotations. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<PodMetadata>,
+    /// Service account in this namespace. It needs no permission in Kubernetes. Default: the namespace's default one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub service_account_name: Option<String>,
+    /// Labels that a node must have. Default: none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    pub node_selector: BTreeMap<String, String>,
+    /// Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 32))]
+    pub tolerations: Vec<Toleration>,
+    /// Priority class. Default: the default class of the Kubernetes cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub priority_class_name: Option<String>,
+}
+
+// A toleration has only texts and an integer.
+impl Eq for StorePodTemplate {}
+
+/// The state from which a cluster has started.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq, Default)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoredFrom {
+    /// The backup. Absent if the store was empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    /// Revision, number of keys and size.
+    pub contents: String,
+    /// Cluster ID and revision of that state, if the store knows them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<ParentTimeline>,
+    /// The cluster ID that has begun with it.
+    #[serde(default, rename = "clusterID")]
+    pub cluster_id: String,
+}
+
+/// A state of an earlier cluster.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+pub struct ParentTimeline {
+    /// Its cluster ID.
+    #[serde(rename = "clusterID")]
+    pub cluster_id: String,
+    /// Its revision.
+    pub revision: i64,
+}
+
+/// The lines that Kubernetes takes for a CronJob, but for ranges that run backwards.
+fn is_a_cron_line() -> Rule {
+    let field = |value: &str| {
+        let item = format!("([*?]|({value})(-({value}))?)(/0*[1-9][0-9]*)?");
+        format!("{item}(,{item})*")
+    };
+    let fields = [
+        "0*[0-5]?[0-9]",
+        "0*([01]?[0-9]|2[0-3])",
+        "0*([1-9]|[12][0-9]|3[01])",
+        "0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec",
+        "0*[0-6]|sun|mon|tue|wed|thu|fri|sat",
+    ];
+    let words = "@(yearly|annually|monthly|weekly|daily|midnight|hourly|every [0-9.hms]+)";
+    Rule::new(format!("self.matches('^({words}|(?i)[[:space:]]*{}[[:space:]]*)$')", fields.map(field).join("[[:space:]]+"))).message(
+        "schedule must have the five fields of cron: minute (0-59), hour (0-23), day (1-31), month (1-12) and weekday (0-6). Use one such as \"17 3 * * *\" or @daily.",
+    )
+}
+
+/// The apiserver looks the zone up, and fails the rule if it does not know it.
+fn is_a_time_zone() -> Rule {
+    Rule::new("self.matches('^[A-Za-z][-+_/A-Za-z0-9]*$') && self != 'Local' && timestamp('2026-01-01T00:00:00Z').getHours(self) >= 0")
+        .message("timeZone must be a name of the tz database. Use one such as Europe/Berlin or Etc/UTC.")
+}
+
+fn only_a_new_cluster_starts_empty() -> Rule {
+    Rule::new("!has(self.orEmpty) || !self.orEmpty || !(has(self.givesUp) || has(self.file) || has(self.revision) || has(self.clusterID) || (has(self.time) && self.time != 'latest'))")
+        .message("orEmpty is for a new cluster that takes the newest state. Remove givesUp, file, revision and clusterID, and any time but latest.")
 }
 
 pub(crate) fn is_one_moment() -> Rule {
-    Rule::new("[has(self.file), has(self.revision), has(self.time)].filter(set, set).size() <= 1")
-        .message("startFrom names one state. Use one of file, revision and time.")
+    Rule::new("!has(self.revision) || !has(self.time)")
+        .message("startFrom names one state. Use either revision or time.")
 }
 
 fn is_one_source() -> Rule {
@@ -370,8 +520,8 @@ fn a_survivor_has_only_consent() -> Rule {
 }
 
 pub(crate) fn has_day_and_zone() -> Rule {
-    Rule::new("self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]+(Z|[+-][0-9:]+)$')")
-        .message("time must name the day and the zone. Use one such as 2026-12-24T14:03:00Z.")
+    Rule::new("self.matches('^(latest|[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]+(Z| UTC|[+-][0-9:]+))$')")
+        .message("time must name the day and the zone. Use one such as 2026-12-24T14:03:00Z, or latest.")
 }
 
 fn is_one_place() -> Rule {
@@ -380,8 +530,10 @@ fn is_one_place() -> Rule {
 }
 
 fn a_bucket_has_credentials() -> Rule {
-    Rule::new("!has(self.url) || has(self.secretRef)")
-        .message("a bucket needs credentials. Set secretRef together with url.")
+    Rule::new(
+        "!has(self.url) || has(self.secretRef) || (has(self.workloadIdentity) && self.workloadIdentity)",
+    )
+    .message("a bucket needs credentials. Set secretRef or workloadIdentity together with url.")
 }
 
 fn is_a_bucket() -> Rule {

@@ -19,7 +19,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::access::AccessSpec;
-use crate::backup::StartFrom;
+use crate::backup::{RestoredFrom, StartFrom};
 use crate::crd::{MOST_ENTRIES, bound_resources, bound_values, change, drop_descriptions, take_bytes};
 use crate::pod::PodMetadata;
 use crate::restore::RestoreRecord;
@@ -721,6 +721,9 @@ pub struct EtcdClusterStatus {
     /// The EtcdRestore for which the cluster last began anew. Its status says how that has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreRecord>,
+    /// The backup from which the present cluster ID has started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<RestoredFrom>,
     /// Number in the name of the next new member. It only rises. Only a member that is replaced on its own volume
     /// passes on its name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -786,6 +789,20 @@ pub struct RollOutStatus {
     /// Raft index at which the roll-out began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raft_index: Option<i64>,
+    /// The backup for which a minor upgrade waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<AwaitedBackup>,
+}
+
+/// A backup that an EtcdBackupSchedule has to make before a minor upgrade.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+pub struct AwaitedBackup {
+    /// Name of the EtcdBackupSchedule.
+    pub schedule: String,
+    /// The backup must have at least this revision.
+    pub revision: i64,
+    /// Whether it is made.
+    pub done: bool,
 }
 
 /// The certificate authorities.

@@ -29,6 +29,8 @@ pub const VERIFIED: &str = "Verified";
 pub const HISTORY_RISK: &str = "HistoryRisk";
 /// A backup of a schedule was restored as a test (present only with `spec.drillEveryDays`, after the first test).
 pub const BACKUP_PROVEN: &str = "BackupProven";
+/// The last changes are in the store (present only with `spec.continuous`, while the schedule runs).
+pub const CHANGES_KEPT: &str = "ChangesKept";
 /// Work is in progress (present only while true).
 pub const RECONCILING: &str = "Reconciling";
 /// The user has to act before the work can go on (present only while true).

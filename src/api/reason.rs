@@ -269,6 +269,8 @@ reasons! {
     RestoreRunning,
     /// The cluster has the data of an EtcdRestore's backup.
     RestoreDone,
+    /// The backup of an EtcdRestore without `givesUp` has passed the check.
+    RestoreChecked,
     /// An EtcdRestore is impossible, and has changed nothing.
     RestoreRejected,
 }
@@ -326,6 +328,7 @@ impl Reason {
                 | R::BackupDone
                 | R::RestoreRunning
                 | R::RestoreDone
+                | R::RestoreChecked
         )
     }
 }

@@ -7,6 +7,8 @@
     reason = "kube's KubeSchema derive repeats each struct, as pub, inside a function"
 )]
 
+use std::ops::Not;
+
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::core::Rule;
@@ -48,13 +50,14 @@ pub struct EtcdRestoreSpec {
     /// The backup.
     pub from: RestoreFrom,
     /// The cluster's present ID, from its status.clusterID, as your word that its data may go. Their volumes are kept. The restored
-    /// cluster has another ID, so the same EtcdRestore, created again, is rejected.
+    /// cluster has another ID, so the same EtcdRestore, created again, is rejected. Default: none, and then the backup is only checked.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(min = 1, max = 16))]
     pub gives_up: String,
 }
 
 /// Where a backup is kept, and which one it is.
-#[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Eq)]
+#[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Eq, Default)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = is_one_source())]
 #[x_kube(validation = names_one_state())]
@@ -76,11 +79,26 @@ pub struct RestoreFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub revision: Option<i64>,
-    /// The same by its time, such as 2026-12-24T14:03:00Z. Default: that of the backup.
+    /// The same by its time, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     #[x_kube(validation = has_day_and_zone())]
     pub time: Option<String>,
+    /// Name of the cluster whose backups are meant. Default: that of backupRef or scheduleRef; for a store
+    /// this cluster, or else the only one in it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub cluster: Option<String>,
+    /// Cluster ID whose backups are meant, where several could be. Default: the one that follows from the other fields.
+    #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 16))]
+    pub cluster_id: Option<String>,
+    /// Whether all leases and their keys, such as locks and elections, are left out. Default: false.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub drop_leases: bool,
+    /// Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub member_file: bool,
 }
 
 /// An EtcdBackup or EtcdBackupSchedule in the same namespace.
@@ -116,8 +134,8 @@ pub struct RestoreStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// Progress of the restore: Checking (the cluster still runs), Stopping, Restoring, and in the end Complete, Rejected (nothing was
-/// changed) or Failed.
+/// Progress of the restore: Checking (the cluster still runs), Stopping, Restoring, and in the end Complete, Checked (without
+/// givesUp), Rejected (nothing was changed) or Failed.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestorePhase {
     /// etcd tries the backup while the cluster runs.
@@ -128,6 +146,8 @@ pub enum RestorePhase {
     Restoring,
     /// The cluster has the data of the backup.
     Complete,
+    /// The backup has passed the check, and nothing else was asked for.
+    Checked,
     /// It is impossible; nothing was changed.
     Rejected,
     /// It was started and could not be finished.
@@ -137,7 +157,7 @@ pub enum RestorePhase {
 impl RestorePhase {
     /// Whether the restore has ended.
     pub fn is_over(self) -> bool {
-        matches!(self, Self::Complete | Self::Rejected | Self::Failed)
+        matches!(self, Self::Complete | Self::Checked | Self::Rejected | Self::Failed)
     }
 }
 
@@ -147,7 +167,7 @@ impl RestorePhase {
 pub struct CheckedBackup {
     /// Where it is kept.
     pub store: BackupStore,
-    /// Its file, unless a revision or a time was asked for.
+    /// Its file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
     /// Its revision, if a revision or a time was asked for.
@@ -155,6 +175,10 @@ pub struct CheckedBackup {
     pub revision: Option<i64>,
     /// Revision, number of keys and size.
     pub contents: String,
+    /// What else it has and lacks: leases, auth, later revisions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub notes: Vec<String>,
     /// When it passed the check.
     pub checked: String,
 }
@@ -189,7 +213,7 @@ fn name_fits_a_label() -> Rule {
 }
 
 fn names_one_state() -> Rule {
-    is_one_moment().message("from names one state. Use one of file, revision and time.")
+    is_one_moment().message("from names one state. Use either revision or time.")
 }
 
 fn is_one_source() -> Rule {

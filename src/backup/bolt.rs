@@ -20,7 +20,7 @@ pub enum Damage {
     #[error("its page {0} is damaged")]
     Page(u64),
     /// An entry that etcd would not have written.
-    #[error("a record of its keys is damaged")]
+    #[error("one of its records is damaged")]
     Record,
     /// The file system has refused.
     #[error("it cannot be read")]
@@ -119,6 +119,11 @@ impl<P: Pages> Database<P> {
         Ok(names)
     }
 
+    /// Calls `each` for every entry of a bucket, if that exists.
+    pub fn for_each(&self, bucket: &[u8], each: &mut Each) -> Result<(), Damage> {
+        self.bucket(bucket)?.map_or(Ok(()), |bucket| bucket.for_each(each))
+    }
+
     /// The bucket with this name, if it exists.
     pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket<'_, P>>, Damage> {
         let Some(entry) = self.root()?.get(name)? else { return Ok(None) };
@@ -130,16 +135,23 @@ impl<P: Pages> Database<P> {
     }
 
     fn page(&self, number: u64) -> Result<Vec<u8>, Damage> {
+        self.page_within(number, &mut (self.length / self.page_size))
+    }
+
+    /// Reads a page and its overflow pages, and takes them off `left`.
+    fn page_within(&self, number: u64, left: &mut u64) -> Result<Vec<u8>, Damage> {
         let damaged = || Damage::Page(number);
-        let begin =
-            number.checked_mul(self.page_size).filter(|begin| *begin < self.length).ok_or_else(damaged)?;
-        let header = self.pages.part(begin, HEADER)?;
-        let more = u32_at(&header, 12).ok_or_else(damaged)?;
-        let length = (u64::from(more) + 1) * self.page_size;
-        if u64_at(&header, 0) != Some(number) || length > self.length - begin {
-            return Err(damaged());
-        }
-        Ok(self.pages.part(begin, usize::try_from(length).map_err(|_| damaged())?)?)
+        let begin = number.checked_mul(self.page_size).ok_or_else(damaged)?;
+        let read = |pages: u64| -> Result<Vec<u8>, Damage> {
+            let length = pages * self.page_size;
+            let fits = begin.checked_add(length).is_some_and(|end| end <= self.length);
+            let length = usize::try_from(length).ok().filter(|_| fits).ok_or_else(damaged)?;
+            Ok(self.pages.part(begin, length)?)
+        };
+        let first = read(1)?;
+        let pages = u64::from(u32_at(&first, 12).ok_or_else(damaged)?) + 1;
+        *left = left.checked_sub(pages).filter(|_| u64_at(&first, 0) == Some(number)).ok_or_else(damaged)?;
+        if pages == 1 { Ok(first) } else { read(pages) }
     }
 }
 
@@ -150,11 +162,19 @@ pub struct Bucket<'a, P> {
     number: u64,
 }
 
+/// The state of a walk through a bucket.
+struct Walk {
+    /// How many more pages the file can have.
+    left: u64,
+    /// The last key. bbolt panics at keys that are out of order.
+    last: Option<Vec<u8>>,
+}
+
 impl<P: Pages> Bucket<'_, P> {
     /// Calls `each` for every entry, in the order of the keys.
     pub fn for_each(&self, each: &mut Each) -> Result<(), Damage> {
-        let mut left = self.database.length / self.database.page_size;
-        self.walk(&self.page, self.number, 0, &mut left, each)
+        let mut walk = Walk { left: self.database.length / self.database.page_size, last: None };
+        self.walk(&self.page, self.number, 0, &mut walk, each)
     }
 
     /// The value of a key.
@@ -186,13 +206,12 @@ impl<P: Pages> Bucket<'_, P> {
         Err(Damage::Page(number))
     }
 
-    /// `left` is how many more pages there can be.
     fn walk(
         &self,
         page: &[u8],
         number: u64,
         depth: usize,
-        left: &mut u64,
+        walk: &mut Walk,
         each: &mut Each,
     ) -> Result<(), Damage> {
         let damaged = || Damage::Page(number);
@@ -200,11 +219,15 @@ impl<P: Pages> Bucket<'_, P> {
         for row in rows {
             if kind == LEAF {
                 let (key, value) = entry(page, row).ok_or_else(damaged)?;
+                if walk.last.as_deref().is_some_and(|last| last >= key) {
+                    return Err(damaged());
+                }
+                key.clone_into(walk.last.get_or_insert_default());
                 each(key, value)?;
             } else if kind == BRANCH && depth < DEEPEST {
-                *left = left.checked_sub(1).ok_or_else(damaged)?;
                 let child = u64_at(page, row + 8).ok_or_else(damaged)?;
-                self.walk(&self.database.page(child)?, child, depth + 1, left, each)?;
+                let page = self.database.page_within(child, &mut walk.left)?;
+                self.walk(&page, child, depth + 1, walk, each)?;
             } else {
                 return Err(damaged());
             }
@@ -216,7 +239,8 @@ impl<P: Pages> Bucket<'_, P> {
 /// The kind of a page, and the places of its rows.
 fn rows(page: &[u8]) -> Option<(u16, impl Iterator<Item = usize> + use<>)> {
     let count = usize::from(u16_at(page, 10)?);
-    Some((u16_at(page, 8)?, (0..count).map(|row| HEADER + row * ROW)))
+    let kind = u16_at(page, 8).filter(|kind| *kind == LEAF || (*kind == BRANCH && count > 0))?;
+    Some((kind, (0..count).map(|row| HEADER + row * ROW)))
 }
 
 /// The first key below a row of a branch.

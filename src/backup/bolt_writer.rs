@@ -29,13 +29,16 @@ pub struct Writer {
     buckets: Vec<(Vec<u8>, u64)>,
 }
 
+/// The first key of a page, and its number.
+type Child = (Vec<u8>, u64);
+
 /// A bucket that is being written.
 pub struct BucketWriter<'a> {
     writer: &'a mut Writer,
     name: Vec<u8>,
     rows: Rows,
-    /// The pages so far: first key, and number.
-    pages: Vec<(Vec<u8>, u64)>,
+    /// The leaves so far.
+    pages: Vec<Child>,
     last: Vec<u8>,
 }
 
@@ -104,7 +107,7 @@ impl Writer {
         Ok(Self { file: BufWriter::with_capacity(1 << 20, file), next: FIRST, buckets: Vec::new() })
     }
 
-    /// Begins a bucket. Buckets come in the order of their names.
+    /// Begins a bucket.
     pub fn bucket(&mut self, name: &[u8]) -> BucketWriter<'_> {
         let (name, rows) = (name.to_vec(), Rows::default());
         BucketWriter { writer: self, name, rows, pages: Vec::new(), last: Vec::new() }
@@ -121,6 +124,7 @@ impl Writer {
     /// Writes what describes the database, and returns the file.
     pub fn finish(mut self) -> io::Result<File> {
         let mut rows = Rows::default();
+        self.buckets.sort_unstable();
         for (name, root) in std::mem::take(&mut self.buckets) {
             // The page, and the last number that the bucket has given out.
             rows.push(BUCKET, &name, &[root.to_le_bytes(), [0; 8]].concat());
@@ -179,29 +183,55 @@ impl BucketWriter<'_> {
         }
         let mut level = self.pages;
         while level.len() > 1 {
-            let (mut above, mut rows) = (Vec::new(), Rows::default());
-            for (key, number) in level {
-                if !rows.all.is_empty() && rows.bytes + ROW + key.len() > FULL {
-                    above.push((
-                        rows.all.first().map(|(_, key, _)| key.clone()),
-                        self.writer.add(&rows, BRANCH)?,
-                    ));
-                    rows = Rows::default();
+            let mut above = Vec::new();
+            for children in branches(level) {
+                let mut rows = Rows::default();
+                for (key, number) in &children {
+                    rows.push(0, key, &number.to_le_bytes());
                 }
-                rows.push(0, &key, &number.to_le_bytes());
+                let number = self.writer.add(&rows, BRANCH)?;
+                above.extend(children.into_iter().next().map(|(key, _)| (key, number)));
             }
-            above.push((rows.all.first().map(|(_, key, _)| key.clone()), self.writer.add(&rows, BRANCH)?));
-            level = above.into_iter().map(|(key, number)| (key.unwrap_or_default(), number)).collect();
+            level = above;
         }
         self.writer.buckets.extend(level.into_iter().map(|(_, number)| (self.name.clone(), number)));
         Ok(())
     }
 }
 
+/// Divides at least two pages among the branch pages above them. Each gets at least two: bbolt panics when it rebalances
+/// the only child of a branch (`rebalance` in node.go).
+fn branches(pages: Vec<Child>) -> Vec<Vec<Child>> {
+    let (mut all, mut children, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut left = pages.len();
+    for child in pages {
+        let size = ROW + child.0.len() + size_of::<u64>();
+        if children.len() >= 2 && left >= 2 && bytes + size > FULL {
+            all.push(std::mem::take(&mut children));
+            bytes = 0;
+        }
+        children.push(child);
+        (bytes, left) = (bytes + size, left - 1);
+    }
+    all.push(children);
+    all
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::bolt::Database;
+
+    #[test]
+    fn no_branch_has_a_single_child() {
+        for (key, pages) in
+            [17, 1500, 5000].into_iter().flat_map(|key| (2..400).map(move |pages| (key, pages)))
+        {
+            let all = branches((0..pages).map(|number| (vec![0; key], number)).collect());
+            assert!(all.iter().all(|children| children.len() >= 2), "{pages} pages with keys of {key} bytes");
+            assert!(all.concat().into_iter().map(|(_, number)| number).eq(0..pages));
+        }
+    }
 
     #[test]
     fn what_was_written_is_read_back() {

@@ -1,15 +1,17 @@
 //! What a database of etcd holds, and the hash by which etcd compares members (HashKV).
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 
 use crate::bolt::{Damage, Database, Pages};
+#[doc(hidden)]
+pub use crate::released::Keys;
 
 /// The bucket with a record for each change of a key.
 pub(crate) const KEYS: &[u8] = b"key";
-const META: &[u8] = b"meta";
+pub(crate) const META: &[u8] = b"meta";
 /// The revisions up to which history was compacted, and will be.
-const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
+pub(crate) const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 
 /// The version of the database's format, such as 3.6.0.
 const VERSION: &[u8] = b"storageVersion";
@@ -30,17 +32,38 @@ pub struct KeyValue {
 
 /// The same without its value, which may be large.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Leased {
+pub(crate) struct Leased {
     #[prost(bytes = "vec", tag = "1")]
-    key: Vec<u8>,
+    pub(crate) key: Vec<u8>,
     #[prost(int64, tag = "6")]
-    lease: i64,
+    pub(crate) lease: i64,
 }
 
 /// The revision of a record: that of its transaction, and its place in it.
-type Revision = (i64, i64);
+pub(crate) type Revision = (i64, i64);
 
-/// Main parts of a database.
+/// Stands for a key in memory. It has 128 bits, because a collision would drop a key from a rebuilt database.
+pub(crate) type KeyHash = (u64, u64);
+
+/// The record of a living key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Living {
+    revision: i64,
+    place: u32,
+    pub(crate) leased: bool,
+}
+
+impl Living {
+    pub(crate) fn new((revision, place): Revision, lease: i64) -> Result<Self, Damage> {
+        Ok(Self { revision, place: u32::try_from(place).map_err(|_| Damage::Record)?, leased: lease != 0 })
+    }
+
+    pub(crate) fn at(self) -> Revision {
+        (self.revision, self.place.into())
+    }
+}
+
+/// The keys of a database.
 pub struct Contents {
     /// The last revision.
     pub revision: i64,
@@ -48,8 +71,11 @@ pub struct Contents {
     pub compacted: i64,
     /// The minor version of etcd 3 that has written it, if that is told: from 3.6 on.
     pub minor: Option<u32>,
-    /// The record of each living key, by a hash of the key.
-    living: HashMap<u64, Revision>,
+    /// The revision of the last record, which `etcdutl` raises. A compaction may have removed later ones.
+    pub last_record: i64,
+    /// Checksums of the records of the last revision; none if a compaction may have removed some.
+    pub(crate) last_records: BTreeSet<u32>,
+    pub(crate) living: HashMap<KeyHash, Living>,
     hasher: RandomState,
     /// The hash for `compacted`, if it is known without another look at the database.
     hash: Option<u32>,
@@ -73,23 +99,22 @@ pub(crate) fn revision(name: &[u8]) -> Option<(Revision, bool)> {
 }
 
 /// Calls `each` for every record: its name, its revision, whether its key was deleted, and its value.
-fn records<P: Pages>(
+pub(crate) fn records<P: Pages>(
     database: &Database<P>,
     mut each: impl FnMut(&[u8], Revision, bool, &[u8]) -> Result<(), Damage>,
 ) -> Result<(), Damage> {
-    let Some(keys) = database.bucket(KEYS)? else { return Ok(()) };
-    keys.for_each(&mut |name, value| {
+    database.for_each(KEYS, &mut |name, value| {
         let (at, deleted) = revision(name).ok_or(Damage::Record)?;
         each(name, at, deleted, value)
     })
 }
 
-fn decoded<T: prost::Message + Default>(value: &[u8]) -> Result<T, Damage> {
+pub(crate) fn decoded<T: prost::Message + Default>(value: &[u8]) -> Result<T, Damage> {
     T::decode(value).map_err(|_| Damage::Record)
 }
 
 /// Adds a record to the hash of a member.
-fn add(hash: u32, name: &[u8], value: &[u8]) -> u32 {
+pub(crate) fn add(hash: u32, name: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(hash, name), value)
 }
 
@@ -100,6 +125,8 @@ impl Contents {
             revision: 1,
             compacted: 0,
             minor: None,
+            last_record: 0,
+            last_records: BTreeSet::new(),
             living: HashMap::new(),
             hasher: RandomState::new(),
             hash: None,
@@ -118,7 +145,14 @@ impl Contents {
         // The hash leaves out those that were compacted, which are usually not there any more.
         let (mut hash, mut early) = (crc32c::crc32c(KEYS), 0);
         records(database, |name, at, deleted, value| {
-            let key = contents.hasher.hash_one(decoded::<Leased>(value)?.key);
+            let Leased { key, lease } = decoded(value)?;
+            let key = contents.hash_of(&key);
+            if std::mem::replace(&mut contents.last_record, at.0) != at.0 {
+                contents.last_records.clear();
+            }
+            if at.0 > contents.compacted {
+                contents.last_records.insert(crc32c::crc32c(value));
+            }
             contents.revision = contents.revision.max(at.0);
             if at.0 != contents.compacted || !deleted {
                 hash = add(hash, name, value);
@@ -127,18 +161,32 @@ impl Contents {
             if deleted {
                 contents.living.remove(&key);
             } else {
-                contents.living.insert(key, at);
+                contents.living.insert(key, Living::new(at, lease)?);
             }
             Ok(())
         })?;
-        let living = contents.living.values().filter(|at| at.0 <= contents.compacted).count();
+        let living = contents.living.values().filter(|living| living.revision <= contents.compacted).count();
         contents.hash = (living == early).then_some(hash);
         Ok(contents)
     }
 
     /// Number of keys. `etcdutl` leaves a record without a key when it raises the revision.
     pub fn keys(&self) -> usize {
-        self.living.len() - usize::from(self.living.contains_key(&self.hasher.hash_one(Vec::<u8>::new())))
+        self.living.len() - usize::from(self.living.contains_key(&self.hash_of(&[])))
+    }
+
+    /// Number of keys that have a lease.
+    pub fn leased_keys(&self) -> usize {
+        self.living.values().filter(|living| living.leased).count()
+    }
+
+    pub(crate) fn hash_of(&self, key: &[u8]) -> KeyHash {
+        (self.hasher.hash_one((0_u8, key)), self.hasher.hash_one((1_u8, key)))
+    }
+
+    /// Whether this is the record that a key has now.
+    pub(crate) fn is_living(&self, key: &[u8], at: Revision) -> bool {
+        self.living.get(&self.hash_of(key)).is_some_and(|living| living.at() == at)
     }
 
     /// The hash that a member with these data computes for the last revision, if its history is compacted up to
@@ -149,9 +197,7 @@ impl Contents {
         }
         let mut hash = crc32c::crc32c(KEYS);
         records(database, |name, at, deleted, value| {
-            let is_outdated = || -> Result<bool, Damage> {
-                Ok(self.living.get(&self.hasher.hash_one(decoded::<Leased>(value)?.key)) != Some(&at))
-            };
+            let is_outdated = || decoded::<Leased>(value).map(|record| !self.is_living(&record.key, at));
             let left_out = (at.0 <= compacted && !self.living.is_empty() && is_outdated()?)
                 || (at.0 == compacted && deleted);
             if !left_out {
@@ -176,64 +222,6 @@ pub(crate) fn used_leases<P: Pages>(database: &Database<P>) -> Result<BTreeSet<i
         Ok(())
     })?;
     Ok(leases.into_values().collect())
-}
-
-/// The living keys with a prefix. Of their values there is only a hash, since together they may be larger than the memory.
-pub struct Keys {
-    found: BTreeMap<Vec<u8>, Living>,
-    hasher: RandomState,
-    /// Further keys, which had a lease. Their owners are gone, so they would stay for ever.
-    leased: BTreeSet<Vec<u8>>,
-}
-
-struct Living {
-    record: Vec<u8>,
-    value: u64,
-}
-
-impl Keys {
-    /// Those in the snapshot.
-    pub fn under<P: Pages>(database: &Database<P>, prefix: &[u8]) -> Result<Self, Damage> {
-        let mut keys = Self { found: BTreeMap::new(), hasher: RandomState::new(), leased: BTreeSet::new() };
-        records(database, |name, _, deleted, value| {
-            let KeyValue { key, value, lease } = decoded(value)?;
-            // `etcdutl` leaves a record without a key when it raises the revision.
-            if key.is_empty() || !key.starts_with(prefix) {
-                return Ok(());
-            }
-            keys.found.remove(&key);
-            keys.leased.remove(&key);
-            if !deleted && lease == 0 {
-                let value = keys.hasher.hash_one(&value);
-                keys.found.insert(key, Living { record: name.to_vec(), value });
-            } else if !deleted {
-                keys.leased.insert(key);
-            }
-            Ok(())
-        })?;
-        Ok(keys)
-    }
-
-    /// Removes a key that had a lease. Returns whether there was one.
-    pub fn take_leased(&mut self, key: &[u8]) -> bool {
-        self.leased.remove(key)
-    }
-
-    /// Number of the keys that had a lease and are left.
-    pub fn leased(&self) -> usize {
-        self.leased.len()
-    }
-
-    /// Removes a key. Returns its record, and whether it has this value.
-    pub fn take(&mut self, key: &[u8], value: &[u8]) -> Option<(Vec<u8>, bool)> {
-        let Living { record, value: hash } = self.found.remove(key)?;
-        Some((record, hash == self.hasher.hash_one(value)))
-    }
-
-    /// The keys that are left, and their records.
-    pub fn rest(self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
-        self.found.into_iter().map(|(key, living)| (key, living.record))
-    }
 }
 
 /// The value in a record.

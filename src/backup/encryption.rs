@@ -31,6 +31,10 @@ pub enum OpenError {
     /// It was encrypted for other keys.
     #[error("it is encrypted, and no key of AGE_IDENTITY fits")]
     NoKey,
+    #[error(
+        "it is encrypted, and AGE_IDENTITY is not set: add it to the store's Secret (--secret of `restore`), or to the environment of a command that reads the store itself"
+    )]
+    NoIdentity,
     /// It was changed or cut.
     #[error("it was damaged or cut")]
     Damaged,
@@ -48,6 +52,12 @@ impl Recipient {
         let point = bech32::decode(text).ok().and_then(|(_, bytes)| bytes.try_into().ok());
         let is_sound = point.is_some_and(|point| x25519_dalek::x25519([1; 32], point) != [0; 32]);
         text.parse().ok().filter(|_| is_sound).map(Self).ok_or_else(wrong)
+    }
+}
+
+impl std::fmt::Display for Recipient {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter) -> std::fmt::Result {
+        self.0.fmt(formatter)
     }
 }
 
@@ -78,22 +88,32 @@ pub fn open(
     from: &mut impl BufRead,
     into: &mut impl Write,
 ) -> Result<(), OpenError> {
+    io::copy(&mut decrypted(identities, from)?, into).map(drop).map_err(OpenError::of)
+}
+
+/// The content of such a file.
+pub(crate) fn decrypted<R: BufRead>(
+    identities: &[PrivateKey],
+    mut from: R,
+) -> Result<impl Read + use<R>, OpenError> {
     let mut begin = Vec::new();
-    from.take(LONGEST).read_to_end(&mut begin)?;
+    from.by_ref().take(LONGEST).read_to_end(&mut begin)?;
     // The library would read a header of any length into memory.
     Decryptor::new_buffered(begin.as_slice()).map_err(|_| OpenError::Damaged)?;
     let keys = identities.iter().map(|identity| &identity.0 as &dyn age::Identity);
-    let mut plain =
-        match Decryptor::new_buffered(begin.as_slice().chain(from)).and_then(|file| file.decrypt(keys)) {
-            Ok(plain) => plain,
-            Err(DecryptError::NoMatchingKeys) => return Err(OpenError::NoKey),
-            Err(_) => return Err(OpenError::Damaged),
-        };
-    match io::copy(&mut plain, into) {
-        Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::InvalidData) => {
-            Err(OpenError::Damaged)
-        }
-        copied => Ok(copied.map(drop)?),
+    match Decryptor::new_buffered(io::Cursor::new(begin).chain(from)).and_then(|file| file.decrypt(keys)) {
+        Ok(plain) => Ok(plain),
+        Err(DecryptError::NoMatchingKeys) if identities.is_empty() => Err(OpenError::NoIdentity),
+        Err(DecryptError::NoMatchingKeys) => Err(OpenError::NoKey),
+        Err(_) => Err(OpenError::Damaged),
+    }
+}
+
+impl OpenError {
+    /// The error of a reader that decrypts or decompresses.
+    pub(crate) fn of(error: io::Error) -> Self {
+        let is_damage = error.raw_os_error().is_none() && error.kind() != ErrorKind::FileTooLarge;
+        if is_damage { Self::Damaged } else { Self::File(error) }
     }
 }
 

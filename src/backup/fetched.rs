@@ -2,25 +2,33 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::manifest::Parent;
+
 /// Names the file for the report. It is no flag, because a Pod with the image of v0.1.0 would reject an unknown flag.
 pub const REPORT_VARIABLE: &str = "QUORATE_FETCH_REPORT";
 
 const WHOLE: &str = ": whole. ";
 
-/// A checked backup. "The newest" and a time may mean another state a moment later; a file and a revision do not.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A checked backup. "The newest", "latest" and a time may mean another state a moment later; a file and a revision do not.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchReport {
-    /// Absent if a revision or a time was asked for.
+    /// The snapshot. Absent if the store was empty, and if v0.1.0 was asked for a revision or a time.
     pub file: Option<String>,
-    /// Present if a revision or a time was asked for.
+    /// Present if the state is not asked for as that of a snapshot.
     pub revision: Option<i64>,
     /// A sentence with its revision, keys and size.
     pub contents: String,
+    /// The timeline, and the revision of the state in it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<Parent>,
+    /// Sentences for a plan, about what else the state has and lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 impl From<Fetched<'_>> for FetchReport {
     fn from(Fetched { file, revision, contents }: Fetched<'_>) -> Self {
-        Self { file, revision, contents: contents.to_owned() }
+        Self { file, revision, contents: contents.to_owned(), ..Self::default() }
     }
 }
 
@@ -66,8 +74,12 @@ mod tests {
     #[test]
     fn the_log_of_v0_1_0_is_read() {
         let file = "/backups/a.db: whole. Revision 7, 3 keys, 20Ki.\n";
-        let expected =
-            FetchReport { file: Some("a.db".to_owned()), revision: None, contents: CONTENTS.to_owned() };
+        let expected = FetchReport {
+            file: Some("a.db".to_owned()),
+            revision: None,
+            contents: CONTENTS.to_owned(),
+            ..FetchReport::default()
+        };
         assert_eq!(read(file, false), Some(expected.clone()));
         let moment =
             "Revision 7, the last one that is kept, from /backups/a.db: whole. Revision 7, 3 keys, 20Ki.\n";

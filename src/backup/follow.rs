@@ -1,28 +1,36 @@
 //! Keeps every change of an etcd in a store, a few seconds after it has happened.
 //!
-//! Nothing waits here for the store: when it does not answer, the watch ends, and the next one begins with the last revision
-//! that is kept. etcd has the history until it is compacted.
+//! When the store fails, the watch ends, and the next one begins with the last revision that is kept. etcd has the history until
+//! it is compacted. Changes that were made meanwhile, or during a slow write, get a revision and no time.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use etcd_client::{Client, Error, LeaseClient, WatchOptions, WatchResponse};
+use etcd_client::{Client, Error, GetOptions, LeaseClient, WatchOptions, WatchResponse};
 use jiff::Timestamp;
 use prost::Message as _;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::change_log::{LogEntry, Piece, text};
 use crate::contents::KeyValue;
+#[doc(hidden)]
+pub use crate::released::follow;
 use crate::series::Series;
 use crate::store::{Store, StoreError};
+use crate::watch_note::WatchNote;
 
 /// Changes are kept so long after the first one.
 const PAUSE: Duration = Duration::from_secs(8);
+/// Time between two notes that all is kept.
+pub const NOTE_INTERVAL: Duration = Duration::from_mins(1);
 /// A file has no more bytes than this, apart from its last revision.
 const MOST_BYTES: usize = 4 << 20;
 /// How exactly a moment can be named, in milliseconds.
 const EXACTLY: i64 = 10;
+/// If the watch is not read for longer, in milliseconds, the time of its next changes is not known.
+const SLOW: i64 = 2000;
 /// Largest answer of a watch: etcd sends up to a thousand revisions in one.
 const ANSWER: usize = 1 << 30;
 /// How long etcd may take to begin the watch, or to tell the time to live of a lease.
@@ -71,82 +79,201 @@ struct Pending {
     /// When the first one was seen, and the last time that is written, in milliseconds since 1970.
     begins: i64,
     timed: i64,
+    /// The second time of that entry.
+    since: i64,
     /// When they must be kept; `None` while there are none.
     due: Option<Instant>,
 }
 
-/// Keeps all changes from there on, until that fails. `on_progress` hears how far it has come.
-pub async fn follow(
-    client: &Client,
-    store: &Store,
-    series: &Series,
+/// Keeps the changes of one cluster ID.
+pub struct Follower<'a> {
+    pub client: &'a Client,
+    pub series: &'a Series,
+    /// Gives the store for the next file, whose credentials and keys may have changed.
+    pub store: &'a dyn Fn() -> Result<Arc<Store>, StoreError>,
+    /// Gets the last revision that is kept, and a time until which all changes are.
+    pub on_progress: &'a dyn Fn(i64, i64),
+}
+
+/// The state of one watch.
+struct Watch<'a> {
+    follower: &'a Follower<'a>,
     start: Start,
-    on_progress: impl Fn(i64),
-) -> Result<Infallible, FollowError> {
-    // It begins with the last revision that is kept. Of that one nothing can be missed, while releases before 3.4.34 and
-    // 3.5.16 lose deletes of the first revision if history is compacted up to it.
-    let options = WatchOptions::new().with_from_key().with_start_revision(start.kept.max(1)).with_fragment();
-    let mut watches = client.watch_client().max_decoding_message_size(ANSWER);
-    let late = |_| Error::WatchError("etcd does not begin it".to_owned());
-    let mut stream = timeout(PATIENCE, watches.watch(vec![0], Some(options))).await.map_err(late)??;
-    let (mut pending, mut leases, mut whole) = (Pending::after(start.kept), BTreeSet::new(), true);
-    let keep = async |pending: &mut Pending| {
-        if pending.due.is_some() {
-            flush(store, series, std::mem::replace(pending, Pending::after(pending.last))).await?;
-            on_progress(pending.kept);
+    pending: Pending,
+    /// The leases that are written already.
+    leases: BTreeSet<i64>,
+    note: WatchNote,
+    /// When it was last written, and when an idle etcd is asked for the next one.
+    noted: Option<Instant>,
+    note_due: Instant,
+}
+
+impl Follower<'_> {
+    /// Keeps all changes from `start` on, until that fails or `stop` ends. `note` is the last one of this follower.
+    pub async fn run<T>(
+        &self,
+        start: Start,
+        mut note: WatchNote,
+        stop: impl Future<Output = T>,
+    ) -> Result<T, FollowError> {
+        // It begins with the last revision that is kept. Of that one nothing can be missed, while releases before 3.4.34 and
+        // 3.5.16 lose deletes of the first revision if history is compacted up to it.
+        let options =
+            WatchOptions::new().with_from_key().with_start_revision(start.kept.max(1)).with_fragment();
+        let mut watches = self.client.watch_client().max_decoding_message_size(ANSWER);
+        let late = |_| Error::WatchError("etcd does not begin it".to_owned());
+        let mut stream = timeout(PATIENCE, watches.watch(vec![0], Some(options))).await.map_err(late)??;
+        if start.head > start.kept {
+            note.add_unwatched(start.since, now());
         }
-        Ok::<(), StoreError>(())
-    };
-    loop {
-        let message = match pending.due.filter(|_| whole) {
-            Some(due) if due <= Instant::now() => {
-                keep(&mut pending).await?;
-                continue;
+        let (pending, leases) = (Pending::after(start.kept), BTreeSet::new());
+        let mut watch =
+            Watch { follower: self, start, pending, leases, note, noted: None, note_due: Instant::now() };
+        // Whether the last answer has ended with a whole revision.
+        let (mut whole, mut stop) = (true, pin!(stop));
+        let end = loop {
+            let due = watch.pending.due.unwrap_or(watch.note_due);
+            let answer = tokio::select! {
+                biased;
+                stopped = &mut stop => break Ok(stopped),
+                () = sleep_until(due), if whole => None,
+                message = stream.message() => match changes(message) {
+                    Ok(answer) => Some(answer),
+                    Err(end) => break Err(end),
+                },
+            };
+            let began = now();
+            if let Some(answer) = answer {
+                whole = !answer.0.fragment;
+                watch.add(answer).await?;
+            } else {
+                watch.keep_what_is_due().await?;
             }
-            Some(due) => match timeout_at(due, stream.message()).await {
-                Ok(message) => message,
-                Err(_) => continue,
-            },
-            None => stream.message().await,
+            if now() - began > SLOW
+                && let Err(end) = watch.fell_behind(began).await
+            {
+                break Err(end.into());
+            }
         };
-        let answer = match changes(message) {
-            Ok(answer) => answer.0,
-            // If etcd is lost for good, its last changes are here and nowhere else.
-            Err(end) if whole => return Err(keep(&mut pending).await.map_or_else(Into::into, |()| end)),
-            Err(end) => return Err(end),
-        };
-        whole = !answer.fragment;
-        let now = Timestamp::now().as_millisecond();
-        for event in answer.events {
+        // If etcd is lost for good, its last changes are here and nowhere else.
+        if whole {
+            watch.keep().await?;
+        }
+        end
+    }
+}
+
+impl Watch<'_> {
+    async fn add(&mut self, answer: WatchResponse) -> Result<(), FollowError> {
+        let now = now();
+        for event in answer.0.events {
             let (Some(kv), deleted) = (event.kv, event.r#type == 1) else { continue };
             let revision = kv.mod_revision;
             // Every revision changes a key.
-            if revision > pending.last + 1 {
-                keep(&mut pending).await?;
-                return Err(FollowError::Skipped(pending.last + 1));
+            if revision > self.pending.last + 1 {
+                self.keep().await?;
+                return Err(FollowError::Skipped(self.pending.last + 1));
             }
-            if revision > pending.last {
+            if revision > self.pending.last {
                 // After an outage, etcd sends up to a thousand revisions in one answer. Those before this one are whole.
-                if pending.bytes > MOST_BYTES {
-                    keep(&mut pending).await?;
+                if self.pending.bytes > MOST_BYTES {
+                    self.keep().await?;
                 }
-                pending.begin(revision, now, if revision <= start.head { start.since } else { 0 });
+                self.pending.begin(
+                    revision,
+                    now,
+                    if revision <= self.start.head { self.start.since } else { 0 },
+                );
             }
-            if leases.len() > LEASES {
-                leases.clear();
+            if self.leases.len() > LEASES {
+                self.leases.clear();
             }
-            if kv.lease != 0 && leases.insert(kv.lease) {
-                let seconds = life(client.lease_client(), kv.lease).await?;
-                pending.entries.push(LogEntry::Lease(kv.lease, seconds));
+            if kv.lease != 0 && self.leases.insert(kv.lease) {
+                let seconds = life(self.follower.client.lease_client(), kv.lease).await?;
+                self.pending.entries.push(LogEntry::Lease(kv.lease, seconds));
             }
-            pending.bytes += kv.encoded_len();
-            pending.entries.push(if deleted {
+            self.pending.bytes += kv.encoded_len();
+            self.pending.entries.push(if deleted {
                 LogEntry::Delete(revision, KeyValue { key: kv.key, ..KeyValue::default() }.encode_to_vec())
             } else {
                 LogEntry::Put(revision, kv.encode_to_vec())
             });
         }
+        Ok(())
     }
+
+    async fn keep_what_is_due(&mut self) -> Result<(), FollowError> {
+        if self.pending.due.is_some() {
+            return Ok(self.keep().await?);
+        }
+        // A watch is silent, too, while its member is cut off. A linearizable read tells that nothing has happened.
+        let asked = now();
+        if self.head().await? == self.pending.kept {
+            self.write_note(asked).await?;
+            (self.follower.on_progress)(self.pending.kept, asked);
+        } else {
+            self.note_due = Instant::now() + Duration::from_secs(1);
+        }
+        Ok(())
+    }
+
+    async fn head(&self) -> Result<i64, Error> {
+        let mut keys = self.follower.client.kv_client();
+        let read = keys.get("x", Some(GetOptions::new().with_count_only()));
+        let late = |_| Error::WatchError("etcd does not answer a read".to_owned());
+        Ok(timeout(PATIENCE, read)
+            .await
+            .map_err(late)??
+            .header()
+            .map_or(0, etcd_client::ResponseHeader::revision))
+    }
+
+    /// Treats what etcd has done since a time as made while nothing watched.
+    async fn fell_behind(&mut self, since: i64) -> Result<(), Error> {
+        let head = self.head().await?;
+        if head > self.pending.last {
+            if self.pending.last >= self.start.head {
+                self.start.since = since;
+            }
+            (self.start.head, self.noted) = (head, None);
+            self.note.add_unwatched(self.start.since, now());
+        }
+        Ok(())
+    }
+
+    /// Keeps the pending changes in a file.
+    async fn keep(&mut self) -> Result<(), StoreError> {
+        if self.pending.due.is_none() {
+            return Ok(());
+        }
+        let next = Pending::after(self.pending.last);
+        let Pending { mut entries, kept, last, begins, timed, .. } =
+            std::mem::replace(&mut self.pending, next);
+        let Piece { name, .. } = Piece::new(self.follower.series, kept + 1..=last, begins);
+        entries.insert(0, LogEntry::Name(name.clone()));
+        (self.follower.store)()?.write(&name, &text(&entries)).await?;
+        let until = if last < self.start.head { self.start.since } else { timed };
+        (self.follower.on_progress)(last, until);
+        let has_caught_up = (kept + 1..=last).contains(&self.start.head);
+        if has_caught_up || self.noted.is_none_or(|noted| noted.elapsed() >= NOTE_INTERVAL) {
+            self.write_note(until).await?;
+        }
+        // If these were the last changes for a while, that is noted soon.
+        self.note_due = Instant::now() + Duration::from_secs(2);
+        Ok(())
+    }
+
+    async fn write_note(&mut self, until: i64) -> Result<(), StoreError> {
+        (self.note.revision, self.note.until) = (self.pending.kept, until);
+        let text = serde_json::to_vec(&self.note).unwrap_or_default();
+        (self.follower.store)()?.write(&WatchNote::name(self.follower.series), &text).await?;
+        (self.noted, self.note_due) = (Some(Instant::now()), Instant::now() + NOTE_INTERVAL);
+        Ok(())
+    }
+}
+
+fn now() -> i64 {
+    Timestamp::now().as_millisecond()
 }
 
 /// The answer of a watch that goes on.
@@ -172,21 +299,11 @@ impl Pending {
         if self.due.is_none() {
             (self.begins, self.due) = (now, Some(Instant::now() + PAUSE));
         }
-        if (now - self.timed).abs() >= EXACTLY {
-            self.timed = now;
+        if (now - self.timed).abs() >= EXACTLY || since != self.since {
+            (self.timed, self.since) = (now, since);
             self.entries.push(LogEntry::Time(now, since));
         }
     }
-}
-
-/// Keeps the changes in a file.
-async fn flush(store: &Store, series: &Series, mut pending: Pending) -> Result<(), StoreError> {
-    let Piece { name, .. } = Piece::new(series, pending.kept + 1..=pending.last, pending.begins);
-    pending.entries.insert(0, LogEntry::Name(name.clone()));
-    let mut file = store.begin()?;
-    let written = std::io::Write::write_all(file.as_file_mut(), &text(&pending.entries));
-    written.map_err(|source| StoreError::File { what: format!("could not write {name}"), source })?;
-    store.keep(file, &name, true, |_, _| ()).await
 }
 
 /// The time to live with which a lease was granted.

@@ -9,6 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::bolt::{Damage, Database, Pages};
 use crate::contents::Contents;
+use crate::metadata::Metadata;
 
 /// etcd ends a snapshot with the SHA-256 of all before it. The database is a number of blocks of this size.
 const SUM: usize = 32;
@@ -24,6 +25,16 @@ pub struct Sum {
 }
 
 impl Sum {
+    fn of(mut file: File) -> io::Result<Self> {
+        let (mut sum, mut buffer) = (Self::default(), vec![0; 1 << 20]);
+        loop {
+            match file.read(&mut buffer)? {
+                0 => return Ok(sum),
+                read => sum.add(buffer.get(..read).unwrap_or_default()),
+            }
+        }
+    }
+
     /// Adds the next bytes.
     pub fn add(&mut self, bytes: &[u8]) {
         self.length += bytes.len() as u64;
@@ -47,8 +58,10 @@ impl Sum {
 pub struct Snapshot {
     /// Its database.
     pub database: Database<File>,
-    /// What the database holds.
+    /// Its keys.
     pub contents: Contents,
+    /// All else that it holds.
+    pub metadata: Metadata,
     /// Size of the database.
     pub bytes: u64,
 }
@@ -57,8 +70,13 @@ pub struct Snapshot {
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidSnapshot {
     /// The checksum is missing.
-    #[error("it does not end with a checksum: it was cut, or is no snapshot but the file of a member")]
+    #[error("it does not end with a checksum: it was cut, or is no snapshot of etcd")]
     NoSum,
+    /// The checksum is missing, but the database can be read.
+    #[error(
+        "it does not end with a checksum, like a copy of member/snap/db, which may lack the last writes or be torn. To use it all the same, give --member-file, or memberFile: true in a manifest"
+    )]
+    MemberFile,
     /// The checksum is wrong.
     #[error("its checksum is wrong: it was damaged or cut")]
     WrongSum,
@@ -75,24 +93,38 @@ impl Pages for File {
     }
 }
 
-/// Reads the whole file twice.
+/// Checks the checksum and every bucket, side by side.
 pub fn inspect(path: &Path) -> Result<Snapshot, InvalidSnapshot> {
-    let mut file = File::open(path).map_err(Damage::Read)?;
-    let (mut sum, mut buffer) = (Sum::default(), vec![0; 1 << 20]);
-    loop {
-        match file.read(&mut buffer).map_err(Damage::Read)? {
-            0 => return examine(path, sum),
-            read => sum.add(buffer.get(..read).unwrap_or_default()),
+    let file = File::open(path).map_err(Damage::Read)?;
+    let length = file.metadata().map_err(Damage::Read)?.len();
+    std::thread::scope(|scope| {
+        let sum = scope.spawn(|| Sum::of(file));
+        let snapshot = read(path, length.saturating_sub(SUM as u64));
+        let sum = sum.join().unwrap_or_else(|_| Err(io::Error::other("its checksum was not computed")));
+        match sum.map_err(Damage::Read)?.checked() {
+            Err(InvalidSnapshot::NoSum) if inspect_member_file(path).is_ok() => {
+                Err(InvalidSnapshot::MemberFile)
+            }
+            Err(invalid) => Err(invalid),
+            Ok(_) => snapshot,
         }
-    }
+    })
 }
 
 /// Reads a file of which this is the checksum.
 pub fn examine(path: &Path, sum: Sum) -> Result<Snapshot, InvalidSnapshot> {
-    let bytes = sum.checked()?;
+    read(path, sum.checked()?)
+}
+
+/// Reads a database that has no checksum, such as a copy of `member/snap/db`.
+pub fn inspect_member_file(path: &Path) -> Result<Snapshot, InvalidSnapshot> {
+    read(path, std::fs::metadata(path).map_err(Damage::Read)?.len())
+}
+
+fn read(path: &Path, bytes: u64) -> Result<Snapshot, InvalidSnapshot> {
     let database = Database::open(File::open(path).map_err(Damage::Read)?, bytes)?;
-    let contents = Contents::of(&database)?;
-    Ok(Snapshot { database, contents, bytes })
+    let (contents, metadata) = (Contents::of(&database)?, Metadata::of(&database)?);
+    Ok(Snapshot { database, contents, metadata, bytes })
 }
 
 #[cfg(test)]

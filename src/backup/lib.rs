@@ -3,16 +3,26 @@
 
 pub mod bolt;
 pub mod bolt_writer;
+pub mod catalog;
 pub mod change_log;
+pub mod choose;
 pub mod contents;
 pub mod encryption;
 pub mod fetched;
 pub mod follow;
 pub mod inspect;
+mod key_pages;
 pub mod manifest;
+pub mod metadata;
 pub mod rebuild;
 pub mod recovery_chain;
+mod released;
+mod replay;
 pub mod restore;
+pub mod retention;
 pub mod save;
 pub mod series;
+mod sorted_keys;
 pub mod store;
+pub mod timeline;
+pub mod watch_note;

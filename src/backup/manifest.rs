@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::recovery_chain::Window;
+use crate::series::COMPRESSED;
 
 /// The content of the file.
-#[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
     /// Name of the snapshot.
@@ -20,9 +21,32 @@ pub struct Manifest {
     pub proof: String,
     /// Whether it was compared, or there was no other member.
     pub proven: bool,
+    /// Whether the snapshot is encrypted. Not known for those of v0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted: Option<bool>,
+    /// A time at which etcd had reached the revision, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reached: Option<i64>,
+    /// The time of the first snapshot of this cluster ID, which may be deleted by now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline_began: Option<i64>,
+    /// The state from which the cluster was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<Parent>,
+    /// Only in the report of a command: why old files were not deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_deleted: Option<String>,
     /// Only in the report of a command: the last revisions that can come back, where changes are kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub windows: Vec<Window>,
+}
+
+/// Where a timeline has left the one before it.
+#[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
+pub struct Parent {
+    #[serde(rename = "clusterID")]
+    pub cluster_id: String,
+    pub revision: i64,
 }
 
 /// Ends the name of such a file.
@@ -30,5 +54,5 @@ pub const END: &str = ".json";
 
 /// The name of the file beside a snapshot.
 pub fn beside(snapshot: &str) -> String {
-    format!("{}{END}", snapshot.trim_end_matches(crate::series::END))
+    format!("{}{END}", snapshot.trim_end_matches(COMPRESSED).trim_end_matches(crate::series::END))
 }

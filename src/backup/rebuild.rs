@@ -1,43 +1,34 @@
-//! Makes a snapshot of a moment from an older one and the changes since then. Keys and leases are byte for byte what etcd
-//! had stored; users and roles are those of the older snapshot.
+//! Writes the snapshot of a revision from an older snapshot and the changes since then.
+//!
+//! It has only the living records, byte for byte as etcd had stored them, and is marked as compacted up to its revision. So its size
+//! follows the data, not the writes. The changes are read twice, first to find those records, and never lie on a disk together.
+//! Users and roles are those of the older snapshot.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
-use std::path::Path;
+use std::pin::pin;
 
-use prost::Message;
+use futures::{Stream, TryStreamExt as _};
+use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
 use crate::bolt::Damage;
-use crate::bolt_writer::Writer;
-use crate::change_log::{Damaged, LogEntry, parse};
-use crate::contents::{KEYS, record_name, revision, used_leases};
+use crate::bolt_writer::{BucketWriter, Writer};
+use crate::change_log::Damaged;
+use crate::contents::{
+    COMPACTED, KEYS, KeyHash, Leased, Living, META, Revision, add, decoded, record_name, records, used_leases,
+};
 use crate::inspect::Snapshot;
+use crate::metadata::{ALARMS, Auth, Entries, LEASES, Lease};
+#[doc(hidden)]
+pub use crate::released::{Rebuilt, rebuild};
+pub use crate::replay::Moment;
+use crate::replay::{Change, Replay};
+use crate::store::StoreError;
 
-/// The bucket with the leases.
-const LEASES: &[u8] = b"lease";
-
-/// The moment to rebuild.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
-    /// The end of this revision.
-    Revision(i64),
-    /// This time, in milliseconds since 1970.
-    Time(i64),
-}
-
-/// Adds a record.
-type Put<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
-
-/// A lease as etcd stores it (`leasepb.Lease`).
-#[derive(Clone, PartialEq, Message)]
-struct Lease {
-    #[prost(int64, tag = "1")]
-    id: i64,
-    #[prost(int64, tag = "2")]
-    seconds: i64,
-}
+/// The name and the content of a file with changes.
+pub type PieceFile = Result<(String, Vec<u8>), StoreError>;
 
 /// The snapshot could not be made.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +47,12 @@ pub enum RebuildError {
         "{0} has another revision {1} than the files before it, because etcd's data were set back. Name that revision, an earlier one, or a later backup"
     )]
     Forked(String, i64),
+    /// A file with changes lacks the next revision.
+    #[error("{0} lacks the changes after revision {1}")]
+    Skipped(String, i64),
+    /// The store does not give a file.
+    #[error(transparent)]
+    Store(#[from] StoreError),
     /// It is not known when the changes after this revision were made.
     #[error(
         "etcd was not watched at that time, so it is not known when the changes after revision {0} were made. Name a revision"
@@ -66,33 +63,178 @@ pub enum RebuildError {
     File(#[from] io::Error),
 }
 
-/// What has become of the changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rebuilt {
-    /// The revision of the new snapshot.
+/// How the new snapshot differs from what etcd had.
+#[derive(Clone, Debug, Default)]
+pub struct Edits {
+    /// Leases and their keys are left out.
+    pub drop_leases: bool,
+    /// Alarms are left out. They name members that a restored cluster does not have.
+    pub drop_alarms: bool,
+    pub auth: Option<Auth>,
+}
+
+impl Edits {
+    /// Whether they change this snapshot.
+    pub fn change(&self, snapshot: &Snapshot) -> bool {
+        let Snapshot { contents, metadata, .. } = snapshot;
+        (self.drop_leases && metadata.leases + contents.leased_keys() > 0)
+            || (self.drop_alarms && metadata.alarms > 0)
+            || self.auth.as_ref().is_some_and(|auth| !metadata.has(auth))
+    }
+}
+
+/// A snapshot that is to be written.
+pub struct Rebuild<'a> {
+    base: &'a Snapshot,
+    start: Replay,
+    /// Its revision.
     pub revision: i64,
-    /// Whether there were later changes than the moment. Otherwise it may lie after the last change that is known.
-    pub passed: bool,
+    /// Whether there are changes after the moment.
+    pub(crate) passed: bool,
+    /// The living records, in order.
+    living: Vec<Living>,
+    /// The times to live of leases that changed keys use.
+    leases: BTreeMap<i64, i64>,
 }
 
-/// The last revision that is written. The first file of a watch repeats it, which shows whether it continues the same history.
-#[derive(Default)]
-struct Last {
-    revision: i64,
-    /// Checksums of its records.
-    records: BTreeSet<u32>,
-}
-
-impl Last {
-    fn add(&mut self, revision: i64, record: &[u8]) {
-        if self.revision != revision {
-            *self = Self { revision, ..Self::default() };
+impl<'a> Rebuild<'a> {
+    /// Reads the changes up to the moment, and finds the living records.
+    pub async fn plan(
+        base: &'a Snapshot,
+        moment: Moment,
+        pieces: impl Stream<Item = PieceFile>,
+    ) -> Result<Self, RebuildError> {
+        let contents = &base.contents;
+        let start = Replay::new(contents.revision, contents.last_records.clone(), moment);
+        let mut changed: HashMap<KeyHash, Option<(Living, i64)>> = HashMap::new();
+        let (mut replay, mut pieces, mut granted) = (start.clone(), pin!(pieces), HashMap::new());
+        while let Some((name, bytes)) = pieces.try_next().await? {
+            replay.add(&name, &bytes, |change| {
+                match change {
+                    Change::Lease { id, seconds } => drop(granted.insert(id, seconds)),
+                    Change::Record { at, deleted, record } => {
+                        let damaged = |_| RebuildError::Log(name.clone(), Damaged, at.0 - 1);
+                        let Leased { key, lease } = decoded(record).map_err(damaged)?;
+                        let living = (!deleted).then_some((Living::new(at, lease)?, lease));
+                        changed.insert(contents.hash_of(&key), living);
+                    }
+                }
+                Ok(())
+            })?;
         }
-        self.records.insert(crc32c::crc32c(record));
+        let unchanged = contents.living.iter().filter(|(key, _)| !changed.contains_key(key));
+        let mut living: Vec<Living> = unchanged.map(|(_, living)| *living).collect();
+        living.extend(changed.values().flatten().map(|(living, _)| *living));
+        living.sort_unstable_by_key(|living| living.at());
+        let used = changed.values().flatten().filter_map(|(_, lease)| Some((*lease, *granted.get(lease)?)));
+        Ok(Self {
+            base,
+            start,
+            revision: replay.revision,
+            passed: replay.passed,
+            living,
+            leases: used.collect(),
+        })
     }
 
-    fn contradicts(&self, revision: i64, record: &[u8]) -> bool {
-        self.revision == revision && !self.records.contains(&crc32c::crc32c(record))
+    /// Reads the same changes again, and writes the snapshot into an empty file. Returns the hash (HashKV) of a member that has made
+    /// all these changes and has compacted its history up to `compacted`.
+    pub async fn write(
+        &self,
+        pieces: impl Stream<Item = PieceFile>,
+        edits: &Edits,
+        compacted: i64,
+        into: &mut File,
+    ) -> Result<u32, RebuildError> {
+        let mut writer = Writer::new(into.try_clone()?)?;
+        let mut keys = KeyWriter {
+            bucket: writer.bucket(KEYS),
+            rebuild: self,
+            drop_leases: edits.drop_leases,
+            next: 0,
+            hash: crc32c::crc32c(KEYS),
+            compacted,
+        };
+        let mut written = Ok(());
+        let read = records(&self.base.database, |_, at, deleted, record| {
+            written = keys.add(at, deleted, record);
+            written.as_ref().map_err(|_| Damage::Record).copied()
+        });
+        // A full disk is no damage of the older snapshot.
+        written?;
+        read?;
+        let (mut replay, mut pieces) = (self.start.clone(), pin!(pieces));
+        while let Some((name, bytes)) = pieces.try_next().await? {
+            replay.add(&name, &bytes, |change| match change {
+                Change::Record { at, deleted, record } => Ok(keys.add(at, deleted, record)?),
+                Change::Lease { .. } => Ok(()),
+            })?;
+        }
+        let KeyWriter { bucket, next, hash, .. } = keys;
+        if next != self.living.len() || replay.revision != self.revision {
+            return Err(io::Error::other("a file with changes was replaced while it was read").into());
+        }
+        bucket.finish()?;
+        self.write_metadata(&mut writer, edits)?;
+        drop(writer.finish()?);
+        end(into)?;
+        Ok(hash)
+    }
+
+    /// Writes all buckets but that of the keys.
+    fn write_metadata(&self, writer: &mut Writer, edits: &Edits) -> Result<(), RebuildError> {
+        let Snapshot { database, metadata, .. } = self.base;
+        let mut new: Entries = edits.auth.as_ref().map(|auth| metadata.entries_for(auth)).unwrap_or_default();
+        let compacted = COMPACTED.map(|key| (key.to_vec(), record_name((self.revision, 0), false)));
+        new.insert(META, compacted.into());
+        let lease = |(&id, &seconds): (&i64, &i64)| {
+            (id.to_be_bytes().to_vec(), Lease { id, seconds }.encode_to_vec())
+        };
+        new.insert(LEASES, self.leases.iter().map(lease).collect());
+        let mut names: BTreeSet<Vec<u8>> = database.buckets()?.into_iter().collect();
+        names.extend(new.keys().map(|name| name.to_vec()));
+        for name in names.iter().filter(|name| *name != KEYS) {
+            let mut entries = new.remove(name.as_slice()).unwrap_or_default();
+            database.for_each(name, &mut |key, value| {
+                entries.entry(key.to_vec()).or_insert_with(|| value.to_vec());
+                Ok(())
+            })?;
+            if (edits.drop_leases && name == LEASES) || (edits.drop_alarms && name == ALARMS) {
+                entries.clear();
+            }
+            let mut bucket = writer.bucket(name);
+            entries.iter().try_for_each(|(key, value)| bucket.put(key, value))?;
+            bucket.finish()?;
+        }
+        Ok(())
+    }
+}
+
+/// Gets all records in their order, and writes those that stay.
+struct KeyWriter<'a> {
+    bucket: BucketWriter<'a>,
+    rebuild: &'a Rebuild<'a>,
+    drop_leases: bool,
+    /// Index of the next living record.
+    next: usize,
+    hash: u32,
+    compacted: i64,
+}
+
+impl KeyWriter<'_> {
+    fn add(&mut self, at: Revision, deleted: bool, record: &[u8]) -> io::Result<()> {
+        let living = self.rebuild.living.get(self.next).filter(|living| !deleted && living.at() == at);
+        self.next += usize::from(living.is_some());
+        let name = record_name(at, deleted);
+        if living.is_some() || at.0 > self.compacted {
+            self.hash = add(self.hash, &name, record);
+        }
+        // Like etcd's own compaction, it keeps the deletes of the last revision, by which `etcdutl` finds that revision.
+        let is_last_delete = deleted && at.0 == self.rebuild.revision;
+        if is_last_delete || living.is_some_and(|living| !(living.leased && self.drop_leases)) {
+            self.bucket.put(&name, record)?;
+        }
+        Ok(())
     }
 }
 
@@ -106,111 +248,6 @@ pub fn has_all_leases(snapshot: &Snapshot) -> Result<bool, Damage> {
         }
     }
     Ok(true)
-}
-
-/// Writes the snapshot into an empty file. `pieces` are the files with the changes and their names, in order.
-pub fn rebuild(
-    base: &Snapshot,
-    pieces: &[(&str, &Path)],
-    moment: Moment,
-    into: &mut File,
-) -> Result<Rebuilt, RebuildError> {
-    let mut writer = Writer::new(into.try_clone()?)?;
-    let mut leases = BTreeMap::new();
-    let mut rebuilt = Rebuilt { revision: base.contents.revision, passed: false };
-    for name in base.database.buckets()? {
-        let Some(old) = base.database.bucket(&name)? else { continue };
-        let mut bucket = writer.bucket(&name);
-        if name == LEASES {
-            old.for_each(&mut |id, lease| {
-                leases.insert(id.to_vec(), lease.to_vec());
-                Ok(())
-            })?;
-            // The keys, which come first, have named the leases that are used.
-            for (id, lease) in &leases {
-                bucket.put(id, lease)?;
-            }
-        } else if name == KEYS {
-            let mut last = Last::default();
-            old.for_each(&mut |name, record| {
-                // A compaction may have removed some of its records.
-                let is_whole = |at: i64| at == rebuilt.revision && at > base.contents.compacted;
-                if revision(name).is_some_and(|((at, _), _)| is_whole(at)) {
-                    last.add(rebuilt.revision, record);
-                }
-                Ok(bucket.put(name, record)?)
-            })?;
-            let mut put = |name: &[u8], record: &[u8]| bucket.put(name, record);
-            rebuilt = changes(rebuilt, last, pieces, moment, &mut leases, &mut put)?;
-        } else {
-            old.for_each(&mut |key, value| Ok(bucket.put(key, value)?))?;
-        }
-        bucket.finish()?;
-    }
-    drop(writer.finish()?);
-    end(into)?;
-    Ok(rebuilt)
-}
-
-/// Adds the changes up to the moment.
-fn changes(
-    mut rebuilt: Rebuilt,
-    mut last: Last,
-    pieces: &[(&str, &Path)],
-    moment: Moment,
-    leases: &mut BTreeMap<Vec<u8>, Vec<u8>>,
-    put: &mut Put,
-) -> Result<Rebuilt, RebuildError> {
-    for (name, piece) in pieces {
-        let entries = parse(&std::fs::read(piece)?);
-        let entries =
-            entries.map_err(|damaged| RebuildError::Log((*name).to_owned(), damaged, rebuilt.revision))?;
-        // Another agent may have written the first ones, too.
-        let known = rebuilt.revision;
-        // Place of a change in its revision, in the order in which etcd has stored them.
-        let mut place = 0;
-        let (mut seen, mut is_forked) = ((0, 0), false);
-        for entry in entries {
-            let (revision, deleted, record) = match entry {
-                LogEntry::Name(written) if written == *name => continue,
-                LogEntry::Name(written) => return Err(RebuildError::Renamed((*name).to_owned(), written)),
-                LogEntry::Time(at, since) => {
-                    seen = (at, since);
-                    continue;
-                }
-                LogEntry::Lease(id, seconds) => {
-                    let lease = Lease { id, seconds }.encode_to_vec();
-                    leases.entry(id.to_be_bytes().to_vec()).or_insert(lease);
-                    continue;
-                }
-                LogEntry::Put(revision, record) => (revision, false, record),
-                LogEntry::Delete(revision, record) => (revision, true, record),
-            };
-            let (at, since) = seen;
-            let passed = match moment {
-                Moment::Revision(moment) => revision > moment,
-                Moment::Time(moment) => revision > known && at > moment,
-            };
-            if matches!(moment, Moment::Time(moment) if passed && since != 0 && since < moment) {
-                return Err(RebuildError::Unwatched(rebuilt.revision));
-            }
-            if passed {
-                return Ok(Rebuilt { passed, ..rebuilt });
-            }
-            if revision <= known {
-                is_forked |= last.contradicts(revision, &record);
-                continue;
-            }
-            if is_forked {
-                return Err(RebuildError::Forked((*name).to_owned(), known));
-            }
-            place = if revision == rebuilt.revision { place + 1 } else { 0 };
-            put(&record_name((revision, place), deleted), &record)?;
-            last.add(revision, &record);
-            rebuilt.revision = revision;
-        }
-    }
-    Ok(rebuilt)
 }
 
 /// Ends the file with the checksum of all before, as etcd does.

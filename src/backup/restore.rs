@@ -2,14 +2,19 @@
 //!
 //! **Invariants:** a key that another client has changed since it was compared is not written. Nothing is deleted.
 
-use etcd_client::{Client, Compare, CompareOp, Error, GetOptions, Txn, TxnOp};
-use quorate_etcd::error::EtcdError;
+use std::collections::VecDeque;
+
+use etcd_client::{Client, Compare, CompareOp, Error, KeyValue, Txn, TxnOp};
 
 use crate::bolt::Damage;
-use crate::contents::Keys;
+use crate::inspect::Snapshot;
+use crate::key_pages::KeyPages;
+#[doc(hidden)]
+pub use crate::released::{KeyDifferences, compare};
+use crate::sorted_keys::{Entry, SortedKeys};
 
-/// Keys in one answer. With the largest values that etcd takes by default, it would be too large for the client.
-const PAGE: i64 = 500;
+/// Keys that are compared at a time.
+const BATCH: usize = 1000;
 /// Most keys and bytes in one transaction: below etcd's `--max-txn-ops` and `--max-request-bytes`.
 const MOST_KEYS: usize = 100;
 const MOST_BYTES: usize = 1 << 20;
@@ -25,84 +30,84 @@ pub struct Wanted {
     pub seen: i64,
 }
 
-/// How the keys of a snapshot differ from those in etcd.
-#[derive(Debug, Default)]
-pub struct KeyDifferences {
-    /// Keys that only the snapshot has.
-    pub gone: Vec<Wanted>,
-    /// Keys with another value.
-    pub changed: Vec<Wanted>,
-    /// Number of equal keys.
-    pub same: usize,
-    /// Keys that only etcd has.
-    pub only_now: Vec<Vec<u8>>,
-    /// Number of keys that had a lease in the snapshot, and are gone.
-    pub leased: usize,
-}
-
 /// Not all keys were written.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     /// etcd has refused, or the connection has ended.
-    #[error("etcd did not take them")]
+    #[error("etcd has refused a request")]
     Etcd(#[from] Error),
     /// The snapshot cannot be read any more.
     #[error("the snapshot cannot be read")]
     Snapshot(#[from] Damage),
 }
 
-/// Compares the keys with this prefix.
-pub async fn compare(
-    client: &mut Client,
-    prefix: &[u8],
-    mut snapshot: Keys,
-) -> Result<KeyDifferences, Error> {
-    let mut difference = KeyDifferences::default();
-    let (mut from, end) = (if prefix.is_empty() { vec![0] } else { prefix.to_vec() }, after(prefix));
-    let mut page = PAGE;
-    loop {
-        let options = GetOptions::new().with_range(end.clone()).with_limit(page);
-        let answer = match client.get(from.clone(), Some(options)).await {
-            Err(Error::GRpcStatus(status))
-                if page > 1 && EtcdError::of(status.message()) == Some(EtcdError::ResponseTooLarge) =>
-            {
-                page /= 2;
-                continue;
+/// How a key in etcd differs from that in a snapshot.
+#[derive(Debug)]
+pub enum KeyState {
+    Same,
+    Deleted(Wanted),
+    Changed(Wanted),
+    /// Only etcd has it.
+    New(Vec<u8>),
+    /// It had a lease, and is gone. Its owner is gone, too, so it would stay for ever.
+    Expired,
+}
+
+/// Compares the keys with a prefix in their order, with one page of them in memory.
+pub struct Comparison {
+    snapshot: SortedKeys,
+    /// `None` after etcd's last key.
+    etcd: Option<KeyPages>,
+    page: VecDeque<KeyValue>,
+}
+
+impl Comparison {
+    pub fn of(snapshot: &Snapshot, prefix: &[u8]) -> Result<Self, Damage> {
+        Ok(Self {
+            snapshot: SortedKeys::under(snapshot, prefix)?,
+            etcd: Some(KeyPages::of(prefix)),
+            page: VecDeque::new(),
+        })
+    }
+
+    /// The states of the next keys; `None` at the end. What is written back lies before the next page.
+    pub async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<KeyState>>, RestoreError> {
+        if self.page.is_empty()
+            && let Some(etcd) = &mut self.etcd
+        {
+            let Some(page) = etcd.next(client).await? else {
+                self.etcd = None;
+                return Ok(Some(Vec::new()));
+            };
+            self.page = page.into();
+        }
+        let mut states = Vec::new();
+        while states.len() < BATCH {
+            let now = self.page.front();
+            if now.is_none() && self.etcd.is_some() {
+                break;
             }
-            answer => answer?,
-        };
-        page = PAGE.min(page * 2);
-        for now in answer.kvs() {
-            match snapshot.take(now.key(), now.value()) {
-                None if snapshot.take_leased(now.key()) => {}
-                None => difference.only_now.push(now.key().to_vec()),
-                Some((_, true)) => difference.same += 1,
-                Some((record, false)) => {
-                    let (key, seen) = (now.key().to_vec(), now.mod_revision());
-                    difference.changed.push(Wanted { key, record, seen });
+            let then = self.snapshot.next_up_to(now.map(KeyValue::key))?;
+            let is_now = |now: &mut KeyValue| then.as_ref().is_none_or(|then| then.key == now.key());
+            match (self.page.pop_front_if(is_now), then) {
+                (None, None) => return Ok((!states.is_empty()).then_some(states)),
+                (Some(now), None) => states.push(KeyState::New(now.key().to_vec())),
+                (None, Some(then)) if then.leased => states.push(KeyState::Expired),
+                (None, Some(Entry { key, record, .. })) => {
+                    states.push(KeyState::Deleted(Wanted { key, record, seen: 0 }));
+                }
+                // Its owner may have written it since.
+                (Some(_), Some(then)) if then.leased => {}
+                (Some(now), Some(then)) if self.snapshot.has_value(&then, now.value()) => {
+                    states.push(KeyState::Same);
+                }
+                (Some(now), Some(Entry { key, record, .. })) => {
+                    states.push(KeyState::Changed(Wanted { key, record, seen: now.mod_revision() }));
                 }
             }
         }
-        match answer.kvs().last().filter(|_| answer.more()) {
-            Some(last) => from = [last.key(), &[0]].concat(),
-            None => break,
-        }
+        Ok(Some(states))
     }
-    difference.leased = snapshot.leased();
-    difference.gone = snapshot.rest().map(|(key, record)| Wanted { key, record, seen: 0 }).collect();
-    Ok(difference)
-}
-
-/// The end of the range of all keys with this prefix; `\0` means that there is none.
-fn after(prefix: &[u8]) -> Vec<u8> {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if last < u8::MAX {
-            end.push(last + 1);
-            return end;
-        }
-    }
-    vec![0]
 }
 
 /// Writes the keys, whose values `value` reads from their records. Returns how many were left as they are, because they have
@@ -147,18 +152,4 @@ async fn write(client: &mut Client, group: &[(Vec<u8>, Vec<u8>, i64)]) -> Result
     let puts = group.iter().map(|(key, value, _)| TxnOp::put(key.clone(), value.clone(), None));
     let transaction = Txn::new().when(unchanged.collect::<Vec<_>>()).and_then(puts.collect::<Vec<_>>());
     Ok(client.txn(transaction).await?.succeeded())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_range_of_a_prefix_ends_before_the_next_one() {
-        assert_eq!(
-            (after(b"/a/"), after(b"a\xff"), after(b"\xff")),
-            (b"/a0".to_vec(), b"b".to_vec(), vec![0])
-        );
-        assert_eq!(after(b""), [0]);
-    }
 }

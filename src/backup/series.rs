@@ -1,9 +1,12 @@
-//! The names of a cluster's snapshots in a folder or bucket, and which of them go.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! The names of snapshots in a store: `NAME-ID-TIME[.by-SCHEDULE][.lasting][.unproven].db[.zst]`.
+//!
+//! Whatever decides whether a file may be deleted is in its name, so that a writer claims it in the step that creates it.
 
 use jiff::Timestamp;
 use quorate_etcd::ClusterId;
+
+#[doc(hidden)]
+pub use crate::released::successors;
 
 /// Ends the name of a snapshot.
 pub const END: &str = ".db";
@@ -12,14 +15,19 @@ const UNPROVEN: &str = ".unproven";
 const LASTING: &str = ".lasting";
 /// The time in a name.
 const TIME: &str = "%Y%m%dT%H%M%SZ";
-/// So many of them are kept, apart from the others.
-const KEPT: usize = 2;
+/// Ends the name of a snapshot that is compressed.
+pub const COMPRESSED: &str = ".zst";
+/// Stands before the name of the schedule that has written a file.
+pub(crate) const BY: &str = ".by-";
 
 /// The snapshots of one cluster. By their names they are in the order of time.
 #[derive(Clone, Debug)]
 pub struct Series {
     /// With this the names begin.
     begin: String,
+    /// The schedule that writes them, as it stands in a name.
+    schedule: Option<String>,
+    compressed: bool,
 }
 
 /// What the name of a snapshot says.
@@ -33,12 +41,35 @@ pub struct Name<'a> {
     pub proven: bool,
     /// Whether it stays when older ones are deleted.
     pub lasting: bool,
+    /// The schedule that has written it.
+    pub schedule: Option<&'a str>,
 }
 
 impl Series {
     /// The cluster ID keeps clusters of the same name apart, and an old one from the one that was made anew.
     pub fn new(name: &str, cluster: ClusterId) -> Self {
-        Self { begin: format!("{name}-{cluster}") }
+        Self { begin: format!("{name}-{cluster}"), schedule: None, compressed: false }
+    }
+
+    /// The files of a schedule, which no other one deletes.
+    #[must_use]
+    pub fn of_schedule(self, schedule: Option<&str>) -> Self {
+        // Dots separate the parts of a name. The name of a Kubernetes object has no underscore.
+        Self { schedule: schedule.map(|name| name.replace('.', "_")), ..self }
+    }
+
+    #[must_use]
+    pub fn compressed(self, compressed: bool) -> Self {
+        Self { compressed, ..self }
+    }
+
+    pub fn schedule(&self) -> Option<&str> {
+        self.schedule.as_deref()
+    }
+
+    /// The part of a name that says who has written the file.
+    pub(crate) fn by(&self) -> String {
+        self.schedule.as_ref().map(|schedule| format!("{BY}{schedule}")).unwrap_or_default()
     }
 
     /// With this the names of its files begin.
@@ -49,48 +80,9 @@ impl Series {
     /// The name for a snapshot of now.
     pub fn next(&self, now: Timestamp, proven: bool, lasting: bool) -> String {
         let (unproven, lasting) = (if proven { "" } else { UNPROVEN }, if lasting { LASTING } else { "" });
-        format!("{}-{}{lasting}{unproven}{END}", self.begin, now.strftime(TIME))
+        let compressed = if self.compressed { COMPRESSED } else { "" };
+        format!("{}-{}{}{lasting}{unproven}{END}{compressed}", self.begin, now.strftime(TIME), self.by())
     }
-
-    /// Those of these names that go if the newest `keep` proven snapshots stay, and `new` does in any case.
-    pub fn outdated(
-        &self,
-        names: impl IntoIterator<Item = String>,
-        keep: u16,
-        new: Option<&str>,
-    ) -> Vec<String> {
-        let (mut proven, mut unproven) = (Vec::new(), Vec::new());
-        for name in names {
-            match parse(&name).filter(|parsed| parsed.cluster == self.begin) {
-                Some(Name { lasting: true, .. }) | None => {}
-                Some(Name { proven: true, .. }) => proven.push(name),
-                Some(Name { proven: false, .. }) => unproven.push(name),
-            }
-        }
-        let mut old = Vec::new();
-        for (mut names, keep) in [(proven, usize::from(keep)), (unproven, KEPT)] {
-            names.sort_unstable_by(|one, other| other.cmp(one));
-            old.extend(names.into_iter().skip(keep).filter(|name| Some(name.as_str()) != new));
-        }
-        old
-    }
-}
-
-/// The clusters of these snapshots, the newest first: a restore in place gives a cluster another ID. `None` if they are of
-/// different clusters: their names differ, or both have made snapshots at the same time.
-pub fn successors<'a>(names: impl Iterator<Item = &'a str>) -> Option<Vec<&'a str>> {
-    let mut times: BTreeMap<&str, (&str, &str)> = BTreeMap::new();
-    for Name { cluster, time, .. } in names.filter_map(parse) {
-        let (first, last) = times.entry(cluster).or_insert((time, time));
-        (*first, *last) = ((*first).min(time), (*last).max(time));
-    }
-    let called: BTreeSet<&str> =
-        times.keys().filter_map(|cluster| Some(cluster.rsplit_once('-')?.0)).collect();
-    let mut all: Vec<_> = times.into_iter().collect();
-    all.sort_unstable_by_key(|(_, (first, _))| std::cmp::Reverse(*first));
-    let are_apart =
-        all.windows(2).all(|pair| matches!(pair, [(_, (first, _)), (_, (_, last))] if last <= first));
-    (called.len() <= 1 && are_apart).then(|| all.into_iter().map(|(cluster, _)| cluster).collect())
 }
 
 impl Name<'_> {
@@ -113,16 +105,29 @@ pub fn moment(time: &str) -> Option<i64> {
 
 /// Reads a name that [`Series::next`] has made.
 pub fn parse(name: &str) -> Option<Name<'_>> {
-    let name = name.strip_suffix(END)?;
+    let name = name.strip_suffix(COMPRESSED).unwrap_or(name).strip_suffix(END)?;
     let (rest, proven) = name.strip_suffix(UNPROVEN).map_or((name, true), |rest| (rest, false));
     let (rest, lasting) = rest.strip_suffix(LASTING).map_or((rest, false), |rest| (rest, true));
+    let (rest, schedule) = split_schedule(rest);
     let (cluster, time) = rest.rsplit_once('-')?;
     let fits = |(at, one): (usize, char)| match at {
         8 => one == 'T',
         15 => one == 'Z',
         _ => one.is_ascii_digit(),
     };
-    (time.len() == 16 && time.char_indices().all(fits)).then_some(Name { cluster, time, proven, lasting })
+    (time.len() == 16 && time.char_indices().all(fits)).then_some(Name {
+        cluster,
+        time,
+        proven,
+        lasting,
+        schedule,
+    })
+}
+
+/// Takes the schedule off the end of a name.
+pub(crate) fn split_schedule(name: &str) -> (&str, Option<&str>) {
+    let found = name.rsplit_once(BY).filter(|(_, schedule)| !schedule.contains(['.', 'Z']));
+    found.map_or((name, None), |(rest, schedule)| (rest, Some(schedule)))
 }
 
 #[cfg(test)]
@@ -130,37 +135,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_that_was_restored_in_place_follows_the_former_one() {
-        let all = |names: &[&'static str]| successors(names.iter().copied());
-        let old = "main-7-20261224T100000Z.db";
-        assert_eq!(all(&[old, "main-9-20261224T110000Z.db"]), Some(vec!["main-9", "main-7"]));
-        assert_eq!(all(&[old, "shop-9-20261224T110000Z.db"]), None);
+    fn a_name_says_who_has_written_the_file() {
+        let (series, at) =
+            (Series::new("a.by-b", ClusterId(7)), Timestamp::from_second(1_790_000_000).unwrap());
+        let plain = Name {
+            cluster: "a.by-b-7",
+            time: "20260921T141320Z",
+            proven: true,
+            lasting: false,
+            schedule: None,
+        };
+        assert_eq!(parse(&series.next(at, true, false)), Some(plain.clone()));
+        let name = series.of_schedule(Some("x.unproven")).compressed(true).next(at, false, true);
+        assert_eq!(name, "a.by-b-7-20260921T141320Z.by-x_unproven.lasting.unproven.db.zst");
         assert_eq!(
-            all(&[old, "main-9-20261224T090000Z.db", "main-9-20261224T110000Z.db"]),
-            None,
-            "both run at the same time"
+            parse(&name),
+            Some(Name { proven: false, lasting: true, schedule: Some("x_unproven"), ..plain })
         );
-        assert_eq!(all(&["main.db"]), Some(Vec::new()));
-    }
-
-    #[test]
-    fn only_the_newest_of_its_own_names_stay() {
-        let (main, other) = (Series::new("main", ClusterId(7)), Series::new("main", ClusterId(8)));
-        let at = |second: i64| Timestamp::from_second(1_790_000_000 + second).unwrap();
-        let made: Vec<String> = (0..4).map(|second| main.next(at(second), true, false)).collect();
-        assert_eq!(made[0], "main-7-20260921T141320Z.db");
-        let unproven: Vec<String> = (4..7).map(|second| main.next(at(second), false, false)).collect();
-        assert_eq!(unproven[0], "main-7-20260921T141324Z.unproven.db");
-        let lasting = main.next(at(0), false, true);
-        assert_eq!(lasting, "main-7-20260921T141320Z.lasting.unproven.db");
-        let strange =
-            [other.next(at(0), true, false), "main.db".to_owned(), "main-7-notes.db".to_owned(), lasting];
-        let all = made.iter().chain(&unproven).chain(&strange).cloned();
-        // The clock was ahead when the others were made.
-        let old = main.outdated(all, 2, Some(&made[0]));
-        assert_eq!(old, [made[1].clone(), unproven[0].clone()]);
-        let name = parse(&unproven[0]).unwrap();
-        assert_eq!(name, Name { cluster: "main-7", time: "20260921T141324Z", proven: false, lasting: false });
-        assert_eq!(name.made(), Some(1_790_000_004_000));
     }
 }

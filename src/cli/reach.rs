@@ -2,18 +2,29 @@
 //! their URLs.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use kube::ResourceExt as _;
+use quorate_client::connect::{ConnectError, connect as connect_to, log_in_as};
+use quorate_client::error::{EtcdError, classify, error_message};
 use quorate_client::survey::survey;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::survey::{Answer, Survey};
+use quorate_mirror::client::credential_files::{InvalidCredentialFile, certificates, key, text};
 use quorate_plan::names;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
 
 use crate::ctl::{Forward, identity_of, secret};
 use crate::problem::Problem;
 use crate::{connect, status};
+
+/// Longer credentials are a mistake.
+const LONGEST: u64 = 1 << 20;
 
 /// Members of any etcd.
 #[derive(clap::Args, Debug)]
@@ -38,6 +49,12 @@ pub(crate) struct Endpoints {
 pub(crate) struct Target {
     #[command(flatten)]
     endpoints: Endpoints,
+    /// With --endpoints, name of an etcd user who logs in with a password. A backup needs the role root.
+    #[arg(long, value_name = "NAME", requires_all = ["endpoints", "password_file"])]
+    user: Option<String>,
+    /// File with the password of this user.
+    #[arg(long, value_name = "FILE", requires = "user")]
+    password_file: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) connection: connect::Options,
 }
@@ -64,7 +81,7 @@ impl Target {
     pub(crate) async fn open(&self, name: Option<&str>) -> anyhow::Result<Members> {
         let ((addresses, identity), forwards) = match (name, self.endpoints.urls.is_empty()) {
             (Some(name), true) => self.forward(name).await?,
-            (None, false) => (self.endpoints.open()?, Vec::new()),
+            (None, false) => (self.log_in(self.endpoints.open()?).await?, Vec::new()),
             (Some(_), false) | (None, true) => {
                 let what = "name an EtcdCluster, or give the URLs of another etcd with --endpoints";
                 return Err(Problem::Usage(what.to_owned()).into());
@@ -72,6 +89,34 @@ impl Target {
         };
         let survey = survey(addresses.clone(), identity.as_ref()).await;
         Ok(Members { addresses, identity, survey, _forwards: forwards })
+    }
+
+    /// Tries the password, so that a wrong one does not look like members that are down.
+    async fn log_in(&self, (addresses, identity): Reached) -> anyhow::Result<Reached> {
+        let (Some(user), Some(file)) = (&self.user, &self.password_file) else {
+            return Ok((addresses, identity));
+        };
+        log_in_as(user.clone(), credential_file(file, text)?.trim_end_matches(['\r', '\n']).to_owned());
+        for address in addresses.values() {
+            match connect_to(address, identity.as_ref()).await {
+                Ok(_) => break,
+                Err(ConnectError::Refused { source, .. })
+                    if matches!(
+                        classify(&source),
+                        Some(EtcdError::InvalidLogin | EtcdError::AuthNotEnabled)
+                    ) =>
+                {
+                    let what = format!(
+                        "etcd refuses the user {user} with the password in {}: {}",
+                        file.display(),
+                        error_message(&source)
+                    );
+                    return Err(Problem::Forbidden(what).into());
+                }
+                Err(_) => {}
+            }
+        }
+        Ok((addresses, identity))
     }
 
     async fn forward(&self, name: &str) -> anyhow::Result<(Reached, Vec<Forward>)> {
@@ -114,13 +159,60 @@ impl Endpoints {
     }
 
     fn identity(&self) -> anyhow::Result<Option<ClientIdentity>> {
-        let read =
-            |file: &Path| std::fs::read(file).with_context(|| format!("could not read {}", file.display()));
         let Some(authority) = &self.cacert else { return Ok(None) };
-        let own = |file: &Option<PathBuf>| file.as_deref().map_or(Ok(Vec::new()), read);
-        let (certificate, key) = (own(&self.cert)?, own(&self.key)?);
-        Ok(Some(ClientIdentity { authority: read(authority)?, certificate, key }))
+        let authority = trusted(authority)?.into_bytes();
+        let (Some(certificate), Some(key_file)) = (&self.cert, &self.key) else {
+            return Ok(Some(ClientIdentity { authority, certificate: Vec::new(), key: Vec::new() }));
+        };
+        if credential_file(certificate, certificates).is_err()
+            && credential_file(key_file, certificates).is_ok()
+        {
+            let what =
+                format!("--cert {} has no certificate, but --key has one: swap them", certificate.display());
+            return Err(Problem::Usage(what).into());
+        }
+        let (certificate, key) =
+            (credential_file(certificate, certificates)?, credential_file(key_file, key)?);
+        if !is_pair(&certificate, &key) {
+            let what =
+                format!("{} is damaged, or is not the key of the certificate in --cert", key_file.display());
+            return Err(Problem::Usage(what).into());
+        }
+        Ok(Some(ClientIdentity { authority, certificate: certificate.into_bytes(), key: key.into_bytes() }))
     }
+}
+
+/// Reads a file with CAs. With none that can be used, every member would look down.
+fn trusted(file: &Path) -> anyhow::Result<String> {
+    let pem = credential_file(file, certificates)?;
+    let all = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten();
+    if rustls::RootCertStore::empty().add_parsable_certificates(all).0 == 0 {
+        return Err(Problem::Usage(format!(
+            "{} cannot be used: its certificates are damaged",
+            file.display()
+        ))
+        .into());
+    }
+    Ok(pem)
+}
+
+fn is_pair(certificate: &str, key: &str) -> bool {
+    let chain = CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<Vec<_>, _>>();
+    let (Ok(chain), Ok(key)) = (chain, PrivateKeyDer::from_pem_slice(key.as_bytes())) else { return false };
+    CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()).is_ok()
+}
+
+/// Reads a certificate, key or credential as editors save it.
+pub(crate) fn credential_file(
+    file: &Path,
+    parse: fn(&[u8]) -> Result<String, InvalidCredentialFile>,
+) -> anyhow::Result<String> {
+    let mut bytes = Vec::new();
+    let read = File::open(file).and_then(|file| file.take(LONGEST + 1).read_to_end(&mut bytes));
+    if read.with_context(|| format!("could not read {}", file.display()))? as u64 > LONGEST {
+        return Err(Problem::Usage(format!("{} is too long for credentials", file.display())).into());
+    }
+    Ok(parse(&bytes).map_err(|why| Problem::Usage(format!("{} cannot be used: {why}", file.display())))?)
 }
 
 impl Members {

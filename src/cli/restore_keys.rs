@@ -4,19 +4,18 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use etcd_client::Client;
-use quorate_backup::contents::{Keys, value_of};
+use quorate_backup::choose::Request;
+use quorate_backup::contents::value_of;
 use quorate_backup::inspect::Snapshot;
-use quorate_backup::restore::{KeyDifferences, Wanted, compare, restore};
-use quorate_backup::store::Local;
+use quorate_backup::restore::{Comparison, KeyState, restore};
 use quorate_client::connect::connect;
 
 use crate::backup::location::StoreOptions;
 use crate::backup::schedule::ScheduleChoice;
-use crate::backup::when::When;
+use crate::backup::when::{ForCluster, When};
 use crate::problem::Problem;
 use crate::reach::{Members, Target};
-use crate::terminal::Progress;
-use crate::{Exit, backup, terminal};
+use crate::{Exit, terminal};
 
 /// How many keys of each kind are shown.
 const SHOWN: usize = 10;
@@ -40,7 +39,7 @@ pub(crate) struct Sides {
     /// Name of the EtcdCluster; left out with --endpoints.
     #[arg(value_name = "NAME")]
     name: Option<String>,
-    /// The snapshot, from `backup save` or `etcdctl snapshot save`; or a folder or bucket, for the newest one in it.
+    /// The snapshot, from `backup save` or `etcdctl snapshot save`; or a directory or bucket, for the newest one in it.
     /// Default: the store of the cluster's EtcdBackupSchedule.
     #[arg(long, value_name = "FILE", conflicts_with = "schedule")]
     pub(crate) from: Option<PathBuf>,
@@ -48,6 +47,8 @@ pub(crate) struct Sides {
     choice: ScheduleChoice,
     #[command(flatten)]
     when: When,
+    #[command(flatten)]
+    for_cluster: ForCluster,
     /// Only keys that begin so, such as /app/. An empty one means all.
     #[arg(long, value_name = "PREFIX")]
     prefix: String,
@@ -57,12 +58,40 @@ pub(crate) struct Sides {
     target: Target,
 }
 
-/// What was compared. Forwarded ports are closed, and a fetched snapshot goes, when this is dropped.
+/// A comparison under way. Forwarded ports are closed when this is dropped.
 pub(crate) struct KeyComparison {
     pub(crate) snapshot: Snapshot,
-    pub(crate) difference: KeyDifferences,
+    comparison: Comparison,
+    pub(crate) counts: Counts,
     client: Client,
-    _held: (Local, Members),
+    _members: Members,
+}
+
+/// Numbers of keys by their state.
+#[derive(Debug, Default)]
+pub(crate) struct Counts {
+    pub(crate) same: usize,
+    pub(crate) deleted: usize,
+    pub(crate) changed: usize,
+    pub(crate) new: usize,
+    pub(crate) expired: usize,
+}
+
+impl KeyComparison {
+    /// The states of the next keys, in their order.
+    pub(crate) async fn next(&mut self) -> anyhow::Result<Option<Vec<KeyState>>> {
+        let states = self.comparison.next(&mut self.client).await.context("could not compare the keys")?;
+        for state in states.iter().flatten() {
+            *match state {
+                KeyState::Same => &mut self.counts.same,
+                KeyState::Deleted(_) => &mut self.counts.deleted,
+                KeyState::Changed(_) => &mut self.counts.changed,
+                KeyState::New(_) => &mut self.counts.new,
+                KeyState::Expired => &mut self.counts.expired,
+            } += 1;
+        }
+        Ok(states)
+    }
 }
 
 impl Sides {
@@ -72,24 +101,27 @@ impl Sides {
         let what = "give the NAME of an EtcdCluster, or --from and --endpoints";
         let name = name.ok_or_else(|| Problem::Usage(what.to_owned()))?;
         flags.push(format!("--prefix={}", self.prefix));
-        flags.extend(self.when.argument()?);
+        flags.extend(self.when.arguments());
+        self.when.echo();
         self.choice.find(&self.target.connection, name).await?.run_with_etcd(&[verb, "--from"], flags).await
     }
 
-    /// Compares them.
+    /// Begins to compare them.
     pub(crate) async fn compare(&self, from: &Path) -> anyhow::Result<KeyComparison> {
-        let Self { name, when, prefix, access, target, .. } = self;
-        let file = access.open(from)?.newest(when).await?;
-        let snapshot = backup::open(&file.path)?;
-        let keys = Keys::under(&snapshot.database, prefix.as_bytes())?;
+        let Self { name, when, for_cluster, prefix, access, target, .. } = self;
+        // In a Pod, the command that has made it has said so.
+        if for_cluster.for_cluster.is_none() {
+            when.echo();
+        }
+        let request = when.request(for_cluster);
+        let request = Request { for_cluster: request.for_cluster.or_else(|| name.clone()), ..request };
+        let snapshot = access.open(from)?.snapshot(&request).await?;
+        let comparison =
+            Comparison::of(&snapshot, prefix.as_bytes()).context("could not sort the snapshot's keys")?;
         let members = target.open(name.as_deref()).await?;
-        let member = members.best()?;
-        let address = members.addresses.get(member).context("its address is not known")?;
-        let mut client = connect(address, members.identity.as_ref()).await?;
-        let difference = compare(&mut client, prefix.as_bytes(), keys)
-            .await
-            .with_context(|| format!("could not read the keys of {member}"))?;
-        Ok(KeyComparison { snapshot, difference, client, _held: (file, members) })
+        let address = members.addresses.get(members.best()?).context("its address is not known")?;
+        let client = connect(address, members.identity.as_ref()).await?;
+        Ok(KeyComparison { snapshot, comparison, counts: Counts::default(), client, _members: members })
     }
 }
 
@@ -102,13 +134,27 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             .in_a_pod("restore-keys", flags.into_iter().flatten().map(str::to_owned).collect())
             .await;
     };
-    let KeyComparison { snapshot, difference, mut client, _held } = sides.compare(from).await?;
-    terminal::print(&report(&difference, snapshot.contents.revision, overwrite))?;
-    let mut wanted = difference.gone;
-    if overwrite {
-        wanted.extend(difference.changed);
+    let mut keys = sides.compare(from).await?;
+    let (mut deleted, mut changed, mut count, mut overtaken) = (Vec::new(), Vec::new(), 0, 0);
+    while let Some(states) = keys.next().await? {
+        let mut wanted = Vec::new();
+        for state in states {
+            let (shown, one, writes) = match state {
+                KeyState::Deleted(one) => (&mut deleted, one, true),
+                KeyState::Changed(one) => (&mut changed, one, overwrite),
+                KeyState::Same | KeyState::New(_) | KeyState::Expired => continue,
+            };
+            shown.extend((shown.len() < SHOWN).then(|| readable(&one.key)));
+            wanted.extend(writes.then_some(one));
+        }
+        count += wanted.len();
+        if yes {
+            let value = |record: &[u8]| value_of(&keys.snapshot.database, record);
+            let written = restore(&mut keys.client, wanted, value, |_| ()).await;
+            overtaken += written.context("not all keys were written; repeat the command")?;
+        }
     }
-    let count = wanted.len();
+    terminal::print(&report(&keys.counts, [&deleted, &changed], keys.snapshot.contents.revision, overwrite))?;
     if count == 0 {
         return Ok(Exit::Done);
     }
@@ -116,12 +162,6 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         terminal::print("Nothing was written. To write, repeat the command with --yes.\n")?;
         return Ok(Exit::Done);
     }
-    let progress = Progress::new("written");
-    let value = |record: &[u8]| value_of(&snapshot.database, record);
-    let overtaken = restore(&mut client, wanted, value, |done| progress.report(done as u64, count as u64))
-        .await
-        .context("not all keys were written; repeat the command")?;
-    drop(progress);
     terminal::print(&format!("{} keys were written.\n", count - overtaken))?;
     if overtaken > 0 {
         terminal::print(&format!("{overtaken} have changed meanwhile and were left. Repeat the command.\n"))?;
@@ -135,29 +175,29 @@ pub(crate) fn readable(key: &[u8]) -> String {
     String::from_utf8_lossy(key).escape_debug().to_string()
 }
 
-fn report(difference: &KeyDifferences, revision: i64, overwrite: bool) -> String {
-    let KeyDifferences { gone, changed, same, only_now, leased } = difference;
+/// `first` has the first keys that were deleted, and that were changed.
+fn report(counts: &Counts, first: [&[String]; 2], revision: i64, overwrite: bool) -> String {
+    let Counts { same, deleted, changed, new, expired } = *counts;
     let mut text = format!("Since revision {revision}: {same} keys are as they were.\n");
-    let mut list_keys = |what: &str, keys: &[Wanted]| {
-        if keys.is_empty() {
-            return;
-        }
-        text.push_str(&format!("{} {what}\n", keys.len()));
-        for one in keys.iter().take(SHOWN) {
-            text.push_str(&format!("  {}\n", readable(&one.key)));
-        }
-        if keys.len() > SHOWN {
-            text.push_str(&format!("  … and {} more\n", keys.len() - SHOWN));
-        }
-    };
-    list_keys("are gone, and come back:", gone);
-    let stay = "have another value, and keep it (--overwrite gives them the old one):";
-    list_keys(if overwrite { "have another value, and get the old one:" } else { stay }, changed);
-    if !only_now.is_empty() {
-        text.push_str(&format!("{} are newer, and stay.\n", only_now.len()));
+    if same + deleted + changed + new + expired == 0 {
+        text.push_str("No key has this prefix, then or now.\n");
     }
-    if *leased > 0 {
-        text.push_str(&format!("{leased} had leases, whose owners are gone: they do not come back.\n"));
+    let stay = "have another value, and keep it (--overwrite gives them the old one):";
+    let kinds = [
+        (deleted, "are gone, and come back:"),
+        (changed, if overwrite { "have another value, and get the old one:" } else { stay }),
+    ];
+    for ((count, what), keys) in kinds.into_iter().zip(first).filter(|((count, _), _)| *count > 0) {
+        text.push_str(&format!("{count} {what}\n  {}\n", keys.join("\n  ")));
+        if count > keys.len() {
+            text.push_str(&format!("  … and {} more\n", count - keys.len()));
+        }
+    }
+    if new > 0 {
+        text.push_str(&format!("{new} are newer, and stay.\n"));
+    }
+    if expired > 0 {
+        text.push_str(&format!("{expired} had leases, whose owners are gone: they do not come back.\n"));
     }
     text
 }

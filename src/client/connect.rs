@@ -3,6 +3,7 @@
 //! The operator dials a member at its Pod's IP and expects the member's DNS name in the certificate. So neither broken
 //! DNS nor a failing readiness probe cuts the operator off.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
@@ -14,6 +15,14 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 /// Keep-alive interval and timeout for long requests: without pings a lost node would go unnoticed. etcd accepts a ping
 /// every 5 s (`--grpc-keepalive-min-time`).
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(20));
+
+/// The user and password of all connections of this process.
+static LOGIN: OnceLock<(String, String)> = OnceLock::new();
+
+/// Makes all further connections log in with a password. It is for a command, which talks to one etcd; the first call counts.
+pub fn log_in_as(user: String, password: String) {
+    LOGIN.get_or_init(|| (user, password));
+}
 
 /// A member could not be reached.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +61,9 @@ async fn connect_with(
         .with_connect_timeout(CONNECT_DEADLINE)
         .with_keep_alive(KEEP_ALIVE.0, KEEP_ALIVE.1)
         .with_keep_alive_while_idle(false);
+    if let Some((user, password)) = LOGIN.get() {
+        options = options.with_user(user, password).with_auto_token_refresh(true);
+    }
     let scheme = if identity.is_some() { "https" } else { "http" };
     if let Some(identity) = identity {
         let mut tls = TlsOptions::new()

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::check::Check;
 use crate::identity::HexId;
 use crate::wal::Position;
 
@@ -48,6 +49,8 @@ pub struct Config {
     pub keep_old_data: Option<Duration>,
     /// The data from which the member's first start begins.
     pub restore: Option<Source>,
+    /// In the Pod that tries a backup: how it is checked.
+    pub check: Option<Check>,
     /// The DNS name that peers use for the member.
     pub name: Option<OwnName>,
     /// The Pod's grace period.
@@ -117,6 +120,7 @@ impl Config {
             leader_db_bytes: optional(lookup, "QUORATE_LEADER_DB_BYTES")?,
             keep_old_data: optional(lookup, "QUORATE_KEEP_OLD_DATA_SECONDS")?.map(Duration::from_secs),
             restore: source(lookup)?,
+            check: check(lookup)?,
             name: own_name(lookup)?,
             grace: optional(lookup, "QUORATE_GRACE_SECONDS")?.map_or(DEFAULT_GRACE, Duration::from_secs),
             state: path(lookup, "QUORATE_STATE", "/quorate"),
@@ -178,6 +182,16 @@ fn source(lookup: Lookup<'_>) -> Result<Option<Source>, BadConfiguration> {
         return Ok(optional(lookup, "QUORATE_RESTORE")?.map(Source::Snapshot));
     };
     Ok(Some(Source::Survivor(Survivor { volume, cluster_id: required(lookup, "QUORATE_GIVES_UP")? })))
+}
+
+fn check(lookup: Lookup<'_>) -> Result<Option<Check>, BadConfiguration> {
+    let Some(port) = optional(lookup, "QUORATE_CHECK_PORT")? else { return Ok(None) };
+    Ok(Some(Check {
+        port,
+        endpoint: required(lookup, "QUORATE_CHECK_ENDPOINT")?,
+        metrics_port: required(lookup, "QUORATE_CHECK_METRICS_PORT")?,
+        tls: optional(lookup, "QUORATE_CHECK_TLS")?,
+    }))
 }
 
 fn own_name(lookup: Lookup<'_>) -> Result<Option<OwnName>, BadConfiguration> {

@@ -20,7 +20,7 @@ use crate::steps::{perform, steps};
 use crate::supervise::{Ended, Event, Status, Supervisor};
 use crate::tail::Tail;
 use crate::volume::{self, LogFound, Volume};
-use crate::{lock, log, version};
+use crate::{check, lock, log, version};
 
 /// How the guard ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +77,7 @@ fn guard(config: &Config) -> (Report, Ending) {
         }
         Some(Err(refusal)) => return refused(report, &refusal),
     }
+    check::begin(config, &sender);
     let mut supervisor = Supervisor::new(config, (&events, &sender), (stamp, tail, mark));
     let result = supervisor.run();
     after_etcd(report, &supervisor, result)

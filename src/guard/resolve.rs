@@ -76,7 +76,7 @@ where
             Ok(Event::Signal(signal)) if signal != signal_hook::consts::SIGCHLD => {
                 return Ok(Waited::Stopped(signal));
             }
-            Ok(Event::Signal(_) | Event::LogClosed) => (),
+            Ok(Event::Signal(_) | Event::LogClosed | Event::CheckFailed(_)) => (),
             Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
                 let OwnName { address, pod_ip } = name;
                 let seconds = patience.limit.as_secs_f64();

@@ -7,11 +7,13 @@
 //! **Invariants:**
 //! - Only a volume whose member has never had a log is filled ([`decide`]). The data get their place by one rename, after the stamp
 //!   says `starting`. So a crash leaves either nothing, and the next start repeats the restore, or all.
-//! - Without the snapshot such a member does not start, because it would be empty.
+//! - Without the snapshot such a member does not start, because it would be empty, unless its [`Instructions`] say so.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
+
+use serde::Deserialize;
 
 use crate::config::{Config, DATA, Source};
 use crate::decide::{Decision, decide};
@@ -29,9 +31,36 @@ const SCRATCH: &str = "salvaging";
 /// etcd's flags that name the new member and cluster. `etcdutl` has the same ones.
 const IDENTITY: [&str; 4] =
     ["name", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls"];
-/// Clients that have seen later revisions than the backup's must not take the new ones for old. So many revisions are left out; at
-/// 1,500 writes a second they last for a week. All before them count as compacted, so that every watch begins anew.
-const LEAP: [&str; 2] = ["--bump-revision=1000000000", "--mark-compacted"];
+/// The revision is raised by at least this, so that clients discard their caches; at 1,500 writes a second it lasts for a week. All
+/// revisions before count as compacted, so that every watch begins anew.
+const BUMP: u64 = 1_000_000_000;
+
+/// What `quorate backup fetch` has written beside the snapshot.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Instructions {
+    /// What takes the revision above all that the cluster is known to have had.
+    bump: u64,
+    /// The store has no backup, and the user wants an empty cluster then.
+    empty: bool,
+}
+
+impl Instructions {
+    fn path(snapshot: &Path) -> PathBuf {
+        snapshot.with_added_extension("json")
+    }
+
+    fn of(source: &Source) -> Result<Self, Refusal> {
+        let Source::Snapshot(snapshot) = source else { return Ok(Self::default()) };
+        let path = Self::path(snapshot);
+        match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            bytes => bytes
+                .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?))
+                .map_err(|error| unusable(&path, &error)),
+        }
+    }
+}
 
 /// Restores `source` if etcd has never run on the volume. Returns whether the volume was changed.
 pub fn restore(config: &Config, volume: &Volume, source: &Source) -> Result<bool, Refusal> {
@@ -46,6 +75,11 @@ pub fn restore(config: &Config, volume: &Volume, source: &Source) -> Result<bool
         }
         Decision::StartAfterCleaning(_) | Decision::Wipe(_) | Decision::Refuse(_) => return Ok(false),
     };
+    let Instructions { bump, empty } = Instructions::of(source)?;
+    if empty {
+        return Ok(false);
+    }
+    let bump = format!("--bump-revision={}", bump.max(BUMP));
     for step in steps(&decision, config, volume) {
         perform(&step, config)?;
     }
@@ -61,7 +95,7 @@ pub fn restore(config: &Config, volume: &Volume, source: &Source) -> Result<bool
                 return Err(failed("the member starts from a backup, which is not on its volume"));
             }
             log::info("the volume is filled from a backup");
-            etcdutl(config, snapshot, &draft, &[])?;
+            etcdutl(config, snapshot, &draft, &[&bump])?;
         }
         Source::Survivor(survivor) => {
             remove(config, source)?;
@@ -69,7 +103,7 @@ pub fn restore(config: &Config, volume: &Volume, source: &Source) -> Result<bool
             let database =
                 salvage(config, survivor, &config.volume.join(SCRATCH)).map_err(|why| failed(&why))?;
             // Only a snapshot that etcd has sent ends with a checksum.
-            etcdutl(config, &database, &draft, &["--skip-hash-check"])?;
+            etcdutl(config, &database, &draft, &[&bump, "--skip-hash-check"])?;
         }
     }
     let starting = Stamp { phase: Phase::Starting, ..stamp.clone() };
@@ -90,7 +124,7 @@ fn etcdutl(config: &Config, snapshot: &Path, into: &Path, flags: &[&str]) -> Res
         .arg(format!("--data-dir={}", into.display()))
         .args(config.flags(&IDENTITY))
         .args(flags)
-        .args(LEAP)
+        .arg("--mark-compacted")
         .output()
         .map_err(|error| failed(&format!("could not start {}: {error}", program.display())))?;
     if output.status.success() {
@@ -106,13 +140,15 @@ fn etcdutl(config: &Config, snapshot: &Path, into: &Path, flags: &[&str]) -> Res
 /// Deletes what the source takes of the member's own volume.
 fn remove(config: &Config, source: &Source) -> Result<(), Refusal> {
     let scratch = config.volume.join(SCRATCH);
-    let (path, removed) = match source {
-        Source::Snapshot(snapshot) => (snapshot, fs::remove_file(snapshot)),
-        Source::Survivor(_) => (&scratch, fs::remove_dir_all(&scratch)),
-    };
-    match removed {
+    let removed = |path: &Path, result: io::Result<()>| match result {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unusable(path, &error)),
         Ok(()) | Err(_) => Ok(()),
+    };
+    match source {
+        Source::Snapshot(snapshot) => [snapshot, &Instructions::path(snapshot)]
+            .into_iter()
+            .try_for_each(|file| removed(file, fs::remove_file(file))),
+        Source::Survivor(_) => removed(&scratch, fs::remove_dir_all(&scratch)),
     }
 }
 

@@ -77,6 +77,8 @@ pub enum Event {
     LogClosed,
     /// Result of the DNS query: success, or what was found instead.
     Answer(Result<(), String>),
+    /// Why etcd cannot go on with the backup that this Pod tries.
+    CheckFailed(String),
 }
 
 /// How a process ended.
@@ -270,6 +272,7 @@ impl<'a> Supervisor<'a> {
             match self.events.recv_timeout(next.saturating_duration_since(now)) {
                 Ok(Event::Signal(signal)) => self.forward(signal, etcd),
                 Ok(Event::LogClosed) => self.open_logs = self.open_logs.saturating_sub(1),
+                Ok(Event::CheckFailed(why)) => self.refusal = Some(Refusal::new(Cause::RestoreFailed, why)),
                 Ok(Event::Answer(_)) | Err(_) => (),
             }
         }
@@ -345,7 +348,7 @@ impl<'a> Supervisor<'a> {
         while self.open_logs > 0 {
             match self.events.recv_timeout(end.saturating_duration_since(Instant::now())) {
                 Ok(Event::LogClosed) => self.open_logs -= 1,
-                Ok(Event::Signal(_) | Event::Answer(_)) => (),
+                Ok(Event::Signal(_) | Event::Answer(_) | Event::CheckFailed(_)) => (),
                 Err(_) => return,
             }
         }

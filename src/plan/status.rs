@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
+use quorate_api::backup::RestoredFrom;
 use quorate_api::cluster::{
     AuthorityStatus, ClusterState, EtcdCluster, EtcdClusterStatus, MemberStatus, RepairMode, RollOutStatus,
     Spread, VersionStatus,
@@ -27,6 +28,7 @@ use crate::observed::member_volume::Volume;
 use crate::observed::record::Record;
 use crate::observed::topology::shared;
 use crate::observed::{Inputs, Observed};
+use crate::rules::upgrade_backup::awaited_backup;
 use crate::rules::{Finding, last_good, restart_cause, restore};
 use crate::tls::credentials::{Auth, LeafState, RotationStage, SecretState};
 
@@ -78,7 +80,12 @@ pub fn status(
         Auth::Unfinished => None,
         Auth::On => Some("Enabled"),
     });
-    status.auth = auth.map(str::to_owned).or_else(|| before.auth.clone());
+    status.auth = auth.map(str::to_owned).or(status.auth);
+    status.restored_from = status.restored_from.or_else(|| {
+        let from =
+            observed.record.members.keys().find_map(|name| observed.pods.get(name)?.restored_from.clone())?;
+        Some(RestoredFrom { cluster_id: observed.record.cluster_id?.to_string(), ..from })
+    });
     let statements = statements(before, &facts, now);
     status.conditions = condition::set(&before.conditions, &statements, desired.generation, now);
     set_summary(&mut status, &statements);
@@ -104,6 +111,11 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
         // The cluster begins anew, with other members.
         status.members.clear();
         status.restore.clone_from(&desired.restore);
+    }
+    if let Some(id) = status.cluster_id.as_ref().filter(|_| before.cluster_id.is_none()) {
+        // What was seen of other data does not hold for these.
+        status.auth = None;
+        status.restored_from = status.restored_from.filter(|from| from.cluster_id == *id);
     }
     if !record.members.is_empty() {
         status.members = record
@@ -495,6 +507,7 @@ fn all_members(facts: &Facts) -> Statement {
 
 fn up_to_date(facts: &Facts) -> Statement {
     let Inputs { desired, observed } = facts.inputs;
+    let backup = facts.findings.iter().find(|finding| finding.reason == Reason::BackupRunning);
     let pending = facts.findings.iter().find(|finding| {
         let rolls_out = matches!(
             finding.reason,
@@ -511,7 +524,7 @@ fn up_to_date(facts: &Facts) -> Statement {
     if observed.record.cluster_id.is_some() && facts.voters != desired.replicas {
         return statement_of(UP_TO_DATE, false, Reason::Scaling, facts.scaling());
     }
-    if let Some(finding) = pending {
+    if let Some(finding) = backup.or(pending) {
         let refused = facts.findings.iter().find(|finding| finding.reason == Reason::MembershipRefused);
         let refused = refused.map(|refused| format!(" {}", refused.message)).unwrap_or_default();
         return statement_of(UP_TO_DATE, false, finding.reason, format!("{}{refused}", finding.message));
@@ -664,11 +677,14 @@ fn roll_out(facts: &Facts) -> Option<RollOutStatus> {
     // It ends one look later than the last restart, so that a single look that misses the trial Pod does not leave it.
     let just_ended = observed.roll_out.as_ref().is_some_and(|before| !before.waiting.is_empty());
     let tries_backup = restore::wanted(desired, observed).is_some();
+    // While the only member restarts, nothing else remembers that the backup is made.
+    let backup = awaited_backup(facts.inputs);
     let goes_on = !waiting.is_empty()
+        || backup.is_some()
         || observed.trial.as_ref().is_some_and(|pod| pod.starts_from.is_none() || !tries_backup)
         || just_ended;
     let failed = last_good::failed(facts.inputs);
-    goes_on.then_some(RollOutStatus { waiting, target, failed, raft_index })
+    goes_on.then_some(RollOutStatus { waiting, target, failed, raft_index, backup })
 }
 
 /// State of the authorities for the status. It stays as it is if they cannot be read.
@@ -774,7 +790,8 @@ fn progress(
     }
     let under_way =
         |reasons: &[Reason]| facts.findings.iter().find(|finding| reasons.contains(&finding.reason));
-    let rolling = under_way(&[Reason::RollingOut, Reason::Hibernating]);
+    let rolling =
+        under_way(&[Reason::BackupRunning]).or_else(|| under_way(&[Reason::RollingOut, Reason::Hibernating]));
     let rolling = rolling.or_else(|| under_way(&[Reason::VolumeGrowing]));
     let rolling =
         rolling.map(|finding| statement_of(RECONCILING, true, finding.reason, finding.message.clone()));

@@ -28,7 +28,10 @@ async fn a_lost_cluster_is_made_anew_from_a_file() {
         let (code, said, wrong) =
             quorate(&["restore-keys", "main", "--prefix", "/app/", "-n", &story.namespace]);
         assert_eq!(code, Some(0), "{said}{wrong}");
-        assert!(said.contains("Z.db is the newest") && said.contains("0 keys are as they were"), "{said}");
+        assert!(
+            said.contains("Z.by-main.db is the newest") && said.contains("0 keys are as they were"),
+            "{said}"
+        );
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("main.db").to_str().unwrap().to_owned();
         let (code, said, wrong) = quorate(&["backup", "save", "main", &file, "-n", &story.namespace]);
@@ -87,7 +90,7 @@ async fn a_new_cluster_starts_from_a_backup() {
             "restored",
             "--type=json",
             "-p",
-            r#"[{"op": "remove", "path": "/spec/startFrom/file"}]"#,
+            r#"[{"op": "remove", "path": "/spec/startFrom/file"}, {"op": "add", "path": "/spec/startFrom/time", "value": "latest"}]"#,
         ]);
         eventually("all three members serve", async || {
             let status = story.cluster_named("restored").await.status?;
@@ -268,17 +271,21 @@ async fn a_backup_is_made_once_and_says_what_it_lacks() {
         tokio::time::sleep(Duration::from_secs(3)).await;
         assert_eq!(kubectl(&["get", "jobs", "-o", "name"]).trim(), "");
         let schedules = story.api::<EtcdBackupSchedule>();
-        for (name, field, wrong) in [("line", "schedule", "61 * * * *"), ("zone", "timeZone", "Europe/Atlantis")] {
-            let spec = json!({"clusterRef": {"name": "main"}, "store": {"claimName": "backups"}, "paused": true, field: wrong});
-            let schedule = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdBackupSchedule", "metadata": {"name": name}, "spec": spec});
-            schedules.create(&PostParams::default(), &serde_json::from_value(schedule).unwrap()).await.unwrap();
-            eventually(&format!("the status names spec.{field}"), async || {
-                let conditions = schedules.get(name).await.unwrap().status?.conditions;
-                conditions.into_iter().find(|one| one.message.contains(&format!("spec.{field}")) && one.message.contains(wrong))
-            })
-            .await;
-            kubectl(&["delete", "ebs", name]);
+        let create = async |field: &str, value: &str| {
+            let spec = json!({"clusterRef": {"name": "main"}, "store": {"claimName": "backups"}, field: value});
+            let schedule = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdBackupSchedule", "metadata": {"name": "line"}, "spec": spec});
+            schedules.create(&PostParams::default(), &serde_json::from_value(schedule).unwrap()).await
+        };
+        let lines = ["61 * * * *", "0 3 * * 7", "0 0 3 * * *", "daily"].map(|line| ("schedule", line));
+        for (field, wrong) in lines.into_iter().chain(["Europe/Atlantis", "CEST", "+01:00"].map(|zone| ("timeZone", zone))) {
+            let refusal = create(field, wrong).await.unwrap_err().to_string();
+            assert!(refusal.contains(&format!("spec.{field}")), "{refusal}");
         }
+        create("schedule", "0 3 30 FEB *").await.unwrap();
+        eventually("the status says that it never runs", async || {
+            (schedules.get("line").await.unwrap().status?.reason? == "InvalidSpec").then_some(())
+        })
+        .await;
         // Nothing listens there.
         let secret = json!({"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_ENDPOINT_URL": "http://127.0.0.1:9"});
         let secret = json!({"metadata": {"name": "s3"}, "stringData": secret});

@@ -24,6 +24,7 @@ mod gitops;
 mod guard;
 mod heal;
 mod install;
+mod lifetime;
 mod limits;
 mod lost_quorum;
 mod many;

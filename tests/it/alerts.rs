@@ -128,6 +128,12 @@ fn the_alert_for_full_volumes_fires_for_members_only() {
 
 #[test]
 #[ignore = "needs promtool"]
+fn backups_that_stop_in_silence_cause_an_alert() {
+    judge("alerts_of_backups.yaml");
+}
+
+#[test]
+#[ignore = "needs promtool"]
 fn a_mirror_on_a_host_that_is_gone_causes_an_alert() {
     judge("alerts_of_hosts.yaml");
 }

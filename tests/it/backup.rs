@@ -24,25 +24,25 @@ use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
 /// A key that `age-keygen` has made for these tests.
-const PUBLIC: &str = "age12ykm8lg2cks8sem43k67aza8fpr4fjpfmgt799gt8kjt4zveruhs5ecxqd";
-const SECRET: &str = "AGE-SECRET-KEY-1UPYP3Y02TVHEMKL2ZLATYF5FREC0MSZNJUMLV4VWKPQCGAFXVEXSEP5QLZ";
+pub(crate) const PUBLIC: &str = "age12ykm8lg2cks8sem43k67aza8fpr4fjpfmgt799gt8kjt4zveruhs5ecxqd";
+pub(crate) const SECRET: &str = "AGE-SECRET-KEY-1UPYP3Y02TVHEMKL2ZLATYF5FREC0MSZNJUMLV4VWKPQCGAFXVEXSEP5QLZ";
 
 /// Runs the program; returns its exit code and all that it prints.
 pub(crate) fn quorate(arguments: &[&str]) -> (Option<i32>, String) {
     run(Command::new(env!("CARGO_BIN_EXE_quorate")).args(arguments))
 }
 
-fn run(command: &mut Command) -> (Option<i32>, String) {
+pub(crate) fn run(command: &mut Command) -> (Option<i32>, String) {
     let output = command.output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (output.status.code(), text(&output.stdout) + &text(&output.stderr))
 }
 
-fn urls(etcd: &Etcd) -> String {
+pub(crate) fn urls(etcd: &Etcd) -> String {
     (0..etcd.size()).map(|member| etcd.url(etcd.address(member))).collect::<Vec<_>>().join(",")
 }
 
-fn save(etcd: &Etcd, file: &Path) -> (Option<i32>, String) {
+pub(crate) fn save(etcd: &Etcd, file: &Path) -> (Option<i32>, String) {
     quorate(&["backup", "save", file.to_str().unwrap(), "--endpoints", &urls(etcd)])
 }
 
@@ -270,7 +270,7 @@ async fn what_is_no_whole_snapshot_is_refused_with_the_reason() {
     let (code, said) = save(&etcd, &missing);
     assert!(code == Some(2) && said.contains("no file can be made in"), "{said}");
     let (code, said) = quorate(&["backup", "save", "x.db", "--keep", "3", "--endpoints", &urls(&etcd)]);
-    assert!(code == Some(3) && said.contains("--keep is for a folder"), "{said}");
+    assert!(code == Some(3) && said.contains("--keep is for a directory"), "{said}");
     assert_eq!(quorate(&["backup", "save", "x.db"]).0, Some(3), "neither a name nor endpoints");
     // Of a folder, the damaged one is told.
     std::fs::write(folder.path().join("good.db"), &whole).unwrap();
@@ -327,7 +327,7 @@ async fn an_encrypted_backup_needs_its_key() {
         bytes.starts_with(b"age-encryption.org/v1\n") && !bytes.windows(8).any(|part| part == b"/secret/")
     );
     let (code, said) = quorate(&["backup", "check", place]);
-    assert!(code == Some(2) && said.contains("no key of AGE_IDENTITY fits"), "{said}");
+    assert!(code == Some(2) && said.contains("AGE_IDENTITY is not set"), "{said}");
     let other =
         bech32::encode_upper::<bech32::Bech32>(bech32::Hrp::parse("age-secret-key-").unwrap(), &[7; 32])
             .unwrap();
@@ -404,7 +404,7 @@ pub(crate) async fn serve(buckets: Router) -> String {
 }
 
 /// Runs the program with these settings of a bucket as the files of a Secret.
-fn with_credentials(settings: &[(&str, &str)], arguments: &[&str]) -> (Option<i32>, String) {
+pub(crate) fn with_credentials(settings: &[(&str, &str)], arguments: &[&str]) -> (Option<i32>, String) {
     let folder = TempDir::new().unwrap();
     for (name, value) in settings {
         std::fs::write(folder.path().join(name), format!("{value}\n")).unwrap();
@@ -492,9 +492,9 @@ async fn a_bucket_that_refuses_is_quoted_and_keeps_its_backups() {
     assert_eq!(save(&etcd, &folder).0, Some(0));
     // Names have whole seconds.
     tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
-    // S3 deletes by POST, too. A bucket that only refuses deletes gets the new backup.
+    // A bucket that only refuses deletes gets the new backup.
     for (allowed, words, tried, exit, backups) in [
-        ("", "The provided token has expired", "could not list", 2, 1),
+        ("", "The provided token has expired", "could not write", 2, 1),
         ("GET HEAD", "The bucket is read-only", "could not write", 2, 1),
         ("GET HEAD PUT", "The object is locked", "could not delete", 0, 2),
     ] {

@@ -64,7 +64,7 @@ fn the_example_of_a_restore_is_accepted_but_no_edit_and_no_second_source() {
     for (from, old, words) in [
         (json!({}), None, "one source"),
         (json!({"backupRef": {"name": "a"}, "scheduleRef": {"name": "a"}}), None, "one source"),
-        (json!({"backupRef": {"name": "a"}, "file": "a.db", "revision": 7}), None, "one state"),
+        (json!({"backupRef": {"name": "a"}, "time": "latest", "revision": 7}), None, "one state"),
         (json!({"backupRef": {"name": "a"}, "store": {"claimName": "a"}}), None, "one source"),
         (json!({"scheduleRef": {"name": "a"}, "time": "14:03"}), None, "the day and the zone"),
         (json!({"backupRef": {"name": "a"}}), Some(&object), "cannot change"),
@@ -150,8 +150,8 @@ fn the_example_with_all_fields_has_them_all_and_they_are_accepted() {
     missing.retain(|path| path != "spec.startFrom.store.claimName");
     // `kubectl quorate recover` sets this in place of a store.
     missing.retain(|path| path != "spec.startFrom.survivor");
-    // A file and a moment exclude each other.
-    for (field, shown) in [("revision", "    # revision: "), ("time", "    # time: ")] {
+    // These exclude each other, or a file.
+    for (field, shown) in [("revision", " revision: "), ("time", " time: "), ("orEmpty", " orEmpty: ")] {
         assert!(read("cluster-from-backup.yaml").contains(shown));
         missing.retain(|path| *path != format!("spec.startFrom.{field}"));
     }

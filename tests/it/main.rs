@@ -24,4 +24,7 @@ mod moments;
 mod released;
 mod restores;
 mod rotation;
+mod snapshots;
+mod stores;
 mod tidy;
+mod timelines;

@@ -57,7 +57,17 @@ pub(crate) fn all() -> Metrics {
         .inc();
     metrics.tell("team", "main", &sample());
     metrics.tell("team", "dc", &mirror());
-    metrics.tell("team", "main", &ScheduleSample { ready: true, made: Some(1_800_000_000) });
+    metrics.tell(
+        "team",
+        "main",
+        &ScheduleSample {
+            ready: true,
+            made: Some(1_800_000_000),
+            due: Some(2),
+            changes_kept: Some(true),
+            retention_failed: false,
+        },
+    );
     metrics
 }
 

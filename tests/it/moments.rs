@@ -1,5 +1,6 @@
 //! Every revision of an etcd comes back from a snapshot and the changes after it, as the source had it.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -8,15 +9,14 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
-use etcd_client::{Client, CompactionOptions, DeleteOptions, PutOptions, Txn, TxnOp};
+use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, PutOptions, Txn, TxnOp};
 use futures::FutureExt as _;
 use futures::future::join_all;
+use prost::Message as _;
 use quorate_backup::change_log::{LogEntry, Piece, parse, text};
 use quorate_backup::inspect::inspect;
 use quorate_backup::rebuild::has_all_leases;
-use quorate_client::survey::hashes;
-use quorate_etcd::address::Address;
-use quorate_pair::etcd::{Etcd, Settings};
+use quorate_pair::etcd::{Etcd, MESSAGE, Settings};
 use quorate_pair::programs::{Running, until};
 use quorate_pair::proxy::Proxy;
 use quorate_standins::s3::{buckets, s3_settings};
@@ -27,6 +27,7 @@ use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
 use crate::backup::serve;
+use crate::snapshots::Record;
 
 /// What a drill runs.
 const FROM_CHANGES: [&str; 5] = ["backup", "fetch", ".", "new", "--from-changes"];
@@ -59,8 +60,31 @@ fn files(folder: &Path, end: &str) -> Vec<PathBuf> {
     found
 }
 
+fn manifests(folder: &Path) -> usize {
+    files(folder, "json").iter().filter(|file| !file.to_string_lossy().ends_with(".watched.json")).count()
+}
+
 async fn has_a_snapshot(folder: &Path) {
-    until("there is a snapshot", async || !files(folder, "json").is_empty()).await;
+    until("there is a snapshot", async || manifests(folder) > 0).await;
+}
+
+/// The keys of etcd at a revision, with all that it stores of them.
+async fn keys_at(etcd: &Etcd, revision: i64) -> Vec<Record> {
+    let mut keys = etcd.client().await.kv_client().max_decoding_message_size(MESSAGE);
+    let found = keys.get("", Some(GetOptions::new().with_all_keys().with_revision(revision))).await.unwrap();
+    found.0.kvs.iter().map(|one| Record::decode(one.encode_to_vec().as_slice()).unwrap()).collect()
+}
+
+/// The same of the file `new`.
+fn fetched_keys(folder: &Path) -> Vec<Record> {
+    let (snapshot, mut keys) = (inspect(&folder.join("new")).unwrap(), BTreeMap::new());
+    let mut add = |name: &[u8], record: &[u8]| {
+        let record = Record::decode(record).unwrap();
+        keys.insert(record.key.clone(), Some(record).filter(|_| !name.ends_with(b"t") || name.len() == 17));
+        Ok(())
+    };
+    snapshot.database.for_each(b"key", &mut add).unwrap();
+    keys.into_values().flatten().collect()
 }
 
 /// Makes the snapshot of a revision, in the file `new`.
@@ -152,8 +176,7 @@ async fn every_moment_of(minor: &'static str) {
     }
     kept(&etcd, folder.path()).await;
     drop(follower);
-    let (head, address) =
-        (etcd.head().await, Address { dial: etcd.address(0).to_string(), name: String::new() });
+    let head = etcd.head().await;
     let file = folder.path().join("new");
     let mut revisions: Vec<i64> = (compacted..=head).collect();
     revisions.shuffle(random);
@@ -162,10 +185,10 @@ async fn every_moment_of(minor: &'static str) {
         assert_eq!(code, Some(0), "{minor}: {said}");
         let snapshot = inspect(&file).unwrap();
         assert_eq!(snapshot.contents.revision, revision, "{minor}");
-        let found = hashes([("m".to_owned(), address.clone())].into(), None, revision).await;
-        let theirs = *found["m"].as_ref().unwrap();
-        let ours = snapshot.contents.hash(&snapshot.database, theirs.compact_revision).unwrap();
-        assert_eq!(ours, theirs.hash, "{minor}: revision {revision} of {head}");
+        assert!(
+            fetched_keys(folder.path()) == keys_at(&etcd, revision).await,
+            "{minor}: revision {revision} of {head}"
+        );
         assert!(has_all_leases(&snapshot).unwrap(), "{minor}: revision {revision}");
     }
     println!("measured: {minor}: {moments} of {head} revisions made again, all equal");
@@ -238,7 +261,6 @@ async fn what_is_kept_is_right_whatever_happens_to_the_followers() {
     let random = &mut StdRng::seed_from_u64(22);
     let mut client = etcd.client().await;
     let lease = client.lease_grant(3600, None).await.unwrap().id();
-    let address = Address { dial: etcd.address(0).to_string(), name: String::new() };
     let (mut followers, mut seen) = ([None, None], Vec::new());
     for round in 0..100 {
         // One lives long enough to keep something; for a while there are two.
@@ -252,9 +274,7 @@ async fn what_is_kept_is_right_whatever_happens_to_the_followers() {
         if round % 4 == 0 {
             client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
         }
-        // A snapshot of this revision may have been compacted so far, but not further.
-        let found = hashes([("m".to_owned(), address.clone())].into(), None, revision).await;
-        seen.push((revision, *found["m"].as_ref().unwrap()));
+        seen.push((revision, keys_at(&etcd, revision).await));
         tokio::time::sleep(Duration::from_millis(random.random_range(0..500))).await;
     }
     let fetch = |revision: i64| fetch(revision, folder.path());
@@ -273,9 +293,7 @@ async fn what_is_kept_is_right_whatever_happens_to_the_followers() {
         let (code, said) = fetch(*revision);
         if code == Some(0) {
             back += 1;
-            let snapshot = inspect(&folder.path().join("new")).unwrap();
-            let ours = snapshot.contents.hash(&snapshot.database, theirs.compact_revision).unwrap();
-            assert_eq!(ours, theirs.hash, "revision {revision}");
+            assert!(fetched_keys(folder.path()) == *theirs, "revision {revision}");
         } else {
             assert!(code == Some(2) && said.contains("that moment is not kept"), "{said}");
         }
@@ -299,8 +317,6 @@ async fn a_deleted_prefix_comes_back_as_it_was_at_a_time() {
     etcd.put("/other", "1").await;
     let _follower = follow(&etcd, folder.path());
     has_a_snapshot(folder.path()).await;
-    // A snapshot does not count for the first seconds after it.
-    tokio::time::sleep(Duration::from_secs(10)).await;
     etcd.fill("/app/", 30, 10).await;
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     let time = jiff::Timestamp::now().to_string();
@@ -349,15 +365,51 @@ async fn a_follower_goes_on_after_it_was_cut_off_from_etcd_and_from_the_store() 
     etcd.put("/later", "").await;
     let head = etcd.compact().await;
     let told = |words: &str| std::fs::read_to_string(&errors).unwrap().contains(words);
-    until("it names the store", async || told("could not read the folder")).await;
+    until("it names the store", async || told("could not read the directory")).await;
     std::fs::rename(&away, &folder).unwrap();
-    until("there is a new snapshot", async || files(&folder, "json").len() == 2).await;
+    until("there is a new snapshot", async || manifests(&folder) == 2).await;
     assert!(told("etcd has compacted its history"));
     assert_eq!([seen, head].map(|revision| fetch(revision, &folder).0), [Some(0); 2]);
     let (code, said) = fetch(lost, &folder);
     assert!(code == Some(2) && said.contains("changes before it are missing"), "{said}");
     let (_, said) = quorate(&["backup", "list", "."], &folder);
     assert!(said.contains(&format!("none between {seen} and {head}")), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn a_change_during_a_slow_write_gets_no_time() {
+    let (etcd, root) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
+    let folder = root.path().join("backups");
+    std::fs::create_dir(&folder).unwrap();
+    let [waits, goes_on] = [(); 2].map(|()| Arc::new(AtomicBool::new(false)));
+    let flags = (Arc::clone(&waits), Arc::clone(&goes_on));
+    let layer = from_fn(move |request: Request, next: Next| {
+        let (waits, goes_on) = flags.clone();
+        async move {
+            if request.uri().path().rsplit('.').next() == Some("log") {
+                waits.store(true, Ordering::Relaxed);
+                while !goes_on.load(Ordering::Relaxed) {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+            }
+            next.run(request).await
+        }
+    });
+    let url = serve(buckets(root.path(), Some("secret")).layer(layer)).await;
+    let mut command = follower(&etcd.url(etcd.address(0)), Path::new("s3://backups"));
+    let _follower = Running::start(command.envs(s3_settings(&url)));
+    has_a_snapshot(&folder).await;
+    etcd.put("/first", "").await;
+    until("the write hangs", async || waits.load(Ordering::Relaxed)).await;
+    let meanwhile = etcd.put("/meanwhile", "").await;
+    let time = format!("--at={}", jiff::Timestamp::now());
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    goes_on.store(true, Ordering::Relaxed);
+    kept(&etcd, &folder).await;
+    assert_eq!(fetch(meanwhile, &folder).0, Some(0));
+    let (code, output) = quorate(&["backup", "fetch", ".", "new", &time], &folder);
+    assert!(code == Some(2) && output.contains("was not watched"), "{output}");
 }
 
 /// etcd is restored under its old ID, and passes the last kept revision before the follower is back.
@@ -441,8 +493,7 @@ async fn the_next_follower_goes_on_wherever_the_last_one_has_ended() {
     };
     let (cases, ()) = tokio::join!(cases.inspect(|_| ended.set(true)), writes);
     let head = etcd.put("last", "").await;
-    // Nothing is compacted, so the hash covers each change, and one that is missing or doubled shows.
-    let theirs = client.hash_kv(head).await.unwrap();
+    let (theirs, url) = (keys_at(&etcd, head).await, etcd.url(etcd.address(0)));
     for (case, (_, folder, _)) in cases.iter().enumerate() {
         kept(&etcd, folder).await;
         let (_, said) = quorate(&["backup", "list", "."], folder);
@@ -450,8 +501,14 @@ async fn the_next_follower_goes_on_wherever_the_last_one_has_ended() {
         let (code, said) = fetch(head, folder);
         assert_eq!(code, Some(0), "case {case}: {said}");
         let snapshot = inspect(&folder.join("new")).unwrap();
-        let ours = snapshot.contents.hash(&snapshot.database, theirs.compact_version()).unwrap();
-        assert_eq!(ours, theirs.hash(), "case {case}");
+        assert!(fetched_keys(folder) == theirs, "case {case}");
+        // Nothing is compacted, so the hash of the next snapshot covers each change, and one that is missing or doubled shows.
+        assert_eq!(quorate(&["backup", "save", ".", "--endpoints", &url], folder).0, Some(0));
+        let (code, said) = quorate(&["backup", "check", "."], folder);
+        assert!(
+            code == Some(0) && said.contains("the changes between them are whole"),
+            "case {case}: {said}"
+        );
         assert!(has_all_leases(&snapshot).unwrap(), "case {case}");
     }
 }

@@ -106,7 +106,10 @@ fn config(choice: usize) -> Config {
 }
 
 fn history(seed: u64, bug: Bug) -> Report {
-    let mut pair = Pair::new(seed, config(0), bug);
+    history_of(Pair::new(seed, config(0), bug), seed)
+}
+
+fn history_of(mut pair: Pair, seed: u64) -> Report {
     let choice = pair.below(CONFIGS);
     pair.config = config(choice);
     if pair.chance(0.15) {
@@ -694,7 +697,10 @@ fn a_target_that_is_set_back_to_before_a_run_is_no_takeover() {
 /// An earlier scan of the same run has deleted two keys. Then the source is empty, and another client creates one.
 #[test]
 fn a_plan_counts_only_the_differences_of_its_own_scan() {
-    let report = history(3_323_686_313, Bug::None);
+    let seed = 3_323_686_313;
+    let mut pair = Pair::new(seed, config(0), Bug::None);
+    pair.verbose = true;
+    let report = history_of(pair, seed);
     let plan = report.journal.iter().rfind(|line| line.contains("Stop(PruneGuard")).unwrap();
     assert!(report.violation.is_none() && plan.contains("extra: 1 "), "{:?}: {plan}", report.violation);
 }

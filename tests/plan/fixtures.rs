@@ -50,6 +50,7 @@ fn parsed(annotations: &Value, spec: &Value, status: &Value) -> Desired {
 
 pub fn nothing() -> Observed {
     Observed {
+        schedules: BTreeMap::new(),
         record: Record::default(),
         volumes: BTreeMap::new(),
         pods: BTreeMap::new(),

@@ -166,6 +166,78 @@ fn every_member_makes_a_snapshot_before_the_first_one_starts_with_3_7() {
     assert_eq!(restarts(&plan(&spec, &observed)), Some("main-1"));
 }
 
+#[test]
+fn a_minor_upgrade_waits_for_a_backup_with_all_earlier_writes() {
+    let spec = edited(&json!({"version": "3.7"}));
+    let mut observed = tried(running(), Some(with(&spec)));
+    let mut with_backup = |last: Option<i64>, head| {
+        observed.schedules = [("hourly".to_owned(), last)].into();
+        observed
+            .survey
+            .values_mut()
+            .flatten()
+            .for_each(|answer| (answer.applied_index, answer.revision) = (20_000, head));
+        let plan = plan(&spec, &observed);
+        let after = status(
+            &EtcdClusterStatus::default(),
+            &spec,
+            &observed,
+            &plan.findings,
+            jiff::Timestamp::UNIX_EPOCH,
+        );
+        observed.roll_out =
+            after.roll_out.map(|roll_out| RollOutStatus { raft_index: Some(100), ..roll_out });
+        (
+            restarts(&plan).is_some(),
+            after.conditions.iter().any(|one| one.type_ == "UpToDate" && one.reason == "BackupRunning"),
+        )
+    };
+    assert_eq!(
+        [with_backup(None, 50), with_backup(Some(49), 60), with_backup(Some(50), 70)],
+        [(false, true), (false, true), (true, false)]
+    );
+}
+
+#[test]
+fn a_new_pod_keeps_the_version_while_the_upgrade_waits_for_a_backup() {
+    let spec = edited(&json!({"version": "3.7", "resources": {"limits": {"memory": "9Gi"}}}));
+    let mut observed = running();
+    let before = status(
+        &EtcdClusterStatus::default(),
+        &edited(&json!({})),
+        &observed,
+        &[],
+        jiff::Timestamp::UNIX_EPOCH,
+    );
+    observed.record.proven_settings = before.proven_settings;
+    observed.pods.remove("main-1");
+    observed.survey.remove("main-1");
+    observed.survey.values_mut().flatten().for_each(|answer| answer.applied_index = 20_000);
+    for (last, version) in [(None, "v3.6"), (Some(i64::MAX), "v3.7")] {
+        observed.schedules = [("hourly".to_owned(), last)].into();
+        let plan = plan(&spec, &observed);
+        let etcd = &created(&plan, ObjectKind::Pod)[0]["spec"]["containers"][0];
+        assert!(etcd["image"].as_str().unwrap().contains(version), "{etcd}");
+        assert_eq!(
+            etcd["resources"]["limits"]["memory"], "9Gi",
+            "it may be the cure for a member that is down"
+        );
+    }
+}
+
+#[test]
+fn the_backup_before_an_upgrade_is_remembered_while_no_member_runs() {
+    let (spec, mut observed) = (edited(&json!({"version": "3.7"})), running());
+    observed.schedules = [("hourly".to_owned(), Some(i64::MAX))].into();
+    for _ in 0..3 {
+        let after = status(&EtcdClusterStatus::default(), &spec, &observed, &[], jiff::Timestamp::UNIX_EPOCH);
+        observed.roll_out = after.roll_out;
+        observed.pods.clear();
+        observed.survey.clear();
+    }
+    assert!(observed.roll_out.unwrap().backup.unwrap().done);
+}
+
 /// All members run this version, and store their data in the format of `format`.
 fn runs(observed: &mut Observed, version: &str, format: Minor, downgrade: Option<Minor>) {
     for answer in observed.survey.values_mut().flatten() {

@@ -7,9 +7,13 @@ use anyhow::Context as _;
 use futures::{AsyncBufReadExt as _, TryStreamExt as _};
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
 use kube::api::{Api, DeleteParams, LogParams};
-use quorate_api::backup::BackupStore;
-use quorate_operator::backup::manifests::{LONGEST_SECONDS, endpoints, pod_for_command};
+use quorate_api::EtcdBackupSchedule;
+use quorate_api::backup::BackupMade;
+use quorate_api::cluster::ClusterState;
+use quorate_backup::manifest::Manifest;
+use quorate_operator::backup::manifests::{CONTAINER, LONGEST_SECONDS, endpoints, pod_for_command};
 use quorate_operator::backup::observed::stuck;
 use quorate_operator::backup::task::{Asks as _, Task};
 use quorate_plan::manifests::backup_store::access;
@@ -22,6 +26,7 @@ use crate::{Exit, status, terminal};
 
 /// The Pod may wait so long for a node, its volume and its image.
 const PATIENCE: Duration = Duration::from_mins(5);
+const STATUS_PATIENCE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Which schedule's store is meant.
@@ -50,77 +55,102 @@ pub(crate) struct Schedule {
     task: Task,
 }
 
-/// How the Pod of a command has ended.
-pub(crate) struct PodResult {
-    pub(crate) exit: Exit,
-    pub(crate) termination_message: String,
-    pub(crate) last_line: String,
+/// What the operator takes a Pod for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Command,
+    /// Its result goes into the schedule's status.
+    Backup,
 }
 
 impl ClusterName {
     /// Shows what is kept. The EtcdCluster may be gone.
     pub(crate) async fn list(self) -> anyhow::Result<Exit> {
-        self.choice.find(&self.connection, &self.name).await?.run(&["backup", "list"], Vec::new()).await
+        let host = self.connection.open().await?;
+        let all = status::backups::schedules(&host, &self.name).await?;
+        // A missing permission to list them hides no schedule.
+        let single = status::backups::single_backups(&host, &self.name).await.unwrap_or_default();
+        let mut exit = Exit::Done;
+        if single.is_empty() || !all.is_empty() {
+            let task = self.choice.among(&all, &host, &self.name)?.task();
+            exit = Schedule { host, task }.run(&["backup", "list"], Vec::new(), Role::Command).await?;
+        }
+        for backup in single.iter().rev() {
+            let Some(BackupMade { file, time, revision, keys, size, .. }) =
+                backup.status.as_ref().and_then(|status| status.last.as_ref())
+            else {
+                continue;
+            };
+            terminal::print(&format!(
+                "EtcdBackup {}: {file} of {time}, revision {revision}, {keys} keys, {size}.\n",
+                backup.name_any()
+            ))?;
+        }
+        Ok(exit)
     }
 
     pub(super) async fn save(self) -> anyhow::Result<Exit> {
         let schedule = self.choice.find(&self.connection, &self.name).await?;
-        schedule.run_with_etcd(&["backup", "save"], vec![format!("--name={}", self.name)]).await
+        let flags = vec![format!("--name={}", self.name), "--report=/dev/termination-log".to_owned()];
+        schedule.run(&["backup", "save"], schedule.with_endpoints(flags).await?, Role::Backup).await
     }
 }
 
 impl ScheduleChoice {
-    /// The same choice for another command.
-    pub(crate) fn argument(&self) -> Option<String> {
-        self.schedule.as_ref().map(|name| format!("--schedule={name}"))
-    }
-
     pub(crate) async fn find(&self, connection: &Options, cluster: &str) -> anyhow::Result<Schedule> {
         let host = connection.open().await?;
         let all = status::backups::schedules(&host, cluster).await?;
+        Ok(Schedule { task: self.among(&all, &host, cluster)?.task(), host })
+    }
+
+    /// The named one of a cluster's schedules; or any, if all have the same store.
+    pub(crate) fn among<'a>(
+        &self,
+        all: &'a [EtcdBackupSchedule],
+        host: &Host,
+        cluster: &str,
+    ) -> Result<&'a EtcdBackupSchedule, Problem> {
         let mut fitting =
             all.iter().filter(|one| self.schedule.is_none() || self.schedule == one.metadata.name);
-        if let (Some(schedule), None) = (fitting.next(), fitting.next()) {
-            return Ok(Schedule { task: schedule.task(), host });
+        if let Some(first) = fitting.next()
+            && fitting.all(|other| other.spec.store == first.spec.store)
+        {
+            return Ok(first);
         }
-        let names: Vec<String> = all.iter().map(kube::ResourceExt::name_any).collect();
-        let what = if names.is_empty() {
+        let names: Vec<String> = all.iter().map(EtcdBackupSchedule::name_any).collect();
+        Err(Problem::Usage(if names.is_empty() {
             format!("{cluster} has no EtcdBackupSchedule in namespace {}: create one", host.namespace)
         } else {
             format!("name an EtcdBackupSchedule of {cluster} with --schedule: {}", names.join(", "))
-        };
-        Err(Problem::Usage(what).into())
+        }))
     }
 }
 
 impl Schedule {
-    pub(crate) fn store(&self) -> &BackupStore {
-        &self.task.store
+    /// Runs a command that also talks to the members.
+    pub(crate) async fn run_with_etcd(&self, verb: &[&str], flags: Vec<String>) -> anyhow::Result<Exit> {
+        self.run(verb, self.with_endpoints(flags).await?, Role::Command).await
     }
 
-    /// Runs a command that also talks to the members.
-    pub(crate) async fn run_with_etcd(&self, verb: &[&str], mut flags: Vec<String>) -> anyhow::Result<Exit> {
+    async fn with_endpoints(&self, mut flags: Vec<String>) -> anyhow::Result<Vec<String>> {
         let cluster = status::understand(&status::get(&self.host, &self.task.cluster).await?)?;
+        if cluster.spec.state == ClusterState::Hibernated {
+            return Err(Problem::Other(format!(
+                "{} is hibernated: set spec.state to Running",
+                self.task.cluster
+            ))
+            .into());
+        }
         flags.extend(endpoints(&self.task, &cluster));
-        self.run(verb, flags).await
+        Ok(flags)
     }
 
     /// Runs `quorate VERB STORE FLAGS`, prints its output and returns its exit code.
-    async fn run(&self, verb: &[&str], flags: Vec<String>) -> anyhow::Result<Exit> {
-        Ok(self.run_on(verb, None, flags).await?.exit)
-    }
-
-    /// The same for the store or one file in it.
-    pub(crate) async fn run_on(
-        &self,
-        verb: &[&str],
-        file: Option<&str>,
-        flags: Vec<String>,
-    ) -> anyhow::Result<PodResult> {
+    async fn run(&self, verb: &[&str], flags: Vec<String>, role: Role) -> anyhow::Result<Exit> {
         let Self { host, task } = self;
         let verb = verb.iter().map(|word| (*word).to_owned());
         let arguments: Vec<String> =
-            verb.chain(access(&task.store, file, true).arguments).chain(flags).collect();
+            verb.chain(access(&task.store, None, true).arguments).chain(flags).collect();
         let jobs: Api<CronJob> = Api::namespaced(host.client.clone(), &host.namespace);
         let job = host
             .call(self.request("get", "cronjobs.batch", Some(&task.name)), jobs.get_opt(&task.name))
@@ -131,7 +161,12 @@ impl Schedule {
                 task.name
             ))
         })?;
-        let pod: Pod = serde_json::from_value(pod).context("the CronJob has no valid Pod")?;
+        let mut pod: Pod = serde_json::from_value(pod).context("the CronJob has no valid Pod")?;
+        for container in
+            pod.spec.iter_mut().flat_map(|spec| &mut spec.containers).filter(|_| role == Role::Backup)
+        {
+            CONTAINER.clone_into(&mut container.name);
+        }
         let (pods, name) = (self.pods(), host.create_pod(&pod).await?);
         let exit = tokio::select! {
             exit = timeout(Duration::from_secs(LONGEST_SECONDS.into()), self.show(&name)) => {
@@ -139,25 +174,45 @@ impl Schedule {
             }
             _ = tokio::signal::ctrl_c() => Err(Problem::Other("the command was interrupted".to_owned()).into()),
         };
+        if let (Role::Backup, Ok((Exit::Program(0), report))) = (role, &exit) {
+            self.wait_for_status(report).await;
+        }
         let at_once = DeleteParams::default().grace_period(1);
         if let Err(problem) =
             host.call(self.request("delete", "pods", Some(&name)), pods.delete(&name, &at_once)).await
         {
             terminal::print_error(&sentences(&problem.into()));
         }
-        exit
+        Ok(exit?.0)
     }
 
-    async fn show(&self, name: &str) -> anyhow::Result<PodResult> {
+    /// Leaves the operator some time to read a backup's report from its Pod.
+    async fn wait_for_status(&self, report: &str) {
+        let file = serde_json::from_str::<Manifest>(report).ok().map(|made| made.file);
+        let end = Instant::now() + STATUS_PATIENCE;
+        while let Ok(all) = status::backups::schedules(&self.host, &self.task.cluster).await
+            && Instant::now() < end
+        {
+            if all
+                .into_iter()
+                .any(|one| one.status.and_then(|status| status.last).map(|last| last.file) == file)
+            {
+                return;
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns the Pod's exit code and termination message.
+    async fn show(&self, name: &str) -> anyhow::Result<(Exit, String)> {
         self.wait(name, "start", |pod| (pod.status.as_ref()?.phase.as_deref()? != "Pending").then_some(()))
             .await?;
         let (pods, all) = (self.pods(), LogParams { follow: true, ..LogParams::default() });
         let log =
             self.host.call(self.request("get", "pods/log", Some(name)), pods.log_stream(name, &all)).await?;
-        let (mut lines, mut last) = (log.lines(), String::new());
+        let mut lines = log.lines();
         while let Some(line) = lines.try_next().await.context("the output of the Pod was cut")? {
             terminal::print(&format!("{line}\n"))?;
-            last = line;
         }
         let end =
             |pod: &Pod| pod.status.as_ref()?.container_statuses.as_ref()?.first()?.state.clone()?.terminated;
@@ -166,7 +221,7 @@ impl Schedule {
         let own = u8::try_from(end.exit_code).ok().filter(|code| *code < 128);
         let killed = || format!("the Pod {name} was killed ({})", end.reason.clone().unwrap_or_default());
         let exit = Exit::Program(own.ok_or_else(|| Problem::Other(killed()))?);
-        Ok(PodResult { exit, termination_message: end.message.unwrap_or_default(), last_line: last })
+        Ok((exit, end.message.unwrap_or_default()))
     }
 
     /// Waits until the Pod shows something, and says what holds it up.

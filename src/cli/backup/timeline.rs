@@ -1,29 +1,45 @@
 //! Draws from when to when every moment can come back, and the gaps in between. Pure.
 
-use jiff::Timestamp;
 use quorate_backup::recovery_chain::Window;
+use quorate_backup::timeline::{Stretch, Timeline};
 
+use super::time::utc as time;
 use crate::style::{Ink, Style};
 
 /// Width of the bar.
 const CELLS: i64 = 38;
 
-/// A time in UTC, from milliseconds since 1970.
-pub(super) fn time(at: i64) -> String {
-    Timestamp::from_millisecond(at).unwrap_or_default().strftime("%F %T").to_string()
-}
+pub(super) const KEPT: &str = "Revisions that can come back, and their times (UTC)";
 
-/// The revisions and their times.
+/// The revisions, and the first and last whole second that can be restored.
 pub(super) fn describe_window(&Window { first, last, since, at }: &Window) -> String {
-    if first == last {
-        format!("{first} ({})", time(since))
+    let revisions = if first == last { first.to_string() } else { format!("{first} to {last}") };
+    let from = since.saturating_add(999) / 1000 * 1000;
+    if from <= at {
+        format!("{revisions} ({} to {})", time(from), time(at))
     } else {
-        format!("{first} to {last} ({} to {})", time(since), time(at))
+        format!("{revisions} ({})", time(at))
     }
 }
 
+/// Says what can be restored of a timeline.
+pub(super) fn describe(timeline: &Timeline, style: &Style) -> String {
+    let stretches = timeline.stretches();
+    let windows: Vec<Window> = stretches.iter().map(|stretch| stretch.window).collect();
+    let parent = timeline
+        .parent()
+        .map(|parent| format!(", restored from revision {} of {}", parent.revision, parent.cluster_id));
+    let Timeline { cluster, id, .. } = timeline;
+    let mut text =
+        format!("\n{KEPT}, of {cluster}-{id}{}:\n{}", parent.unwrap_or_default(), draw(&windows, style));
+    for (from, to) in stretches.iter().flat_map(Stretch::unwatched) {
+        text.push_str(&format!("    only by revision from {} to {}\n", time(from), time(to + 999)));
+    }
+    text
+}
+
 /// A bar from the first moment to the last one, and a line for each of its parts.
-pub(super) fn draw(windows: &[Window], style: &Style) -> String {
+fn draw(windows: &[Window], style: &Style) -> String {
     let (Some(first), Some(last)) = (windows.first(), windows.last()) else { return String::new() };
     let kept = style.paint(style.symbol("█", "#"), Ink::Good);
     let lost = style.paint(style.symbol("░", "-"), Ink::Warning);
@@ -33,8 +49,12 @@ pub(super) fn draw(windows: &[Window], style: &Style) -> String {
     let has_gap =
         |number| gaps().any(|(before, after)| (cell(before.at)..=cell(after.since)).contains(&number));
     let bar: String = (0..CELLS).map(|number| if has_gap(number) { lost.as_str() } else { &kept }).collect();
-    let mut text =
-        format!("{} {bar} {}\n  {kept} {}\n", time(first.since), time(last.at), describe_window(first));
+    let mut text = format!(
+        "{} {bar} {}\n  {kept} {}\n",
+        time(first.since.min(first.at)),
+        time(last.at),
+        describe_window(first)
+    );
     for (before, after) in gaps() {
         text.push_str(&format!("  {lost} none between {} and {}\n", before.last, after.first));
         text.push_str(&format!("  {kept} {}\n", describe_window(after)));
@@ -44,6 +64,8 @@ pub(super) fn draw(windows: &[Window], style: &Style) -> String {
 
 #[cfg(test)]
 mod tests {
+    use jiff::Timestamp;
+
     use super::*;
 
     #[test]

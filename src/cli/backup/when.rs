@@ -1,81 +1,140 @@
-//! A moment as users name it.
+//! Which state of which cluster a user names.
 
-use jiff::civil::{DateTime, Time};
-use jiff::{Timestamp, Zoned};
-use quorate_backup::rebuild::Moment;
+use jiff::Zoned;
+use quorate_backup::choose::{Request, Target};
 
-use crate::problem::Problem;
+use super::time::{past, utc};
+use crate::terminal;
 
-/// A moment between two snapshots. `quorate backup follow` keeps what it takes.
+/// The value of `--at`.
+#[derive(Clone, Debug)]
+enum At {
+    Latest,
+    Time(Zoned),
+}
+
+/// A state in a store. Without these flags it is that of the newest backup.
 #[derive(clap::Args, Debug)]
 pub(crate) struct When {
     /// The state at the end of this revision of etcd: that of a backup, or any where every change is kept.
-    #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..), conflicts_with = "at")]
-    revision: Option<i64>,
-    /// The state at this time, where every change is kept: such as 2026-12-24T14:03:00Z, or 14:03 for today in the time
-    /// zone of this machine.
-    #[arg(long, value_name = "TIME")]
-    at: Option<String>,
+    #[arg(long, value_name = "REVISION", value_parser = revision, conflicts_with = "at")]
+    pub(crate) revision: Option<i64>,
+    /// "latest" for the last state that is kept. Or a time, where every change is kept: 14:03 or "yesterday 14:03" in the time zone
+    /// of this machine, "2026-12-24 14:03:00 UTC", or "10 minutes ago".
+    #[arg(long, value_name = "TIME", value_parser = at, allow_hyphen_values = true)]
+    at: Option<At>,
+    /// File name of a backup, as `backups` shows it. With --at or --revision, the backup to which the changes are applied.
+    #[arg(long, value_name = "FILE", value_parser = file_name)]
+    pub(crate) file: Option<String>,
+    /// Name of the cluster whose backups are meant, if the store has those of several.
+    #[arg(long = "cluster", value_name = "NAME")]
+    pub(crate) of_cluster: Option<String>,
+    /// Cluster ID whose backups are meant, if several could be.
+    #[arg(long, value_name = "ID")]
+    pub(crate) cluster_id: Option<String>,
+}
+
+/// The cluster that gets the data. The operator sets these.
+#[derive(clap::Args, Debug)]
+pub(crate) struct ForCluster {
+    #[arg(long, env = "QUORATE_FOR_CLUSTER", hide = true)]
+    pub(crate) for_cluster: Option<String>,
+    #[arg(long, env = "QUORATE_FOR_CLUSTER_ID", hide = true)]
+    for_cluster_id: Option<String>,
 }
 
 impl When {
-    pub(super) fn moment(&self) -> Result<Option<Moment>, Problem> {
-        let time = self.time()?.map(|time| Moment::Time(time.as_millisecond()));
-        Ok(time.or(self.revision.map(Moment::Revision)))
+    pub(crate) fn request(&self, ForCluster { for_cluster, for_cluster_id }: &ForCluster) -> Request {
+        let target = match (&self.at, self.revision) {
+            (Some(At::Latest), _) => Target::Latest,
+            (Some(At::Time(time)), _) => Target::Time(time.timestamp().as_millisecond()),
+            (None, revision) => revision.map_or(Target::Backup, Target::Revision),
+        };
+        Request {
+            cluster: self.of_cluster.clone(),
+            cluster_id: self.cluster_id.clone(),
+            file: self.file.clone(),
+            target,
+            for_cluster: for_cluster.clone(),
+            for_cluster_id: for_cluster_id.clone(),
+        }
     }
 
-    /// The same moment for a command on another machine.
-    pub(crate) fn argument(&self) -> Result<Option<String>, Problem> {
-        let time = self.time()?.map(|time| format!("--at={time}"));
-        Ok(time.or(self.revision.map(|revision| format!("--revision={revision}"))))
+    /// `--at` for another machine.
+    pub(crate) fn time(&self) -> Option<String> {
+        self.at.as_ref().map(|at| match at {
+            At::Latest => "latest".to_owned(),
+            At::Time(time) => time.timestamp().to_string(),
+        })
     }
 
-    fn time(&self) -> Result<Option<Timestamp>, Problem> {
-        self.at.as_ref().map(|at| past(at.trim(), &Zoned::now()).map_err(Problem::Usage)).transpose()
+    /// The same flags for a command on another machine.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let flags = [
+            ("at", self.time()),
+            ("revision", self.revision.map(|revision| revision.to_string())),
+            ("file", self.file.clone()),
+            ("cluster", self.of_cluster.clone()),
+            ("cluster-id", self.cluster_id.clone()),
+        ];
+        flags.into_iter().filter_map(|(flag, value)| Some(format!("--{flag}={}", value?))).collect()
+    }
+
+    /// Says how the time was read.
+    pub(crate) fn echo(&self) {
+        let Some(At::Time(time)) = &self.at else { return };
+        let zone = time.time_zone().iana_name().map(|name| format!(" ({name})")).unwrap_or_default();
+        let local = if time.offset().is_zero() {
+            String::new()
+        } else {
+            format!("{}{zone}, which is ", time.strftime("%F %T %:z"))
+        };
+        terminal::print_error(&format!(
+            "--at is read as {local}{} UTC.",
+            utc(time.timestamp().as_millisecond())
+        ));
     }
 }
 
-/// Reads a time. Zone and day are those of `now` unless it names them.
-fn past(text: &str, now: &Zoned) -> Result<Timestamp, String> {
-    let local = || {
-        // jiff would overlook a zone here, and take a day for its midnight.
-        let clock = text.rsplit([' ', 'T']).next().unwrap_or_default();
-        let is_plain = clock.contains(':') && clock.chars().all(|one| "0123456789:.".contains(one));
-        let today = || Some(now.date().to_datetime(format!("{text:0>5}").parse::<Time>().ok()?));
-        let time = text.parse::<DateTime>().ok().or_else(today).filter(|_| is_plain);
-        let time = time.ok_or_else(|| format!("{text} is no time such as 14:03 or 2026-12-24T14:03:00Z"))?;
-        now.time_zone().to_ambiguous_timestamp(time).unambiguous().map_err(|_| {
-            format!("the clocks were changed around {text}: name the zone, as in 2026-12-24T14:03:00+01:00")
-        })
-    };
-    let time = text.parse().or_else(|_| local())?;
-    if time > now.timestamp() {
-        return Err(format!("{text} is in the future: now it is {}", now.strftime("%FT%T%:z")));
+fn at(text: &str) -> Result<At, String> {
+    match text.trim().to_lowercase().as_str() {
+        "latest" | "now" => Ok(At::Latest),
+        // The library would take UTC in its place.
+        _ if let Some(zone) =
+            std::env::var_os("TZ").filter(|_| jiff::tz::TimeZone::try_system().is_err()) =>
+        {
+            Err(format!("TZ={} names no time zone: use one such as Europe/Berlin", zone.display()))
+        }
+        _ => past(text, &Zoned::now()).map(At::Time),
     }
-    Ok(time)
+}
+
+/// Reads a number, also with separators between groups of three digits.
+fn revision(text: &str) -> Result<i64, String> {
+    let groups: Vec<&str> = text.trim().split([',', '.', '_', ' ', '\'', '\u{a0}', '\u{202f}']).collect();
+    let is_grouped = groups.iter().skip(1).all(|group| group.len() == 3);
+    let number = groups.concat().parse().ok().filter(|number| is_grouped && *number > 0);
+    number.ok_or_else(|| "give a revision from 1 on, such as 48211 or 1,000,048,211".to_owned())
+}
+
+fn file_name(text: &str) -> Result<String, String> {
+    if text.contains('/') || text.is_empty() {
+        return Err("give a file name without a directory, as `kubectl quorate backups` shows it".to_owned());
+    }
+    Ok(text.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
-    use jiff::tz::TimeZone;
-
     use super::*;
 
     #[test]
-    fn a_time_without_a_zone_is_one_of_this_machine() {
-        let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-        let now = "2026-12-24T14:00:00Z".parse::<Timestamp>().unwrap().to_zoned(zone);
-        let read = |text| past(text, &now).map_or_else(|why| why, |time| time.to_string());
-        for text in ["9:03", "09:03:00", "2026-12-24 09:03", "2026-12-24T08:03:00Z", "2026-12-24T03:03-05:00"]
-        {
-            assert_eq!(read(text), "2026-12-24T08:03:00Z", "{text}");
+    fn a_revision_is_read_as_it_is_printed() {
+        for text in ["1000000015", "1,000,000,015", "1.000.000.015", "1 000 000 015", "1_000_000_015"] {
+            assert_eq!(revision(text), Ok(1_000_000_015), "{text}");
         }
-        assert_eq!(read("15:01"), "15:01 is in the future: now it is 2026-12-24T15:00:00+01:00");
-        assert!(read("2026-10-25 02:30").starts_with("the clocks were changed"));
-        for text in
-            ["", "noon", "1403", "2026-12-24", "09:03-05:00", "09:03Z", "2026-12-24T09:03[Asia/Tokyo]"]
-        {
-            assert!(read(text).contains("is no time such as"), "{text}");
+        for text in ["", "0", "-5", "1,5", "1e9", "99999999999999999999"] {
+            assert!(revision(text).is_err(), "{text}");
         }
     }
 }

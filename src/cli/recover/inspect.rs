@@ -69,7 +69,7 @@ pub(super) async fn members(
     Ok(members)
 }
 
-async fn member_pods(host: &Host, cluster: &EtcdCluster) -> Result<Vec<Pod>, Problem> {
+pub(crate) async fn member_pods(host: &Host, cluster: &EtcdCluster) -> Result<Vec<Pod>, Problem> {
     let labels = format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
     let selected = ListParams::default().labels(&labels);
     Ok(host.call(request(host, "list", "pods"), pods(host).list(&selected)).await?.items)
@@ -142,40 +142,59 @@ impl Inspection<'_> {
 
     /// The Pod runs on the node of the member's own, since most volumes are attached to one node at a time.
     fn manifest(&self, member: &str, node: Option<&str>, resources: &Value) -> Value {
-        let same = |path: &str| self.model.pointer(path);
         let (volume, mount) = read_only(member);
-        let cluster = self.cluster;
-        json!({
-            "metadata": {
-                "generateName": format!("{member}-inspect-"),
-                "labels": BTreeMap::from(NO_MESH),
-                "annotations": BTreeMap::from(NO_LINKERD),
-                "ownerReferences": [cluster.owner_ref(&())],
-            },
-            "spec": {
-                "nodeName": node,
-                "restartPolicy": "Never",
-                "activeDeadlineSeconds": self.patience.as_secs().saturating_add(60),
-                "automountServiceAccountToken": false,
-                "enableServiceLinks": false,
-                "securityContext": same("/spec/securityContext"),
-                "tolerations": same("/spec/tolerations"),
-                "nodeSelector": {"kubernetes.io/os": "linux"},
-                "imagePullSecrets": same("/spec/imagePullSecrets"),
-                "volumes": [volume],
-                "containers": [{
-                    "name": "inspect",
-                    "image": self.image,
-                    "imagePullPolicy": "IfNotPresent",
-                    "command": [PROGRAM, "inspect", SURVIVOR],
-                    "securityContext": same("/spec/containers/0/securityContext"),
-                    "resources": resources,
-                    "terminationMessagePolicy": "FallbackToLogsOnError",
-                    "volumeMounts": [mount],
-                }],
-            },
-        })
+        let container = json!({
+            "name": "inspect",
+            "image": self.image,
+            "command": [PROGRAM, "inspect", SURVIVOR],
+            "resources": resources,
+            "volumeMounts": [mount],
+        });
+        let seconds = self.patience.as_secs().saturating_add(60);
+        let mut pod =
+            pod_like(&self.model, self.cluster, &format!("{member}-inspect-"), seconds, container, &[volume]);
+        if let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) {
+            spec.insert("nodeName".to_owned(), node.into());
+        }
+        pod
     }
+}
+
+/// A Pod that runs one container for at most so many seconds, wherever the member `model` may run. Its name begins with `name`.
+pub(crate) fn pod_like(
+    model: &Value,
+    cluster: &EtcdCluster,
+    name: &str,
+    seconds: u64,
+    mut container: Value,
+    volumes: &[Value],
+) -> Value {
+    if let Some(container) = container.as_object_mut() {
+        container.insert("imagePullPolicy".to_owned(), "IfNotPresent".into());
+        container
+            .insert("securityContext".to_owned(), json!(model.pointer("/spec/containers/0/securityContext")));
+        container.insert("terminationMessagePolicy".to_owned(), "FallbackToLogsOnError".into());
+    }
+    json!({
+        "metadata": {
+            "generateName": name,
+            "labels": BTreeMap::from(NO_MESH),
+            "annotations": BTreeMap::from(NO_LINKERD),
+            "ownerReferences": [cluster.owner_ref(&())],
+        },
+        "spec": {
+            "restartPolicy": "Never",
+            "activeDeadlineSeconds": seconds,
+            "automountServiceAccountToken": false,
+            "enableServiceLinks": false,
+            "securityContext": model.pointer("/spec/securityContext"),
+            "tolerations": model.pointer("/spec/tolerations"),
+            "nodeSelector": {"kubernetes.io/os": "linux"},
+            "imagePullSecrets": model.pointer("/spec/imagePullSecrets"),
+            "volumes": volumes,
+            "containers": [container],
+        },
+    })
 }
 
 /// Few requests fit on a full node. Where a LimitRange refuses them, it permits those of the member `model`.

@@ -3,7 +3,7 @@
 //! **Invariant:** the spec is edited only if the evidence of this very run leaves no majority that could live, and the user has
 //! named exactly the lost members and the ID of the present data. From there on it is a restore (`restore.rs`).
 
-mod inspect;
+pub(crate) mod inspect;
 mod plan;
 
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use quorate_api::condition::{READY, is_true};
 
 use crate::connect::{Options, positive};
 use crate::problem::Problem;
-use crate::restore::{InPlace, consequences, wrong_id};
+use crate::restore::in_place::{InPlace, consequences, wrong_id};
 use crate::terminal::quoted;
 use crate::{Exit, restart, status, terminal};
 
@@ -88,6 +88,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let backup = schedules.into_iter().filter_map(|one| one.status?.last).max_by_key(|last| last.revision);
     terminal::print(&plan.words(name, backup.as_ref()))?;
     terminal::print(&consequences(found, &target.mirrors().await))?;
+    terminal::print(&format!(
+        "GitOps    suspend it for {name}: it must not revert spec.state or spec.startFrom meanwhile\n\n"
+    ))?;
     let (source, names) = (&plan.source.status.name, plan.lost.join(","));
     if gives_up.is_none() {
         let image = image.as_ref().map(|image| format!(" --image={}", quoted(image))).unwrap_or_default();

@@ -1,40 +1,79 @@
 //! The line about a cluster's backups.
 
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
-use kube::{Resource as _, ResourceExt as _};
-use quorate_api::EtcdBackupSchedule;
-use quorate_api::condition::{STALLED, is_true};
+use kube::{Resource, ResourceExt as _};
+use quorate_api::backup::BackupStatus;
+use quorate_api::condition::{PAUSED, STALLED, is_true};
+use quorate_api::{EtcdBackup, EtcdBackupSchedule};
+use serde::de::DeserializeOwned;
 
 use crate::connect::Host;
 use crate::problem::{Problem, Request};
-use crate::style::{Ink, Style, grouped};
+use crate::style::{Ink, Style, grouped, printable};
 
 /// The schedules of a cluster.
 pub(crate) async fn schedules(host: &Host, cluster: &str) -> Result<Vec<EtcdBackupSchedule>, Problem> {
-    let resource = ApiResource::erase::<EtcdBackupSchedule>(&());
+    let mut all = list::<EtcdBackupSchedule>(host).await?;
+    all.retain(|schedule| schedule.spec.cluster_ref.name == cluster);
+    Ok(all)
+}
+
+/// The EtcdBackups of a cluster that have a proven backup, the newest last.
+pub(crate) async fn single_backups(host: &Host, cluster: &str) -> Result<Vec<EtcdBackup>, Problem> {
+    let time = |backup: &EtcdBackup| Some(backup.status.as_ref()?.last.as_ref()?.time.clone());
+    let mut all = list::<EtcdBackup>(host).await?;
+    all.retain(|backup| backup.spec.cluster_ref.name == cluster && time(backup).is_some());
+    all.sort_by_key(time);
+    Ok(all)
+}
+
+async fn list<K: Resource<DynamicType = ()> + DeserializeOwned>(host: &Host) -> Result<Vec<K>, Problem> {
+    let resource = ApiResource::erase::<K>(&());
     let api: Api<DynamicObject> = Api::namespaced_with(host.client.clone(), &host.namespace, &resource);
-    let plural = EtcdBackupSchedule::plural(&());
-    let request = Request { verb: "list", resource: &plural, name: None, namespace: Some(&host.namespace) };
+    let request =
+        Request { verb: "list", resource: &resource.plural, name: None, namespace: Some(&host.namespace) };
     let found = host.call(request, api.list(&ListParams::default())).await?;
-    let schedules = found.items.into_iter().filter_map(|found| found.try_parse::<EtcdBackupSchedule>().ok());
-    Ok(schedules.filter(|schedule| schedule.spec.cluster_ref.name == cluster).collect())
+    Ok(found.items.into_iter().filter_map(|found| found.try_parse().ok()).collect())
 }
 
-/// What they say; `None` if there are none, or if this user may not read them.
-pub(super) async fn line(host: &Host, cluster: &str, style: &Style) -> Option<String> {
+/// What the schedules and EtcdBackups of a cluster say.
+pub(super) struct Backups {
+    pub(super) line: String,
+    /// The message of a stalled schedule.
+    pub(super) problem: Option<String>,
+}
+
+/// `None` if this user may not read them.
+pub(super) async fn read(host: &Host, cluster: &str, style: &Style) -> Option<Backups> {
+    let all = schedules(host, cluster).await.ok()?;
     let told: Vec<String> =
-        schedules(host, cluster).await.ok()?.iter().map(|one| about(one, style)).collect();
-    (!told.is_empty()).then(|| told.join("; "))
+        all.iter().map(|one| about(&one.name_any(), one.status.as_ref(), style)).collect();
+    let problem = all.iter().find_map(|one| {
+        let conditions = &one.status.as_ref()?.conditions;
+        let stalled = conditions.iter().find(|one| one.type_ == STALLED && one.status == "True")?;
+        Some(printable(&format!("EtcdBackupSchedule {}: {}", one.name_any(), stalled.message)))
+    });
+    let line = if !told.is_empty() {
+        told.join("; ")
+    } else if let Some(single) = single_backups(host, cluster).await.ok()?.pop() {
+        let none = style.paint("no schedule", Ink::Warning);
+        format!("{}; {none}", about(&single.name_any(), single.status.as_ref(), style))
+    } else {
+        format!("{}: create an EtcdBackupSchedule", style.paint("none", Ink::Warning))
+    };
+    Some(Backups { line, problem })
 }
 
-fn about(schedule: &EtcdBackupSchedule, style: &Style) -> String {
-    let status = schedule.status.clone().unwrap_or_default();
+fn about(name: &str, status: Option<&BackupStatus>, style: &Style) -> String {
+    let status = status.cloned().unwrap_or_default();
     let last = status.last.as_ref().map(|last| {
         let age = last.time.parse().map(|time| style.since(time)).unwrap_or_default();
-        format!("{age} ago, revision {}, {}", grouped(last.revision), last.size)
+        let encrypted = last.encrypted.map_or("", |is| if is { ", encrypted" } else { ", not encrypted" });
+        format!("{age} ago, revision {}, {}{encrypted}", grouped(last.revision), last.size)
     });
     let last = last.unwrap_or_else(|| "none yet".to_owned());
-    let reason = status.reason.filter(|_| is_true(&status.conditions, STALLED));
+    let reason =
+        status.reason.filter(|_| is_true(&status.conditions, STALLED) || is_true(&status.conditions, PAUSED));
     let trouble = reason.map(|reason| format!(" - {}", style.paint(&reason, Ink::Warning)));
-    format!("{last} ({}){}", schedule.name_any(), trouble.unwrap_or_default())
+    format!("{last} ({name}){}", trouble.unwrap_or_default())
 }

@@ -6,6 +6,7 @@ mod summary;
 mod watch;
 
 use anyhow::Context as _;
+use backups::Backups;
 use jiff::Timestamp;
 use kube::api::{Api, DynamicObject, ListParams};
 use kube::core::ApiResource;
@@ -83,11 +84,11 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             [only] if !arguments.all_namespaces => arguments.backups(&host, &only.name_any()).await,
             _ => None,
         };
-        return arguments.show_all(&objects, backups.as_deref());
+        return arguments.show_all(&objects, backups.as_ref());
     };
     let object = get(&host, name).await?;
     let backups = arguments.backups(&host, name).await;
-    arguments.show(&object, backups.as_deref())
+    arguments.show(&object, backups.as_ref())
 }
 
 impl Arguments {
@@ -105,15 +106,15 @@ impl Arguments {
         }
     }
 
-    async fn backups(&self, host: &Host, name: &str) -> Option<String> {
+    async fn backups(&self, host: &Host, name: &str) -> Option<Backups> {
         if self.output != Output::Table {
             return None;
         }
-        backups::line(host, name, &self.style()).await
+        backups::read(host, name, &self.style()).await
     }
 
     /// Shows one cluster.
-    fn show(&self, object: &DynamicObject, backups: Option<&str>) -> anyhow::Result<Exit> {
+    fn show(&self, object: &DynamicObject, backups: Option<&Backups>) -> anyhow::Result<Exit> {
         let cluster = understand(object)?;
         let text = match self.output {
             Output::Table => render::details(&cluster, backups, &self.style()),
@@ -126,7 +127,7 @@ impl Arguments {
     }
 
     /// Shows the result of a list: the details of a single cluster, else one row per cluster.
-    fn show_all(&self, objects: &[DynamicObject], backups: Option<&str>) -> anyhow::Result<Exit> {
+    fn show_all(&self, objects: &[DynamicObject], backups: Option<&Backups>) -> anyhow::Result<Exit> {
         let clusters: Vec<EtcdCluster> = objects.iter().map(understand).collect::<anyhow::Result<_>>()?;
         let text = match self.output {
             Output::Table => self.table(&clusters, backups),
@@ -138,7 +139,7 @@ impl Arguments {
         Ok(worst(&clusters))
     }
 
-    fn table(&self, clusters: &[EtcdCluster], backups: Option<&str>) -> String {
+    fn table(&self, clusters: &[EtcdCluster], backups: Option<&Backups>) -> String {
         match clusters {
             [only] if !self.all_namespaces => render::details(only, backups, &self.style()),
             clusters => render::overview(clusters, self.all_namespaces, &self.style()),

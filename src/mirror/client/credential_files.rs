@@ -58,7 +58,16 @@ pub fn key(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
 
 fn pem(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
     // DER begins with a sequence whose length takes one or two bytes.
-    if matches!(bytes, [0x30, 0x81 | 0x82, ..]) { Err(InvalidCredentialFile::Binary) } else { text(bytes) }
+    if matches!(bytes, [0x30, 0x81 | 0x82, ..]) {
+        return Err(InvalidCredentialFile::Binary);
+    }
+    // A copy from YAML is indented.
+    Ok(text(bytes)?
+        .split(['\n', '\r'])
+        .map(str::trim)
+        .filter(|line| !line.is_empty())
+        .flat_map(|line| [line, "\n"])
+        .collect())
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Regular tests whether a backup can be restored: etcd serves the newest one in a Pod of its own. Where changes are kept, it
-//! is made from them and the backup before, and compared.
+//! Regular tests whether a backup can be restored: the state that a restore would choose is checked as for a restore. Where changes
+//! are kept that is `latest`, and those before its backup must lead to that.
 //!
 //! | the Pod | the status | next |
 //! |---|---|---|
@@ -12,7 +12,7 @@ use quorate_api::EtcdCluster;
 use quorate_api::backup::{BackupStatus, BackupStore, Drill, StartFrom};
 use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
-use quorate_plan::manifests::backup_store::{gather, mark};
+use quorate_plan::manifests::backup_store::{gather, identify, mark};
 use quorate_plan::manifests::common::is_controlled_by;
 use quorate_plan::manifests::restore;
 use quorate_plan::manifests::trial::{trial, with_resources_of_member};
@@ -102,8 +102,13 @@ pub fn next(
     if until.max(kept.filter(|_| rhythm.continuous)).is_some_and(|until| now < until) {
         return None;
     }
-    let from = backup(task.store.clone(), Some(last.file.clone()));
-    let mut pods = pods(task, &name(task), observed.cluster.as_ref()?, installation, &from)?;
+    let cluster = observed.cluster.as_ref()?;
+    let from = StartFrom {
+        cluster: Some(task.cluster.clone()),
+        time: rhythm.continuous.then(|| "latest".to_owned()),
+        ..backup(task.store.clone(), None)
+    };
+    let mut pods = pods(task, &name(task), cluster, installation, &from)?;
     for pod in &mut pods {
         let containers = pod.pointer_mut("/spec/initContainers")?.as_array_mut()?;
         let fetch = containers.iter_mut().find(|container| container["name"] == restore::CONTAINER)?;
@@ -127,16 +132,27 @@ pub(super) fn pods(
 ) -> Option<[Value; 2]> {
     let member = &cluster.status.as_ref()?.members.first()?.name;
     let desired = Desired::of(cluster, installation).ok()?;
-    let mut pod = trial(&desired, member, Some(from));
+    // The present cluster ID decides among timelines, as in the restore itself.
+    let in_place = StartFrom { gives_up: cluster.cluster_id().map(str::to_owned), ..from.clone() };
+    let mut pod = trial(&desired, member, Some(&in_place));
     let mut own = metadata(task, name);
     if let (Some(own), Value::Object(marks)) = (own.as_object_mut(), marks(task, "drill")) {
         own.extend(marks);
+    }
+    // Policies that select members by the user's labels must hold for this Pod, too.
+    let members =
+        desired.spec.pod_template.as_ref().and_then(|template| template.metadata.clone()).unwrap_or_default();
+    for (field, values) in [("labels", members.labels), ("annotations", members.annotations)] {
+        own.get_mut(field)?
+            .as_object_mut()?
+            .extend(values.into_iter().map(|(name, value)| (name, value.into())));
     }
     own.get_mut("annotations")?.as_object_mut()?.insert(names::START_FROM.to_owned(), mark(from).into());
     if let Some(pod) = pod.as_object_mut() {
         pod.insert("metadata".to_owned(), own);
     }
     gather(&mut pod, from.store.as_ref()?);
+    identify(&mut pod, from.store.as_ref()?);
     let larger = with_resources_of_member(&desired, &pod);
     Some([pod, larger])
 }
@@ -195,7 +211,7 @@ mod tests {
         let before = BackupStatus { last, ..none };
         assert_eq!(step(None, &nothing, &before, 0), None);
         let Some(DrillStep::Begin([pod, _])) = step(Some(7), &nothing, &before, 0) else { panic!("no Pod") };
-        assert!(pod.to_string().contains("/backups/main-7.db") && pod["metadata"]["name"] == "main-drill");
+        assert!(pod.to_string().contains("--cluster=main") && pod["metadata"]["name"] == "main-drill");
         assert!(pod.to_string().contains("--from-changes"));
 
         let ready = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": at(1)}]});

@@ -1,11 +1,12 @@
 //! The Jobs that make backups.
 
+use jiff::SignedDuration;
 use quorate_api::EtcdCluster;
 use quorate_api::cluster::TlsMode;
 use quorate_backup::fetched::REPORT_VARIABLE;
 use quorate_etcd::flags::CLIENT_PORT;
 use quorate_plan::installation::Installation;
-use quorate_plan::manifests::backup_store::{StoreAccess, access, gather};
+use quorate_plan::manifests::backup_store::{StoreAccess, access, gather, identify, literal, variable};
 use quorate_plan::manifests::common::{
     NO_LINKERD, NO_MESH, is_controlled_by, labels, run_as, sealed, secrets,
 };
@@ -13,6 +14,7 @@ use quorate_plan::names;
 use serde_json::{Value, json};
 
 use super::task::{Rhythm, Task};
+use crate::listen::PORT;
 
 /// Name of the container.
 pub const CONTAINER: &str = "backup";
@@ -26,6 +28,10 @@ const TLS: &str = "/tls";
 pub const LONGEST_SECONDS: u32 = 3 * 3600;
 /// After this time a missed backup is not made up for.
 const LATEST_SECONDS: u32 = 600;
+/// The Pod that keeps changes is ready while the last kept state is not older. That of an idle etcd is renewed every minute.
+pub const LONGEST_LAG: SignedDuration = SignedDuration::from_secs(90);
+/// A Job beside the schedule is deleted so long after its end. If it has failed, it is then made again.
+const EXTRA_JOB_SECONDS: u32 = 3600;
 /// So often a failed backup is tried again.
 const TRIES: u32 = 2;
 
@@ -44,6 +50,20 @@ pub fn job(task: &Task, cluster: &EtcdCluster, installation: &Installation, name
     })
 }
 
+/// A Job beside the schedule, for a backup that cannot wait.
+pub(super) fn extra_job(
+    task: &Task,
+    cluster: &EtcdCluster,
+    installation: &Installation,
+    name: &str,
+) -> Value {
+    let mut job = job(task, cluster, installation, name);
+    if let Some(spec) = job.get_mut("spec").and_then(Value::as_object_mut) {
+        spec.insert("ttlSecondsAfterFinished".to_owned(), EXTRA_JOB_SECONDS.into());
+    }
+    job
+}
+
 /// The CronJob of a schedule.
 pub fn cron_job(task: &Task, rhythm: &Rhythm, cluster: &EtcdCluster, installation: &Installation) -> Value {
     sealed(json!({
@@ -55,7 +75,8 @@ pub fn cron_job(task: &Task, rhythm: &Rhythm, cluster: &EtcdCluster, installatio
             "timeZone": rhythm.time_zone,
             "suspend": rhythm.paused,
             "concurrencyPolicy": "Forbid",
-            "startingDeadlineSeconds": LATEST_SECONDS,
+            // Kubernetes counts the interval of `@every` from the start of this deadline, so a longer one would never end.
+            "startingDeadlineSeconds": (!rhythm.schedule.starts_with("@every")).then_some(LATEST_SECONDS),
             "successfulJobsHistoryLimit": 1,
             "failedJobsHistoryLimit": 1,
             "jobTemplate": {
@@ -88,6 +109,15 @@ pub fn changes(task: &Task) -> String {
 pub fn deployment(task: &Task, rhythm: &Rhythm, cluster: &EtcdCluster, installation: &Installation) -> Value {
     let replicas = i32::from(rhythm.continuous && !rhythm.paused);
     let mut template = template(task, cluster, installation, &Work::Changes);
+    if let Some(container) = template.pointer_mut("/spec/containers/0").and_then(Value::as_object_mut) {
+        let probe =
+            json!({"httpGet": {"path": "/readyz", "port": PORT}, "periodSeconds": 2, "timeoutSeconds": 5});
+        container.insert("readinessProbe".to_owned(), probe);
+        container.insert(
+            "ports".to_owned(),
+            json!([{"name": "metrics", "containerPort": PORT, "protocol": "TCP"}]),
+        );
+    }
     if let Some(policy) = template.pointer_mut("/spec/restartPolicy") {
         *policy = "Always".into();
     }
@@ -156,8 +186,7 @@ pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> O
     set("/metadata/ownerReferences/0", "blockOwnerDeletion", false.into())?;
     set("/spec", "activeDeadlineSeconds", LONGEST_SECONDS.into())?;
     set("/spec/containers/0", "name", "command".into())?;
-    // Kubernetes would put variables in the place of $(NAME).
-    set("/spec/containers/0", "args", arguments.iter().map(|word| word.replace('$', "$$")).collect())?;
+    set("/spec/containers/0", "args", literal(arguments))?;
     request_fetch_report(pod.pointer_mut("/spec/containers/0")?);
     // The certificate goes with the EtcdCluster, and then its backups are needed most.
     let volumes = pod.pointer_mut("/spec/volumes")?.as_array_mut()?;
@@ -168,7 +197,7 @@ pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> O
 }
 
 /// Makes `backup fetch` in this container write its report as the termination message.
-pub(super) fn request_fetch_report(container: &mut Value) {
+fn request_fetch_report(container: &mut Value) {
     let variables = container.as_object_mut().map(|fields| fields.entry("env").or_insert_with(|| json!([])));
     if let Some(Value::Array(variables)) = variables {
         variables.push(json!({"name": REPORT_VARIABLE, "value": "/dev/termination-log"}));
@@ -182,7 +211,7 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
         Some(secrets) if cluster.spec.tls.mode == TlsMode::Secrets => secrets.operator.clone(),
         Some(_) | None => names::operator_certificate(&task.cluster),
     };
-    let StoreAccess { arguments, mut volumes, mut mounts } = access(&task.store, None, true);
+    let StoreAccess { arguments, mut volumes, mut mounts, mut variables } = access(&task.store, None, true);
     let verb = match work {
         Work::Backup => "save",
         Work::Changes => "follow",
@@ -191,8 +220,13 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
     command.extend(arguments);
     if let Work::Backup = work {
         command.extend(task.rhythm.as_ref().map(|rhythm| format!("--keep={}", rhythm.keep)));
+        let also = task.rhythm.iter().flat_map(|rhythm| &rhythm.keep_also);
+        command.extend(also.map(|(flag, count)| format!("--keep-{flag}={count}")));
         command.push("--report=/dev/termination-log".to_owned());
+    } else {
+        command.push("--listen".to_owned());
     }
+    variables.extend(environment(task, cluster));
     command.extend(endpoints(task, cluster));
     command.push(format!("--name={}", task.cluster));
     if let (None, Work::Backup) = (&task.rhythm, work) {
@@ -205,12 +239,18 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
         volumes.push(json!({"name": "tls", "secret": {"secretName": secret, "defaultMode": 0o440}}));
         mounts.push(json!({"name": "tls", "mountPath": TLS, "readOnly": true}));
     }
+    let members = cluster.spec.pod_template.clone().unwrap_or_default();
+    let mut own = task.store.pod_template.clone().unwrap_or_default();
+    own.node_selector.entry("kubernetes.io/os".to_owned()).or_insert_with(|| "linux".to_owned());
+    let tolerations =
+        if own.tolerations.is_empty() { &cluster.spec.placement.tolerations } else { &own.tolerations };
     let mut pod = json!({
         "restartPolicy": "Never",
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
-        "securityContext": run_as(installation.user),
-        "nodeSelector": {"kubernetes.io/os": "linux"},
+        // On a volume that ignores fsGroup, members can read only the files of their own user.
+        "securityContext": run_as(members.run_as_user.or(installation.user)),
+        "nodeSelector": own.node_selector,
         "containers": [{
             "name": match work {
                 Work::Backup => CONTAINER,
@@ -218,7 +258,8 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
             },
             "image": installation.image,
             "imagePullPolicy": "IfNotPresent",
-            "args": command,
+            "args": literal(&command),
+            "env": variables,
             "resources": task.resources.as_ref().map_or_else(usual_resources, |resources| json!(resources)),
             "securityContext": {
                 "allowPrivilegeEscalation": false,
@@ -230,12 +271,38 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
         }],
         "volumes": volumes,
     });
-    if let (false, Some(pod)) = (installation.pull_secrets.is_empty(), pod.as_object_mut()) {
-        pod.insert("imagePullSecrets".to_owned(), secrets(&installation.pull_secrets));
+    let optional = [
+        (
+            "imagePullSecrets",
+            (!installation.pull_secrets.is_empty()).then(|| secrets(&installation.pull_secrets)),
+        ),
+        ("tolerations", (!tolerations.is_empty()).then(|| json!(tolerations))),
+        ("priorityClassName", own.priority_class_name.clone().map(Value::from)),
+    ];
+    if let Some(pod) = pod.as_object_mut() {
+        pod.extend(optional.into_iter().filter_map(|(field, value)| Some((field.to_owned(), value?))));
     }
     let mut pod = json!({"metadata": marks(task, work.component()), "spec": installation.fit(pod)});
     gather(&mut pod, &task.store);
+    identify(&mut pod, &task.store);
     pod
+}
+
+/// What holds for every command in such a Pod, also for those that a plugin starts with arguments of its own.
+fn environment(task: &Task, cluster: &EtcdCluster) -> Vec<Value> {
+    let from = cluster.status.as_ref().and_then(|status| status.restored_from.as_ref());
+    let restored = from.and_then(|from| {
+        let parent = from.parent.as_ref()?;
+        Some(format!("{}:{}:{}", from.cluster_id, parent.cluster_id, parent.revision))
+    });
+    let all = [
+        ("QUORATE_FOR_CLUSTER", Some(task.cluster.clone())),
+        ("QUORATE_FOR_CLUSTER_ID", cluster.cluster_id().map(str::to_owned)),
+        ("QUORATE_SCHEDULE", task.rhythm.as_ref().map(|_| task.name.clone())),
+        ("QUORATE_COMPRESS", task.compress.then(|| "true".to_owned())),
+        ("QUORATE_RESTORED", restored),
+    ];
+    all.into_iter().filter_map(|(name, value)| Some(variable(name, value?))).collect()
 }
 
 fn usual_resources() -> Value {

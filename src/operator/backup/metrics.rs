@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use quorate_api::backup::BackupStatus;
-use quorate_api::condition::{STALLED, is_true};
+use quorate_api::condition::{CHANGES_KEPT, STALLED, is_true};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule};
 
 use crate::metrics::{Amount, ObjectGauge, Sample, one, truth};
@@ -14,6 +14,12 @@ pub struct ScheduleSample {
     pub ready: bool,
     /// When the last proven backup was made.
     pub made: Option<i64>,
+    /// When the next one is due, or was.
+    pub due: Option<i64>,
+    /// Whether the last changes are in the store, where they should be.
+    pub changes_kept: Option<bool>,
+    /// Whether outdated files could not be deleted.
+    pub retention_failed: bool,
 }
 
 /// Nothing.
@@ -38,6 +44,21 @@ impl Sample for ScheduleSample {
         ("backup_timestamp_seconds", "When the last proven backup of a schedule was made.", |sample| {
             one(sample.made.map(Amount::Whole))
         }),
+        (
+            "backup_due_timestamp_seconds",
+            "When the backup after the last proven one is due, or was. Absent while a schedule is paused or its cluster is stopped.",
+            |sample| one(sample.due.map(Amount::Whole)),
+        ),
+        (
+            "backup_changes_kept",
+            "1 while a continuous schedule has all changes in its store, but for the last 90 seconds at most.",
+            |sample| one(sample.changes_kept.map(|kept| Amount::Whole(kept.into()))),
+        ),
+        (
+            "backup_retention_failed",
+            "1 if outdated files could not be deleted after the last backup.",
+            |sample| truth(sample.retention_failed),
+        ),
     ];
 }
 
@@ -61,7 +82,14 @@ impl Measured for EtcdBackupSchedule {
         let made = status.last.as_ref().and_then(|last| last.time.parse::<Timestamp>().ok());
         // Until the first backup has ended, and during a pause, nothing is wrong.
         let ready = !is_true(&status.conditions, STALLED);
-        ScheduleSample { ready, made: made.map(Timestamp::as_second) }
+        let changes = status.conditions.iter().find(|one| one.type_ == CHANGES_KEPT);
+        ScheduleSample {
+            ready,
+            made: made.map(Timestamp::as_second),
+            due: status.due.as_ref().and_then(|due| due.parse().ok()).map(Timestamp::as_second),
+            changes_kept: changes.map(|one| one.status == "True"),
+            retention_failed: status.last.as_ref().is_some_and(|last| last.not_deleted.is_some()),
+        }
     }
 }
 

@@ -8,6 +8,7 @@
 //! - An EtcdBackup that has ended is not made again, also if its Job is deleted.
 //! - A Job or CronJob that belongs to another owner is never changed.
 
+mod cron;
 pub mod drill;
 pub mod manifests;
 pub mod metrics;
@@ -18,3 +19,6 @@ mod restore;
 pub mod status;
 pub mod task;
 pub mod watch;
+
+#[cfg(test)]
+mod tests;

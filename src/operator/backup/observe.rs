@@ -1,18 +1,22 @@
 //! Reads Kubernetes. Nothing is written, and nothing comes from a cache.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
 use kube::api::{ApiResource, DynamicObject, ListParams};
-use quorate_api::EtcdCluster;
+use kube::{Api, ResourceExt as _};
+use quorate_api::{EtcdBackupSchedule, EtcdCluster};
+use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
+use quorate_plan::observed::record::Record;
 use serde_json::Value;
 
 use super::drill;
 use super::manifests::{changes, first};
-use super::observed::{DrillPod, Observed, Run, keeps_changes, makes_backup, refused, stuck};
+use super::observed::{DrillPod, Observed, Run, is_of, keeps_changes, makes_backup, refused, stuck};
 use super::task::Task;
 use crate::context::Context;
 use crate::read::{ObserveError, child, read};
@@ -29,6 +33,28 @@ pub async fn observe(context: &Context, task: &Task) -> Result<Observed, Observe
     let (runs, stuck) = runs;
     let stuck = stuck.or_else(|| refused(changes.as_ref()?));
     Ok(Observed { cluster, job, first, changes, runs, stuck, drill })
+}
+
+/// The schedules of a cluster that are not paused, each with the revision of its last backup of the present cluster ID.
+pub(crate) async fn schedules(
+    context: &Context,
+    desired: &Desired,
+    record: &Record,
+) -> Result<BTreeMap<String, Option<i64>>, ObserveError> {
+    let resource = ApiResource::erase::<EtcdBackupSchedule>(&());
+    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &desired.namespace, &resource);
+    let found = match read("EtcdBackupSchedules", api.list(&ListParams::default())).await {
+        // An installation may lack the kind.
+        Err(error) if error.is_missing() || error.is_forbidden() => return Ok(BTreeMap::new()),
+        found => found?,
+    };
+    let id = record.cluster_id.map(|id| id.to_string());
+    let all = found.into_iter().filter_map(|found| found.try_parse::<EtcdBackupSchedule>().ok());
+    let running = all.filter(|one| one.spec.cluster_ref.name == desired.name && !one.spec.paused);
+    let last = |one: &EtcdBackupSchedule| {
+        one.status.as_ref()?.last.as_ref().filter(|last| is_of(last, id.as_deref())).map(|last| last.revision)
+    };
+    Ok(running.map(|one| (one.name_any(), last(&one))).collect())
 }
 
 async fn cluster(context: &Context, task: &Task) -> Result<Option<EtcdCluster>, ObserveError> {

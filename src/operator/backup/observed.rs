@@ -5,8 +5,11 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_api::backup::BackupMade;
+use quorate_api::condition::ALL_MEMBERS_HEALTHY;
+use quorate_api::reason::Reason;
 use quorate_backup::fetched::FetchReport;
 use quorate_backup::manifest::Manifest;
+use quorate_backup::series;
 use quorate_plan::manifests::backup_store::words;
 use quorate_plan::manifests::restore;
 use quorate_plan::observed::member_pod::MemberPod;
@@ -75,6 +78,12 @@ impl DrillPod {
     }
 }
 
+/// Whether a backup is of this cluster ID.
+pub(super) fn is_of(backup: &BackupMade, id: Option<&str>) -> bool {
+    let own = series::parse(&backup.file).and_then(|name| Some(name.cluster.rsplit_once('-')?.1));
+    id.is_some() && own == id
+}
+
 /// Whether a Pod has this container.
 fn has_container(pod: &Pod, name: &str) -> bool {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
@@ -117,7 +126,17 @@ pub fn refused(deployment: &Value) -> Option<String> {
 }
 
 impl Observed {
-    /// Whether a Pod keeps the changes between backups.
+    /// Whether the cluster's members are stopped or stop: for hibernation, or for a restore until that has a new cluster ID.
+    pub(super) fn is_stopped(&self) -> bool {
+        let Some(status) = self.cluster.as_ref().and_then(|cluster| cluster.status.as_ref()) else {
+            return false;
+        };
+        let mut conditions = status.conditions.iter().filter(|one| one.type_ == ALL_MEMBERS_HEALTHY);
+        status.cluster_id.is_none()
+            || conditions.any(|one| Reason::parse(&one.reason) == Some(Reason::Hibernated))
+    }
+
+    /// Whether a Pod keeps the changes between backups: it is ready only while it does not lag.
     pub fn follows(&self) -> bool {
         let pods =
             self.changes.as_ref().and_then(|changes| changes.pointer("/status/availableReplicas")?.as_i64());

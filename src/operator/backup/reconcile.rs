@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::controller::{Action, Controller};
 use kube::{Client, ResourceExt};
@@ -12,21 +13,22 @@ use quorate_api::condition::{READY, STALLED};
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster};
 use quorate_plan::kind::ObjectKind;
-use quorate_plan::manifests::common::{is_as_sealed, is_controlled_by, judged, name_of};
+use quorate_plan::manifests::common::{digest, is_as_sealed, is_controlled_by, judged, name_of};
 use quorate_plan::names;
 use serde_json::{Value, json};
 
 use super::drill::DrillStep;
-use super::manifests::{cron_job, deployment, first, job};
+use super::manifests::{cron_job, deployment, extra_job, first, job};
 use super::metrics::Measured;
 use super::observe::observe;
-use super::observed::{DrillPod, Observed};
+use super::observed::{DrillPod, Observed, is_of};
 use super::status::BackupFinding;
-use super::task::{Asks, Task};
+use super::task::{Asks, Rhythm, Task};
 use super::watch::watch;
 use super::{drill, status};
 use crate::context::Context;
 use crate::failure::ReconcileError;
+use crate::read::child;
 use crate::reconcile::{Kind, Pass, write_status};
 use crate::scope::{Scope, Seen};
 use crate::write::{ApplyError, Notes, api, end_trial, put, refusal};
@@ -123,8 +125,16 @@ where
             finding = Some((Reason::BackupRunning, message));
         }
         Some(cluster) => {
-            for (kind, manifest, found) in wanted(context, &task, &observed, cluster, &before) {
+            // A backup that has just ended is not in the stored status yet.
+            let known = status::status(&before, &task, &observed, None, context.now());
+            for (kind, manifest, found) in wanted(context, &task, &observed, cluster, &known) {
                 done.push(apply(context, &task, kind, manifest, found).await);
+            }
+            if let Some(name) = extra_job_name(&task, cluster, &known)
+                && child::<Job>(context, &task.namespace, ObjectKind::Job, name.clone()).await?.is_none()
+            {
+                let job = extra_job(&task, cluster, &context.installation, &name);
+                done.push(apply(context, &task, ObjectKind::Job, job, None).await);
             }
             if let Some(DrillStep::Begin(pods)) = step {
                 done.push(begin_drill(context, &task, observed.drill.as_ref(), pods).await);
@@ -178,20 +188,41 @@ fn wanted<'a>(
     let one = |name: &str, found: &'a Option<Value>| {
         // A Job cannot be changed, and one that has ended is not made again.
         let missing = found.as_ref().is_none_or(|found| !is_controlled_by(&task.uid, found));
-        (missing && !has_ended)
+        (missing && !has_ended && !observed.is_stopped())
             .then(|| (ObjectKind::Job, job(task, cluster, installation, name), found.as_ref()))
     };
     let Some(rhythm) = &task.rhythm else { return one(&task.name, &observed.job).into_iter().collect() };
-    let regular = cron_job(task, rhythm, cluster, installation);
+    let paused = |paused: bool| Rhythm { paused: rhythm.paused || paused, ..rhythm.clone() };
+    let regular = cron_job(task, &paused(observed.is_stopped()), cluster, installation);
     let begins = if rhythm.paused { None } else { one(&first(task), &observed.first) };
-    let follows = rhythm.continuous || observed.changes.is_some();
-    let changes = follows.then(|| {
-        (ObjectKind::Deployment, deployment(task, rhythm, cluster, installation), observed.changes.as_ref())
+    // The follower gets the last changes of members that stop. And it would make a backup of its own beside the first one.
+    let serves = cluster.status.as_ref().is_some_and(|status| status.ready_replicas > 0);
+    let has_base = before.last.as_ref().is_some_and(|last| is_of(last, cluster.cluster_id()));
+    let has_failed =
+        observed.last_end().is_some_and(|end| !end.result.as_ref().is_ok_and(|made| made.proven));
+    let waits = (observed.is_stopped() && !serves) || !(has_base || has_failed);
+    let changes = (rhythm.continuous || observed.changes.is_some()).then(|| {
+        (
+            ObjectKind::Deployment,
+            deployment(task, &paused(waits), cluster, installation),
+            observed.changes.as_ref(),
+        )
     });
     std::iter::once((ObjectKind::CronJob, regular, observed.job.as_ref()))
         .chain(begins)
         .chain(changes)
         .collect()
+}
+
+/// Name of the Job for a backup that cannot wait: the first one of a new cluster ID, or the one before a minor upgrade.
+fn extra_job_name(task: &Task, cluster: &EtcdCluster, status: &BackupStatus) -> Option<String> {
+    task.rhythm.as_ref().filter(|rhythm| !rhythm.paused)?;
+    let of_cluster = cluster.status.as_ref().filter(|status| status.ready_replicas > 0)?;
+    let (id, last) = (cluster.cluster_id()?, status.last.as_ref()?);
+    let awaited = of_cluster.roll_out.as_ref().and_then(|roll_out| roll_out.backup.as_ref());
+    let awaited = awaited.filter(|backup| backup.schedule == task.name && backup.revision > last.revision);
+    let occasion = if is_of(last, Some(id)) { format!("{id} {}", awaited?.revision) } else { id.to_owned() };
+    Some(format!("{}-{}", task.name, digest(&occasion).get(..8)?))
 }
 
 pub(super) enum Refused {

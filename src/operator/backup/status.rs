@@ -1,16 +1,25 @@
 //! The status of a backup. Pure: the time is an argument.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use quorate_api::backup::{BackupMade, BackupStatus, BackupWindow, Drill};
 use quorate_api::condition;
-use quorate_api::condition::{BACKUP_PROVEN, PAUSED, READY, RECONCILING, STALLED, Statement, headline};
+use quorate_api::condition::{
+    BACKUP_PROVEN, CHANGES_KEPT, PAUSED, READY, RECONCILING, STALLED, Statement, headline,
+};
 use quorate_api::quantity::format_bytes;
 use quorate_api::reason::Reason;
 use quorate_backup::recovery_chain::Window;
 
+use super::cron::{NextRun, next_run};
 use super::drill;
+use super::manifests::changes;
 use super::observed::{End, Observed};
-use super::task::Task;
+use super::task::{Rhythm, Task};
+
+/// A backup may end so long after it was due.
+const LATEST: SignedDuration = SignedDuration::from_hours(1);
+/// A follower may be unready for so long.
+const FOLLOWER_PATIENCE: SignedDuration = SignedDuration::from_mins(2);
 
 /// What stands in the way of the Jobs: a reason and a sentence.
 pub type BackupFinding = (Reason, String);
@@ -24,7 +33,9 @@ pub fn status(
     now: Timestamp,
 ) -> BackupStatus {
     let mut after = before.clone();
-    if let Some((end, made)) = observed.last_proven() {
+    // The Pod of a newer backup may be gone.
+    let is_new = |end: &End| last_time(before).is_none_or(|last| end.at >= last);
+    if let Some((end, made)) = observed.last_proven().filter(|(end, _)| is_new(end)) {
         after.last = Some(BackupMade {
             file: made.file.clone(),
             time: end.at.to_string(),
@@ -32,20 +43,98 @@ pub fn status(
             keys: i64::try_from(made.keys).unwrap_or(i64::MAX),
             size: format_bytes(made.bytes),
             proof: made.proof.clone(),
+            encrypted: made.encrypted,
+            not_deleted: made.not_deleted.clone(),
         });
         after.windows = made.windows.iter().map(window).collect();
     }
     after.drill = drill::result(task, observed, now)
         .or(after.drill)
         .filter(|_| task.rhythm.as_ref().is_some_and(|rhythm| rhythm.drill_every_days.is_some()));
-    let (reason, message) = finding.cloned().unwrap_or_else(|| current_finding(&after, task, observed, now));
-    set_conditions(&mut after, before, task, (reason, message), now);
+    let running = task.rhythm.as_ref().filter(|rhythm| !rhythm.paused && !observed.is_stopped());
+    after.due = running.and_then(|rhythm| due(before, &after, task, rhythm, now)).map(|due| due.to_string());
+    let finding = finding.cloned().unwrap_or_else(|| current_finding(&after, task, observed, now));
+    let changes = running.filter(|rhythm| rhythm.continuous).map(|_| changes_kept(observed));
+    set_conditions(&mut after, before, task, finding, changes, now);
     after
+}
+
+fn last_time(status: &BackupStatus) -> Option<Timestamp> {
+    status.last.as_ref()?.time.parse().ok()
+}
+
+/// When the backup after the last one is due. Only a backup or a pause lets a time go that is over.
+fn due(
+    before: &BackupStatus,
+    after: &BackupStatus,
+    task: &Task,
+    rhythm: &Rhythm,
+    now: Timestamp,
+) -> Option<Timestamp> {
+    let is_edited = before.observed_generation != Some(task.generation);
+    let known = before.due.as_ref().and_then(|due| due.parse::<Timestamp>().ok());
+    let known = known.filter(|due| last_time(before) == last_time(after) && (*due < now || !is_edited));
+    known.or_else(|| match next_run(&rhythm.schedule, &rhythm.time_zone, now) {
+        NextRun::At(at) => Some(at),
+        NextRun::Never | NextRun::Unknown => None,
+    })
+}
+
+fn changes_kept(observed: &Observed) -> Statement {
+    let (reason, message) = if observed.follows() {
+        (Reason::BackupDone, "Every change is kept.")
+    } else {
+        (Reason::BackupRunning, "The last changes are not in the store.")
+    };
+    Statement { type_: CHANGES_KEPT, status: observed.follows(), reason, message: message.to_owned() }
+}
+
+/// Why the changes between backups are not kept, once that is more than a start or a short outage.
+fn follower_problem(
+    status: &BackupStatus,
+    task: &Task,
+    observed: &Observed,
+    now: Timestamp,
+) -> Option<String> {
+    if !is_continuous(task) || observed.follows() {
+        return None;
+    }
+    let lagging = status.conditions.iter().find(|one| one.type_ == CHANGES_KEPT && one.status == "False");
+    let since =
+        lagging.map(|one| one.last_transition_time.0).filter(|since| *since + FOLLOWER_PATIENCE < now);
+    let silent = |since| {
+        format!(
+            "none has reached the store since {since}. kubectl logs deployment/{} says why",
+            changes(task)
+        )
+    };
+    observed.stuck.clone().or_else(|| since.map(silent))
+}
+
+/// Why the schedule does not keep its times, whatever its Pods say.
+fn late(status: &BackupStatus, task: &Task, now: Timestamp) -> Option<BackupFinding> {
+    let rhythm = task.rhythm.as_ref()?;
+    let Some(due) = status.due.as_ref().and_then(|due| due.parse::<Timestamp>().ok()) else {
+        let never = || {
+            (
+                Reason::InvalidSpec,
+                "spec.schedule names a day that does not exist, so it never runs. Correct it.".to_owned(),
+            )
+        };
+        return (next_run(&rhythm.schedule, &rhythm.time_zone, now) == NextRun::Never).then(never);
+    };
+    let message = || {
+        format!(
+            "The backup that was due at {due} is not made. kubectl describe cronjob {} says why.",
+            task.name
+        )
+    };
+    (due + LATEST < now).then(|| (Reason::BackupFailed, message()))
 }
 
 fn window(window: &Window) -> BackupWindow {
     let time = |at: i64| Timestamp::from_millisecond(at).unwrap_or_default().to_string();
-    let (from, to) = (time(window.since), time(window.at));
+    let (from, to) = (time(window.since.min(window.at)), time(window.at));
     BackupWindow { first_revision: window.first, last_revision: window.last, from, to }
 }
 
@@ -60,13 +149,17 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
     if task.rhythm.as_ref().is_some_and(|rhythm| rhythm.paused) {
         return (Reason::PausedByUser, "No backups are made, because spec.paused is true.".to_owned());
     }
+    if observed.is_stopped() && (task.rhythm.is_some() || observed.job.is_none() && status.last.is_none()) {
+        let message = format!("Backups wait while the members of {} are stopped.", task.cluster);
+        return (Reason::Hibernated, message);
+    }
     if let Some(why) = observed.overdue(status.last.as_ref(), now) {
         return (
             Reason::BackupFailed,
             format!("The newest backup is not made: {}.", why.trim_end_matches('.')),
         );
     }
-    match observed.last_end() {
+    match observed.last_end().filter(|end| last_time(status).is_none_or(|last| end.at >= last)) {
         Some(End { result: Err(why), .. }) => {
             (Reason::BackupFailed, format!("No backup could be made: {why}. {again}."))
         }
@@ -74,12 +167,18 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             Reason::BackupUnproven,
             format!("{} may lack the last writes. {} {again}.", made.file, made.proof),
         ),
-        Some(_) | None if let Some(why) = observed.stuck.as_ref().filter(|_| is_continuous(task)) => (
+        Some(_) | None if let Some(finding) = late(status, task, now) => finding,
+        Some(_) | None if let Some(why) = follower_problem(status, task, observed, now) => (
             Reason::BackupFailed,
             format!(
                 "The changes since the last backup are not kept: {}. It is tried again.",
                 why.trim_end_matches('.')
             ),
+        ),
+        // The former Pod goes on with the former credentials and keys.
+        Some(_) | None if let Some(why) = observed.stuck.as_ref().filter(|_| is_continuous(task)) => (
+            Reason::BackupFailed,
+            format!("The follower with the edited spec does not start: {}.", why.trim_end_matches('.')),
         ),
         Some(_) | None if let Some(why) = status.drill.as_ref().and_then(|drill| drill.problem.as_ref()) => {
             not_restored(why)
@@ -93,7 +192,11 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
                 }
                 Some(_) | None => String::new(),
             };
-            let BackupMade { file, revision, keys, size, proof, .. } = last;
+            let BackupMade { file, revision, keys, size, proof, encrypted, not_deleted, .. } = last;
+            let encrypted = encrypted.map_or("", |is| if is { ", encrypted" } else { ", not encrypted" });
+            let left = not_deleted
+                .map(|why| format!(" Outdated files are NOT deleted: {}.", why.trim_end_matches('.')))
+                .unwrap_or_default();
             let more = match (is_continuous(task), observed.follows()) {
                 (false, _) => "",
                 (true, false) => " The changes since then are not kept yet.",
@@ -101,7 +204,9 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             };
             (
                 Reason::BackupDone,
-                format!("{file} has revision {revision}, {keys} keys, {size}. {proof}{more}{drill}"),
+                format!(
+                    "{file} has revision {revision}, {keys} keys, {size}{encrypted}. {proof}{more}{drill}{left}"
+                ),
             )
         }
         Some(_) | None => {
@@ -138,6 +243,7 @@ fn set_conditions(
     before: &BackupStatus,
     task: &Task,
     (reason, message): BackupFinding,
+    changes: Option<Statement>,
     now: Timestamp,
 ) {
     let statement = |type_, status| Statement { type_, status, reason, message: message.clone() };
@@ -147,14 +253,14 @@ fn set_conditions(
         let is = |other| reason == other;
         let what = if is(Reason::BackupRunning) {
             RECONCILING
-        } else if is(Reason::PausedByUser) {
+        } else if is(Reason::PausedByUser) || is(Reason::Hibernated) {
             PAUSED
         } else {
             STALLED
         };
         vec![statement(what, true), statement(READY, false)]
     };
-    statements.extend(after.drill.as_ref().map(proven));
+    statements.extend(after.drill.as_ref().map(proven).into_iter().chain(changes));
     let worst = statements.first();
     (after.reason, after.summary) = {
         let (reason, summary) = headline(worst);
@@ -167,6 +273,6 @@ fn set_conditions(
 /// The status of an object with an invalid spec.
 pub fn invalid(before: &BackupStatus, task: &Task, why: &str, now: Timestamp) -> BackupStatus {
     let mut after = before.clone();
-    set_conditions(&mut after, before, task, (Reason::InvalidSpec, why.to_owned()), now);
+    set_conditions(&mut after, before, task, (Reason::InvalidSpec, why.to_owned()), None, now);
     after
 }

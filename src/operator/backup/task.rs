@@ -31,6 +31,8 @@ pub struct Task {
     pub store: BackupStore,
     /// Resources of the containers, if not the usual ones.
     pub resources: Option<ResourceRequirements>,
+    /// Whether files are compressed.
+    pub compress: bool,
     /// When they are made; `None` for once.
     pub rhythm: Option<Rhythm>,
 }
@@ -44,6 +46,8 @@ pub struct Rhythm {
     pub time_zone: String,
     /// Number of backups that are kept.
     pub keep: i32,
+    /// Further rules that keep backups: the end of a flag `--keep-…`, and its value.
+    pub keep_also: Vec<(&'static str, i32)>,
     /// Whether the changes between them are kept, too.
     pub continuous: bool,
     /// After so many days one of them is restored as a test.
@@ -60,15 +64,22 @@ pub trait Asks {
 
 impl Asks for EtcdBackup {
     fn task(&self) -> Task {
-        let EtcdBackupSpec { cluster_ref, store, resources } = &self.spec;
-        task(self, names::BACKUP, &cluster_ref.name, (store, resources), None)
+        let EtcdBackupSpec { cluster_ref, store, compress, resources } = &self.spec;
+        Task { compress: *compress, ..task(self, names::BACKUP, &cluster_ref.name, (store, resources), None) }
     }
 }
 
 impl Asks for EtcdBackupSchedule {
     fn task(&self) -> Task {
         let spec = &self.spec;
+        let keep_also = [
+            ("days", spec.keep_days),
+            ("daily", spec.keep_daily),
+            ("weekly", spec.keep_weekly),
+            ("monthly", spec.keep_monthly),
+        ];
         let rhythm = Rhythm {
+            keep_also: keep_also.into_iter().filter_map(|(flag, count)| Some((flag, count?))).collect(),
             schedule: spec.schedule.clone().unwrap_or_else(|| hourly(&self.uid().unwrap_or_default())),
             time_zone: spec.time_zone.clone(),
             keep: spec.keep,
@@ -77,7 +88,10 @@ impl Asks for EtcdBackupSchedule {
             paused: spec.paused,
         };
         let place = (&spec.store, &spec.resources);
-        task(self, names::BACKUP_SCHEDULE, &spec.cluster_ref.name, place, Some(rhythm))
+        Task {
+            compress: spec.compress,
+            ..task(self, names::BACKUP_SCHEDULE, &spec.cluster_ref.name, place, Some(rhythm))
+        }
     }
 }
 
@@ -110,6 +124,7 @@ where
         cluster: cluster.to_owned(),
         store: store.clone(),
         resources: resources.clone(),
+        compress: false,
         rhythm,
     }
 }

@@ -33,6 +33,8 @@ pub struct Desired {
     pub spec: EtcdClusterSpec,
     /// That EtcdRestore.
     pub restore: Option<RestoreRecord>,
+    /// The last revision that a member has reported. A restore raises the revision above it.
+    pub last_revision: Option<i64>,
     /// Number of voters.
     pub replicas: usize,
     /// The etcd version of new Pods.
@@ -145,6 +147,7 @@ impl Desired {
             installation: installation.clone(),
             template: OnceLock::new(),
             settings: OnceLock::new(),
+            last_revision: object.status.as_ref().and_then(|status| status.revision),
             spec,
             restore,
         })

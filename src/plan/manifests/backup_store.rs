@@ -1,6 +1,7 @@
 //! How a container reaches the place where backups are kept.
 
 use quorate_api::backup::{BackupStore, StartFrom};
+use quorate_api::pod::PodMetadata;
 use serde_json::{Value, json};
 
 use super::common::digest;
@@ -18,6 +19,8 @@ pub struct StoreAccess {
     pub volumes: Vec<Value>,
     /// Mounts of the container.
     pub mounts: Vec<Value>,
+    /// Its environment variables.
+    pub variables: Vec<Value>,
 }
 
 /// Access to a store, or to one `file` in it.
@@ -32,6 +35,11 @@ pub fn access(store: &BackupStore, file: Option<&str>, writes: bool) -> StoreAcc
         arguments: vec![place(store.url.as_deref().unwrap_or(VOLUME))],
         volumes: Vec::new(),
         mounts: Vec::new(),
+        variables: store
+            .workload_identity
+            .then(|| variable("QUORATE_WORKLOAD_IDENTITY", "true"))
+            .into_iter()
+            .collect(),
     };
     if let Some(secret) = &store.secret_ref {
         access.arguments.push(format!("--credentials={CREDENTIALS}"));
@@ -45,6 +53,32 @@ pub fn access(store: &BackupStore, file: Option<&str>, writes: bool) -> StoreAcc
         access.mounts.push(mount("backups", VOLUME, !writes));
     }
     access
+}
+
+/// An environment variable of a container.
+pub fn variable(name: &str, value: impl Into<String>) -> Value {
+    json!({"name": name, "value": value.into()})
+}
+
+/// Arguments that Kubernetes passes on as they are. It would put variables in the place of `$(NAME)`.
+pub fn literal(arguments: &[String]) -> Value {
+    arguments.iter().map(|word| word.replace('$', "$$")).collect()
+}
+
+/// Gives a Pod the service account, labels and annotations of the store, by which a cloud knows it.
+pub fn identify(pod: &mut Value, store: &BackupStore) {
+    let Some(template) = &store.pod_template else { return };
+    let PodMetadata { labels, annotations } = template.metadata.clone().unwrap_or_default();
+    let account = template.service_account_name.clone().map(|name| ("serviceAccountName".to_owned(), name));
+    for (at, fields) in [
+        ("/metadata/labels", labels),
+        ("/metadata/annotations", annotations),
+        ("/spec", account.into_iter().collect()),
+    ] {
+        if let Some(object) = pod.pointer_mut(at).and_then(Value::as_object_mut) {
+            object.extend(fields.into_iter().map(|(name, value)| (name, value.into())));
+        }
+    }
 }
 
 /// Shows from which backup a Pod starts.

@@ -2,12 +2,13 @@
 //! whose etcd is a cluster of its own and listens only to itself.
 
 use quorate_api::backup::StartFrom;
-use quorate_etcd::flags::alone;
+use quorate_etcd::flags::{CLIENT_PORT, METRICS_PORT, alone, url};
 use serde_json::{Value, json};
 
-use super::backup_store::gather;
+use super::backup_store::{gather, variable};
 use super::guard;
 use super::pod::{PodIdentity, pod};
+use super::restore::extend;
 use crate::desired::Desired;
 use crate::names;
 
@@ -16,7 +17,11 @@ const REQUESTS: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "64Mi")];
 /// The Pod ends after this time, even if no operator runs.
 const LONGEST_SECONDS: u32 = 600;
 
-/// The same if it restores a backup.
+/// The guard opens this port when a backup has passed its check, for which it has the operator's certificate in this directory.
+const CHECK_PORT: u16 = 2382;
+const ROOT_TLS: &str = "/root-tls";
+
+/// The same time if it restores a backup.
 const LONGEST_RESTORE_SECONDS: u32 = 3 * 3600;
 
 /// The Pod. It uses the certificates of `member`, and differs from that member's Pod in nothing that can be wrong. With `from` it
@@ -62,11 +67,40 @@ pub fn trial(desired: &Desired, member: &str, from: Option<&StartFrom>) -> Value
     if let Some(etcd) = trial.pointer_mut("/spec/containers/0") {
         alter(desired, member, etcd);
     }
+    if from.is_some_and(|from| from.store.is_some()) {
+        add_check(&mut trial, desired);
+    }
     for containers in ["/spec/containers", "/spec/initContainers"] {
         let containers = trial.pointer_mut(containers).and_then(Value::as_array_mut);
         containers.into_iter().flatten().for_each(lower_requests);
     }
     trial
+}
+
+/// Makes the Pod ready only when etcd has taken a write and has compacted the backup (`src/guard/check.rs`).
+fn add_check(trial: &mut Value, desired: &Desired) {
+    let mut variables = vec![
+        variable("QUORATE_CHECK_PORT", CHECK_PORT.to_string()),
+        variable("QUORATE_CHECK_ENDPOINT", url(desired.tls(), "localhost", CLIENT_PORT)),
+        variable("QUORATE_CHECK_METRICS_PORT", METRICS_PORT.to_string()),
+    ];
+    if desired.tls() {
+        let secret = desired
+            .secrets()
+            .map_or_else(|| names::operator_certificate(&desired.name), |own| own.operator.clone());
+        extend(
+            trial,
+            "/spec/volumes",
+            vec![json!({"name": "root-tls", "secret": {"secretName": secret, "defaultMode": 0o440}})],
+        );
+        let mount = json!({"name": "root-tls", "mountPath": ROOT_TLS, "readOnly": true});
+        extend(trial, "/spec/containers/0/volumeMounts", vec![mount]);
+        variables.push(variable("QUORATE_CHECK_TLS", ROOT_TLS));
+    }
+    extend(trial, "/spec/containers/0/env", variables);
+    if let Some(probe) = trial.pointer_mut("/spec/containers/0/readinessProbe") {
+        *probe = json!({"tcpSocket": {"port": CHECK_PORT}, "periodSeconds": 1});
+    }
 }
 
 /// The same Pod with the resources of a member: for an edit that needs more of them than members have, and where Kubernetes

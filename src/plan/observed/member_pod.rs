@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
+use quorate_api::backup::RestoredFrom;
 use quorate_etcd::failure::{Exit, Failure, Remedy, telling};
 use quorate_etcd::flags::{is_checked, is_defragmented, quota};
 use serde::Deserialize;
@@ -111,6 +112,8 @@ pub struct MemberPod {
     pub starts_from: Option<String>,
     /// Why that backup could not be brought to the volume.
     pub lacks_backup: Option<String>,
+    /// What was brought there.
+    pub restored_from: Option<RestoredFrom>,
     /// The guard's termination message, or else the kubelet's report about the container's end.
     pub last_exit: Option<GuardReport>,
     /// Whether the kubelet reports that the etcd container last ended because it ran out of memory.
@@ -224,6 +227,7 @@ impl MemberPod {
                 .is_some_and(|end| end.finished_at.as_ref().is_some_and(|at| now < at.0 + RECENTLY)),
             starts_from: pod.annotations().get(names::START_FROM).cloned(),
             lacks_backup: status.init_container_statuses.iter().flatten().find_map(lacks_backup),
+            restored_from: status.init_container_statuses.iter().flatten().find_map(restored_from),
             last_exit: etcd.and_then(last_end).map(GuardReport::of),
             out_of_memory: etcd
                 .and_then(last_end)
@@ -377,6 +381,11 @@ fn initial_cluster(pod: &Pod) -> BTreeSet<String> {
 fn lacks_backup(container: &ContainerStatus) -> Option<String> {
     let end = last_end(container).filter(|end| container.name == CONTAINER && end.exit_code != 0)?;
     Some(words(end.message.as_deref().unwrap_or_default()))
+}
+
+fn restored_from(container: &ContainerStatus) -> Option<RestoredFrom> {
+    let end = last_end(container).filter(|end| container.name == CONTAINER && end.exit_code == 0)?;
+    serde_json::from_str(end.message.as_deref()?).ok()
 }
 
 fn unrecorded(pod: &Pod) -> Option<ResourceRequirements> {

@@ -55,6 +55,8 @@ pub struct Observed {
     pub pods: BTreeMap<String, MemberPod>,
     /// The roll-out as of the last status.
     pub roll_out: Option<RollOutStatus>,
+    /// Before a minor upgrade: the cluster's schedules that are not paused, each with the revision of its last backup of this cluster ID.
+    pub schedules: BTreeMap<String, Option<i64>>,
     /// The Pod that tries an edited spec. It exists only while there is a roll-out.
     pub trial: Option<MemberPod>,
     /// Certificates from Secrets.

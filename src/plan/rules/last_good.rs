@@ -12,6 +12,7 @@ use quorate_etcd::version::Version;
 use serde::{Deserialize, Serialize};
 
 use super::trial::{failure, runs_spec, tries_spec};
+use super::upgrade_backup::holds_back;
 use crate::desired::{Desired, image, settings};
 use crate::manifests::pod::template_hash;
 use crate::observed::Inputs;
@@ -65,11 +66,12 @@ pub(crate) fn failed(inputs: Inputs) -> Option<String> {
     (before || trial.and_then(failure).is_some()).then_some(template)
 }
 
-/// The spec with the proven settings, if it has failed its trial.
+/// The spec with the proven settings, if it has failed its trial or waits for a backup.
 pub(super) fn instead(inputs: Inputs) -> Option<Desired> {
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
-    if record.cluster_id.is_none() || failed(inputs).is_none() {
+    let has_failed = failed(inputs).is_some();
+    if record.cluster_id.is_none() || !(has_failed || holds_back(inputs)) {
         return None;
     }
     let last_good: LastGood = serde_json::from_str(record.proven_settings.as_deref()?).ok()?;
@@ -80,13 +82,11 @@ pub(super) fn instead(inputs: Inputs) -> Option<Desired> {
     if version.minor != desired.version.minor && !is_present {
         return None;
     }
-    let spec = EtcdClusterSpec {
-        image: last_good.image,
-        extra_args: last_good.extra_args,
-        resources: last_good.resources,
-        pod_template: last_good.pod_template,
-        ..desired.spec.clone()
-    };
+    let mut spec =
+        EtcdClusterSpec { image: last_good.image, extra_args: last_good.extra_args, ..desired.spec.clone() };
+    if has_failed {
+        (spec.resources, spec.pod_template) = (last_good.resources, last_good.pod_template);
+    }
     let image = image(&spec, &desired.installation, version);
     Some(Desired {
         spec,

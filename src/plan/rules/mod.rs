@@ -55,6 +55,7 @@ pub mod scaling;
 mod shared_objects;
 mod surge;
 pub mod trial;
+pub mod upgrade_backup;
 
 use jiff::SignedDuration;
 use quorate_api::duration::parse_duration;

@@ -16,6 +16,7 @@ use super::restart_cause::{RestartCause, cause};
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
 use super::trial::is_verified;
+use super::upgrade_backup::{WaitsForBackup, awaited_backup};
 use super::{Ensure, Finding, Plan, Step, safety};
 use crate::kind::ObjectKind;
 use crate::observed::Inputs;
@@ -42,6 +43,9 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
     };
     if !can_open(roster.inputs.observed, roster.inputs.desired.version.minor) || !is_verified(roster, plan) {
         return;
+    }
+    if let Some(backup) = awaited_backup(roster.inputs).filter(|backup| !backup.done) {
+        return plan.report(WaitsForBackup(backup.schedule));
     }
     if let Some(lacking) = entries_before_3_7(roster) {
         change(roster, plan, vec![Call::Nudge(lacking.min(MOST_ENTRIES))], "");

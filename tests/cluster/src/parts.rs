@@ -100,6 +100,13 @@ pub(crate) const PARTS: &[Part] = &[
         minutes: 60,
     },
     Part {
+        name: "lifetime",
+        shows: "30 new sequences of 12 steps, with restores, schedules, keys, auth and versions, on etcd 3.5, 3.6 and 3.7",
+        run: Run::Stories("lifetime::no_sequence"),
+        variables: &[],
+        minutes: 300,
+    },
+    Part {
         name: "schedules",
         shows: "200,000 seeded schedules of the simulated world break no invariant",
         run: Run::Tests("world", &["search::"]),

@@ -24,6 +24,8 @@ pub(crate) const TESTS: &[Tests] = &[
             // Back up and restore
             "backup::",
             "moments::every_revision",
+            "snapshots::",
+            "stores::",
             // Mirror
             "mirror::copies::",
             "mirror::foreign::",
@@ -57,6 +59,7 @@ pub(crate) const STORIES: &[&str] = &[
     // Back up and restore
     "backup::a_new_cluster_starts",
     "backup::an_etcd_restore_puts",
+    "lifetime::a_second_restore",
     // Mirror
     "mirror::a_cluster_is_mirrored",
 ];

@@ -9,6 +9,7 @@ use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 use quorate_etcd::version::Version;
 
+use super::backups::Backups;
 use super::summary::{HEALTHY, State, Summary, Voters, find, summarize, votes};
 use crate::style::{Cell, Ink, Style, grouped, printable, table};
 
@@ -16,7 +17,7 @@ use crate::style::{Cell, Ink, Style, grouped, printable, table};
 const LABEL: usize = 10;
 
 /// Details of one cluster, with a line about its backups. Lines without data are left out.
-pub(super) fn details(cluster: &EtcdCluster, backups: Option<&str>, style: &Style) -> String {
+pub(super) fn details(cluster: &EtcdCluster, backups: Option<&Backups>, style: &Style) -> String {
     let summary = summarize(cluster);
     let mut text = header(cluster, &summary, style);
     text.push('\n');
@@ -26,7 +27,7 @@ pub(super) fn details(cluster: &EtcdCluster, backups: Option<&str>, style: &Styl
         ("Quorum", quorum(status, style)),
         ("Leader", leader(status)),
         ("DB", db(status, style)),
-        ("Backup", backups.map(str::to_owned)),
+        ("Backup", backups.map(|backups| backups.line.clone())),
         ("Alarms", alarms(status, style)),
         ("Spec", spec(cluster, status)),
     ];
@@ -40,7 +41,11 @@ pub(super) fn details(cluster: &EtcdCluster, backups: Option<&str>, style: &Styl
         text.push_str(&members(status, style));
     }
     text.push('\n');
-    text.push_str(&advice(cluster, status, &summary, style));
+    let of_backups = backups.and_then(|backups| backups.problem.as_ref());
+    text.push_str(&match of_backups.filter(|_| abnormal(status).is_empty()) {
+        Some(problem) => labelled("What now", &style.wrap(problem, LABEL)),
+        None => advice(cluster, status, &summary, style),
+    });
     text
 }
 

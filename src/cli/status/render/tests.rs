@@ -443,3 +443,12 @@ fn a_change_in_one_line() {
     expect!["default/main DEGRADED - serving, one failure from outage. MemberDown: main-2 is down since its node has no room for it. The operator waits for the node. Free memory on worker-3."].assert_eq(&line(&samples::degraded()));
     expect!["default/main HEALTHY - serving, can lose 1 member"].assert_eq(&line(&samples::healthy()));
 }
+
+#[test]
+fn a_stalled_schedule_of_a_healthy_cluster_is_something_to_do() {
+    let backups = Backups { line: "none yet".to_owned(), problem: Some("It never runs.".to_owned()) };
+    assert!(
+        details(&samples::healthy(), Some(&backups), &samples::style())
+            .ends_with("What now  It never runs.\n")
+    );
+}

@@ -31,6 +31,7 @@ struct Case {
 /// A Pod at incarnation 0 without expectations.
 pub(crate) fn config() -> Config {
     Config {
+        check: None,
         cluster_uid: "uid".to_owned(),
         adopt_uid: None,
         member: "main-0".to_owned(),

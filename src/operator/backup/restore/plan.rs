@@ -13,12 +13,10 @@ use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
 use quorate_plan::installation::Installation;
 use quorate_plan::manifests::backup_store::mark;
 use quorate_plan::manifests::common::is_controlled_by;
-use quorate_plan::manifests::restore::CONTAINER;
 use quorate_plan::rules::trial::failure;
 use serde_json::Value;
 
 use crate::backup::drill;
-use crate::backup::manifests::request_fetch_report;
 use crate::backup::observed::DrillPod;
 use crate::backup::task::{Asks as _, Task};
 
@@ -83,11 +81,18 @@ pub(super) fn next(
         None => check(restore, observed, own, installation, now).unwrap_or_else(|why| {
             Next::Report(
                 Phase::Rejected,
-                format!("{why}. Nothing was changed. To try again, create the EtcdRestore anew."),
+                format!("{why}. Nothing was changed. To try again, repeat the command or create the EtcdRestore again."),
             )
         }),
+        Some(backup) if restore.spec.gives_up.is_empty() => Next::Report(
+            Phase::Checked,
+            format!(
+                "The backup can be restored. {}. Nothing was changed, because spec.givesUp is not set.",
+                described(backup)
+            ),
+        ),
         Some(backup) => carry_out(restore, observed, backup, now).unwrap_or_else(|why| {
-            Next::Report(Phase::Failed, format!("{why}. To try again, create the EtcdRestore anew."))
+            Next::Report(Phase::Failed, format!("{why}. To try again, repeat the command or create the EtcdRestore again."))
         }),
     }
 }
@@ -107,12 +112,12 @@ fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdC
     let present = cluster.cluster_id().ok_or_else(|| {
         format!("{name} has no cluster ID yet, so it has no data to give up. A new cluster takes its backup from spec.startFrom")
     })?;
-    if present != given {
+    if present != given && !given.is_empty() {
         return Err(format!(
             "spec.givesUp is {given}, but {name} has the cluster ID {present}: it was restored since, or the EtcdRestore is meant for another cluster"
         ));
     }
-    if cluster.spec.start_from.as_ref().is_some_and(|from| from.gives_up.as_ref() == Some(given)) {
+    if cluster.spec.start_from.as_ref().is_some_and(|from| from.gives_up.as_deref() == Some(present)) {
         return Err(format!(
             "spec.startFrom of {name} asks for another restore. Finish that one, or remove it"
         ));
@@ -120,33 +125,40 @@ fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdC
     Ok(cluster)
 }
 
-fn start_from(store: BackupStore, file: Option<String>, revision: Option<i64>) -> StartFrom {
-    StartFrom { revision, ..drill::backup(store, file) }
+/// A store, with what the spec says about the data.
+fn in_store(store: BackupStore, from: &RestoreFrom) -> StartFrom {
+    StartFrom { drop_leases: from.drop_leases, member_file: from.member_file, ..drill::backup(store, None) }
 }
 
-/// The store that the spec leads to, and the file if one is named.
-fn source(from: &RestoreFrom, observed: &Observed) -> Result<(BackupStore, Option<String>), String> {
+/// The state that the spec asks for.
+fn source(from: &RestoreFrom, observed: &Observed) -> Result<StartFrom, String> {
     let missing =
         |kind: &str, name: &str| format!("There is no {kind} {name} in this namespace. Correct spec.from");
-    if let Some(named) = &from.schedule_ref {
+    let mut file = from.file.clone();
+    let (store, cluster) = if let Some(named) = &from.schedule_ref {
         let schedule =
             observed.schedule.as_ref().ok_or_else(|| missing("EtcdBackupSchedule", &named.name))?;
-        return Ok((schedule.spec.store.clone(), from.file.clone()));
-    }
-    let Some(named) = &from.backup_ref else {
-        return Ok((from.store.clone().ok_or("spec.from names no backup")?, from.file.clone()));
+        (&schedule.spec.store, Some(&schedule.spec.cluster_ref.name))
+    } else if let Some(named) = &from.backup_ref {
+        let backup = observed.backup.as_ref().ok_or_else(|| missing("EtcdBackup", &named.name))?;
+        if file.is_none() && !is_moment(from) {
+            let made = backup.status.as_ref().and_then(|status| status.last.as_ref()).ok_or_else(|| {
+                format!("The EtcdBackup {} has no proven backup. Wait for it, or name its unproven one in spec.from.file", named.name)
+            })?;
+            file = Some(made.file.clone());
+        }
+        (&backup.spec.store, Some(&backup.spec.cluster_ref.name))
+    } else {
+        (from.store.as_ref().ok_or("spec.from names no backup")?, None)
     };
-    let backup = observed.backup.as_ref().ok_or_else(|| missing("EtcdBackup", &named.name))?;
-    if from.file.is_some() || is_moment(from) {
-        return Ok((backup.spec.store.clone(), from.file.clone()));
-    }
-    let made = backup.status.as_ref().and_then(|status| status.last.as_ref()).ok_or_else(|| {
-        format!(
-            "The EtcdBackup {} has no proven backup. Wait for it, or name its unproven one in spec.from.file",
-            named.name
-        )
-    })?;
-    Ok((backup.spec.store.clone(), Some(made.file.clone())))
+    Ok(StartFrom {
+        cluster: from.cluster.clone().or_else(|| cluster.filter(|_| file.is_none()).cloned()),
+        cluster_id: from.cluster_id.clone(),
+        file,
+        revision: from.revision,
+        time: from.time.clone(),
+        ..in_store(store.clone(), from)
+    })
 }
 
 fn is_moment(from: &RestoreFrom) -> bool {
@@ -172,12 +184,12 @@ fn check(
             "The volume {member} is being deleted and would go when the members stop, so {name} could not wake as it was. Wait until that member is replaced, or delete its Pod"
         ));
     }
-    let (store, file) = source(asked, observed)?;
-    let from = StartFrom { time: asked.time.clone(), ..start_from(store.clone(), file, asked.revision) };
+    let from = source(asked, observed)?;
+    let store = from.store.clone().unwrap_or_default();
     let Some(own) = own else {
         let pods = drill::pods(&task, &pod, cluster, installation, &from);
         return pods
-            .map(|pods| Next::Check(pods.map(with_fetch_report)))
+            .map(Next::Check)
             .ok_or_else(|| format!("The spec of {name} is invalid. Correct it as its status says"));
     };
     let waits =
@@ -213,21 +225,20 @@ fn check(
     }
 }
 
+/// What a backup holds, without a stop at the end.
+fn described(backup: &CheckedBackup) -> String {
+    let sentences = [&backup.contents].into_iter().chain(&backup.notes);
+    sentences.map(|sentence| sentence.trim_end_matches('.')).collect::<Vec<_>>().join(". ")
+}
+
 fn unusable(why: &str) -> String {
     format!("The backup cannot be restored: {}", why.trim_end_matches('.'))
 }
 
-fn with_fetch_report(mut pod: Value) -> Value {
-    let containers =
-        pod.pointer_mut("/spec/initContainers").and_then(Value::as_array_mut).into_iter().flatten();
-    containers.filter(|container| container["name"] == CONTAINER).for_each(request_fetch_report);
-    pod
-}
-
 fn checked(report: FetchReport, store: BackupStore, now: Timestamp) -> CheckedBackup {
-    let FetchReport { file, revision, contents } = report;
+    let FetchReport { file, revision, contents, notes, .. } = report;
     let contents = contents.trim_end_matches('.').to_owned();
-    CheckedBackup { store, file, revision, contents, checked: now.to_string() }
+    CheckedBackup { store, file, revision, contents, notes, checked: now.to_string() }
 }
 
 /// After the backup has passed the check.
@@ -241,8 +252,9 @@ fn carry_out(
         (&restore.spec.cluster_ref.name, &restore.spec.gives_up, restore.uid().unwrap_or_default());
     let stage = observed.order.as_ref().filter(|order| order.uid == uid).map(|order| &order.stage);
     let order = |stage| {
-        let from = start_from(backup.store.clone(), backup.file.clone(), backup.revision);
-        let from = StartFrom { gives_up: Some(given.clone()), ..from };
+        let (file, revision, gives_up) = (backup.file.clone(), backup.revision, Some(given.clone()));
+        let from =
+            StartFrom { file, revision, gives_up, ..in_store(backup.store.clone(), &restore.spec.from) };
         Next::Order(RestoreOrder { name: restore.name_any(), uid: uid.clone(), stage, from })
     };
     let restoring =
@@ -260,7 +272,7 @@ fn carry_out(
         return Ok(match cluster.cluster_id() {
             Some(new) if serves || cluster.spec.state == ClusterState::Hibernated => Next::Report(
                 Phase::Complete,
-                format!("{name} is restored, and has the cluster ID {new}. {}. {mirrors}", backup.contents),
+                format!("{name} is restored, and has the cluster ID {new}. {}. {mirrors}", described(backup)),
             ),
             None if observed.order.is_none() => order(RestoreStage::Start),
             // Also if the order has failed: only the next ID shows which data the cluster has.

@@ -93,7 +93,12 @@ async fn pass(context: &Context, restore: &EtcdRestore, scope: Option<&str>) -> 
             return Ok(Pass::Done(Action::requeue(SOON)));
         }
         Next::Pin(backup) => {
-            let after = in_phase(restore, RestorePhase::Stopping, "The backup has passed the check.", now);
+            let phase = if restore.spec.gives_up.is_empty() {
+                RestorePhase::Checking
+            } else {
+                RestorePhase::Stopping
+            };
+            let after = in_phase(restore, phase, "The backup has passed the check.", now);
             write_status(context, restore, RestoreStatus { backup: Some(backup), ..after }).await?;
             Ok(())
         }

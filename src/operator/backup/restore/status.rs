@@ -11,6 +11,7 @@ pub(super) fn in_phase(restore: &EtcdRestore, phase: Phase, message: &str, now: 
     let (type_, reason) = match phase {
         Phase::Checking | Phase::Stopping | Phase::Restoring => (RECONCILING, Reason::RestoreRunning),
         Phase::Complete => (READY, Reason::RestoreDone),
+        Phase::Checked => (READY, Reason::RestoreChecked),
         Phase::Rejected => (STALLED, Reason::RestoreRejected),
         Phase::Failed => (STALLED, Reason::RestoreFailed),
     };

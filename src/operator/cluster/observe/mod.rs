@@ -29,13 +29,14 @@ use quorate_plan::observed::record::Record;
 use quorate_plan::observed::replacement::Replacement;
 use quorate_plan::observed::{Inputs, NodeState, Nodes, Observed, high_water};
 use quorate_plan::ownership::{Holder, holder};
-use quorate_plan::rules::rebalance;
 use quorate_plan::rules::repair::has_been_down_too_long;
 use quorate_plan::rules::trial::failure;
+use quorate_plan::rules::{rebalance, upgrade_backup};
 use serde_json::Value;
 
 use super::observe::certificates::{certificates, inspect, refused_by};
 use super::observe::hashes::verify;
+use crate::backup::observe::schedules;
 use crate::context::Context;
 use crate::memory::Question;
 use crate::read::{ObserveError, child, read};
@@ -118,7 +119,13 @@ pub async fn observe(
     high_water::raise(&mut record, &pods, &survey, |id, mark| {
         context.memory.raise_mark(&desired.uid, id, mark)
     });
+    let schedules = if upgrade_backup::is_pending(desired, &record) {
+        schedules(context, desired, &record).await?
+    } else {
+        BTreeMap::new()
+    };
     let mut observed = Observed {
+        schedules,
         hashes: None,
         out_of_sight: BTreeSet::new(),
         homeless: false,

@@ -1,63 +1,28 @@
-//! `restore`: puts a backup in the place of a cluster's data, by the edits of the spec that a user could make.
+//! Replaces a cluster's data by the edits of the spec that a user could make: for `recover`, and for a restore that was begun so.
 //!
-//! **Invariant:** nothing changes before the backup was checked and the user has named the ID of the present data. All progress is
-//! in the EtcdCluster, so the same command goes on after an interruption.
+//! All progress is in the EtcdCluster, so the same command goes on after an interruption.
 
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use kube::ResourceExt as _;
 use kube::api::{Api, ListParams, Patch, PatchParams};
-use quorate_api::backup::{BackupStore, StartFrom};
+use quorate_api::backup::StartFrom;
 use quorate_api::cluster::{ClusterState, OnDelete};
 use quorate_api::condition::{READY, is_true};
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, EtcdMirror};
-use quorate_backup::fetched::{FetchReport, Fetched};
 use quorate_operator::mirror::observed::using;
 use serde_json::{Value, json};
 
-use crate::backup::schedule::ScheduleChoice;
-use crate::backup::when::When;
-use crate::connect::{Host, Options, positive};
+use crate::connect::{Host, Options};
 use crate::problem::{Problem, Request};
-use crate::terminal::quoted;
 use crate::{Exit, problem, restart, status, terminal};
 
 /// Time between two looks at the cluster.
-const LOOK: Duration = Duration::from_millis(500);
+pub(super) const LOOK: Duration = Duration::from_millis(500);
 /// The members may take so long to stop.
 const STOPPING: Duration = Duration::from_mins(10);
-
-/// Arguments of `restore`.
-#[derive(clap::Args, Debug)]
-pub(crate) struct Arguments {
-    /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME")]
-    name: String,
-    #[command(flatten)]
-    when: When,
-    /// File name of the backup, as `backups` shows it. Default: the newest one.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["at", "revision"], value_parser = file_name)]
-    file: Option<String>,
-    /// The cluster's present ID, as your word that its data may go. Without this, the command only checks the backup and shows
-    /// the plan.
-    #[arg(long, value_name = "CLUSTER_ID")]
-    gives_up: Option<String>,
-    /// How long to wait until the restored cluster serves.
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive)]
-    wait: Duration,
-    #[command(flatten)]
-    choice: ScheduleChoice,
-    #[command(flatten)]
-    connection: Options,
-}
-
-/// One run of the command.
-struct Restore {
-    arguments: Arguments,
-    target: InPlace,
-}
 
 /// A cluster whose data are replaced, by this command or by `recover`.
 pub(crate) struct InPlace {
@@ -68,77 +33,6 @@ pub(crate) struct InPlace {
     pub(crate) host: Host,
     /// The cluster as the command has found it.
     pub(crate) found: EtcdCluster,
-}
-
-/// Checks the backup and shows the plan. With `--gives-up` it returns when the restored cluster serves.
-pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
-    let target = InPlace::open(&arguments.name, arguments.wait, &arguments.connection).await?;
-    Restore { arguments, target }.run().await
-}
-
-impl Restore {
-    async fn run(&self) -> anyhow::Result<Exit> {
-        let Arguments { name, gives_up, choice, .. } = &self.arguments;
-        if let Some(given) =
-            gives_up.as_deref().filter(|given| self.target.found.cluster_id() != Some(*given))
-        {
-            return self.go_on(given).await;
-        }
-        let present = self.target.present()?;
-        let (from, contents) = self.check(present).await?;
-        terminal::print(&plan(&self.target.found, &from, &contents, &self.target.mirrors().await))?;
-        if gives_up.is_some() {
-            return self.target.finish(&from).await;
-        }
-        let flags = [
-            pin(&from),
-            Some(format!("--gives-up={present}")),
-            choice.argument(),
-            Some(self.target.place.clone()),
-        ];
-        let flags = flags.into_iter().flatten().collect::<Vec<_>>().join(" ");
-        terminal::print(&format!(
-            "Nothing was changed. To go on:\n  kubectl quorate restore {name} {flags}\n"
-        ))?;
-        Ok(Exit::Done)
-    }
-
-    /// An ID that the cluster does not have is right only if an earlier run has given it up for the same backup.
-    async fn go_on(&self, given: &str) -> anyhow::Result<Exit> {
-        let Arguments { name, file, when, .. } = &self.arguments;
-        let from = requested(&self.target.found).filter(|from| from.gives_up.as_deref() == Some(given));
-        let from = from.ok_or_else(|| wrong_id(name, given))?;
-        let asked = when.argument()?.or_else(|| file.as_deref().map(file_flag));
-        // Only the store knows the revision of a time.
-        if asked.is_some() && asked != pin(from) && self.check(given).await?.0 != *from {
-            return Err(wrong_id(name, given).into());
-        }
-        self.target.go_on(given, from).await
-    }
-
-    /// Fetches the backup as a member would. Returns the `startFrom` for exactly this backup, and what it holds.
-    async fn check(&self, gives_up: &str) -> anyhow::Result<(StartFrom, String)> {
-        let Arguments { name, file, when, choice, connection, .. } = &self.arguments;
-        let moment = when.argument()?;
-        let by_revision = moment.is_some();
-        let schedule = choice.find(connection, name).await?;
-        // During an upgrade by several minor versions, the spec is ahead of the members.
-        let version = self.target.found.status.as_ref().and_then(|status| status.version.as_ref());
-        let version = version.map_or(&self.target.found.spec.version, |version| &version.resolved);
-        let flags =
-            ["/tmp/checked.db".to_owned(), format!("--for={version}")].into_iter().chain(moment).collect();
-        terminal::print("First the backup is fetched and checked, in a Pod of its own.\n")?;
-        let pod = schedule.run_on(&["backup", "fetch"], file.as_deref(), flags).await?;
-        anyhow::ensure!(
-            pod.exit == Exit::Program(0),
-            "the backup cannot be restored, and nothing was changed"
-        );
-        let report = serde_json::from_str(&pod.termination_message).ok();
-        let report = report.or_else(|| Fetched::read(&pod.last_line, by_revision).map(FetchReport::from));
-        report.map(|report| checked(report, schedule.store(), gives_up)).context(
-            "the answer of the Pod cannot be read; use kubectl quorate in the version of the operator",
-        )
-    }
 }
 
 impl InPlace {
@@ -269,13 +163,6 @@ impl InPlace {
     }
 }
 
-fn file_name(text: &str) -> Result<String, String> {
-    if text.contains('/') || !text.ends_with(quorate_backup::series::END) {
-        return Err("give a file name without a folder, as `kubectl quorate backups` shows it".to_owned());
-    }
-    Ok(text.to_owned())
-}
-
 pub(crate) fn wrong_id(name: &str, given: &str) -> Problem {
     Problem::Usage(format!(
         "{given} is not the cluster ID of {name}, so nothing was changed: leave --gives-up out to see the plan"
@@ -288,38 +175,14 @@ fn current(cluster: &EtcdCluster) -> Option<&EtcdClusterStatus> {
 }
 
 /// The backup on which the operator may act.
-fn requested(cluster: &EtcdCluster) -> Option<&StartFrom> {
+pub(super) fn requested(cluster: &EtcdCluster) -> Option<&StartFrom> {
     cluster.spec.start_from.as_ref().filter(|_| cluster.spec.state == ClusterState::Running)
-}
-
-fn checked(report: FetchReport, store: &BackupStore, gives_up: &str) -> (StartFrom, String) {
-    let FetchReport { file, revision, contents } = report;
-    let gives_up = Some(gives_up.to_owned());
-    (StartFrom { store: Some(store.clone()), file, revision, gives_up, ..StartFrom::default() }, contents)
-}
-
-fn file_flag(file: &str) -> String {
-    format!("--file={}", quoted(file))
-}
-
-/// The flag that names this backup.
-fn pin(from: &StartFrom) -> Option<String> {
-    from.file
-        .as_deref()
-        .map(file_flag)
-        .or_else(|| from.revision.map(|revision| format!("--revision={revision}")))
 }
 
 fn backup(from: &StartFrom) -> String {
     let revision = from.revision.map(|revision| format!("revision {revision}"));
     let survivor = from.survivor.as_ref().map(|member| format!("the volume {member}"));
     from.file.clone().or(revision).or(survivor).unwrap_or_else(|| "the backup of spec.startFrom".to_owned())
-}
-
-fn plan(cluster: &EtcdCluster, from: &StartFrom, contents: &str, mirrors: &str) -> String {
-    let backup = backup(from);
-    let unproven = if backup.contains(".unproven.") { " No other member has compared it." } else { "" };
-    format!("\nBackup    {backup}. {contents}{unproven}\n{}", consequences(cluster, mirrors))
 }
 
 /// The lines of a plan that are the same for every source.
@@ -332,21 +195,33 @@ pub(crate) fn consequences(cluster: &EtcdCluster, mirrors: &str) -> String {
         "Given up  the data of {name}: cluster ID {present}{revision}\n\
          Volumes   those with the present data are kept{kept}\n\
          Clients   get no answer until the data are restored, because all members stop\n\
-         Mirrors   {mirrors}\n\
-         GitOps    suspend it for {name}: it must not revert spec.state or spec.startFrom meanwhile\n\n"
+         Mirrors   {mirrors}\n"
     )
 }
 
 /// An edit of the spec. Its nulls remove what an earlier `startFrom` has left.
 fn edit(state: &str, from: &StartFrom) -> Value {
-    let StartFrom { store, survivor, file, revision, time, gives_up } = from;
-    let store = store.as_ref().map(|BackupStore { url, secret_ref, claim_name }| {
-        json!({"url": url, "secretRef": secret_ref, "claimName": claim_name})
-    });
-    json!({"state": state, "startFrom": {
-        "store": store, "survivor": survivor,
-        "file": file, "revision": revision, "time": time, "givesUp": gives_up,
-    }})
+    const FIELDS: [&str; 10] = [
+        "survivor",
+        "file",
+        "revision",
+        "time",
+        "cluster",
+        "clusterID",
+        "dropLeases",
+        "memberFile",
+        "orEmpty",
+        "store",
+    ];
+    let mut start = json!(from);
+    for (at, fields) in [("", FIELDS.as_slice()), ("/store", &["url", "secretRef", "claimName"])] {
+        if let Some(object) = start.pointer_mut(at).and_then(Value::as_object_mut) {
+            for field in fields {
+                object.entry(*field).or_insert(Value::Null);
+            }
+        }
+    }
+    json!({"state": state, "startFrom": start})
 }
 
 fn sleeps(cluster: &EtcdCluster, runs: bool) -> anyhow::Result<bool> {
@@ -394,14 +269,9 @@ fn recovery_advice(name: &str, cluster: Option<&EtcdCluster>, from: &StartFrom, 
 mod tests {
     use super::*;
 
-    fn read(what: &str, by_revision: bool) -> StartFrom {
-        let store = BackupStore { claim_name: Some("backups".to_owned()), ..BackupStore::default() };
-        let line = format!("{what}: whole. Revision 7, 3 keys, 20Ki.");
-        checked(Fetched::read(&line, by_revision).unwrap().into(), &store, "a1").0
-    }
-
     fn from() -> StartFrom {
-        read("/backups/main.db", false)
+        serde_json::from_value(json!({"store": {"claimName": "backups"}, "file": "main.db", "givesUp": "a1"}))
+            .unwrap()
     }
 
     fn cluster(id: Option<&str>, condition: &str, reason: &str) -> EtcdCluster {
@@ -417,21 +287,15 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_backup_is_pinned_by_its_file_and_a_time_by_its_revision() {
-        assert_eq!(pin(&from()).unwrap(), "--file=main.db");
-        assert_eq!(pin(&read("s3://b/it's.db", false)).unwrap(), r"--file='it'\''s.db'");
-        let moment = read("Revision 7, the last one that is kept, from /backups/main.db", true);
-        assert_eq!(pin(&moment).unwrap(), "--revision=7");
-        assert!(Fetched::read("other words", false).is_none());
-    }
-
-    #[test]
     fn no_field_of_an_earlier_start_stays() {
         let patch = edit("Running", &from());
         for field in ["revision", "time", "survivor", "store/url", "store/secretRef"] {
             assert_eq!(patch.pointer(&format!("/startFrom/{field}")), Some(&Value::Null), "{field}");
         }
-        assert_eq!(serde_json::from_value::<StartFrom>(patch["startFrom"].clone()).unwrap(), from());
+        assert_eq!(
+            (&patch["startFrom"]["file"], &patch["startFrom"]["givesUp"]),
+            (&json!("main.db"), &json!("a1"))
+        );
     }
 
     #[test]

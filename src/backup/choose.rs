@@ -1,0 +1,350 @@
+//! Answers which state a user means, for every command, EtcdRestore, `startFrom` and drill.
+//!
+//! **Invariants:**
+//! - The answer is a snapshot's file and a revision. Asked for these two, the store gives the same state for ever, or none.
+//! - A time is answered only if it is known that all changes until then are kept.
+//! - Where several clusters or timelines could be meant, none is chosen.
+
+use std::collections::BTreeSet;
+
+use crate::catalog::Catalog;
+use crate::change_log::Piece;
+use crate::rebuild::RebuildError;
+use crate::recovery_chain::Missing;
+use crate::replay::{Moment, Replay};
+use crate::store::Store;
+use crate::timeline::{Backup, PIECE_SPAN, SECOND, Stretch, Timeline};
+
+/// A restore raises the revision by at least this, so a cluster with lower ones has begun empty.
+pub const REVISION_BUMP: i64 = 1_000_000_000;
+/// The clock that named a backup may be so far ahead of this one.
+const AHEAD: i64 = 600 * SECOND;
+
+/// Which state of a timeline.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Target {
+    /// That of the named snapshot, or of the newest one.
+    #[default]
+    Backup,
+    /// The last one that is kept.
+    Latest,
+    /// In milliseconds since 1970.
+    Time(i64),
+    Revision(i64),
+}
+
+/// What a user has said, and what is known of the cluster that gets the data.
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    /// Name of the cluster whose backups are meant.
+    pub cluster: Option<String>,
+    pub cluster_id: Option<String>,
+    /// The snapshot to begin with.
+    pub file: Option<String>,
+    pub target: Target,
+    /// Name and present ID of the cluster that gets the data. They decide what the user has left open.
+    pub for_cluster: Option<String>,
+    pub for_cluster_id: Option<String>,
+}
+
+/// A state that can be restored.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Choice {
+    /// The snapshot.
+    pub file: String,
+    /// Not known for a snapshot of another tool.
+    pub cluster_id: Option<String>,
+    /// The revision to which the changes lead; `None` for the snapshot's own.
+    pub revision: Option<i64>,
+    pub pieces: Vec<Piece>,
+    /// A time at which etcd had this state, if one is known.
+    pub time: Option<i64>,
+    /// Number of later revisions that are kept.
+    pub later: i64,
+}
+
+/// Why no state is chosen.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    #[error("it has no backups")]
+    Empty,
+    #[error("it has no backups of {wanted}, only of {}", .others.join(", "))]
+    OnlyOthers { wanted: String, others: Vec<String> },
+    #[error("it has backups of several clusters ({}): name one with --cluster, or cluster in a manifest", .0.join(", "))]
+    SeveralClusters(Vec<String>),
+    #[error("it has several snapshots whose names do not say their cluster, such as {0}: name one file")]
+    SeveralFiles(String),
+    #[error("the backups of several cluster IDs could be meant ({}): name one with --cluster-id, or clusterID in a manifest", .0.join(", "))]
+    SeveralIds(Vec<String>),
+    #[error(
+        "{0} is dated in the future, so the newest backup is not known: check the clocks, and name one file"
+    )]
+    Future(String),
+    #[error("that moment is not kept: {0}")]
+    NotKept(Missing),
+    /// The time is after the last one that is known, at which etcd had this revision.
+    #[error(
+        "that moment is not kept: it is not known what etcd did after revision {revision}. Name that revision, an earlier time, or latest"
+    )]
+    AfterEnd { revision: i64, until: i64 },
+    #[error(transparent)]
+    Changes(#[from] RebuildError),
+}
+
+impl Request {
+    /// Whether the manifests of a cluster can matter.
+    pub fn concerns(&self, cluster: &str) -> bool {
+        let own = [&self.cluster, &self.for_cluster].into_iter().flatten().any(|name| name == cluster);
+        own || self.cluster.is_none()
+    }
+}
+
+/// Chooses the state. The store is read only for a time, to find its revision.
+pub async fn choose(
+    store: &Store,
+    catalog: &Catalog,
+    request: &Request,
+    now: i64,
+) -> Result<Choice, Refusal> {
+    if let (Some(file), Target::Backup | Target::Latest) = (&request.file, request.target)
+        && holder(catalog, file).is_none()
+    {
+        return Ok(Choice { file: file.clone(), ..Choice::default() });
+    }
+    let timelines = timelines(catalog, request)?;
+    let is_base =
+        |(_, backup): &(i64, &Backup)| request.file.as_ref().is_none_or(|file| *file == backup.file);
+    let mut stretches: Vec<Stretch> = timelines.iter().flat_map(|timeline| timeline.stretches()).collect();
+    for stretch in &mut stretches {
+        stretch.bases.retain(is_base);
+    }
+    stretches.retain(|stretch| !stretch.bases.is_empty());
+    let (stretch, revision, time) = match request.target {
+        Target::Revision(revision) => (with_revision(&stretches, revision)?, revision, None),
+        Target::Time(time) => {
+            let stretch = at_time(&stretches, request, time)?;
+            (stretch, revision_at(store, stretch, time).await?, Some(time))
+        }
+        Target::Backup | Target::Latest => {
+            let Some((timeline, backup)) = newest(catalog, &timelines, request, now)? else {
+                return only_foreign(catalog);
+            };
+            let own = stretches.iter().filter(|stretch| stretch.timeline.id == timeline.id);
+            let ahead = own.clone().filter(|stretch| !own.clone().any(|other| stretch.lags_behind(other)));
+            let latest = ahead.max_by_key(|stretch| (stretch.window.at, stretch.window.last));
+            // The newest backup is in no stretch if it lacks its manifest.
+            let is_newest =
+                |stretch: &&Stretch| backup.manifest.is_some() || stretch.window.at >= backup.made;
+            match latest.filter(is_newest).filter(|_| request.target == Target::Latest) {
+                Some(stretch) => (stretch, stretch.window.last, Some(stretch.window.at)),
+                None => return Ok(whole(timeline, backup, own)),
+            }
+        }
+    };
+    let (after, base) = stretch.base_for(revision).ok_or(Refusal::NotKept(Missing::TooEarly))?;
+    Ok(Choice {
+        file: base.file.clone(),
+        cluster_id: Some(stretch.timeline.id.clone()),
+        revision: Some(revision),
+        pieces: stretch.between(after, revision),
+        time,
+        later: stretch.window.last - revision,
+    })
+}
+
+/// The highest revision that the chosen cluster, or the one that gets its data, is known to have had in any timeline.
+pub fn highest_revision(catalog: &Catalog, request: &Request, choice: &Choice) -> i64 {
+    let chosen = holder(catalog, &choice.file).map(|timeline| &timeline.cluster);
+    let names = [chosen, request.for_cluster.as_ref()];
+    let own = catalog.timelines.iter().filter(|timeline| names.contains(&Some(&timeline.cluster)));
+    own.map(Timeline::highest).max().unwrap_or_default()
+}
+
+/// An earlier timeline with more revisions, if the chosen one began empty and the user has not named it.
+pub fn passed_over<'a>(catalog: &'a Catalog, request: &Request, choice: &Choice) -> Option<&'a Timeline> {
+    let is_open = request.file.is_none()
+        && request.cluster_id.is_none()
+        && matches!(request.target, Target::Backup | Target::Latest);
+    let chosen =
+        holder(catalog, &choice.file).filter(|chosen| is_open && chosen.highest() < REVISION_BUMP)?;
+    catalog
+        .timelines
+        .iter()
+        .rfind(|other| other.cluster == chosen.cluster && other.highest() > chosen.highest())
+}
+
+fn holder<'a>(catalog: &'a Catalog, file: &str) -> Option<&'a Timeline> {
+    catalog.timelines.iter().find(|timeline| timeline.backups.iter().any(|backup| backup.file == file))
+}
+
+/// A snapshot as it is.
+fn whole<'a>(
+    timeline: &Timeline,
+    backup: &Backup,
+    mut stretches: impl Iterator<Item = &'a Stretch<'a>>,
+) -> Choice {
+    let stretch = stretches.find(|stretch| stretch.bases.iter().any(|(_, base)| base.file == backup.file));
+    let later = stretch.zip(backup.revision()).map_or(0, |(stretch, own)| stretch.window.last - own);
+    let (file, cluster_id) = (backup.file.clone(), Some(timeline.id.clone()));
+    Choice { file, cluster_id, time: Some(backup.made), later, ..Choice::default() }
+}
+
+fn only_foreign(catalog: &Catalog) -> Result<Choice, Refusal> {
+    match catalog.foreign.as_slice() {
+        [] => Err(Refusal::Empty),
+        [file] => Ok(Choice { file: file.name.clone(), ..Choice::default() }),
+        [.., file] => Err(Refusal::SeveralFiles(file.name.clone())),
+    }
+}
+
+/// The timelines of the one cluster that is meant, in the order of the catalog.
+pub fn timelines<'a>(catalog: &'a Catalog, request: &Request) -> Result<Vec<&'a Timeline>, Refusal> {
+    let mut all: Vec<&Timeline> = catalog.timelines.iter().filter(|one| !one.backups.is_empty()).collect();
+    let names = |all: &[&Timeline]| -> Vec<String> {
+        all.iter().map(|one| one.cluster.clone()).collect::<BTreeSet<_>>().into_iter().collect()
+    };
+    if let Some(wanted) = &request.cluster {
+        let others = names(&all);
+        all.retain(|timeline| timeline.cluster == *wanted);
+        if all.is_empty() && !others.is_empty() {
+            return Err(Refusal::OnlyOthers { wanted: wanted.clone(), others });
+        }
+    }
+    if let Some(id) = &request.cluster_id {
+        let others = all.iter().map(|one| one.id.clone()).collect();
+        all.retain(|timeline| timeline.id.eq_ignore_ascii_case(id));
+        if all.is_empty() {
+            return Err(Refusal::OnlyOthers { wanted: format!("the cluster ID {id}"), others });
+        }
+    }
+    let is_own = |timeline: &&Timeline| Some(&timeline.cluster) == request.for_cluster.as_ref();
+    if let Some(file) = &request.file {
+        let others = all.iter().map(|one| format!("{}-{}", one.cluster, one.id)).collect();
+        all.retain(|timeline| timeline.backups.iter().any(|backup| backup.file == *file));
+        if all.is_empty() {
+            return Err(Refusal::OnlyOthers { wanted: format!("the name {file}"), others });
+        }
+    } else if all.iter().any(is_own) {
+        all.retain(is_own);
+    } else if let (None, None, Some(file), false) =
+        (&request.cluster, &request.cluster_id, catalog.foreign.last(), all.is_empty())
+        && request.target == Target::Backup
+    {
+        return Err(Refusal::SeveralFiles(file.name.clone()));
+    }
+    match names(&all) {
+        names if names.len() > 1 => Err(Refusal::SeveralClusters(names)),
+        _ => Ok(all),
+    }
+}
+
+/// The named backup, or the newest one of the timeline that goes on.
+fn newest<'a>(
+    catalog: &'a Catalog,
+    timelines: &[&'a Timeline],
+    request: &Request,
+    now: i64,
+) -> Result<Option<(&'a Timeline, &'a Backup)>, Refusal> {
+    if let Some(file) = &request.file {
+        let named =
+            |timeline: &'a Timeline| Some((timeline, timeline.backups.iter().find(|one| one.file == *file)?));
+        return Ok(holder(catalog, file).and_then(named));
+    }
+    let present = timelines.iter().find(|one| Some(&one.id) == request.for_cluster_id.as_ref());
+    let Some(&timeline) = present.or(timelines.last()) else { return Ok(None) };
+    // A cluster that was made anew by accident is no newer state, and neither is one of the same name in another namespace.
+    let competes = |other: &Timeline| {
+        let began_empty = timeline.highest() < REVISION_BUMP.min(other.highest());
+        other.id != timeline.id && (began_empty || Some(other.last_seen() - SECOND) >= timeline.began())
+    };
+    if present.is_none() && timelines.iter().any(|other| competes(other)) {
+        return Err(several(timelines.iter().copied()));
+    }
+    let Some(backup) = timeline.backups.last() else { return Ok(None) };
+    if backup.made > now + AHEAD && (timelines.len() > 1 || timeline.backups.len() > 1) {
+        return Err(Refusal::Future(backup.file.clone()));
+    }
+    Ok(Some((timeline, backup)))
+}
+
+fn several<'a>(timelines: impl Iterator<Item = &'a Timeline>) -> Refusal {
+    let ids: BTreeSet<String> = timelines.map(|timeline| timeline.id.clone()).collect();
+    Refusal::SeveralIds(ids.into_iter().collect())
+}
+
+/// Of stretches of one timeline, the newest: an older one has a history that was abandoned.
+fn one_of<'a, 'b>(found: &[&'a Stretch<'b>]) -> Result<Option<&'a Stretch<'b>>, Refusal> {
+    let newest = found.iter().copied().max_by_key(|stretch| stretch.window.at);
+    if newest.is_some_and(|newest| found.iter().any(|other| other.timeline.id != newest.timeline.id)) {
+        return Err(several(found.iter().map(|stretch| stretch.timeline)));
+    }
+    Ok(newest)
+}
+
+fn with_revision<'a, 'b>(stretches: &'a [Stretch<'b>], revision: i64) -> Result<&'a Stretch<'b>, Refusal> {
+    let found: Vec<&Stretch> = stretches.iter().filter(|stretch| stretch.has(revision)).collect();
+    one_of(&found)?.ok_or_else(|| {
+        let before =
+            stretches.iter().filter(|one| one.window.last < revision).max_by_key(|one| one.window.last);
+        let Some(timeline) = before.map(|before| before.timeline) else {
+            return if stretches.is_empty() { Refusal::Empty } else { Refusal::NotKept(Missing::TooEarly) };
+        };
+        Refusal::NotKept(match timeline {
+            _ if revision > timeline.highest() => Missing::TooLate,
+            _ if timeline.is_followed() => Missing::Gap,
+            _ => Missing::NoChanges,
+        })
+    })
+}
+
+/// The stretch of the timeline that served at a time.
+fn at_time<'a, 'b>(
+    stretches: &'a [Stretch<'b>],
+    request: &Request,
+    time: i64,
+) -> Result<&'a Stretch<'b>, Refusal> {
+    let begun = || stretches.iter().filter(|stretch| stretch.window.since <= time);
+    let mut found: Vec<&Stretch> = begun().filter(|stretch| time <= stretch.window.at).collect();
+    let is_present = |stretch: &&Stretch| Some(&stretch.timeline.id) == request.for_cluster_id.as_ref();
+    if found.iter().any(is_present) {
+        found.retain(is_present);
+    }
+    // Otherwise the last file before that time may still have it.
+    match one_of(&found)?.or_else(|| begun().max_by_key(|stretch| stretch.window.at)) {
+        None if stretches.is_empty() => Err(Refusal::Empty),
+        None => Err(Refusal::NotKept(Missing::TooEarly)),
+        Some(stretch) if time > stretch.window.at && !stretch.timeline.is_followed() => {
+            Err(Refusal::NotKept(Missing::NoChanges))
+        }
+        Some(stretch) => Ok(stretch),
+    }
+}
+
+/// etcd's revision at a time. It reads the few files around that time.
+async fn revision_at(store: &Store, stretch: &Stretch<'_>, time: i64) -> Result<i64, Refusal> {
+    let (last, until) = (stretch.window.last, stretch.window.at);
+    if time > until + PIECE_SPAN {
+        return Err(Refusal::AfterEnd { revision: last, until });
+    }
+    let reached = stretch.bases.iter().filter(|(_, backup)| backup.reached() <= time);
+    let after = reached.map(|(revision, _)| *revision).max().ok_or(Refusal::NotKept(Missing::TooEarly))?;
+    let pieces = stretch.between(after, last);
+    let earlier = pieces.iter().take_while(|piece| piece.begins <= time).count();
+    if pieces.iter().skip(earlier).any(|piece| piece.begins <= time) {
+        return Err(Refusal::NotKept(Missing::Twice));
+    }
+    // The time in a name is cut to the second.
+    let first = pieces.iter().take(earlier).rposition(|piece| piece.begins + SECOND <= time).unwrap_or(0);
+    let before = first.checked_sub(1).and_then(|before| pieces.get(before));
+    let known = before.map_or(after, |piece| *piece.revisions.end());
+    let mut replay = Replay::new(known, BTreeSet::new(), Moment::Time(time));
+    for piece in pieces.iter().take(earlier + 1).skip(first) {
+        let bytes = store.read(&piece.name).await.map_err(RebuildError::from)?;
+        replay.add(&piece.name, &bytes, |_| Ok(()))?;
+    }
+    if replay.passed || time <= until {
+        Ok(replay.revision)
+    } else {
+        Err(Refusal::AfterEnd { revision: last, until })
+    }
+}

@@ -1,0 +1,115 @@
+//! Reads the files with changes in their order, and checks that they continue one history.
+
+use std::collections::BTreeSet;
+
+use crate::change_log::{LogEntry, parse};
+use crate::contents::Revision;
+use crate::rebuild::RebuildError;
+
+/// What has happened in etcd.
+pub(crate) enum Change<'a> {
+    /// etcd's record of a put or a delete.
+    Record {
+        at: Revision,
+        deleted: bool,
+        record: &'a [u8],
+    },
+    Lease {
+        id: i64,
+        seconds: i64,
+    },
+}
+
+/// Where a replay ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// The end of this revision.
+    Revision(i64),
+    /// This time, in milliseconds since 1970.
+    Time(i64),
+}
+
+#[derive(Clone)]
+pub(crate) struct Replay {
+    moment: Moment,
+    /// The last revision that was replayed.
+    pub(crate) revision: i64,
+    /// Checksums of its records, if all are known. The first file of a watch repeats the revision before it, which shows whether it
+    /// continues the same history.
+    last: BTreeSet<u32>,
+    /// Whether a change after the moment was seen.
+    pub(crate) passed: bool,
+}
+
+impl Replay {
+    pub(crate) fn new(after: i64, last: BTreeSet<u32>, moment: Moment) -> Self {
+        Self { moment, revision: after, last, passed: false }
+    }
+
+    /// Calls `each` for the new changes of the next file, up to the moment.
+    pub(crate) fn add(
+        &mut self,
+        name: &str,
+        bytes: &[u8],
+        mut each: impl FnMut(Change) -> Result<(), RebuildError>,
+    ) -> Result<(), RebuildError> {
+        if self.passed {
+            return Ok(());
+        }
+        let entries =
+            parse(bytes).map_err(|damaged| RebuildError::Log(name.to_owned(), damaged, self.revision))?;
+        // Another follower may have written the first ones, too.
+        let known = self.revision;
+        let (mut place, mut seen, mut is_forked) = (0, (0, 0), false);
+        for entry in entries {
+            let (revision, deleted, record) = match entry {
+                LogEntry::Name(written) if written == name => continue,
+                LogEntry::Name(written) => return Err(RebuildError::Renamed(name.to_owned(), written)),
+                LogEntry::Time(at, since) => {
+                    seen = (at, since);
+                    continue;
+                }
+                LogEntry::Lease(id, seconds) => {
+                    each(Change::Lease { id, seconds })?;
+                    continue;
+                }
+                LogEntry::Put(revision, record) => (revision, false, record),
+                LogEntry::Delete(revision, record) => (revision, true, record),
+            };
+            let sum = crc32c::crc32c(&record);
+            if revision <= known {
+                is_forked |= revision == known && !self.last.is_empty() && !self.last.contains(&sum);
+                continue;
+            }
+            if revision != self.revision && self.is_after(revision, seen)? {
+                self.passed = true;
+                return Ok(());
+            }
+            if is_forked {
+                return Err(RebuildError::Forked(name.to_owned(), known));
+            }
+            if revision == self.revision {
+                place += 1;
+            } else if Some(revision) == self.revision.checked_add(1) {
+                (place, self.revision) = (0, revision);
+                self.last.clear();
+            } else {
+                return Err(RebuildError::Skipped(name.to_owned(), self.revision));
+            }
+            self.last.insert(sum);
+            each(Change::Record { at: (revision, place), deleted, record: &record })?;
+        }
+        Ok(())
+    }
+
+    /// Whether a revision is after the moment. It was seen `at` a time; if `since` is not 0, it was made at any time since then.
+    fn is_after(&self, revision: i64, (at, since): (i64, i64)) -> Result<bool, RebuildError> {
+        match self.moment {
+            Moment::Revision(last) => Ok(revision > last),
+            Moment::Time(time) if at > time && since != 0 && since < time => {
+                Err(RebuildError::Unwatched(self.revision))
+            }
+            Moment::Time(time) => Ok(at > time),
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Which files a schedule deletes. Pure.
+//!
+//! **Invariants:**
+//! - Nothing goes that another schedule has written or needs, that is lasting, or that is of a cluster which still runs elsewhere.
+//! - Only proven snapshots count, so a snapshot that is not proven replaces no proven one.
+//! - A cluster that has begun empty never replaces the last backup of the one before it.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+
+use crate::catalog::Catalog;
+use crate::change_log::Piece;
+use crate::choose::REVISION_BUMP;
+use crate::series::Series;
+use crate::timeline::{Backup, SECOND, Timeline};
+
+/// So many snapshots that are not proven are kept.
+const UNPROVEN: usize = 2;
+/// A follower that runs has written its note within so many milliseconds.
+const NOTE_LAG: i64 = 600_000;
+/// Assumed between the backups of a timeline that has only one: a week.
+const UNKNOWN_INTERVAL: i64 = 7 * 86_400 * SECOND;
+
+/// The year of a day, and its day, week or month in that year.
+type Period = fn(Date) -> (i16, i16);
+
+/// Which proven snapshots stay. One rule that keeps a snapshot is enough.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retention {
+    /// The newest ones.
+    pub count: usize,
+    /// All since this time, in milliseconds since 1970, and the one before them.
+    pub since: Option<i64>,
+    /// The last one of each of so many days, weeks and months (UTC) that have one.
+    pub days: usize,
+    pub weeks: usize,
+    pub months: usize,
+}
+
+/// The files to delete.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Outdated {
+    /// Each has a manifest.
+    pub snapshots: Vec<String>,
+    /// Files with changes, and notes.
+    pub others: Vec<String>,
+}
+
+impl Retention {
+    /// What goes of the timeline of `series` and of those before it. `new` stays in any case.
+    pub fn outdated(&self, catalog: &Catalog, series: &Series, new: Option<&str>) -> Outdated {
+        let Some(present) = catalog.timeline(series.begin()) else { return Outdated::default() };
+        let has_ended =
+            |timeline: &&Timeline| timeline.cluster == present.cluster && has_ended(timeline, present);
+        let former = catalog.timelines.iter().filter(|one| one.id != present.id).filter(has_ended);
+        let timelines: Vec<&Timeline> = former.chain([present]).collect();
+        // Files without a schedule are of v0.1.0, or of `backup save`.
+        let is_own = |backup: &&Backup| {
+            !backup.lasting && (backup.schedule.is_none() || backup.schedule.as_deref() == series.schedule())
+        };
+        let newest_first = timelines.iter().rev().flat_map(|timeline| timeline.backups.iter().rev());
+        let (proven, unproven): (Vec<&Backup>, Vec<&Backup>) =
+            newest_first.filter(is_own).partition(|one| one.proven);
+        let within = |since| proven.iter().take_while(|backup| backup.made >= since).count() + 1;
+        let recent = self.count.max(self.since.map_or(0, within));
+        let mut recent: BTreeSet<&str> =
+            proven.iter().take(recent).map(|backup| backup.file.as_str()).collect();
+        recent.extend(new);
+        let mut kept = recent.clone();
+        kept.extend(unproven.iter().take(UNPROVEN).map(|backup| backup.file.as_str()));
+        kept.extend(self.tiers(&proven));
+        let mut outdated = Outdated::default();
+        for timeline in timelines {
+            let began_empty = present.highest() < REVISION_BUMP && timeline.id != present.id;
+            let last = timeline.backups.iter().rfind(|backup| is_own(backup) && backup.proven);
+            let last = last.filter(|_| began_empty).map(|backup| backup.file.as_str());
+            let own = || timeline.backups.iter().filter(is_own);
+            let goes = |backup: &&Backup| !kept.contains(backup.file.as_str()) && last != Some(&backup.file);
+            outdated.snapshots.extend(own().filter(goes).map(|backup| backup.file.clone()));
+            let is_recent =
+                |backup: &&Backup| recent.contains(backup.file.as_str()) || last == Some(&backup.file);
+            let mut bases: Vec<&Backup> = own().filter(is_recent).collect();
+            if bases.is_empty() {
+                bases = own().filter(|backup| !backup.proven && !goes(backup)).collect();
+            }
+            if !bases.is_empty() || timeline.id != present.id {
+                outdated.others.extend(changes(timeline, series.schedule(), &bases));
+            }
+        }
+        outdated
+    }
+
+    fn tiers<'a>(&self, newest_first: &[&'a Backup]) -> Vec<&'a str> {
+        let tiers: [(usize, Period); 3] = [
+            (self.days, |day| (day.year(), day.day_of_year())),
+            (self.weeks, |day| (day.iso_week_date().year(), day.iso_week_date().week().into())),
+            (self.months, |day| (day.year(), day.month().into())),
+        ];
+        let day = |backup: &Backup| {
+            Timestamp::from_millisecond(backup.made).unwrap_or_default().to_zoned(TimeZone::UTC).date()
+        };
+        let mut kept = Vec::new();
+        for (count, period) in tiers {
+            let mut seen = BTreeSet::new();
+            let last = newest_first.iter().filter(|backup| seen.insert(period(day(backup))));
+            kept.extend(last.take(count).map(|backup| backup.file.as_str()));
+        }
+        kept
+    }
+}
+
+/// A cluster of the same name may run elsewhere. It counts as ended when it has missed two backups and written nothing since the
+/// `present` one began.
+fn has_ended(timeline: &Timeline, present: &Timeline) -> bool {
+    let last_seen = timeline.last_seen() / SECOND * SECOND;
+    let interval = timeline.longest_interval().unwrap_or(UNKNOWN_INTERVAL);
+    Some(last_seen) <= present.began() && present.last_seen() - last_seen > 2 * interval
+}
+
+/// The changes of a timeline that no follower's schedule needs. This schedule needs those after its `bases`.
+fn changes(timeline: &Timeline, schedule: Option<&str>, bases: &[&Backup]) -> Vec<String> {
+    let is_own = |by: &Option<String>| by.is_none() || by.as_deref() == schedule;
+    let (own, others): (Vec<_>, Vec<_>) = timeline.notes.iter().partition(|(_, (by, _))| is_own(by));
+    if own.is_empty() && !others.is_empty() {
+        return Vec::new();
+    }
+    // A snapshot whose manifest cannot be read may be the oldest.
+    let revision = |backup: &Backup| backup.revision().unwrap_or(0);
+    let mut needed = vec![(bases.iter().copied().map(revision).min(), i64::MAX)];
+    for (_, (by, note)) in others {
+        let theirs = timeline.backups.iter().filter(|backup| backup.schedule == *by);
+        // A schedule that was deleted needs no changes of later days. A note that cannot be read has no time.
+        needed.push((
+            theirs.map(revision).min(),
+            if note.until == 0 { i64::MAX } else { note.until + NOTE_LAG },
+        ));
+    }
+    let is_needed = |piece: &Piece| {
+        let needs = |(after, until): &(Option<i64>, i64)| {
+            after.is_some_and(|after| *piece.revisions.end() > after) && piece.begins <= *until
+        };
+        needed.iter().any(needs)
+    };
+    let pieces = timeline.pieces.iter().filter(|piece| !is_needed(piece));
+    let notes = own.into_iter().filter(|_| bases.is_empty()).map(|(name, _)| name.clone());
+    pieces.map(|piece| piece.name.clone()).chain(notes).collect()
+}

@@ -1,0 +1,404 @@
+//! Where snapshots are kept: in a directory, or in a bucket.
+//!
+//! **Invariants:** a name appears only when the whole file is there. With recipients, no value lies in the store in plain text, not
+//! even for a moment.
+
+mod bucket;
+mod packing;
+mod settings;
+
+use std::fs::File;
+use std::io::{self, BufWriter, Cursor, ErrorKind, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use bucket::{Bucket, refused};
+use futures::{Stream, StreamExt as _, stream};
+use packing::{is_packed, pack, unpack};
+pub use settings::{StoreSettings, WORKLOAD_IDENTITY};
+use tempfile::{NamedTempFile, TempPath};
+
+use crate::change_log::Piece;
+use crate::encryption::{MAGIC, OpenError, PrivateKey, Recipient};
+use crate::manifest;
+use crate::rebuild::PieceFile;
+use crate::series::COMPRESSED;
+
+/// Begins the name of a file that is being written.
+const BEGUN: &str = ".quorate-backup-";
+/// After this time no command writes to such a file any more.
+const ABANDONED: Duration = Duration::from_hours(24);
+/// Small files that are read or deleted at the same time.
+pub const AT_ONCE: usize = 16;
+/// Files with changes that are in memory at the same time.
+const PIECES_AT_ONCE: usize = 8;
+/// Largest snapshot when it is unpacked, and largest file that is read into memory.
+const LARGEST_SNAPSHOT: u64 = 128 << 30;
+const LARGEST_READ: u64 = 1 << 30;
+
+/// A directory or bucket. With `AGE_RECIPIENTS` in its settings files are encrypted, and with `AGE_IDENTITY` they can be read.
+#[derive(Clone)]
+pub struct Store {
+    room: Room,
+    recipients: Vec<Recipient>,
+    identities: Vec<PrivateKey>,
+    compresses: bool,
+}
+
+#[derive(Clone)]
+enum Room {
+    Folder(PathBuf),
+    Bucket(Bucket),
+}
+
+/// A file in a store.
+#[derive(Clone, Debug)]
+pub struct Kept {
+    /// Its name.
+    pub name: String,
+    /// Its size.
+    pub bytes: u64,
+    /// When it was last written.
+    pub changed: SystemTime,
+}
+
+/// A file that can be read here. One that was fetched goes when this is dropped.
+pub struct Local {
+    /// Its path.
+    pub path: PathBuf,
+    _fetched: Option<TempPath>,
+}
+
+/// The store has refused, or cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    /// The URL or its settings are wrong.
+    #[error("{0}")]
+    Unusable(String),
+    /// The file exists, and must not be replaced.
+    #[error("{0} exists")]
+    Exists(String),
+    /// A file or directory cannot be used.
+    #[error("{what}")]
+    File {
+        /// What was tried.
+        what: String,
+        /// Why it failed.
+        source: io::Error,
+    },
+    /// An encrypted or compressed file cannot be read.
+    #[error("{what}")]
+    Sealed {
+        /// What was tried.
+        what: String,
+        /// Why it failed.
+        source: OpenError,
+    },
+    /// The credentials lack the permission.
+    #[error("{what}: {words}")]
+    Denied { what: String, words: String },
+    /// The bucket or the object does not exist.
+    #[error("{what}: {words}")]
+    NotFound { what: String, words: String },
+    /// The bucket has refused.
+    #[error("{what}: {words}")]
+    Refused {
+        /// What was tried.
+        what: String,
+        /// The store's own words.
+        words: String,
+    },
+}
+
+impl StoreError {
+    pub(crate) fn is_not_found(&self) -> bool {
+        matches!(self, Self::NotFound { .. }) || self.has_kind(ErrorKind::NotFound)
+    }
+
+    pub fn is_denied(&self) -> bool {
+        matches!(self, Self::Denied { .. }) || self.has_kind(ErrorKind::PermissionDenied)
+    }
+
+    fn has_kind(&self, kind: ErrorKind) -> bool {
+        matches!(self, Self::File { source, .. } if source.kind() == kind)
+    }
+}
+
+impl Local {
+    /// A file that was made here, and goes when this is dropped.
+    pub fn made(file: NamedTempFile) -> Self {
+        Self { path: file.path().to_owned(), _fetched: Some(file.into_temp_path()) }
+    }
+}
+
+impl Store {
+    /// Opens a directory, or the bucket of a URL such as `s3://bucket/prefix`.
+    pub fn open(place: &str, settings: &StoreSettings) -> Result<Self, StoreError> {
+        let room = match place.split_once("://") {
+            None => Room::Folder(PathBuf::from(place)),
+            Some((scheme, rest)) => Room::Bucket(Bucket::open(scheme, rest, settings)?),
+        };
+        let (recipients, identities) = settings::keys(settings)?;
+        Ok(Self { room, recipients, identities, compresses: false })
+    }
+
+    /// A directory whose files are not encrypted.
+    pub fn folder(path: PathBuf) -> Self {
+        Self { room: Room::Folder(path), recipients: Vec::new(), identities: Vec::new(), compresses: false }
+    }
+
+    /// Whether what is written gets compressed.
+    #[must_use]
+    pub fn compressing(self, compresses: bool) -> Self {
+        Self { compresses, ..self }
+    }
+
+    pub fn compresses(&self) -> bool {
+        self.compresses
+    }
+
+    /// Whether what is written gets encrypted.
+    pub fn encrypts(&self) -> bool {
+        !self.recipients.is_empty()
+    }
+
+    /// The path or URL of a file in it.
+    pub fn place(&self, name: &str) -> String {
+        match &self.room {
+            Room::Folder(folder) => folder.join(name).display().to_string(),
+            Room::Bucket(bucket) => format!("{}/{name}", bucket.url),
+        }
+    }
+
+    /// An empty file for what will be kept. Only this user can read it, and it goes with this process.
+    pub fn begin(&self) -> Result<NamedTempFile, StoreError> {
+        self.draft(!self.encrypts() && !self.compresses)
+    }
+
+    /// An empty file in the temporary directory, which goes with this process.
+    pub fn scratch(&self) -> Result<NamedTempFile, StoreError> {
+        self.draft(false)
+    }
+
+    /// An empty file, in the directory or elsewhere.
+    fn draft(&self, in_folder: bool) -> Result<NamedTempFile, StoreError> {
+        let folder = match &self.room {
+            Room::Folder(folder) if in_folder && folder.as_os_str().is_empty() => PathBuf::from("."),
+            Room::Folder(folder) if in_folder => folder.clone(),
+            Room::Folder(_) | Room::Bucket(_) => std::env::temp_dir(),
+        };
+        let made = tempfile::Builder::new().prefix(BEGUN).tempfile_in(&folder);
+        made.map_err(|source| file(format!("no file can be made in {}", folder.display()), source))
+    }
+
+    /// Puts a file into the store under this name. `progress` hears how many bytes of all are there.
+    pub async fn keep(
+        &self,
+        part: NamedTempFile,
+        name: &str,
+        replaces: bool,
+        progress: impl Fn(u64, u64),
+    ) -> Result<(), StoreError> {
+        let compresses = self.compresses || name.ends_with(COMPRESSED);
+        let part = if self.encrypts() || compresses { self.packed(part, compresses)? } else { part };
+        self.put(part, name, replaces, progress).await
+    }
+
+    /// Puts a file into the store as it is.
+    async fn put(
+        &self,
+        part: NamedTempFile,
+        name: &str,
+        replaces: bool,
+        progress: impl Fn(u64, u64),
+    ) -> Result<(), StoreError> {
+        match &self.room {
+            Room::Folder(folder) => {
+                let path = folder.join(name);
+                // Otherwise a power failure could leave the name and not the content.
+                part.as_file()
+                    .sync_all()
+                    .map_err(|source| file(format!("could not write {}", path.display()), source))?;
+                let done = if replaces { part.persist(&path) } else { part.persist_noclobber(&path) };
+                match done {
+                    Ok(_) => Ok(()),
+                    Err(refused) if !replaces && refused.error.kind() == ErrorKind::AlreadyExists => {
+                        Err(StoreError::Exists(self.place(name)))
+                    }
+                    Err(refused) => Err(file(format!("could not name {}", path.display()), refused.error)),
+                }
+            }
+            Room::Bucket(bucket) => {
+                let failed = |error| refused(format!("could not write {}", self.place(name)), &error);
+                // Credentials that may only write do not tell.
+                if !replaces && bucket.has(name).await.unwrap_or(false) {
+                    return Err(StoreError::Exists(self.place(name)));
+                }
+                bucket.send(part.path(), name, progress).await.map_err(failed)
+            }
+        }
+    }
+
+    /// All files in it, but none in directories below.
+    pub async fn list(&self) -> Result<Vec<Kept>, StoreError> {
+        match &self.room {
+            Room::Folder(folder) => files(folder),
+            Room::Bucket(bucket) => {
+                bucket.list().await.map_err(|error| refused(format!("could not list {}", bucket.url), &error))
+            }
+        }
+    }
+
+    /// Writes a small file, or replaces it.
+    pub async fn write(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
+        // What a manifest or note says must be known without the key.
+        let is_plain = name.ends_with(manifest::END);
+        let mut part = if is_plain { self.draft(true)? } else { self.begin()? };
+        part.write_all(bytes).map_err(|source| file(format!("could not write {name}"), source))?;
+        if is_plain {
+            self.put(part, name, true, |_, _| ()).await
+        } else {
+            self.keep(part, name, true, |_, _| ()).await
+        }
+    }
+
+    /// The content of a small file.
+    pub async fn read(&self, name: &str) -> Result<Vec<u8>, StoreError> {
+        let mut bytes = Vec::new();
+        let unpacked = match &self.room {
+            Room::Folder(folder) => {
+                unpack(self.opened(&folder.join(name), name)?, &self.identities, LARGEST_READ, &mut bytes)
+            }
+            Room::Bucket(bucket) => {
+                let found = bucket.read(name, LARGEST_READ).await;
+                let found =
+                    found.map_err(|error| refused(format!("could not read {}", self.place(name)), &error))?;
+                if !is_packed(&found) {
+                    return Ok(found);
+                }
+                unpack(Cursor::new(found), &self.identities, LARGEST_READ, &mut bytes)
+            }
+        };
+        unpacked.map(|()| bytes).map_err(|source| self.not_unpacked(name, source))
+    }
+
+    /// Files with changes, in this order.
+    pub fn pieces<'a>(&'a self, pieces: &'a [Piece]) -> impl Stream<Item = PieceFile> + 'a {
+        let read = async |piece: &Piece| Ok((piece.name.clone(), self.read(&piece.name).await?));
+        stream::iter(pieces).map(read).buffered(PIECES_AT_ONCE)
+    }
+
+    /// Makes a file readable here.
+    pub async fn fetch(&self, name: &str, progress: impl Fn(u64, u64)) -> Result<Local, StoreError> {
+        if let Room::Folder(folder) = &self.room
+            && !is_packed_file(&folder.join(name))
+        {
+            self.opened(&folder.join(name), name)?;
+            return Ok(Local { path: folder.join(name), _fetched: None });
+        }
+        let mut into = self.scratch()?;
+        self.copy(name, into.as_file_mut(), progress).await?;
+        Ok(Local::made(into))
+    }
+
+    /// Copies a file of the store into an empty one, and unpacks it.
+    pub async fn copy(
+        &self,
+        name: &str,
+        into: &mut File,
+        progress: impl Fn(u64, u64),
+    ) -> Result<(), StoreError> {
+        let bucket = match &self.room {
+            Room::Folder(folder) => return self.unpack_file(&folder.join(name), name, into),
+            Room::Bucket(bucket) => bucket,
+        };
+        let failed = |error| refused(format!("could not copy {}", self.place(name)), &error);
+        if !is_packed(&bucket.begin_of(name, MAGIC.len() as u64).await.map_err(failed)?) {
+            return bucket.receive(name, into, progress).await.map_err(failed);
+        }
+        let mut packed = self.scratch()?;
+        bucket.receive(name, packed.as_file_mut(), progress).await.map_err(failed)?;
+        self.unpack_file(packed.path(), name, into)
+    }
+
+    /// Copies a file to where it can get its name, compressed and encrypted.
+    fn packed(&self, part: NamedTempFile, compresses: bool) -> Result<NamedTempFile, StoreError> {
+        let mut copy = self.draft(true)?;
+        let done = part.reopen().and_then(|plain| {
+            let mut into = BufWriter::with_capacity(1 << 20, copy.as_file_mut());
+            pack(plain, compresses, &self.recipients, &mut into)?;
+            into.flush()
+        });
+        drop(part);
+        done.map_err(|source| file(format!("could not write {}", copy.path().display()), source))?;
+        Ok(copy)
+    }
+
+    fn opened(&self, path: &Path, name: &str) -> Result<File, StoreError> {
+        File::open(path).map_err(|source| file(format!("could not read {}", self.place(name)), source))
+    }
+
+    fn not_unpacked(&self, name: &str, source: OpenError) -> StoreError {
+        StoreError::Sealed { what: format!("could not open {}", self.place(name)), source }
+    }
+
+    fn unpack_file(&self, path: &Path, name: &str, into: &mut File) -> Result<(), StoreError> {
+        let mut from = self.opened(path, name)?;
+        if !is_packed_file(path) {
+            let copied = io::copy(&mut from, into).map(drop);
+            return copied.map_err(|source| file(format!("could not copy {}", self.place(name)), source));
+        }
+        let mut into = BufWriter::with_capacity(1 << 20, into);
+        let done =
+            unpack(from, &self.identities, LARGEST_SNAPSHOT, &mut into).and_then(|()| Ok(into.flush()?));
+        done.map_err(|source| self.not_unpacked(name, source))
+    }
+
+    /// Deletes a file. It is no error if it is gone.
+    pub async fn delete(&self, name: &str) -> Result<(), StoreError> {
+        let what = || format!("could not delete {}", self.place(name));
+        match &self.room {
+            Room::Folder(folder) => match std::fs::remove_file(folder.join(name)) {
+                Err(error) if error.kind() != ErrorKind::NotFound => Err(file(what(), error)),
+                Ok(()) | Err(_) => Ok(()),
+            },
+            Room::Bucket(bucket) => bucket.delete(name).await.map_err(|error| refused(what(), &error)),
+        }
+    }
+
+    /// The files that commands have begun, and not finished yet.
+    pub fn unfinished(files: &[Kept]) -> impl Iterator<Item = &Kept> {
+        files.iter().filter(|file| file.name.starts_with(BEGUN))
+    }
+
+    /// Those of them that were left more than a day ago.
+    pub fn abandoned(files: &[Kept]) -> impl Iterator<Item = &str> {
+        let old = |file: &&Kept| file.changed.elapsed().is_ok_and(|age| age > ABANDONED);
+        Self::unfinished(files).filter(old).map(|file| file.name.as_str())
+    }
+}
+
+fn is_packed_file(path: &Path) -> bool {
+    let mut begin = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(MAGIC.len() as u64).read_to_end(&mut begin));
+    read.is_ok() && is_packed(&begin)
+}
+
+fn files(folder: &Path) -> Result<Vec<Kept>, StoreError> {
+    let read = |source| file(format!("could not read the directory {}", folder.display()), source);
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(Path::new(".").join(folder)).map_err(read)? {
+        let entry = entry.map_err(read)?;
+        // Another command may have deleted it meanwhile.
+        let Ok(metadata) = entry.metadata() else { continue };
+        let Ok(name) = entry.file_name().into_string() else { continue };
+        if metadata.is_file() {
+            found.push(Kept { name, bytes: metadata.len(), changed: metadata.modified().map_err(read)? });
+        }
+    }
+    Ok(found)
+}
+
+fn file(what: String, source: io::Error) -> StoreError {
+    StoreError::File { what, source }
+}

@@ -1,0 +1,161 @@
+//! Credentials and keys of a store, as they come from a Secret or the environment.
+
+use std::collections::BTreeMap;
+
+use object_store::aws::AmazonS3ConfigKey;
+use object_store::azure::AzureConfigKey;
+
+use super::StoreError;
+use crate::encryption::{InvalidKey, PrivateKey, Recipient};
+
+/// Credentials, keys and other settings: the environment variables of the cloud and of `age`, in lower case. `ca.crt` has the
+/// CAs of a store's own certificates.
+pub type StoreSettings = BTreeMap<String, String>;
+
+/// With this setting a bucket of Google may ask the metadata service for the Pod's identity.
+pub const WORKLOAD_IDENTITY: &str = "quorate_workload_identity";
+
+const RECIPIENTS: &str = "age_recipients";
+const IDENTITY: &str = "age_identity";
+/// Settings that may have several lines.
+const LONG: [&str; 3] =
+    ["google_service_account_key", "aws_proxy_ca_certificate", "azure_proxy_ca_certificate"];
+/// Names of Azure's command line, and those of the library.
+const ALIASES: [(&str, &str); 2] = [
+    ("azure_storage_account", "azure_storage_account_name"),
+    ("azure_storage_key", "azure_storage_account_key"),
+];
+
+/// The settings of a cloud, without the spaces and quotes that files and editors add. What cannot stand in a request is refused,
+/// since the libraries would panic.
+pub(super) fn of_cloud(settings: &StoreSettings, prefix: &str) -> Result<StoreSettings, String> {
+    let mut clean = StoreSettings::new();
+    for (name, value) in settings.iter().filter(|(name, _)| !name.starts_with("age")) {
+        let value = unquoted(value);
+        let wrong = |what: &str| Err(format!("{} {what}", name.to_uppercase()));
+        if leads_to_metadata(name, value) {
+            continue;
+        }
+        if is_of(prefix, name) && !LONG.contains(&name.as_str()) && !name.ends_with("_certificate") {
+            if value.contains(['\n', '\r']) {
+                return wrong("has more than one line");
+            }
+            if !value.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()) && !name.ends_with("_file")
+            {
+                return wrong("has a character that is not printable ASCII");
+            }
+            let is_url =
+                ["endpoint", "_url", "_uri", "authority_host"].iter().any(|part| name.contains(part));
+            let parsed =
+                || reqwest::Url::parse(value).is_ok_and(|url| url.has_host() && !value.contains(' '));
+            if is_url && !value.is_empty() && !name.contains("use_") && !parsed() {
+                return wrong("is no URL such as https://s3.example.com");
+            }
+            if name.ends_with("region")
+                && !value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+            {
+                return wrong("is no region such as eu-central-1");
+            }
+        }
+        let name = ALIASES.iter().find(|(alias, _)| alias == name).map_or(name.as_str(), |(_, known)| known);
+        if !value.is_empty() {
+            clean.insert(name.to_owned(), value.to_owned());
+        }
+    }
+    Ok(clean)
+}
+
+/// The libraries also know most names without their prefix.
+fn is_of(prefix: &str, name: &str) -> bool {
+    name.starts_with(prefix)
+        || (prefix == "aws_" && name.parse::<AmazonS3ConfigKey>().is_ok())
+        || (prefix == "azure_" && name.parse::<AzureConfigKey>().is_ok())
+}
+
+/// Whether a setting would make the libraries pass over the given credentials and ask a metadata service.
+fn leads_to_metadata(name: &str, value: &str) -> bool {
+    name == "skip_signature"
+        || name.ends_with("container_credentials_relative_uri")
+        || (name.ends_with("credential_type") && value.to_lowercase().contains("managed"))
+}
+
+fn unquoted(value: &str) -> &str {
+    let value = value.trim_start_matches('\u{feff}').trim();
+    ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(value)
+}
+
+/// The keys for which files are encrypted, and those that decrypt them.
+pub(super) fn keys(settings: &StoreSettings) -> Result<(Vec<Recipient>, Vec<PrivateKey>), StoreError> {
+    let unusable = |why: String| Err(StoreError::Unusable(why));
+    let is_of_age =
+        |name: &&String| name.strip_prefix("age").is_some_and(|rest| rest.starts_with(['_', '-', '.']));
+    for name in settings.keys().filter(is_of_age) {
+        let shown = name.to_uppercase();
+        if ![RECIPIENTS, IDENTITY].contains(&name.as_str()) {
+            return unusable(format!(
+                "{shown} is not known: use AGE_RECIPIENTS to encrypt and AGE_IDENTITY to decrypt, or remove it"
+            ));
+        }
+        if words_of(settings, name).next().is_none() {
+            return unusable(format!("{shown} has no key: set one, or remove it"));
+        }
+    }
+    let invalid = |wrong: InvalidKey| StoreError::Unusable(wrong.to_string());
+    let recipients = words_of(settings, RECIPIENTS).map(Recipient::parse).collect::<Result<_, _>>();
+    let identities = words_of(settings, IDENTITY).map(PrivateKey::parse).collect::<Result<_, _>>();
+    Ok((recipients.map_err(invalid)?, identities.map_err(invalid)?))
+}
+
+/// The words of a setting. Lines that begin with # are comments, as in the files of `age-keygen`.
+fn words_of<'a>(settings: &'a StoreSettings, name: &str) -> impl Iterator<Item = &'a str> {
+    let lines = settings.get(name).map_or("", |value| unquoted(value)).split(['\n', '\r']).map(str::trim);
+    let words = lines.filter(|line| !line.starts_with('#')).flat_map(|line| line.split([' ', '\t', ',']));
+    words.map(unquoted).filter(|word| !word.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn one(name: &str, value: &str) -> StoreSettings {
+        [(name.to_owned(), value.to_owned())].into()
+    }
+
+    #[test]
+    fn a_credential_is_taken_as_editors_save_it_or_refused_by_its_name() {
+        let read = |value| of_cloud(&one("aws_access_key_id", value), "aws_");
+        for value in ["KEY", "KEY\r", "\u{feff}KEY\r\n", " \"KEY\" \n", "'KEY'"] {
+            assert_eq!(read(value), Ok(one("aws_access_key_id", "KEY")), "{value:?}");
+        }
+        for value in ["KEY\nOTHER", "K\u{e4}Y", "K\0Y"] {
+            assert!(
+                read(value)
+                    .is_err_and(|why| why.starts_with("AWS_ACCESS_KEY_ID has") && !why.contains("KEY\n"))
+            );
+        }
+        assert!(of_cloud(&one("aws_endpoint_url", "minio:9000"), "aws_").is_err());
+    }
+
+    #[test]
+    fn no_setting_overrides_the_credentials_with_a_metadata_service() {
+        for (name, value) in [
+            ("skip_signature", "false"),
+            ("aws_container_credentials_relative_uri", "/v2"),
+            ("azure_credential_type", "managed_identity"),
+        ] {
+            assert_eq!(of_cloud(&one(name, value), "aws_"), Ok(StoreSettings::new()));
+        }
+        assert!(of_cloud(&one("session_token", "A\nB"), "aws_").is_err());
+    }
+
+    #[test]
+    fn a_name_that_looks_like_encryption_and_is_none_is_refused() {
+        for name in ["age_recipient", "age_recipients.txt", "age-recipients", "age.key"] {
+            assert!(
+                keys(&one(name, "age1x")).is_err_and(|error| error.to_string().contains("is not known")),
+                "{name}"
+            );
+        }
+        assert!(keys(&one("agent", "x")).is_ok());
+    }
+}

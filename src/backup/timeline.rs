@@ -1,0 +1,198 @@
+//! What a store has of one cluster ID. Every restore, every recovery and every new cluster of an old name begins another
+//! timeline. Pure; times are in milliseconds since 1970.
+
+use std::collections::BTreeMap;
+
+use crate::change_log::Piece;
+use crate::manifest::{Manifest, Parent};
+use crate::recovery_chain::{Window, chain};
+use crate::watch_note::WatchNote;
+
+/// The times in names are cut to this.
+pub(crate) const SECOND: i64 = 1000;
+/// The changes in one file are at most so far apart.
+pub(crate) const PIECE_SPAN: i64 = 10 * SECOND;
+/// Where the manifest does not tell, a snapshot may have changes from so long after the time in its name.
+const SETTLED: i64 = 10 * SECOND;
+
+/// A snapshot that Quorate has named.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Backup {
+    pub file: String,
+    /// The time in its name. Until then etcd had no later revision than the snapshot.
+    pub made: i64,
+    pub proven: bool,
+    pub lasting: bool,
+    pub schedule: Option<String>,
+    /// Size of the file.
+    pub bytes: u64,
+    /// Missing if the backup was killed at its end, or if it cannot be read.
+    pub manifest: Option<Manifest>,
+}
+
+impl Backup {
+    pub fn revision(&self) -> Option<i64> {
+        self.manifest.as_ref().map(|manifest| manifest.revision)
+    }
+
+    /// A time at which etcd had reached its revision.
+    pub(crate) fn reached(&self) -> i64 {
+        self.manifest.as_ref().and_then(|manifest| manifest.reached).unwrap_or(self.made + SETTLED)
+    }
+
+    /// Whether a file has later revisions from an earlier time. Then etcd's data were set back in between, unless the snapshot is of
+    /// a member without quorum, which may just have lagged behind.
+    fn abandons(&self, piece: &Piece) -> bool {
+        let is_later = |revision: &i64| Some(*revision) > self.revision();
+        let begins_later = is_later(piece.revisions.start()) && piece.begins + SECOND <= self.made;
+        let ends_later = is_later(piece.revisions.end()) && piece.begins + PIECE_SPAN + SECOND <= self.made;
+        self.proven && (begins_later || ends_later)
+    }
+}
+
+/// The files of one cluster ID.
+#[derive(Clone, Debug, Default)]
+pub struct Timeline {
+    /// The cluster's name.
+    pub cluster: String,
+    pub id: String,
+    /// The oldest first.
+    pub backups: Vec<Backup>,
+    pub pieces: Vec<Piece>,
+    /// The notes of its followers by their file names, each with its schedule.
+    pub notes: BTreeMap<String, (Option<String>, WatchNote)>,
+}
+
+/// A snapshot's revision, and the snapshot.
+pub type Base<'a> = (i64, &'a Backup);
+
+/// Revisions of one history without a gap, each of which can be restored.
+#[derive(Clone, Debug)]
+pub struct Stretch<'a> {
+    pub timeline: &'a Timeline,
+    pub window: Window,
+    /// The snapshots in it.
+    pub(crate) bases: Vec<Base<'a>>,
+    /// The files that lead from the first revision to the last one.
+    pub(crate) pieces: Vec<&'a Piece>,
+}
+
+impl Timeline {
+    /// When its first backup was made, which may be deleted by now.
+    pub fn began(&self) -> Option<i64> {
+        let recorded = self.backups.iter().filter_map(|backup| backup.manifest.as_ref()?.timeline_began);
+        recorded.chain(self.backups.first().map(|backup| backup.made)).min()
+    }
+
+    /// The last time at which its cluster is known to have served.
+    pub fn last_seen(&self) -> i64 {
+        let backups = self.backups.iter().map(|backup| backup.made);
+        let notes = self.notes.values().map(|(_, note)| note.until);
+        backups.chain(notes).chain(self.pieces.iter().map(|piece| piece.begins)).max().unwrap_or_default()
+    }
+
+    /// The longest time between two of its backups, if it has two.
+    pub(crate) fn longest_interval(&self) -> Option<i64> {
+        self.backups.iter().zip(self.backups.iter().skip(1)).map(|(one, next)| next.made - one.made).max()
+    }
+
+    /// The highest revision that its cluster is known to have had.
+    pub fn highest(&self) -> i64 {
+        let notes = self.notes.values().map(|(_, note)| note.revision);
+        let pieces = self.pieces.iter().map(|piece| *piece.revisions.end());
+        self.backups.iter().filter_map(Backup::revision).chain(notes).chain(pieces).max().unwrap_or_default()
+    }
+
+    /// Where it was restored from, if that was recorded.
+    pub fn parent(&self) -> Option<&Parent> {
+        self.backups.iter().find_map(|backup| backup.manifest.as_ref()?.parent.as_ref())
+    }
+
+    /// Whether changes between its backups are kept.
+    pub fn is_followed(&self) -> bool {
+        !self.pieces.is_empty() || !self.notes.is_empty()
+    }
+
+    /// What can be restored, the oldest first.
+    pub fn stretches(&self) -> Vec<Stretch<'_>> {
+        let mut all: Vec<Stretch> = Vec::new();
+        for backup in &self.backups {
+            let Some(revision) = backup.revision() else { continue };
+            if let Some(known) = all.iter_mut().rev().find(|known| known.leads_to(revision, backup)) {
+                known.bases.push((revision, backup));
+                continue;
+            }
+            let pieces = chain(revision, self.pieces.iter().filter(|piece| !backup.abandons(piece)));
+            let last = pieces.last().map_or(revision, |piece| *piece.revisions.end());
+            let window = Window { first: revision, last, since: backup.reached(), at: 0 };
+            all.push(Stretch { timeline: self, window, bases: vec![(revision, backup)], pieces });
+        }
+        for stretch in &mut all {
+            stretch.window.at = stretch.known_until();
+        }
+        all
+    }
+}
+
+impl<'a> Stretch<'a> {
+    pub(crate) fn has(&self, revision: i64) -> bool {
+        (self.window.first..=self.window.last).contains(&revision)
+    }
+
+    /// Whether it has only snapshots of members without quorum, which lagged behind another stretch.
+    pub(crate) fn lags_behind(&self, other: &Self) -> bool {
+        self.window.last < other.window.last && self.bases.iter().all(|(_, backup)| !backup.proven)
+    }
+
+    fn leads_to(&self, revision: i64, backup: &Backup) -> bool {
+        let next = self.pieces.partition_point(|piece| *piece.revisions.end() <= revision);
+        self.has(revision) && !self.pieces.iter().skip(next).take(2).any(|piece| backup.abandons(piece))
+    }
+
+    /// The time until which all changes are in it. The last file may have some more seconds.
+    fn known_until(&self) -> i64 {
+        // A member without quorum may have lagged behind.
+        let proven = self.bases.iter().filter(|(_, backup)| backup.proven).map(|(_, backup)| backup.made);
+        let notes = self.timeline.notes.values().filter(|(_, note)| self.has(note.revision));
+        // Until a follower has caught up, its files are newer than their changes.
+        let behind =
+            notes.clone().filter(|(_, note)| note.is_catching_up()).map(|(_, note)| note.until).min();
+        let pieces = self.pieces.iter().map(|piece| piece.begins.min(behind.unwrap_or(i64::MAX)));
+        let times = proven.chain(notes.map(|(_, note)| note.until));
+        let first = self.bases.first().map(|(_, backup)| backup.made);
+        times.chain(pieces).chain(first).max().unwrap_or_default()
+    }
+
+    /// The periods in it whose changes have no time.
+    pub fn unwatched(&self) -> Vec<(i64, i64)> {
+        let all = self.timeline.notes.values().flat_map(|(_, note)| &note.unwatched);
+        all.filter(|(from, to)| *to > self.window.since && *from < self.window.at).copied().collect()
+    }
+
+    /// The best snapshot from which a revision is reached: a proven one, and of those the latest.
+    pub(crate) fn base_for(&self, revision: i64) -> Option<Base<'a>> {
+        let earlier = self.bases.iter().filter(|(at, _)| *at <= revision);
+        earlier.max_by_key(|(at, backup)| (backup.proven, *at, backup.made)).copied()
+    }
+
+    /// The files that lead from one revision to another.
+    pub fn between(&self, after: i64, revision: i64) -> Vec<Piece> {
+        let (mut known, mut needed) = (after, Vec::new());
+        for piece in self.pieces.iter().filter(|piece| *piece.revisions.end() > after) {
+            if known >= revision {
+                break;
+            }
+            known = *piece.revisions.end();
+            needed.push((*piece).clone());
+        }
+        needed
+    }
+
+    /// Its snapshots in pairs, where changes lead from the one to the other.
+    pub fn pairs(&self) -> Vec<(Base<'a>, Base<'a>)> {
+        let mut bases = self.bases.clone();
+        bases.sort_by_key(|(revision, _)| *revision);
+        let pairs = bases.iter().copied().zip(bases.iter().copied().skip(1));
+        pairs.filter(|(before, after)| before.0 < after.0).collect()
+    }
+}

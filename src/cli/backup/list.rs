@@ -1,0 +1,120 @@
+//! `backup list` and `backup check`: what a store holds, and whether it is whole.
+
+use jiff::Timestamp;
+use quorate_api::quantity::format_bytes;
+use quorate_backup::catalog::Catalog;
+use quorate_backup::encryption::OpenError;
+use quorate_backup::rebuild::RebuildError;
+use quorate_backup::store::{Kept, StoreError};
+use quorate_backup::timeline::{Backup, Timeline};
+
+use super::location::Location;
+use super::time::utc;
+use super::{describe, timeline};
+use crate::style::{Cell, Ink, Style, grouped, printable, table};
+use crate::terminal::Color;
+use crate::{Exit, terminal};
+
+impl Location {
+    /// The whole store, if it has a snapshot.
+    async fn catalog(&self) -> anyhow::Result<Catalog> {
+        let catalog = Catalog::read(&self.store, |_| true).await?.complete()?;
+        let is_empty =
+            catalog.foreign.is_empty() && catalog.timelines.iter().all(|one| one.backups.is_empty());
+        if is_empty { Err(self.nothing()) } else { Ok(catalog) }
+    }
+
+    /// Shows what is kept, the newest first.
+    pub(super) async fn list(&self) -> anyhow::Result<Exit> {
+        let catalog = self.catalog().await?;
+        let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups);
+        let mut rows: Vec<_> = backups.map(row).chain(catalog.foreign.iter().map(foreign_row)).collect();
+        rows.sort_by_key(|(made, _)| std::cmp::Reverse(*made));
+        let head = ["TIME (UTC)", "REVISION", "KEYS", "SIZE", "PROVEN", "ENCRYPTED", "FILE"];
+        let head: Vec<Cell> = head.map(|name| (name.to_owned(), Ink::Heading)).into();
+        let rows: Vec<Vec<Cell>> = [head].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
+        let style = Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() };
+        terminal::print(&table(&rows, &style))?;
+        for one in catalog.timelines.iter().filter(|one| one.is_followed() && !one.backups.is_empty()) {
+            terminal::print(&timeline::describe(one, &style))?;
+        }
+        Ok(Exit::Done)
+    }
+
+    /// Checks the named snapshot, or all snapshots and the changes between them.
+    pub(super) async fn check(&self) -> anyhow::Result<Exit> {
+        if let Some(name) = &self.name {
+            let snapshot = self.open(name).await?;
+            terminal::print(&format!("{}: whole. {}\n", self.store.place(name), describe(&snapshot)))?;
+            return Ok(Exit::Done);
+        }
+        let (catalog, mut results) = (self.catalog().await?, Vec::new());
+        let backups =
+            catalog.timelines.iter().flat_map(|timeline| &timeline.backups).map(|backup| &backup.file);
+        for name in catalog.foreign.iter().map(|file| &file.name).chain(backups).rev() {
+            let found = self.open(name).await;
+            results.push(found.is_ok());
+            let found = match found {
+                Ok(snapshot) => format!("whole. {}", describe(&snapshot)),
+                Err(error) if is_unread(&error) => format!("not checked: {}.", error.root_cause()),
+                Err(error) => format!("DAMAGED: {}.", error.root_cause()),
+            };
+            terminal::print(&format!("{}: {found}\n", self.store.place(name)))?;
+        }
+        for stretch in catalog.timelines.iter().flat_map(Timeline::stretches) {
+            for ((from, before), (to, after)) in stretch.pairs() {
+                let found = self.leads_to(&before.file, &stretch.between(from, to), &after.file).await;
+                results.push(matches!(found, Ok(true)));
+                let wrong = "DAMAGED: the changes do not lead from one to the other";
+                let found = match found {
+                    Ok(true) => "the changes between them are whole".to_owned(),
+                    Ok(false) => wrong.to_owned(),
+                    Err(error) if is_unread(&error) => format!("not checked: {}", error.root_cause()),
+                    Err(error) => format!("{wrong}: {}", error.root_cause()),
+                };
+                terminal::print(&format!(
+                    "{} to {}: {found}.\n",
+                    self.store.place(&before.file),
+                    after.file
+                ))?;
+            }
+        }
+        Ok(match (results.contains(&true), results.contains(&false)) {
+            (false, _) => Exit::Unavailable,
+            (true, false) => Exit::Done,
+            (true, true) => Exit::Degraded,
+        })
+    }
+}
+
+/// Of a file that the store does not give, or for which the key is missing, nothing is known.
+fn is_unread(error: &anyhow::Error) -> bool {
+    let of_store = match error.downcast_ref() {
+        Some(RebuildError::Store(error)) => Some(error),
+        _ => error.downcast_ref(),
+    };
+    of_store.is_some_and(|error| !matches!(error, StoreError::Sealed { source: OpenError::Damaged, .. }))
+}
+
+fn row(backup: &Backup) -> (i64, Vec<Cell>) {
+    let about = backup.manifest.as_ref();
+    let number = |number: Option<i64>| number.map_or_else(|| "?".to_owned(), grouped);
+    let keys = number(about.and_then(|about| i64::try_from(about.keys).ok()));
+    let proven = if backup.proven { ("yes", Ink::Good) } else { ("no", Ink::Warning) };
+    let encrypted = about.and_then(|about| about.encrypted).map_or("?", |is| if is { "yes" } else { "no" });
+    let revision = number(backup.revision());
+    let known = [(revision.as_str(), Ink::Plain), (&keys, Ink::Plain), proven, (encrypted, Ink::Plain)];
+    cells(backup.made, backup.bytes, &backup.file, known)
+}
+
+/// The name of another tool's snapshot does not say its time.
+fn foreign_row(file: &Kept) -> (i64, Vec<Cell>) {
+    let changed = Timestamp::try_from(file.changed).unwrap_or_default().as_millisecond();
+    cells(changed, file.bytes, &file.name, [("?", Ink::Plain); 4])
+}
+
+fn cells(made: i64, bytes: u64, name: &str, known: [(&str, Ink); 4]) -> (i64, Vec<Cell>) {
+    let [revision, keys, proven, encrypted] = known.map(|(text, ink)| (text.to_owned(), ink));
+    let [time, size, name] = [utc(made), format_bytes(bytes), printable(name)].map(|text| (text, Ink::Plain));
+    (made, vec![time, revision, keys, size, proven, encrypted, name])
+}

@@ -1,0 +1,298 @@
+//! `restore`: puts a backup in the place of a cluster's data, by an EtcdRestore. One without `givesUp` makes the plan.
+//!
+//! **Invariant:** nothing changes before the user has named the ID of the present data. The EtcdRestore is named after that ID, so the
+//! same command goes on after an interruption.
+
+pub(crate) mod in_place;
+mod source;
+pub(crate) mod upload;
+
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use in_place::{InPlace, LOOK, consequences, requested, wrong_id};
+use kube::api::{Api, DeleteParams, PostParams};
+use kube::{Resource as _, ResourceExt as _};
+use quorate_api::EtcdRestore;
+use quorate_api::condition::READY;
+use quorate_api::reference::ClusterRef;
+use quorate_api::restore::{CheckedBackup, EtcdRestoreSpec, RestoreFrom, RestorePhase, RestoreStatus};
+use source::Source;
+
+use crate::backup::when::When;
+use crate::connect::{Options, positive};
+use crate::problem::{Problem, Request, sentences};
+use crate::terminal::quoted;
+use crate::{Exit, terminal};
+
+/// Arguments of `restore`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Arguments {
+    /// Name of the EtcdCluster.
+    #[arg(value_name = "NAME")]
+    name: String,
+    #[command(flatten)]
+    source: Source,
+    #[command(flatten)]
+    when: When,
+    /// Leave out all leases and their keys, such as locks and elections.
+    #[arg(long)]
+    drop_leases: bool,
+    /// Also take a database without a checksum, such as a copy of member/snap/db.
+    #[arg(long)]
+    member_file: bool,
+    /// The cluster's present ID, as your word that its data may go. Without this, the command only checks the backup and shows
+    /// the plan.
+    #[arg(long, value_name = "CLUSTER_ID")]
+    gives_up: Option<String>,
+    /// How long to wait for the check, and until the restored cluster serves.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive)]
+    wait: Duration,
+    #[command(flatten)]
+    connection: Options,
+}
+
+/// One run of the command.
+struct Restore {
+    arguments: Arguments,
+    target: InPlace,
+}
+
+/// Checks the backup and shows the plan. With `--gives-up` it returns when the restored cluster serves.
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+    arguments.when.echo();
+    let target = InPlace::open(&arguments.name, arguments.wait, &arguments.connection).await?;
+    let restore = Restore { arguments, target };
+    match &restore.arguments.gives_up {
+        None => restore.plan().await,
+        Some(given) => restore.restore(given).await,
+    }
+}
+
+impl Restore {
+    async fn plan(&self) -> anyhow::Result<Exit> {
+        let (name, present) = (&self.arguments.name, self.target.present()?);
+        let from = self.from().await?;
+        let mut check = self.object(from.clone(), "");
+        check.metadata.generate_name = Some(format!("{name}-check-"));
+        // If this command is killed, the object goes with the cluster.
+        check.metadata.owner_references = self.target.found.owner_ref(&()).map(|owner| vec![owner]);
+        let check = self.create(&check).await?.name_any();
+        terminal::print("First etcd tries the backup, in a Pod of its own.\n")?;
+        let status = self.follow(&check).await;
+        if let Err(problem) = self.delete(&check).await {
+            terminal::print_error(&sentences(&problem.into()));
+        }
+        let backup = passed(status?)?;
+        terminal::print(&format!(
+            "\n{}{}\n",
+            restores(&backup),
+            consequences(&self.target.found, &self.target.mirrors().await)
+        ))?;
+        let flags = [source::flags(&from), pin(&from, &backup)].concat().join(" ");
+        let place = &self.target.place;
+        terminal::print(&format!(
+            "Nothing was changed. To go on:\n  kubectl quorate restore {name} {flags} --gives-up={present} {place}\n"
+        ))?;
+        Ok(Exit::Done)
+    }
+
+    async fn restore(&self, given: &str) -> anyhow::Result<Exit> {
+        let Arguments { name, when, .. } = &self.arguments;
+        let is_present = self.target.found.cluster_id() == Some(given);
+        // The command of v0.1.0 has edited the spec.
+        if let Some(from) = requested(&self.target.found)
+            .filter(|from| from.gives_up.as_deref() == Some(given) && !is_present)
+        {
+            let is_same = when.time().is_none()
+                && when.revision.is_none_or(|one| Some(one) == from.revision)
+                && (when.file.is_none() || when.file == from.file);
+            return if is_same {
+                self.target.go_on(given, from).await
+            } else {
+                Err(wrong_id(name, given).into())
+            };
+        }
+        if given.len() > 16 || !given.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+            return Err(wrong_id(name, given).into());
+        }
+        let object = format!("{name}-{}", given.to_lowercase());
+        let host = &self.target.host;
+        let found = host.call(self.request("get", Some(&object)), self.api().get_opt(&object)).await?;
+        if found.is_none() && !is_present {
+            return Err(wrong_id(name, given).into());
+        }
+        let mut wanted = self.object(self.from().await?, given);
+        wanted.metadata.name = Some(object.clone());
+        let has_failed = |found: &EtcdRestore| {
+            matches!(
+                found.status.as_ref().and_then(|status| status.phase),
+                Some(RestorePhase::Rejected | RestorePhase::Failed)
+            )
+        };
+        match found {
+            Some(found) if has_failed(&found) && is_present && found.spec.gives_up == given => {
+                self.delete(&object).await?;
+                self.create(&wanted).await?;
+            }
+            Some(found) if found.spec == wanted.spec => {
+                terminal::print(&format!("{given} was given up already, by the EtcdRestore {object}.\n"))?;
+            }
+            Some(_) if is_present => {
+                let what = format!(
+                    "the EtcdRestore {object} restores another state: wait for its end, or delete it to take it back"
+                );
+                return Err(Problem::Usage(what).into());
+            }
+            Some(_) => return Err(wrong_id(name, given).into()),
+            None => drop(self.create(&wanted).await?),
+        }
+        let place = &self.target.place;
+        let status = self.follow(&object).await.with_context(|| format!(
+            "the restore goes on without this command. Repeat that to wait for it, or take it back with `kubectl delete etcdrestores.quorate.dev {object} {place}`"
+        ))?;
+        let (backup, cluster) = (passed(status)?, self.target.cluster().await?);
+        let (id, mirrors) = (cluster.cluster_id().unwrap_or_default(), self.target.mirrors().await);
+        terminal::print(&format!(
+            "\n{}Mirrors   {mirrors}\n\n{name} serves, restored from {}. Its cluster ID is {id}.\n",
+            restores(&backup),
+            named(&backup)
+        ))?;
+        Ok(Exit::Done)
+    }
+
+    async fn from(&self) -> anyhow::Result<RestoreFrom> {
+        let Arguments { source, when, drop_leases, member_file, .. } = &self.arguments;
+        let from = source.find(&self.target.host, &self.target.found).await?;
+        Ok(RestoreFrom {
+            file: from.file.clone().or_else(|| when.file.clone()),
+            revision: when.revision,
+            time: when.time(),
+            cluster: when.of_cluster.clone(),
+            cluster_id: when.cluster_id.clone(),
+            drop_leases: *drop_leases,
+            member_file: *member_file,
+            ..from
+        })
+    }
+
+    fn object(&self, from: RestoreFrom, gives_up: &str) -> EtcdRestore {
+        let cluster_ref = ClusterRef { name: self.arguments.name.clone() };
+        let spec = EtcdRestoreSpec { cluster_ref, from, gives_up: gives_up.to_owned() };
+        EtcdRestore { metadata: kube::api::ObjectMeta::default(), spec, status: None }
+    }
+
+    /// Prints each new summary until the EtcdRestore has ended.
+    async fn follow(&self, name: &str) -> anyhow::Result<RestoreStatus> {
+        let ended = async {
+            let (begun, mut shown) = (Instant::now(), None);
+            while begun.elapsed() < self.arguments.wait {
+                let found =
+                    self.target.host.call(self.request("get", Some(name)), self.api().get_opt(name)).await?;
+                let status = found
+                    .with_context(|| format!("the EtcdRestore {name} was deleted"))?
+                    .status
+                    .unwrap_or_default();
+                if status.phase.is_some_and(RestorePhase::is_over) {
+                    return Ok(status);
+                }
+                if let Some(summary) = status.summary.filter(|summary| shown.as_ref() != Some(summary)) {
+                    terminal::print_error(&summary);
+                    shown = Some(summary);
+                }
+                tokio::time::sleep(LOOK).await;
+            }
+            Err(Problem::Late(format!(
+                "the EtcdRestore {name} has not ended in {} s",
+                self.arguments.wait.as_secs()
+            ))
+            .into())
+        };
+        tokio::select! {
+            ended = ended => ended,
+            _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("the command was interrupted")),
+        }
+    }
+
+    async fn create(&self, object: &EtcdRestore) -> Result<EtcdRestore, Problem> {
+        self.target
+            .host
+            .call(self.request("create", None), self.api().create(&PostParams::default(), object))
+            .await
+    }
+
+    async fn delete(&self, name: &str) -> Result<(), Problem> {
+        let parameters = DeleteParams::background();
+        self.target
+            .host
+            .call(self.request("delete", Some(name)), self.api().delete(name, &parameters))
+            .await
+            .map(drop)
+    }
+
+    fn api(&self) -> Api<EtcdRestore> {
+        Api::namespaced(self.target.host.client.clone(), &self.target.host.namespace)
+    }
+
+    fn request<'a>(&'a self, verb: &'a str, name: Option<&'a str>) -> Request<'a> {
+        Request {
+            verb,
+            resource: "etcdrestores.quorate.dev",
+            name,
+            namespace: Some(&self.target.host.namespace),
+        }
+    }
+}
+
+/// The backup of an EtcdRestore that has ended well, or else its message.
+fn passed(status: RestoreStatus) -> Result<CheckedBackup, Problem> {
+    let is_good = matches!(status.phase, Some(RestorePhase::Complete | RestorePhase::Checked));
+    let ready = status.conditions.into_iter().find(|one| one.type_ == READY);
+    let why = || ready.map(|one| format!("{}: {}", one.reason, one.message)).unwrap_or_default();
+    status.backup.filter(|_| is_good).ok_or_else(|| Problem::Other(why()))
+}
+
+fn named(backup: &CheckedBackup) -> String {
+    let file = backup.file.clone().unwrap_or_default();
+    backup.revision.map_or_else(
+        || file.clone(),
+        |revision| format!("revision {revision}, by {file} and the changes after it"),
+    )
+}
+
+/// The lines of a plan about the state.
+fn restores(backup: &CheckedBackup) -> String {
+    let notes: String = backup.notes.iter().flat_map(|note| ["          ", note, "\n"]).collect();
+    format!(
+        "Backup    {}\nRestores  {}\n{notes}",
+        backup.file.as_deref().unwrap_or("not named"),
+        backup.contents
+    )
+}
+
+/// The flags that name exactly the state that was checked.
+fn pin(from: &RestoreFrom, backup: &CheckedBackup) -> Vec<String> {
+    let file = backup.file.as_deref().map(|file| format!("--file={}", quoted(file)));
+    let revision = backup.revision.map(|revision| format!("--revision={revision}"));
+    let switches = [("--drop-leases", from.drop_leases), ("--member-file", from.member_file)];
+    let switches = switches.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned());
+    file.into_iter().chain(revision).chain(switches).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_state_is_pinned_by_its_file_and_its_revision() {
+        let pinned = |file: &str, revision: Option<i64>| {
+            let backup =
+                json!({"store": {}, "file": file, "revision": revision, "contents": "", "checked": ""});
+            pin(&RestoreFrom::default(), &serde_json::from_value(backup).unwrap()).join(" ")
+        };
+        assert_eq!(pinned("it's.db", None), r"--file='it'\''s.db'");
+        assert_eq!(pinned("main.db", Some(7)), "--file=main.db --revision=7");
+    }
+}

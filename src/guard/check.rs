@@ -1,0 +1,131 @@
+//! In the Pod that tries a backup: finds out whether etcd goes on running with it.
+//!
+//! etcd is ready before it has finished the compaction that a restore leaves to it, and it is ready on a database that takes no
+//! write. So this Pod's readiness probe asks a port that opens only after a write, a compaction and another write.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::mpsc::Sender;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::config::Config;
+use crate::log;
+use crate::supervise::Event;
+
+/// etcd may take so long to read its database.
+const START: Duration = Duration::from_hours(1);
+const PAUSE: Duration = Duration::from_millis(200);
+/// So often a request is tried.
+const TRIES: usize = 3;
+
+/// What the Pod says about the check.
+#[derive(Debug, Clone)]
+pub struct Check {
+    /// The port that opens when it has passed.
+    pub port: u16,
+    /// etcd's URL for clients, and its port for `/readyz`.
+    pub endpoint: String,
+    pub metrics_port: u16,
+    /// The directory with the certificate of etcd's user `root`.
+    pub tls: Option<PathBuf>,
+}
+
+/// Runs the check beside etcd, if the Pod asks for it. The thread ends with the process.
+pub fn begin(config: &Config, sender: &Sender<Event>) {
+    let Some(check) = config.check.clone() else { return };
+    let etcdctl = config.command.first().map_or(Path::new(""), Path::new).with_file_name("etcdctl");
+    let sender = sender.clone();
+    thread::spawn(move || {
+        if let Err(why) = check.run(&etcdctl).and_then(|()| check.pass().map_err(|error| error.to_string())) {
+            drop(sender.send(Event::CheckFailed(why)));
+        }
+    });
+}
+
+impl Check {
+    fn run(&self, etcdctl: &Path) -> Result<(), String> {
+        let end = Instant::now() + START;
+        while !self.is_ready().unwrap_or(false) {
+            if Instant::now() > end {
+                return Err("etcd is not ready with the backup after an hour".to_owned());
+            }
+            thread::sleep(PAUSE);
+        }
+        if !etcdctl.exists() {
+            log::warn("the image has no etcdctl, so it is not tried whether etcd takes a write");
+            return Ok(());
+        }
+        let write = || {
+            self.ask(
+                etcdctl,
+                &["put", "/__quorate/check", "", "--write-out=fields", "--command-timeout=1m"],
+                "\"Revision\" : ",
+            )
+        };
+        let revision = write().map_err(|why| format!("etcd takes no write with the backup: {why}"))?;
+        // It waits for the compaction before it.
+        self.ask(
+            etcdctl,
+            &["compaction", "--physical", &revision, "--command-timeout=30m"],
+            "compacted revision",
+        )
+        .map_err(|why| format!("etcd cannot compact the backup: {why}"))?;
+        write().map_err(|why| format!("etcd takes no write after a compaction: {why}"))?;
+        log::info("etcd has taken a write, and has compacted the backup");
+        Ok(())
+    }
+
+    fn is_ready(&self) -> io::Result<bool> {
+        let mut stream =
+            TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, self.metrics_port).into(), PAUSE * 10)?;
+        stream.set_read_timeout(Some(PAUSE * 10))?;
+        stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n")?;
+        let mut status = [0; 12];
+        stream.read_exact(&mut status)?;
+        Ok(status.ends_with(b" 200"))
+    }
+
+    /// Runs etcdctl, and returns the rest of the line that begins with `success`. Its exit code goes to the supervisor, which reaps all.
+    fn ask(&self, etcdctl: &Path, arguments: &[&str], success: &str) -> Result<String, String> {
+        let mut output = String::new();
+        for _ in 0..TRIES {
+            output = self.output(etcdctl, arguments).unwrap_or_else(|error| error.to_string());
+            if let Some(rest) = output.lines().find_map(|line| line.strip_prefix(success)) {
+                return Ok(rest.trim().to_owned());
+            }
+        }
+        Err(output.lines().last().unwrap_or("it does not say why").trim_start_matches("Error: ").to_owned())
+    }
+
+    fn output(&self, etcdctl: &Path, arguments: &[&str]) -> io::Result<String> {
+        let (mut reader, writer) = io::pipe()?;
+        let mut command = Command::new(etcdctl);
+        command.args(arguments).args(["--endpoints", &self.endpoint, "--dial-timeout=20s"]);
+        if let Some(tls) = &self.tls {
+            // The member's certificate need not name localhost, and nothing else listens in this Pod.
+            command
+                .arg("--cert")
+                .arg(tls.join("tls.crt"))
+                .arg("--key")
+                .arg(tls.join("tls.key"))
+                .arg("--insecure-skip-tls-verify");
+        }
+        let child = command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
+        // The command holds the pipe open.
+        drop((command, child));
+        let mut bytes = Vec::new();
+        reader.read_to_end(&mut bytes)?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// Takes the kubelet's connections, on IPv6 and IPv4 or on IPv4 alone.
+    fn pass(&self) -> io::Result<()> {
+        let addresses: [SocketAddr; 2] =
+            [(Ipv6Addr::UNSPECIFIED, self.port).into(), (Ipv4Addr::UNSPECIFIED, self.port).into()];
+        TcpListener::bind(addresses.as_slice())?.incoming().for_each(drop);
+        Ok(())
+    }
+}
