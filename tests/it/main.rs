@@ -22,6 +22,7 @@ mod mirror;
 mod mirror_plan;
 mod moments;
 mod released;
+mod released_store;
 mod restores;
 mod rotation;
 mod snapshots;
