@@ -26,6 +26,8 @@ jobs:
           - buckets
           - scaling
           - certificates
+          - fuzz-backups
+          - fuzz-wal
           - lifetime
           - schedules
           - arbitrary-pictures

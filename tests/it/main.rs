@@ -15,6 +15,7 @@ mod chart;
 mod crds;
 mod examples;
 mod failures;
+mod fuzz;
 mod gitops;
 mod hashes;
 mod metrics;

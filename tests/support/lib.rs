@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a test that cannot go on panics")]
 
+pub mod fuzz;
 pub mod programs;
 pub mod seeds;
 pub mod size;

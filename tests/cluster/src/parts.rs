@@ -100,6 +100,20 @@ pub(crate) const PARTS: &[Part] = &[
         minutes: 60,
     },
     Part {
+        name: "fuzz-backups",
+        shows: "an hour of random damage to databases and to files with changes, in 512 MiB",
+        run: Run::Tests("it", &["fuzz::"]),
+        variables: &[("QUORATE_FUZZ_MINUTES", "60")],
+        minutes: 150,
+    },
+    Part {
+        name: "fuzz-wal",
+        shows: "an hour of random damage to etcd's log, in 512 MiB",
+        run: Run::Tests("guard", &["fuzz::"]),
+        variables: &[("QUORATE_FUZZ_MINUTES", "60")],
+        minutes: 90,
+    },
+    Part {
         name: "lifetime",
         shows: "30 new sequences of 12 steps, with restores, schedules, keys, auth and versions, on etcd 3.5, 3.6 and 3.7",
         run: Run::Stories("lifetime::no_sequence"),

@@ -1,14 +1,15 @@
 //! Random damage to logs of real etcds: the reader must never panic, must always end, and must not allocate more memory
-//! than the log has bytes. The seed is fixed, so that failures can be repeated.
+//! than the log has bytes.
 
 use std::io::{self, Read};
 
 use quorate_guard::wal::{Extent, Log, read_records};
+use quorate_support::fuzz::fuzz;
 
 use crate::damage::fixtures;
 use crate::writer::frames;
 
-const ROUNDS: u32 = 20_000;
+const ROUNDS: u64 = 20_000;
 
 /// xorshift64*: good enough to choose bytes, and the same everywhere.
 struct Random(u64);
@@ -75,29 +76,25 @@ fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
 #[test]
 fn no_damage_makes_the_reader_panic_run_on_or_take_memory() {
     let logs = fixtures();
-    let mut random = Random(0x5eed);
-    let (mut ends, mut problems) = (0, 0);
-    for round in 0..ROUNDS {
+    fuzz("logs of etcd", ROUNDS, |round| {
+        let mut random = Random(round.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         let mut bytes = logs[random.below(logs.len())].clone();
         mutate(&mut bytes, &mut random);
         bytes.resize(bytes.len() + random.below(2) * 600, 0);
         let size = bytes.len() as u64;
         let (mut log, mut buffer) = (Log::default(), Vec::new());
         let extent = Extent { offset: 0, size, last: round % 2 == 0 };
-        let mut source = Chunks { rest: &bytes, random: Random(u64::from(round) + 1) };
+        let mut source = Chunks { rest: &bytes, random: Random(round + 1) };
         let (reached, end) = read_records(&mut source, extent, &mut log, &mut buffer);
         assert!(reached <= size, "round {round}");
         assert!(buffer.len() as u64 <= size, "round {round}: {} bytes for {size}", buffer.len());
-        match end {
-            Ok(_) => ends += 1,
-            Err(_) => problems += 1,
-        }
+        let is_accepted = end.is_ok();
         // The reader has read exactly the records before the offset.
         let (mut again, good) = (Log::default(), &bytes[..usize::try_from(reached).unwrap()]);
         let extent = Extent { offset: 0, size: reached, last: false };
         let (reread, end) = read_records(&mut { good }, extent, &mut again, &mut buffer);
         assert!(end.is_ok() && reread == reached, "round {round}: {end:?}");
         assert_eq!(again.summary(), log.summary(), "round {round}");
-    }
-    assert!(ends > ROUNDS / 20 && problems > ROUNDS / 5, "both verdicts are tried: {ends} and {problems}");
+        is_accepted
+    });
 }
