@@ -74,7 +74,7 @@ async fn a_new_cluster_starts_from_a_backup() {
         let pod = async || story.pod("main-drill").await.is_none().then_some(());
         eventually("its Pod is gone", pod).await;
         // One that does not exist is told, and corrected by an edit.
-        let from = |file: &str| json!({"startFrom": {"store": {"claimName": "main-backups"}, "file": file}});
+        let from = |file: &str| json!({"startFrom": {"store": {"claimName": "main-backups"}, "cluster": "main", "file": file}});
         story.create_named("restored", from("none.db")).await;
         let said = eventually("the status says why", async || {
             let summary = story.cluster_named("restored").await.status?.summary?;
