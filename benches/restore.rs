@@ -188,7 +188,8 @@ async fn measure(keys: usize) -> String {
     let mut follow = Command::new(env!("CARGO_BIN_EXE_quorate"));
     follow.args(["backup", "follow", "--endpoints", &url, STORE]).envs(s3_settings(&place.url));
     let follower = Running::start(follow.stdout(Stdio::null()));
-    while !place.has(".watched.json") {
+    // The follower saves its first snapshot while it keeps changes.
+    while !place.has(".watched.json") || !place.has(".db</Key>") {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     put(&source, keys / 2, 100).await;
