@@ -36,9 +36,23 @@ pub mod backup {
 
 pub mod etcd {
     pub use quorate_client::{auth as authorize, handshake as probe, http as read, members as change};
-    pub use quorate_etcd::{
-        ClusterId, MemberId, failure, flags, hash, identity, membership, quorum, version,
-    };
+    pub use quorate_etcd::{ClusterId, MemberId, failure, hash, identity, membership, quorum, version};
+
+    pub mod flags {
+        pub use quorate_etcd::flags::*;
+
+        /// The flag that makes etcd defragment its database when it starts, unless `extra` has it. Members no longer get it.
+        pub fn defragmentation(
+            minor: super::version::Minor,
+            quota_bytes: u64,
+            extra: &std::collections::BTreeMap<String, String>,
+        ) -> Option<String> {
+            const NAME: &str = "bootstrap-defrag-threshold-megabytes";
+            let prefix = if minor == super::version::Minor::V3_5 { "experimental-" } else { "" };
+            (!extra.keys().any(|flag| flag.ends_with(NAME)))
+                .then(|| format!("--{prefix}{NAME}={}", much_free_space(quota_bytes) >> 20))
+        }
+    }
 
     pub mod connect {
         pub use quorate_client::connect::*;

@@ -19,7 +19,8 @@ image:
 watchNamespaces: []
 
 crds:
-  # Install the custom resource definitions. One release of a Kubernetes cluster does that, or none.
+  # Install the custom resource definitions, and the admission policy behind spec.deletionProtection. One release of a Kubernetes
+  # cluster does that, or none.
   enabled: true
   # Leave them when the release is uninstalled. Deleting them deletes every EtcdCluster.
   keep: true

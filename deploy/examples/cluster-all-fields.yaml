@@ -56,6 +56,11 @@ spec:
     onDelete: Retain
     # ReadWriteOnce, or ReadWriteOncePod where a CSI driver has it.
     accessMode: ReadWriteOnce
+    # Beside the volumes of an earlier EtcdCluster of this name: Ask, Adopt or Ignore.
+    # existingVolumes: Adopt
+    # metadata:
+    #   labels: {team: storage}
+    #   annotations: {example.com/owner: storage}
   # Beyond this size etcd refuses writes. Smaller than storage.size.
   quotaBackend: 2Gi
   compaction:
@@ -106,6 +111,11 @@ spec:
   #   priorityClassName: databases
   #   terminationGracePeriodSeconds: 60
   #   runAsUser: 65532
+  #   serviceAccountName: etcd
+  #   env: [{name: GOGC, value: "50"}]
+  #   sidecars: [{name: logs, image: registry.example/logs:1}]
+  #   volumes: [{name: scratch, emptyDir: {}}]
+  #   volumeMounts: [{name: scratch, mountPath: /scratch}]
   # After this time without progress the cluster is reported as stalled.
   progressDeadline: 15m
   # extraArgs:
@@ -121,11 +131,21 @@ spec:
   disruption:
     # true: members leave cordoned nodes by themselves, the new one first; none is evicted.
     surge: false
+    # How long all members must have been ready before the next one stops.
+    # minReadySeconds: 60
   # Running, or Hibernated: all members stop, and their data are kept.
   state: Running
-  # Members are restarted when much of their database is free space, which etcd gives back when it starts.
   maintenance:
+    # Auto or Disabled: members are defragmented when much of their database is free space.
     defragment: Auto
+    # When work may begin that can wait.
+    # window:
+    #   days: [Saturday, Sunday]
+    #   start: "02:00"
+    #   duration: 4h
+    #   timeZone: Europe/Berlin
+    #   # Restarts for an edit wait, too.
+    #   rollOuts: true
     # The quota may grow so far with the data, and the volumes with it.
     # growQuotaTo: 8Gi
   tls:
@@ -148,7 +168,11 @@ spec:
   #     # ClusterIP, NodePort or LoadBalancer.
   #     type: LoadBalancer
   #     class: example.com/internal
+  #     nodePort: 32379
+  #     sourceRanges: [192.0.2.0/24]
   #     annotations:
   #       external-dns.alpha.kubernetes.io/hostname: etcd.example.org
+  # true: Kubernetes refuses to delete this EtcdCluster.
+  # deletionProtection: true
   # true: the operator changes nothing.
   paused: false

@@ -33,6 +33,8 @@ pub struct AccessSpec {
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Default)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = rules::class_is_of_a_load_balancer())]
+#[x_kube(validation = rules::node_port_needs_nodes())]
+#[x_kube(validation = rules::ranges_are_of_a_load_balancer())]
 pub struct ClientServiceSpec {
     /// ClusterIP (reachable inside the Kubernetes cluster only), NodePort (also at a port of every node) or
     /// LoadBalancer (also at a load balancer). Default: ClusterIP.
@@ -42,6 +44,18 @@ pub struct ClientServiceSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub class: Option<String>,
+
+    /// Port on every node, for the types NodePort and LoadBalancer. Default: Kubernetes chooses one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub node_port: Option<i32>,
+
+    /// Address ranges from which the load balancer accepts clients, such as 192.0.2.0/24. Default: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 64))]
+    #[schemars(inner(length(max = 64)))]
+    #[x_kube(validation = rules::ranges_are_ranges())]
+    pub source_ranges: Vec<String>,
     /// Annotations of the Service, such as settings for load balancers and external DNS. Default: none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]

@@ -306,7 +306,7 @@ pub struct Drill {
     pub problem: Option<String>,
 }
 
-fn default_time_zone() -> String {
+pub(crate) fn default_time_zone() -> String {
     "Etc/UTC".to_owned()
 }
 
@@ -494,7 +494,7 @@ fn is_a_cron_line() -> Rule {
 }
 
 /// The apiserver looks the zone up, and fails the rule if it does not know it.
-fn is_a_time_zone() -> Rule {
+pub(crate) fn is_a_time_zone() -> Rule {
     Rule::new("self.matches('^[A-Za-z][-+_/A-Za-z0-9]*$') && self != 'Local' && timestamp('2026-01-01T00:00:00Z').getHours(self) >= 0")
         .message("timeZone must be a name of the tz database. Use one such as Europe/Berlin or Etc/UTC.")
 }

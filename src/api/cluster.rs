@@ -10,7 +10,8 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Affinity, LocalObjectReference, ResourceRequirements, Toleration, TopologySpreadConstraint,
+    Affinity, Container, EnvVar, LocalObjectReference, ResourceRequirements, Toleration,
+    TopologySpreadConstraint, Volume, VolumeMount,
 };
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -20,9 +21,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::AccessSpec;
 use crate::backup::{RestoredFrom, StartFrom};
-use crate::crd::{MOST_ENTRIES, bound_resources, bound_values, change, drop_descriptions, take_bytes};
+use crate::crd::{
+    MOST_ENTRIES, bound_names, bound_resources, bound_values, change, drop_descriptions, take_bytes,
+};
 use crate::pod::PodMetadata;
 use crate::restore::RestoreRecord;
+use crate::window::MaintenanceWindow;
 use crate::{crd, rules};
 
 /// Settings of the etcd cluster. Every field has a default: an empty spec gives three members with TLS, volumes of 8Gi
@@ -220,7 +224,7 @@ pub struct EtcdClusterSpec {
     /// replacement runs. An edit takes effect at once.
     #[serde(default)]
     pub repair: RepairSpec,
-    /// What happens to members when nodes are drained, by kubectl drain or an upgrade of the nodes.
+    /// How members are taken out of service: by the operator, by kubectl drain or by an upgrade of the nodes.
     #[serde(default)]
     pub disruption: DisruptionSpec,
     /// Work on the database that the operator does by itself. An edit takes effect at once.
@@ -245,6 +249,11 @@ pub struct EtcdClusterSpec {
     /// effect at once.
     #[serde(default)]
     pub paused: bool,
+
+    /// Whether Kubernetes refuses to delete this EtcdCluster, by the ValidatingAdmissionPolicy that is installed with the CRDs. It
+    /// does not protect the volumes from a deletion of the namespace. Default: false. An edit takes effect at once.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deletion_protection: bool,
 }
 
 /// Image of etcd.
@@ -319,6 +328,52 @@ pub struct StorageSpec {
     /// CSI driver). Default: ReadWriteOnce. After an edit the members are replaced, as after one of storageClassName.
     #[serde(default)]
     pub access_mode: AccessMode,
+
+    /// What a new EtcdCluster does if volumes with the data of an earlier one of this name exist: Ask (no member starts until
+    /// this field is set), Adopt (it goes on with their data; without such volumes it starts as usual) or Ignore (they are kept
+    /// unused, and it starts empty or from startFrom). Default: Ask. Only the bootstrap reads it.
+    #[serde(default, skip_serializing_if = "ExistingVolumes::is_default")]
+    pub existing_volumes: ExistingVolumes,
+
+    /// Additional labels and annotations of the members' PersistentVolumeClaims. An edit takes effect at once; an entry that is
+    /// removed stays on the claims that were created with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<VolumeMetadata>,
+}
+
+/// What a new EtcdCluster does with the volumes of an earlier one.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum ExistingVolumes {
+    /// No member starts until the user has chosen.
+    #[default]
+    Ask,
+    /// It goes on with their data.
+    Adopt,
+    /// They are kept unused.
+    Ignore,
+}
+
+impl ExistingVolumes {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Additional labels and annotations of PersistentVolumeClaims.
+#[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Default)]
+pub struct VolumeMetadata {
+    /// Additional labels of the claims. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    #[x_kube(validation = rules::volume_keys_are_free("labels"))]
+    pub labels: BTreeMap<String, String>,
+
+    /// Additional annotations of the claims. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    #[x_kube(validation = rules::volume_keys_are_free("annotations"))]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// What happens to the volumes when the EtcdCluster is deleted.
@@ -459,6 +514,37 @@ pub struct PodTemplateSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = rules::user_is_not_root())]
     pub run_as_user: Option<i64>,
+
+    /// Service account of the members' Pods. Its token is not mounted; a sidecar that needs one gets it from a projected volume.
+    /// Default: the namespace's default one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub service_account_name: Option<String>,
+
+    /// Additional environment variables of the etcd container, as in a Pod (kubectl explain pod.spec.containers.env). Names that
+    /// begin with QUORATE_ or ETCD_ are refused; etcd's flags belong into extraArgs. Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 32))]
+    #[x_kube(validation = rules::variables_are_free())]
+    pub env: Vec<EnvVar>,
+
+    /// Additional containers, as in a Pod (kubectl explain pod.spec.containers). A member serves clients only while all of them
+    /// are ready. Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 8))]
+    #[x_kube(validation = rules::names_are_not_taken("sidecars", &["etcd", "guard", "restore"]))]
+    pub sidecars: Vec<Container>,
+
+    /// Additional volumes, as in a Pod (kubectl explain pod.spec.volumes). Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 16))]
+    #[x_kube(validation = rules::names_are_not_taken("volumes", &["data", "tls", "root-tls", "guard", "guard-image"]))]
+    pub volumes: Vec<Volume>,
+
+    /// Where the etcd container mounts these volumes, as in a Pod (kubectl explain pod.spec.containers.volumeMounts). Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 16))]
+    pub volume_mounts: Vec<VolumeMount>,
 }
 
 /// Encryption and authentication of connections.
@@ -610,9 +696,9 @@ pub enum ClusterState {
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Eq, Default)]
 #[serde(rename_all = "camelCase")]
 pub struct MaintenanceSpec {
-    /// Whether members are restarted one at a time when much of their database file is free space, which etcd gives back
-    /// when it starts: Auto (at most once a day if it is nearly half of the file; sooner if the file nears quotaBackend or
-    /// has reached it) or Disabled. Default: Auto.
+    /// Whether members are defragmented, one at a time and outside the Service, when much of their database file is free space:
+    /// Auto (at most once a day if it is nearly half of the file; sooner if the file nears quotaBackend or has reached it) or
+    /// Disabled. Default: Auto.
     #[serde(default)]
     pub defragment: Defragment,
     /// How far the operator may raise the quota when the data need more than four fifths of it: by a half each time, which
@@ -626,20 +712,26 @@ pub struct MaintenanceSpec {
     #[schemars(length(max = 16))]
     #[x_kube(validation = rules::is_size("maintenance.growQuotaTo"))]
     pub grow_quota_to: Option<String>,
+
+    /// When work may begin that can wait: defragmentation, moving members that share a node or zone, and with rollOuts the
+    /// restarts for an edit. Repairs never wait, nor does a database that nears its quota. Default: at any time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub window: Option<MaintenanceWindow>,
 }
 
-/// Whether members are restarted to give free space back.
+/// Whether members are defragmented.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Defragment {
     /// When it is worth it.
     #[default]
     Auto,
-    /// Never for this.
+    /// Never.
     Disabled,
 }
 
-/// What happens to members when nodes are drained.
+/// How members are taken out of service.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq, Default)]
+#[serde(rename_all = "camelCase")]
 pub struct DisruptionSpec {
     /// false: the PodDisruptionBudget allows evictions while the other members have quorum, and that of the only member
     /// of a cluster of one. A member whose volume is bound to its node waits for that node. true: no
@@ -648,6 +740,12 @@ pub struct DisruptionSpec {
     /// for one more member. Default: false. An edit takes effect at once.
     #[serde(default)]
     pub surge: bool,
+
+    /// Seconds that every member must have been ready before the operator stops the next one, from 0 to 600. Set it to the time in
+    /// which a load balancer admits a new target. Default: 0. An edit takes effect at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 600))]
+    pub min_ready_seconds: Option<i32>,
 }
 
 /// Whether the operator replaces members by itself.
@@ -735,6 +833,10 @@ pub struct EtcdClusterStatus {
     /// The roll-out of an edited spec, or of a requested restart. Absent while no member waits for its restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub roll_out: Option<RollOutStatus>,
+
+    /// The member that is being defragmented.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub defragmentation: Option<DefragmentationStatus>,
     /// Version, image, extraArgs, resources and podTemplate of the last spec with which a member has served, as JSON. New Pods
     /// get them while the present spec has failed its trial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -786,12 +888,30 @@ pub struct RollOutStatus {
     /// Hash of the Pod template, if it has failed its trial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
+
+    /// Hash of the Pod template, if it has passed its trial.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub passed: Option<String>,
     /// Raft index at which the roll-out began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raft_index: Option<i64>,
     /// The backup for which a minor upgrade waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<AwaitedBackup>,
+}
+
+/// The defragmentation of one member.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+pub struct DefragmentationStatus {
+    /// Name of the member.
+    pub member: String,
+
+    /// When it began.
+    pub since: String,
+
+    /// UID of the member's Pod, if that is restarted first to end its clients' connections.
+    #[serde(default, rename = "restartPodUID", skip_serializing_if = "Option::is_none")]
+    pub restart_pod_uid: Option<String>,
 }
 
 /// A backup that an EtcdBackupSchedule has to make before a minor upgrade.
@@ -835,6 +955,10 @@ pub struct BootstrapStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub beside: Vec<String>,
+
+    /// UID of the earlier EtcdCluster whose volumes this one has adopted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adopted: Option<String>,
 }
 
 /// State of a member.
@@ -870,6 +994,10 @@ pub struct MemberStatus {
     /// Size of the member's database in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub db_size: Option<i64>,
+
+    /// When the member's last defragmentation ended, with or without success.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_defragmentation: Option<String>,
     /// Last known raft term of the member. Together with raftIndex it is a lower limit: a volume with older data counts
     /// as rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -892,6 +1020,12 @@ pub(crate) fn definition() -> CustomResourceDefinition {
         });
         change(root, &["spec", "podTemplate", "metadata", "labels"], bound_values);
         change(root, &["spec", "podTemplate", "metadata", "annotations"], bound_values);
+        change(root, &["spec", "storage", "metadata", "labels"], bound_values);
+        change(root, &["spec", "storage", "metadata", "annotations"], bound_values);
+        for list in ["env", "sidecars", "volumes", "volumeMounts"] {
+            change(root, &["spec", "podTemplate", list], drop_descriptions);
+            change(root, &["spec", "podTemplate", list], bound_names);
+        }
         change(root, &["spec", "placement", "affinity"], drop_descriptions);
         change(root, &["spec", "placement", "topologySpreadConstraints"], drop_descriptions);
     })
@@ -956,6 +1090,8 @@ impl Default for StorageSpec {
             storage_class_name: None,
             on_delete: OnDelete::default(),
             access_mode: AccessMode::default(),
+            existing_volumes: ExistingVolumes::default(),
+            metadata: None,
         }
     }
 }

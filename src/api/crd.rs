@@ -109,3 +109,10 @@ pub(crate) fn bound_values(map: &mut JSONSchemaProps) {
         value.max_length = Some(LONGEST_VALUE);
     }
 }
+
+/// Limits the `name` of a list's items, for the cost of the rules about it.
+pub(crate) fn bound_names(list: &mut JSONSchemaProps) {
+    for item in children(list) {
+        change(item, &["name"], |name| name.max_length = Some(253));
+    }
+}

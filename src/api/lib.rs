@@ -19,6 +19,7 @@ pub mod replacement;
 pub mod restore;
 mod rules;
 pub mod schema;
+pub mod window;
 
 pub use backup::{EtcdBackup, EtcdBackupSchedule};
 pub use cluster::{EtcdCluster, EtcdClusterSpec, EtcdClusterStatus};

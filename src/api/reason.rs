@@ -61,6 +61,8 @@ reasons! {
     RestoreFailed,
     /// The etcd process has ended by itself.
     EtcdFailed,
+    /// A member's volume is full, so etcd cannot run.
+    VolumeFull,
     /// The scheduler finds no node for the Pod.
     Unschedulable,
     /// The image cannot be pulled.
@@ -117,6 +119,12 @@ reasons! {
     RollOutStopped,
     /// Some members run an older spec until a user requests their restart.
     RollOutPending,
+    /// A member is being defragmented, and serves no client meanwhile.
+    Defragmenting,
+    /// A member was defragmented.
+    Defragmented,
+    /// A member should be defragmented, but that has failed, or its volume has no room for it.
+    DefragmentationFailed,
     /// The members are stopped, because `spec.state` is Hibernated.
     Hibernated,
     /// The members will stop when they have finished what they are doing.
@@ -312,6 +320,8 @@ impl Reason {
                 | R::ReplacementPending
                 | R::RollingOut
                 | R::RollOutPending
+                | R::Defragmenting
+                | R::Defragmented
                 | R::Hibernated
                 | R::Hibernating
                 | R::Deleting

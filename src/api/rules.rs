@@ -471,6 +471,68 @@ pub(crate) fn keys_are_free(what: &str) -> Rule {
     )
 }
 
+/// `what` is `labels` or `annotations`.
+pub(crate) fn volume_keys_are_free(what: &str) -> Rule {
+    Rule::new("self.all(key, !key.startsWith('quorate.dev/') && !key.startsWith('app.kubernetes.io/'))").message(
+        format!(
+            "storage.metadata.{what} may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its \
+             volumes by them. Use a prefix of your own."
+        )
+        .as_str(),
+    )
+}
+
+pub(crate) fn variables_are_free() -> Rule {
+    Rule::new("self.all(variable, !variable.name.startsWith('QUORATE_') && !variable.name.startsWith('ETCD_'))").message(
+        "podTemplate.env may not have names that begin with QUORATE_ or ETCD_: they would change how the guard and etcd \
+         start. Use extraArgs for etcd's flags.",
+    )
+}
+
+/// `list` is a field of `podTemplate`, and `taken` has the names that the operator uses there.
+pub(crate) fn names_are_not_taken(list: &str, taken: &[&str]) -> Rule {
+    Rule::new(format!("self.all(item, !(item.name in ['{}']))", taken.join("', '"))).message(
+        format!(
+            "podTemplate.{list} may not use the operator's names ({}). Choose another name.",
+            taken.join(", ")
+        )
+        .as_str(),
+    )
+}
+
+pub(crate) fn node_port_needs_nodes() -> Rule {
+    Rule::new("!has(self.nodePort) || self.type != 'ClusterIP'")
+        .message("access.service.nodePort needs a port on the nodes. Use type NodePort or LoadBalancer, or remove nodePort.")
+}
+
+pub(crate) fn ranges_are_of_a_load_balancer() -> Rule {
+    Rule::new("!has(self.sourceRanges) || size(self.sourceRanges) == 0 || self.type == 'LoadBalancer'").message(
+        "access.service.sourceRanges is for load balancers only. Use type LoadBalancer, or remove sourceRanges.",
+    )
+}
+
+pub(crate) fn ranges_are_ranges() -> Rule {
+    Rule::new("self.all(range, isCIDR(range))").message(
+        "access.service.sourceRanges must be address ranges. Write them as in 192.0.2.0/24 or 2001:db8::/32.",
+    )
+}
+
+pub(crate) fn window_starts_at_a_time() -> Rule {
+    explained(
+        "self.matches('^([01]?[0-9]|2[0-3]):[0-5][0-9]$')".to_owned(),
+        "'maintenance.window.start ' + self + ' is not a time of day. Use one from 00:00 to 23:59, in quotation marks.'",
+    )
+}
+
+pub(crate) fn window_has_a_length() -> Rule {
+    explained(
+        format!(
+            "self.matches('{DURATION}') && duration(self) >= duration('10m') && duration(self) <= duration('24h')"
+        ),
+        "'maintenance.window.duration ' + self + ' is not a duration from 10m to 24h. Use one such as 4h or 1h30m.'",
+    )
+}
+
 pub(crate) fn flags_are_names() -> Rule {
     Rule::new("self.all(flag, flag.matches('^[a-z][a-z0-9-]*$'))").message(
         "extraArgs must be names of etcd's flags in small letters, with their values. Leave out the leading dashes, as \

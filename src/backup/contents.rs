@@ -39,6 +39,23 @@ pub(crate) struct Leased {
     pub(crate) lease: i64,
 }
 
+/// The same with its revisions.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Versioned {
+    #[prost(bytes = "vec", tag = "1")]
+    key: Vec<u8>,
+    #[prost(int64, tag = "2")]
+    created: i64,
+    #[prost(int64, tag = "3")]
+    modified: i64,
+    #[prost(int64, tag = "4")]
+    version: i64,
+    #[prost(bytes = "vec", tag = "5")]
+    value: Vec<u8>,
+    #[prost(int64, tag = "6")]
+    lease: i64,
+}
+
 /// The revision of a record: that of its transaction, and its place in it.
 pub(crate) type Revision = (i64, i64);
 
@@ -187,6 +204,19 @@ impl Contents {
     /// Whether this is the record that a key has now.
     pub(crate) fn is_living(&self, key: &[u8], at: Revision) -> bool {
         self.living.get(&self.hash_of(key)).is_some_and(|living| living.at() == at)
+    }
+
+    /// The hash that reading all keys of a member with these data gives for the last revision.
+    pub fn key_hash<P: Pages>(&self, database: &Database<P>) -> Result<u32, Damage> {
+        let mut sum = 0;
+        records(database, |_, at, _, value| {
+            let Versioned { key, created, modified, version, value, lease } = decoded(value)?;
+            if !key.is_empty() && self.is_living(&key, at) {
+                sum = quorate_client::key_hash::add(sum, &key, &value, [created, modified, version, lease]);
+            }
+            Ok(())
+        })?;
+        Ok(sum)
     }
 
     /// The hash that a member with these data computes for the last revision, if its history is compacted up to

@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use etcd_client::{Client, Error};
 use futures::{FutureExt as _, stream};
+use quorate_client::key_pages::KeyPages;
 
 use crate::bolt::{Damage, Database, Pages};
 use crate::change_log::Piece;
 use crate::contents::{KeyValue, decoded, records};
 use crate::follow::{FollowError, Follower, Start};
 use crate::inspect::Snapshot;
-use crate::key_pages::KeyPages;
 use crate::rebuild::{Edits, Moment, Rebuild, RebuildError};
 use crate::recovery_chain::{Missing, Window, chain};
 use crate::restore::Wanted;

@@ -5,10 +5,10 @@
 use std::collections::VecDeque;
 
 use etcd_client::{Client, Compare, CompareOp, Error, KeyValue, Txn, TxnOp};
+use quorate_client::key_pages::KeyPages;
 
 use crate::bolt::Damage;
 use crate::inspect::Snapshot;
-use crate::key_pages::KeyPages;
 #[doc(hidden)]
 pub use crate::released::{KeyDifferences, compare};
 use crate::sorted_keys::{Entry, SortedKeys};

@@ -53,11 +53,25 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let is_meant = |name: &String| arguments.members.is_empty() || arguments.members.contains(name);
     let meant: BTreeMap<String, String> = running.into_iter().filter(|(name, _)| is_meant(name)).collect();
     let api: Api<Pod> = Api::namespaced(host.client.clone(), &host.namespace);
+    // The first mark names all, so that the operator knows at once that the leader is not the only one.
+    let all = meant.values().map(String::as_str).collect::<Vec<_>>().join(" ");
     for (name, uid) in &meant {
-        let patch = json!({"metadata": {"uid": uid, "annotations": {names::RESTART: "requested"}}});
+        let patch = json!({"metadata": {"uid": uid, "annotations": {names::RESTART: all}}});
         let request =
             Request { verb: "patch", resource: "pods", name: Some(name), namespace: Some(&host.namespace) };
-        host.call(request, api.patch(name, &PatchParams::default(), &Patch::Merge(patch))).await?;
+        let (parameters, patch) = (PatchParams::default(), Patch::Merge(patch));
+        let mark = async {
+            match api.patch(name, &parameters, &patch).await {
+                // The operator has restarted it already, for the mark of another.
+                Err(kube::Error::Api(status))
+                    if meant.keys().next() != Some(name) && matches!(status.code, 404 | 409 | 422) =>
+                {
+                    Ok(())
+                }
+                marked => marked.map(drop),
+            }
+        };
+        host.call(request, mark).await?;
     }
     let names: Vec<&str> = meant.keys().map(String::as_str).collect();
     let how = match names.len() {

@@ -5,5 +5,7 @@ pub mod connect;
 pub mod error;
 pub mod handshake;
 pub mod http;
+pub mod key_hash;
+pub mod key_pages;
 pub mod members;
 pub mod survey;

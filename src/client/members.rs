@@ -1,6 +1,6 @@
 //! Requests to members over gRPC, as the operator sends them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmType, Client, DowngradeOptions, Error, GetOptions, MemberAddOptions};
@@ -10,17 +10,24 @@ use quorate_etcd::hash::KeyHash;
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
 use quorate_etcd::survey::{Alarm, Peers, Silence, Survey};
 use quorate_etcd::{ClusterId, MemberId};
+use tokio::sync::Semaphore;
 
 use crate::connect::connect;
 use crate::error::{chain, error_message};
-use crate::survey::{HASH_DEADLINE, hash, is_cut_off, is_ready, listed, peers, survey};
+use crate::key_hash::hash_keys;
+use crate::survey::{HASH_DEADLINE, hash, heard, is_cut_off, is_ready, listed, peers, survey};
 
 /// Deadline of one change. etcd itself gives up after 5 s plus two election timeouts (`ReqTimeout`), so a change
 /// without an answer by then has an unknown outcome.
 const DEADLINE: Duration = Duration::from_secs(8);
 
+/// Deadline of a defragmentation, and of reading all keys: enough for 8 GiB at 5 MB/s.
+const LONG_DEADLINE: Duration = Duration::from_mins(30);
 /// How many such requests run at the same time. etcd writes them to its log together.
 const AT_ONCE: usize = 64;
+
+/// The members whose keys are read at the same time, of all clusters. Each needs up to 8 MiB.
+static READERS: Semaphore = Semaphore::const_new(9);
 
 /// gRPC to the members' client ports.
 pub struct Dialled;
@@ -52,6 +59,36 @@ impl Members for Dialled {
         revision: i64,
     ) -> Asked<'_, Result<KeyHash, Silence>> {
         Box::pin(async move { hash(&member, identity.as_ref(), revision, None, HASH_DEADLINE).await })
+    }
+
+    fn hash_keys(
+        &self,
+        member: Address,
+        identity: Option<ClientIdentity>,
+        revision: i64,
+    ) -> Asked<'_, Result<KeyHash, Silence>> {
+        Box::pin(async move {
+            let _turn = READERS.acquire().await;
+            hash_keys(&member, identity.as_ref(), revision, None, LONG_DEADLINE).await
+        })
+    }
+
+    fn defragment(
+        &self,
+        member: Address,
+        identity: Option<ClientIdentity>,
+    ) -> Asked<'_, Result<(), Silence>> {
+        Box::pin(async move {
+            let mut client = connect(&member, identity.as_ref()).await.map_err(|error| chain(&error))?;
+            match tokio::time::timeout(LONG_DEADLINE, client.defragment()).await {
+                Ok(answer) => answer.map(drop).map_err(|error| error_message(&error)),
+                Err(_) => Err(format!("no answer within {} minutes", LONG_DEADLINE.as_secs() / 60)),
+            }
+        })
+    }
+
+    fn heard(&self, leader: Address, within: Duration) -> Asked<'_, Result<BTreeSet<MemberId>, Silence>> {
+        Box::pin(async move { heard(&leader, within).await })
     }
 
     fn peers(&self, members: BTreeMap<String, Address>) -> Asked<'_, Peers> {

@@ -17,6 +17,7 @@ use quorate_etcd::{ClusterId, MemberId};
 use crate::connect::connect;
 use crate::error::{chain, error_message};
 use crate::http::{fails, read};
+use crate::key_hash::hash_keys;
 
 /// How long one member may take for all requests: far above a healthy answer (milliseconds), and below the five seconds
 /// between two surveys.
@@ -68,13 +69,20 @@ async fn ask(address: &Address, identity: Option<&ClientIdentity>) -> Result<Ans
 }
 
 /// Asks the members for their hashes at a revision that all of them have: one after another, the leader last. After a
-/// timeout no further member is asked, because the slow one is still computing and serves no client.
+/// timeout no further member is asked, because the slow one is still computing and serves no client. Large databases are
+/// read by their keys instead, all at the same time.
 pub async fn hashes(
     members: BTreeMap<String, Address>,
     identity: Option<&ClientIdentity>,
     revision: i64,
 ) -> BTreeMap<String, Result<KeyHash, Silence>> {
     let answers = survey(members.clone(), identity).await;
+    if answers.values().flatten().any(Answer::is_large) {
+        let read = async |(name, address)| {
+            (name, hash_keys(&address, identity, revision, None, HASH_DEADLINE).await)
+        };
+        return join_all(members.into_iter().map(read)).await.into_iter().collect();
+    }
     let leads = |answer: &Answer| answer.leader == Some(answer.member_id);
     let mut members: Vec<(String, Address)> = members.into_iter().collect();
     members.sort_by_key(|(name, _)| answers.get(name).is_some_and(|answer| answer.as_ref().is_ok_and(leads)));
@@ -137,6 +145,29 @@ pub(crate) async fn peers(members: BTreeMap<String, Address>) -> Peers {
         (name, metrics.and_then(|metrics| active_peers(&String::from_utf8_lossy(&metrics))))
     });
     join_all(questions).await.into_iter().collect()
+}
+
+/// The members from which one receives a message within this time. Its connection with a dead node stays for minutes.
+pub(crate) async fn heard(address: &Address, within: Duration) -> Result<BTreeSet<MemberId>, Silence> {
+    let received = async || {
+        let metrics = read(&metrics_address(address), "/metrics").await?;
+        received_bytes(&String::from_utf8_lossy(&metrics))
+    };
+    let before = received().await?;
+    tokio::time::sleep(within).await;
+    let after = received().await?;
+    Ok(after.into_iter().filter(|(id, bytes)| before.get(id) != Some(bytes)).map(|(id, _)| id).collect())
+}
+
+/// Parses lines such as `etcd_network_peer_received_bytes_total{From="91bc3c398fb3c146"} 1.2e+06`.
+fn received_bytes(metrics: &str) -> Result<BTreeMap<MemberId, String>, Silence> {
+    let peer = |line: &str| {
+        let (id, bytes) =
+            line.strip_prefix("etcd_network_peer_received_bytes_total{From=\"")?.split_once("\"} ")?;
+        Some((id.parse().ok()?, bytes.to_owned()))
+    };
+    let peers: BTreeMap<MemberId, String> = metrics.lines().filter_map(peer).collect();
+    if peers.is_empty() { Err("its metrics do not count what it receives".to_owned()) } else { Ok(peers) }
 }
 
 pub(crate) async fn is_ready(address: &Address) -> bool {

@@ -13,6 +13,10 @@ pub const DATA_DIR: &str = "/var/lib/etcd/data";
 /// Where the member's certificates are mounted.
 pub const TLS_DIR: &str = "/etc/quorate/tls";
 
+/// etcd hashes or defragments this many bytes within some tenths of a second. It answers no client meanwhile, so with more data
+/// it is asked for neither while it has clients.
+pub const SMALL_DATABASE: u64 = 32 << 20;
+
 /// After this many entries etcd makes a snapshot; only then can it delete older WAL segments.
 const SNAPSHOT_COUNT: &str = "snapshot-count";
 /// etcd defragments its database at start if that frees so many MiB.
@@ -56,6 +60,10 @@ pub struct Flags<'a> {
     pub log_level: &'a str,
     /// Whether etcd compares its data with its peers' at start.
     pub checked: bool,
+    /// Whether the leader compares the hashes of compactions, as in earlier releases, whose templates must keep their hashes. A
+    /// peer that was restarted since the last compaction computes its hash anew and serves no client meanwhile, every minute until
+    /// the next compaction (`CompactHashCheck` in server/etcdserver/corrupt.go). So the operator compares the data instead.
+    pub compares_compactions: bool,
     /// Extra flags from the spec.
     pub extra: &'a BTreeMap<String, String>,
 }
@@ -75,7 +83,7 @@ impl Flags<'_> {
             arguments.extend(transport_security());
         }
         arguments.extend(self.limits());
-        arguments.extend(safety(self.version.minor, self.checked));
+        arguments.extend(safety(self.version.minor, self.checked, self.compares_compactions));
         arguments.extend(self.extra.iter().map(|(name, value)| format!("--{name}={value}")));
         arguments
     }
@@ -138,23 +146,12 @@ pub fn snapshot_count(
     (!extra.contains_key(SNAPSHOT_COUNT)).then(|| format!("--{SNAPSHOT_COUNT}={count}"))
 }
 
-/// Makes etcd defragment its database when it starts, if that frees at least [`much_free_space`]. Clients use the other
-/// members then.
-pub fn defragmentation(minor: Minor, quota_bytes: u64, extra: &BTreeMap<String, String>) -> Option<String> {
-    let name = match minor {
-        Minor::V3_5 => format!("experimental-{DEFRAGMENTATION}"),
-        Minor::V3_6 | Minor::V3_7 => DEFRAGMENTATION.to_owned(),
-    };
-    let is_set = extra.keys().any(|flag| flag.ends_with(DEFRAGMENTATION));
-    (!is_set).then(|| format!("--{name}={}", much_free_space(quota_bytes) >> 20))
-}
-
 /// Free space in a database file that is worth a defragmentation: a twentieth of the quota, from 1 to 100 MiB.
 pub fn much_free_space(quota_bytes: u64) -> u64 {
     (quota_bytes / 20).clamp(1 << 20, 100 << 20)
 }
 
-/// Whether these arguments make etcd defragment its database at start as [`defragmentation`] does.
+/// Whether these arguments make etcd defragment its database at start, as those of earlier releases do.
 pub fn is_defragmented(arguments: &[String]) -> bool {
     arguments.iter().any(|argument| argument.contains(DEFRAGMENTATION) && !argument.ends_with("=0"))
 }
@@ -167,6 +164,12 @@ pub fn quota(arguments: &[String]) -> Option<u64> {
 /// After how many entries a member makes a snapshot at the latest.
 pub fn most_entries_of_a_snapshot(extra: &BTreeMap<String, String>) -> u64 {
     extra.get(SNAPSHOT_COUNT).and_then(|count| count.parse().ok()).unwrap_or(MOST_ENTRIES)
+}
+
+/// The interval of the leader's heartbeats, up to a second.
+pub fn heartbeat(extra: &BTreeMap<String, String>) -> std::time::Duration {
+    let millis = extra.get("heartbeat-interval").and_then(|millis| millis.parse().ok()).unwrap_or(100);
+    std::time::Duration::from_millis(u64::clamp(millis, 100, 1000))
 }
 
 /// Flags that make a member a cluster of its own, which nothing outside its Pod can reach.
@@ -196,15 +199,20 @@ fn transport_security() -> Vec<String> {
     ]
 }
 
-/// Strict reconfiguration checks and both corruption checks; two learners where the minor allows it.
-fn safety(minor: Minor, checked: bool) -> Vec<String> {
+/// Strict reconfiguration checks and the corruption checks; two learners where the minor allows it. A member that is
+/// defragmented tells the clients that use gRPC's health checks.
+fn safety(minor: Minor, checked: bool, compares_compactions: bool) -> Vec<String> {
+    let (flag, gate) = if compares_compactions {
+        ("compact-hash-check-enabled", "CompactHashCheck")
+    } else {
+        ("stop-grpc-service-on-defrag", "StopGRPCServiceOnDefrag")
+    };
     let checks = match minor {
-        Minor::V3_5 => [
-            format!("--experimental-initial-corrupt-check={checked}"),
-            "--experimental-compact-hash-check-enabled=true".to_owned(),
-        ],
+        Minor::V3_5 => {
+            [format!("--experimental-initial-corrupt-check={checked}"), format!("--experimental-{flag}=true")]
+        }
         Minor::V3_6 | Minor::V3_7 => [
-            format!("--feature-gates=InitialCorruptCheck={checked},CompactHashCheck=true"),
+            format!("--feature-gates=InitialCorruptCheck={checked},{gate}=true"),
             "--max-learners=2".to_owned(),
         ],
     };

@@ -18,6 +18,13 @@ pub struct KeyHash {
     pub compact_revision: i64,
 }
 
+impl KeyHash {
+    /// A hash that the reader of all keys has computed. It covers no history.
+    pub fn of_keys(hash: u32) -> Self {
+        Self { hash, compact_revision: i64::MAX }
+    }
+}
+
 /// Hashes of all voters, by member ID.
 pub type Hashes = BTreeMap<MemberId, KeyHash>;
 

@@ -4,8 +4,9 @@
 //! a member while too few voters are started or were connected for the last five seconds. That means "wait", not
 //! "failed". A call without an answer may have taken effect; only the member list tells.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
+use std::time::Duration;
 
 use crate::address::{Address, ClientIdentity};
 use crate::error::{EtcdError, is_from_server};
@@ -81,6 +82,21 @@ pub trait Members: Send + Sync {
         identity: Option<ClientIdentity>,
         revision: i64,
     ) -> Asked<'_, Result<KeyHash, Silence>>;
+    /// Reads all keys of one member at a revision, in pages, and hashes them. It serves its clients meanwhile.
+    fn hash_keys(
+        &self,
+        member: Address,
+        identity: Option<ClientIdentity>,
+        revision: i64,
+    ) -> Asked<'_, Result<KeyHash, Silence>>;
+
+    /// Defragments one member. Until it has answered it votes and stores the log, but serves no client.
+    fn defragment(&self, member: Address, identity: Option<ClientIdentity>)
+    -> Asked<'_, Result<(), Silence>>;
+
+    /// The members from which the leader receives a message within this time. Followers answer each of its heartbeats.
+    fn heard(&self, leader: Address, within: Duration) -> Asked<'_, Result<BTreeSet<MemberId>, Silence>>;
+
     /// Asks every member for its peer connections.
     fn peers(&self, members: BTreeMap<String, Address>) -> Asked<'_, Peers>;
     /// Whether a member's etcd says that it is ready. Its kubelet asks only once a second.

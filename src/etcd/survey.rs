@@ -69,3 +69,10 @@ pub type Survey = BTreeMap<String, Result<Answer, Silence>>;
 /// The active peer connections of each asked member, by its name. A hung process keeps its connections, so only a
 /// member without any is known to be down.
 pub type Peers = BTreeMap<String, Result<BTreeSet<MemberId>, Silence>>;
+
+impl Answer {
+    /// Whether a hash or a defragmentation of its database would keep its clients waiting.
+    pub fn is_large(&self) -> bool {
+        u64::try_from(self.db_used_bytes).is_ok_and(|bytes| bytes > crate::flags::SMALL_DATABASE)
+    }
+}

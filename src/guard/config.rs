@@ -55,6 +55,12 @@ pub struct Config {
     pub name: Option<OwnName>,
     /// The Pod's grace period.
     pub grace: Duration,
+    /// How long etcd goes on serving after the request to stop, while its Pod is taken out of the Services.
+    pub drain: Duration,
+    /// The largest database with which etcd may compare its data at its start.
+    pub checked_bytes: Option<u64>,
+    /// The container's memory limit in bytes.
+    pub memory_limit: Option<u64>,
     /// The volume's root.
     pub volume: PathBuf,
     /// The Pod's emptyDir.
@@ -123,6 +129,9 @@ impl Config {
             check: check(lookup)?,
             name: own_name(lookup)?,
             grace: optional(lookup, "QUORATE_GRACE_SECONDS")?.map_or(DEFAULT_GRACE, Duration::from_secs),
+            drain: optional(lookup, "QUORATE_DRAIN_SECONDS")?.map_or(Duration::ZERO, Duration::from_secs),
+            checked_bytes: optional(lookup, "QUORATE_CHECKED_BYTES")?,
+            memory_limit: optional(lookup, "QUORATE_MEMORY_LIMIT")?,
             state: path(lookup, "QUORATE_STATE", "/quorate"),
             volume,
             command: command.to_vec(),
@@ -135,6 +144,29 @@ impl Config {
             argument.trim_start_matches('-').split_once('=').is_some_and(|(flag, _)| names.contains(&flag))
         };
         self.command.iter().filter_map(|argument| argument.to_str()).filter(is_named).collect()
+    }
+
+    /// etcd and its arguments for a database of this size. For the check at its start every peer, the leader too, reads its whole
+    /// database, and meanwhile answers no client and renews no lease. A database grows while its Pod stays, so the guard decides.
+    pub fn command_for(&self, database_bytes: u64) -> Vec<OsString> {
+        let is_large = self.checked_bytes.is_some_and(|most| database_bytes > most);
+        let unchecked = |argument: &OsString| {
+            let text = argument.to_str().filter(|_| is_large)?;
+            let off =
+                |text: String, check: &str| text.replace(&format!("{check}=true"), &format!("{check}=false"));
+            Some(
+                ["InitialCorruptCheck", "initial-corrupt-check"]
+                    .into_iter()
+                    .fold(text.to_owned(), off)
+                    .into(),
+            )
+        };
+        self.command.iter().map(|argument| unchecked(argument).unwrap_or_else(|| argument.clone())).collect()
+    }
+
+    /// The value of `GOMEMLIMIT`, by which Go collects garbage before the kernel kills etcd. The rest is for the database's pages.
+    pub fn go_memory_limit(&self) -> Option<String> {
+        self.memory_limit.filter(|bytes| *bytes > 0).map(|bytes| (bytes / 5 * 4).to_string())
     }
 
     /// etcd's data directory.
@@ -266,6 +298,23 @@ mod tests {
         assert_eq!(config.volume, Path::new("/var/lib/etcd"));
         assert_eq!(config.state, Path::new("/quorate"));
         assert_eq!((config.high_water, config.name, config.grace), (None, None, DEFAULT_GRACE));
+    }
+
+    #[test]
+    fn only_a_small_database_is_checked_at_the_start() {
+        for (on, off) in [
+            (
+                "--feature-gates=InitialCorruptCheck=true,Other=true",
+                "--feature-gates=InitialCorruptCheck=false,Other=true",
+            ),
+            ("--experimental-initial-corrupt-check=true", "--experimental-initial-corrupt-check=false"),
+        ] {
+            let command = ["etcd", "--data-dir=/var/lib/etcd/data", on];
+            let limited = read(&[("QUORATE_CHECKED_BYTES", "100")], &command).unwrap();
+            assert_eq!(limited.command_for(100), command);
+            assert_eq!(limited.command_for(101), ["etcd", "--data-dir=/var/lib/etcd/data", off]);
+            assert_eq!(read(&[], &command).unwrap().command_for(u64::MAX), command);
+        }
     }
 
     #[test]

@@ -59,9 +59,12 @@ fn decide_unstamped(config: &Config, volume: &Volume) -> Decision {
 }
 
 fn check_owner(config: &Config, stamp: &Stamp) -> Option<Refusal> {
-    let Stamp { cluster_uid, member, incarnation, phase: _, cluster_id: _, member_id: _ } = stamp;
+    let Stamp { cluster_uid, member, incarnation, phase: _, cluster_id, member_id } = stamp;
+    // An EtcdCluster between the stamp's and this one may have adopted the volume without ever starting etcd on it.
+    let has_ids = cluster_id.is_some() && (*cluster_id, *member_id) == (config.cluster_id, config.member_id);
+    let is_adopted = config.adopt_uid.as_ref().is_some_and(|uid| uid == cluster_uid || has_ids);
     let foreign = |sentence| Some(Refusal::new(Cause::ForeignVolume, sentence));
-    if *cluster_uid != config.cluster_uid && Some(cluster_uid) != config.adopt_uid.as_ref() {
+    if *cluster_uid != config.cluster_uid && !is_adopted {
         foreign(format!(
             "the volume belongs to the EtcdCluster with UID {cluster_uid}, not {}",
             config.cluster_uid

@@ -59,9 +59,12 @@ fn guard(config: &Config) -> (Report, Ending) {
         Err(refusal) => return refused(Report::default(), &refusal),
     };
     let report = before_etcd(&volume, &tail);
-    let stamp = match prepare(config, &volume) {
-        Ok(stamp) => stamp,
-        Err(refusal) => return refused(report, &refusal),
+    let stamp = match (prepare(config, &volume), &volume.stamp) {
+        (Ok(stamp), _) => stamp,
+        (Err(refusal), Found::Value(stamp)) if stamp.cluster_uid != config.cluster_uid => {
+            return refused(Report { stamp: Some(stamp.clone()), ..report }, &refusal);
+        }
+        (Err(refusal), _) => return refused(report, &refusal),
     };
     let (report, tail, mark) = match volume.mark {
         _ if stamp.phase != Phase::Started => {

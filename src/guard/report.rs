@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::identity::HexId;
 use crate::refusal::{Cause, Refusal};
+use crate::stamp::Stamp;
 use crate::wal::Summary;
 
 /// The kubelet truncates longer messages, which would make the JSON invalid.
@@ -41,6 +42,9 @@ pub struct Report {
     pub member_id: Option<HexId>,
     /// Whether the volume ever had a log; only then the member may have voted.
     pub etcd_ran: bool,
+    /// The stamp on a volume that is refused as another's, by which the operator can adopt it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<Stamp>,
 }
 
 impl Report {

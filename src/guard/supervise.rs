@@ -114,6 +114,8 @@ pub struct Supervisor<'a> {
     mark: Option<Mark>,
     lines: Arc<Mutex<Lines>>,
     open_logs: u32,
+    /// When etcd is told to stop, until it has been.
+    stop_at: Option<Instant>,
     kill_at: Option<Instant>,
     refusal: Option<Refusal>,
     publication: Publication,
@@ -154,6 +156,7 @@ impl<'a> Supervisor<'a> {
             mark,
             lines,
             open_logs: 0,
+            stop_at: None,
             kill_at: None,
             refusal: None,
             publication,
@@ -218,10 +221,12 @@ impl<'a> Supervisor<'a> {
     }
 
     fn spawn(&self) -> io::Result<Child> {
-        let (program, arguments) =
-            self.config.command.split_first().unwrap_or((const { &OsString::new() }, &[]));
+        let database = fs::metadata(volume::database(self.config));
+        let command = self.config.command_for(database.map_or(0, |database| database.len()));
+        let (program, arguments) = command.split_first().unwrap_or((const { &OsString::new() }, &[]));
         Command::new(program)
             .args(arguments)
+            .envs(self.config.go_memory_limit().map(|limit| ("GOMEMLIMIT", limit)))
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -263,12 +268,15 @@ impl<'a> Supervisor<'a> {
                 prune_at = Some(Instant::now() + PRUNE_INTERVAL);
             }
             self.check_publication(etcd);
+            if self.stop_at.take_if(|stop_at| now >= *stop_at).is_some() {
+                send(etcd, Signal::TERM);
+            }
             if self.refusal.is_some() || self.kill_at.is_some_and(|kill_at| now >= kill_at) {
                 send(etcd, Signal::KILL);
             }
             let kill_at = self.kill_at.filter(|kill_at| *kill_at > now);
             let publication = (self.publication == Publication::Awaited).then(|| now + PUBLICATION_LOOK);
-            let next = [kill_at, publication].into_iter().flatten().fold(look_at, Instant::min);
+            let next = [self.stop_at, kill_at, publication].into_iter().flatten().fold(look_at, Instant::min);
             match self.events.recv_timeout(next.saturating_duration_since(now)) {
                 Ok(Event::Signal(signal)) => self.forward(signal, etcd),
                 Ok(Event::LogClosed) => self.open_logs = self.open_logs.saturating_sub(1),
@@ -309,7 +317,11 @@ impl<'a> Supervisor<'a> {
         if signal == SIGCHLD {
             return;
         }
-        if let Some(signal) = Signal::from_named_raw(signal) {
+        // Kubernetes takes a Pod out of its Services while it stops it. A client that etcd sends away before that comes back to
+        // a closed port, and waits a second before it tries again.
+        if signal == SIGTERM && self.kill_at.is_none() {
+            self.stop_at = Some(Instant::now() + self.config.drain.min(self.config.grace / 2));
+        } else if let Some(signal) = Signal::from_named_raw(signal) {
             send(etcd, signal);
         }
         if matches!(signal, SIGTERM | SIGINT) && self.kill_at.is_none() {

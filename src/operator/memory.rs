@@ -7,15 +7,18 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::Taint;
+use k8s_openapi::api::core::v1::{Pod, Taint};
 use quorate_etcd::MemberId;
 use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::observed::fleet::Fleet;
+use quorate_plan::observed::high_water;
+use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::nat::Translated;
 use quorate_plan::rules::Finding;
 
 use crate::clock::Clock;
+use crate::cluster::defragmentation::Defragmentation;
 use crate::cluster::observe::hashes::HashRounds;
 use crate::refusals::Refusals;
 
@@ -56,6 +59,7 @@ struct ObjectState {
     /// When each question was last asked.
     asked: HashMap<Question, Timestamp>,
     hash_rounds: HashRounds,
+    defragmentation: Defragmentation,
     /// When the members' logs were read, and what they say about refused peers.
     translated: Option<(Timestamp, Option<Translated>)>,
     /// When the last member began to restart or move for an edit.
@@ -174,6 +178,16 @@ impl Memory {
         })
     }
 
+    /// Remembers where the log of a member ended with its Pod. That Pod may be gone before any reconcile reads it.
+    pub fn note_end(&self, pod: &Pod) {
+        let pod = MemberPod::of(pod, (self.clock)());
+        let (Some(uid), Some((member, end))) = (&pod.owner_uid, high_water::reported(&pod)) else { return };
+        self.clear(uid, |state| {
+            let known = state.marks.entry(member).or_default();
+            *known = (*known).max(end);
+        });
+    }
+
     /// Whether it is time to ask a question about a cluster again. If so, the question counts as asked now.
     pub(crate) fn is_due(&self, uid: &str, question: Question, pause: SignedDuration) -> bool {
         let now = (self.clock)();
@@ -216,6 +230,15 @@ impl Memory {
     /// Stores them for the next reconcile.
     pub(crate) fn keep_hash_rounds(&self, uid: &str, rounds: HashRounds) {
         self.change(uid, |state| state.hash_rounds = rounds);
+    }
+
+    /// Takes the request for a cluster's defragmentation, to wait for it or replace it.
+    pub(crate) fn take_defragmentation(&self, uid: &str) -> Defragmentation {
+        self.change(uid, |state| std::mem::take(&mut state.defragmentation))
+    }
+
+    pub(crate) fn keep_defragmentation(&self, uid: &str, request: Defragmentation) {
+        self.change(uid, |state| state.defragmentation = request);
     }
 
     /// What a member's log said about refused peers, unless it is older than `pause`.

@@ -9,7 +9,7 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::controller::{Action, Controller};
-use kube::{Api, Client, Resource, ResourceExt};
+use kube::{Api, Resource, ResourceExt};
 use quorate_api::condition::STALLED;
 use quorate_api::reason::Reason;
 use quorate_client::error::chain;
@@ -86,7 +86,7 @@ pub trait Kind:
     ) -> impl Future<Output = Result<Pass, ReconcileError>> + Send;
 
     /// Watches the objects, and what belongs to them.
-    fn watch(scope: &Scope, client: &Client) -> Controller<Seen<Self>>;
+    fn watch(scope: &Scope, context: &Arc<Context>) -> Controller<Seen<Self>>;
 
     /// What is left to do when an object has been deleted.
     fn gone(

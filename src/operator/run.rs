@@ -174,7 +174,7 @@ async fn control<K: Kind>(scope: &Scope, context: &Arc<Context>) {
     context.metrics.introduce::<K::Sample>();
     installed::<K>(scope, context).await;
     let namespace = scope.namespace().map(str::to_owned);
-    K::watch(scope, &context.client)
+    K::watch(scope, context)
         .run(
             move |object, context| {
                 let work = reconcile::<K>(object.clone(), context.clone(), namespace.clone());

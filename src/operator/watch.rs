@@ -47,7 +47,7 @@ where
 }
 
 /// The custom resource that an object belongs to.
-fn owner<K: Kind>(child: &impl ResourceExt) -> Option<ObjectRef<Seen<K>>> {
+pub(crate) fn owner<K: Kind>(child: &impl ResourceExt) -> Option<ObjectRef<Seen<K>>> {
     let name = child.labels().get(K::LABEL)?;
     Some(ObjectRef::new(name).within(&child.namespace()?))
 }

@@ -120,6 +120,8 @@ pub(crate) fn api(context: &Context, namespace: &str, kind: ObjectKind) -> Api<D
 /// Server-side apply for the object with the UID `of`, by force if other clients have set the same fields. Returns
 /// whether anything has changed.
 ///
+/// A manifest without a kind is a merge patch, which can also remove what was set when the object was created.
+///
 /// An admission policy may revert an apply. So an apply that changed nothing is not repeated while the object keeps the
 /// resourceVersion `before`.
 pub(crate) async fn put(
@@ -135,7 +137,14 @@ pub(crate) async fn put(
     if before.is_some_and(|before| context.memory.futile(of, &object, before) == Some(applied)) {
         return Ok(false);
     }
-    let (parameters, patch) = (PatchParams::apply(names::MANAGER).force(), Patch::Apply(manifest));
+    let (parameters, patch) = if manifest.get("kind").is_some() {
+        (PatchParams::apply(names::MANAGER).force(), Patch::Apply(manifest))
+    } else {
+        (
+            PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() },
+            Patch::Merge(manifest),
+        )
+    };
     let after =
         write(context, "apply", format!("{kind} {name}"), api.patch(&name, &parameters, &patch)).await?;
     let same = before.filter(|before| after.resource_version().as_deref() == Some(*before));

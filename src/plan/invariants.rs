@@ -108,6 +108,10 @@ fn deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Viol
         Step::Restart(precondition) => {
             deleted_pod(desired, observed, precondition).or_else(|| restart(desired, observed, precondition))
         }
+        Step::Drain { pod, .. } => {
+            deleted_pod(desired, observed, pod).or_else(|| drain(desired, observed, pod))
+        }
+        Step::Defragment(name) => defragmentation(observed, name),
         Step::Stop(precondition) => {
             let asked = desired.spec.state == ClusterState::Hibernated;
             deleted_pod(desired, observed, precondition)
@@ -154,6 +158,32 @@ fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
     })
 }
 
+/// I-1 and I-8: a voter is stopped for its removal only while all serve, one too many vote, and it neither leads nor is needed.
+fn drain(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
+    let (listed, healthy) = (observed.listed().unwrap_or_default(), healthy(observed));
+    let voters: Vec<&ListedMember> = listed.iter().filter(|member| !member.learner).collect();
+    let member = voters.iter().copied().find(|member| member.name == precondition.name);
+    let leaves = voters.len() > desired.replicas || is_replaced(observed, member);
+    let is_spare = voters.len() > 2 && voters.iter().all(|voter| healthy.contains(&voter.id));
+    when(
+        !leaves || !is_spare || member.is_none_or(|member| leads(observed, member.id)),
+        Violation::ServingPodDeleted,
+    )
+}
+
+/// I-14: only the recorded member is defragmented, while all serve, and unless it is alone not while it leads or is in the Service.
+fn defragmentation(observed: &Observed, name: &str) -> Option<Violation> {
+    let (listed, healthy) = (observed.listed().unwrap_or_default(), healthy(observed));
+    let is_recorded = observed.record.defragmentation.as_ref().is_some_and(|record| record.member == name);
+    let all_serve = !listed.is_empty() && listed.iter().all(|member| healthy.contains(&member.id));
+    let has_clients = observed.pods.get(name).is_none_or(|pod| pod.voter_label);
+    let leads = listed.iter().any(|member| member.name == name && leads(observed, member.id));
+    when(
+        !is_recorded || !all_serve || listed.len() > 1 && (has_clients || leads),
+        Violation::ServingMemberDefragmented,
+    )
+}
+
 /// I-1 and I-8: a healthy member is restarted only for a reason, while every member serves, and the leader only if it is
 /// alone.
 fn restart(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
@@ -168,9 +198,13 @@ fn restart(desired: &Desired, observed: &Observed, precondition: &Precondition) 
         SecretState::Usable(authority) if authority.stage == RotationStage::Retiring
     );
     let edited = pod.settings.as_deref() != Some(&settings::hash(desired));
-    let answer = observed.survey.get(&precondition.name).and_then(|answer| answer.as_ref().ok());
-    let frees_space =
-        pod.defragments && answer.is_some_and(|answer| answer.db_used_bytes <= answer.db_size_bytes / 10 * 9);
+    let defragments = observed
+        .record
+        .defragmentation
+        .as_ref()
+        .is_some_and(|record| record.restart_pod_uid.as_ref() == Some(&pod.uid));
+    let expands =
+        observed.volumes.get(&precondition.name).is_some_and(|volume| volume.resize_pending.is_some());
     let wanted = desired.version.minor;
     let runs_higher = |(_, answer): (_, &Answer)| Minor::of(&answer.version) > Some(wanted);
     let is_newer = |(_, answer): (_, &Answer)| answer.format.is_none_or(|format| format > wanted);
@@ -179,7 +213,7 @@ fn restart(desired: &Desired, observed: &Observed, precondition: &Precondition) 
         .or_else(|| when(too_new, Violation::RestartWithOldEtcd))
         .or_else(|| when(leads && listed.len() > 1, Violation::LeaderRestarted))
         .or_else(|| {
-            let wanted = edited || pod.restart_requested || retiring || frees_space;
+            let wanted = edited || pod.restart_requested || retiring || defragments || expands;
             when(!wanted, Violation::RestartWithoutCause)
         })
 }
@@ -246,7 +280,11 @@ fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Op
         listed.iter().any(|member| member.name == name && member.learner)
     };
     plan.ensure.iter().find_map(|ensure| {
-        let Ensure::Apply { kind, manifest } = ensure else { return None };
+        let (Ensure::Apply { kind, manifest } | Ensure::Create { kind: kind @ ObjectKind::Pod, manifest }) =
+            ensure
+        else {
+            return None;
+        };
         let name = name_of(manifest);
         let volume = observed.volumes.get(&name);
         match *kind {
@@ -448,6 +486,7 @@ violations! {
     RestartWithOldEtcd: "restarts a member with an etcd that cannot open its data",
     LeaderRestarted: "restarts the leader",
     RestartWithoutCause: "restarts a member without a reason",
+    ServingMemberDefragmented: "defragments a member that clients need",
     VolumeNotObserved: "deletes a volume that was not observed",
     MemberVolumeDeleted: "deletes the volume of a member",
     MemberListUnchecked: "deletes a volume without checking the member list",

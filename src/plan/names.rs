@@ -35,6 +35,10 @@ pub const SIZE: &str = "quorate.dev/size";
 pub const STORAGE: &str = "quorate.dev/storage";
 /// Value of [`STORAGE`] that no edit of the spec changes.
 pub const OWN: &str = "own";
+/// Annotation on a volume: hash of the `spec.storage.metadata` that it has.
+pub const METADATA: &str = "quorate.dev/metadata";
+/// Annotation on the client Service: its source ranges have come from the spec.
+pub const SOURCE_RANGES: &str = "quorate.dev/source-ranges";
 /// Annotation on a volume: additional labels that its member's node must have, as JSON.
 pub const NODE_SELECTOR: &str = "quorate.dev/node-selector";
 /// Annotation on the volume of a replaced member: when the volume is deleted.
@@ -63,12 +67,15 @@ pub const RESOURCES: &str = "quorate.dev/resources";
 pub const RESIZE_AFTER: &str = "quorate.dev/resize-after";
 /// Annotation on the Pod of a new cluster's first member: hash of `spec.startFrom`.
 pub const START_FROM: &str = "quorate.dev/start-from";
-/// Annotation on a member's Pod: a user requests a restart of the member. The value does not matter.
+/// Annotation on a member's Pod: a user requests a restart of the member. The value does not matter, except that the
+/// Pods whose UIDs it lists restart, too: so one write requests the restart of several.
 pub const RESTART: &str = "quorate.dev/restart";
 /// Annotation on an EtcdCluster: UID of an earlier EtcdCluster whose volumes it takes over, or [`NONE`].
 pub const ADOPT: &str = "quorate.dev/adopt";
 /// Value of [`ADOPT`]: the volumes of earlier EtcdClusters are kept, and the new one starts empty.
 pub const NONE: &str = "none";
+/// Annotation on an EtcdCluster: a time. For a day after it, members that were not defragmented since are due.
+pub const DEFRAGMENT: &str = "quorate.dev/defragment";
 /// Annotation on an EtcdCluster: a new value requests new certificate authorities.
 pub const ROTATE_AUTHORITY: &str = "quorate.dev/rotate-authority";
 /// Annotation on a Pod: the certificates in its Secret. A change makes the kubelet update the mounted files at once,

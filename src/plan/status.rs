@@ -27,9 +27,9 @@ use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::Volume;
 use crate::observed::record::Record;
 use crate::observed::topology::shared;
-use crate::observed::{Inputs, Observed};
+use crate::observed::{Inputs, Observed, member_pod};
 use crate::rules::upgrade_backup::awaited_backup;
-use crate::rules::{Finding, last_good, restart_cause, restore};
+use crate::rules::{Finding, last_good, question, restart_cause, restore, trial};
 use crate::tls::credentials::{Auth, LeafState, RotationStage, SecretState};
 
 /// Number of refused writes whose messages are in a condition.
@@ -101,6 +101,7 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
     status.bootstrap.clone_from(&record.bootstrap);
     status.cluster_id = record.cluster_id.map(|id| id.to_string());
     status.selector = Some(format!("{}={}", names::CLUSTER, desired.name));
+    status.defragmentation.clone_from(&record.defragmentation);
     status.version = Some(VersionStatus {
         running: before.version.as_ref().and_then(|version| version.running.clone()),
         ..desired.release.recorded()
@@ -131,6 +132,7 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
                     version: known.version.clone().filter(|_| known.member_id == member_id),
                     member_id,
                     joining: record.joining.contains(name),
+                    last_defragmentation: record.defragmented.get(name).map(ToString::to_string),
                     ..known
                 }
             })
@@ -225,7 +227,7 @@ impl<'a> Facts<'a> {
                 .map(|(name, answer)| (name.as_str(), *answer))
                 .collect(),
             answering: answered.iter().filter(|(_, answer)| !answer.learner).count(),
-            ready_pods: pods().filter(|pod| pod.ready).count(),
+            ready_pods: pods().filter(|pod| pod.ready && !pod.deleting).count(),
             served: pods().any(|pod| pod.ready && pod.voter_label),
             voters: observed.record.voters(&desired.name),
             names,
@@ -322,7 +324,10 @@ fn statements(before: &EtcdClusterStatus, facts: &Facts, now: Timestamp) -> Vec<
     if facts.fully_hibernated().is_none() {
         statements.insert(0, ready.clone());
     }
-    statements.push(unless_hibernated(QUORUM_SAFE, quorum_safe));
+    statements.push(match planned_stop(facts).filter(|_| facts.hibernated().is_none()) {
+        Some(stop) => Statement { type_: QUORUM_SAFE, ..stop },
+        None => unless_hibernated(QUORUM_SAFE, quorum_safe),
+    });
     statements.extend(certificates(facts));
     statements.extend(foreign_volumes(facts.inputs));
     let stands = standstill(facts);
@@ -411,16 +416,50 @@ fn ready(facts: &Facts) -> Statement {
         READY,
         true,
         Reason::Healthy,
-        format!("{healthy} of {voters} members are healthy; quorum is {}.{rest}", quorum(voters)),
+        if healthy < quorum(voters) {
+            format!(
+                "The cluster has quorum, but only {healthy} of {voters} members answer the operator.{rest}"
+            )
+        } else {
+            format!("{healthy} of {voters} members are healthy; quorum is {}.{rest}", quorum(voters))
+        },
     )
+}
+
+/// Reports that the only member is being restarted or defragmented, while nothing is known to be wrong with it.
+fn planned_stop(facts: &Facts) -> Option<Statement> {
+    let observed = facts.inputs.observed;
+    let [name] = facts.names.as_slice() else { return None };
+    if !facts.healthy.is_empty() || observed.record.cluster_id.is_none() {
+        return None;
+    }
+    if let Some(finding) = facts.findings.iter().find(|finding| finding.reason == Reason::Defragmenting) {
+        return Some(statement_of(READY, false, finding.reason, finding.message.clone()));
+    }
+    let restarts = observed.pods.get(name).is_none_or(|pod| {
+        let is_new =
+            pod.created.is_some_and(|created| observed.now.duration_since(created) < member_pod::STARTING);
+        let has_no_kubelet = pod.last_called_ready && !pod.ready || pod.is_overdue(observed.now);
+        !has_no_kubelet && (pod.deleting || is_new && !pod.has_served() && pod.last_exit.is_none())
+    });
+    let message = format!(
+        "The only member, {name}, restarts on its volume. The cluster serves again when it has started."
+    );
+    (restarts && facts.stalled().or_else(|| facts.refused()).is_none())
+        .then(|| statement_of(READY, false, Reason::Recovering, message))
 }
 
 /// The reason why no member has answered a linearizable read.
 fn no_service(facts: &Facts) -> Statement {
     let (answering, voters) = (facts.answering, facts.voters);
     let needed = quorum(voters);
-    let causes = [Reason::AllMembersLost, Reason::CertificateRefused];
-    if let Some(cause) = facts.findings.iter().find(|finding| causes.contains(&finding.reason)) {
+    if let Some(stop) = planned_stop(facts) {
+        return stop;
+    }
+    let causes = [Reason::AllMembersLost, Reason::QuorumLost, Reason::CertificateRefused, Reason::VolumeFull];
+    if let Some(cause) =
+        causes.iter().find_map(|cause| facts.findings.iter().find(|finding| finding.reason == *cause))
+    {
         return statement_of(READY, false, cause.reason, cause.message.clone());
     }
     if answering >= needed {
@@ -474,12 +513,11 @@ fn all_members(facts: &Facts) -> Statement {
     let desired = facts.inputs.desired;
     let (healthy, wanted) = (facts.healthy.len(), facts.names.len().max(desired.replicas));
     if healthy == wanted && facts.voters == desired.replicas {
-        return statement_of(
-            ALL_MEMBERS_HEALTHY,
-            true,
-            Reason::Healthy,
-            format!("All {wanted} members are healthy."),
-        );
+        let cramped = facts.findings.iter().find(|finding| finding.reason == Reason::DefragmentationFailed);
+        let mut sentences = vec![format!("All {wanted} members are healthy.")];
+        sentences.extend(cramped.map(|finding| finding.message.clone()));
+        sentences.extend(facts.inputs.observed.is_not_compared.then(|| "The last comparisons of their data had no result. The operator's log says why; history must be kept for as long as one takes.".to_owned()));
+        return statement_of(ALL_MEMBERS_HEALTHY, true, Reason::Healthy, sentences.join(" "));
     }
     if healthy == facts.voters && facts.voters != desired.replicas && healthy > 0 {
         return statement_of(ALL_MEMBERS_HEALTHY, false, Reason::Scaling, facts.scaling());
@@ -505,10 +543,15 @@ fn all_members(facts: &Facts) -> Statement {
     )
 }
 
-fn up_to_date(facts: &Facts) -> Statement {
+/// Everything that the spec asks for and that is not done yet, so that one wish hides no other.
+fn waiting(facts: &Facts) -> Vec<(Reason, String)> {
     let Inputs { desired, observed } = facts.inputs;
-    let backup = facts.findings.iter().find(|finding| finding.reason == Reason::BackupRunning);
-    let pending = facts.findings.iter().find(|finding| {
+    let of = |finding: &Finding| (finding.reason, finding.message.clone());
+    let mut waiting = Vec::from_iter(facts.refused().map(|refused| (refused.reason, facts.all_refusals())));
+    let scales = observed.record.cluster_id.is_some() && facts.voters != desired.replicas;
+    waiting.extend(scales.then(|| (Reason::Scaling, facts.scaling())));
+    waiting.extend(facts.findings.iter().filter(|finding| finding.reason == Reason::BackupRunning).map(of));
+    let pending = facts.findings.iter().filter(|finding| {
         let rolls_out = matches!(
             finding.reason,
             Reason::RollingOut | Reason::RollOutStopped | Reason::RollOutPending | Reason::AuthPending
@@ -518,16 +561,22 @@ fn up_to_date(facts: &Facts) -> Statement {
             && matches!(finding.reason, Reason::VolumeGrowing | Reason::VolumeCannotGrow);
         rolls_out || waits_for_volumes
     });
-    if let Some(refused) = facts.refused() {
-        return statement_of(UP_TO_DATE, false, refused.reason, facts.all_refusals());
+    waiting.extend(pending.map(of));
+    if !waiting.is_empty() {
+        let is_told = |finding: &&Finding| {
+            finding.reason == Reason::Hibernating || finding.reason == Reason::MembershipRefused && !scales
+        };
+        waiting.extend(facts.findings.iter().filter(is_told).map(of));
     }
-    if observed.record.cluster_id.is_some() && facts.voters != desired.replicas {
-        return statement_of(UP_TO_DATE, false, Reason::Scaling, facts.scaling());
-    }
-    if let Some(finding) = backup.or(pending) {
-        let refused = facts.findings.iter().find(|finding| finding.reason == Reason::MembershipRefused);
-        let refused = refused.map(|refused| format!(" {}", refused.message)).unwrap_or_default();
-        return statement_of(UP_TO_DATE, false, finding.reason, format!("{}{refused}", finding.message));
+    waiting
+}
+
+fn up_to_date(facts: &Facts) -> Statement {
+    let Inputs { desired, observed } = facts.inputs;
+    let waiting = waiting(facts);
+    if let Some((reason, _)) = waiting.first() {
+        let messages: Vec<&str> = waiting.iter().map(|(_, message)| message.as_str()).collect();
+        return statement_of(UP_TO_DATE, false, *reason, messages.join(" "));
     }
     if let Some(finding) = facts.hibernated() {
         return statement_of(
@@ -542,6 +591,17 @@ fn up_to_date(facts: &Facts) -> Statement {
         let reason =
             if observed.record.cluster_id.is_some() { Reason::Recovering } else { Reason::Bootstrapping };
         return statement_of(UP_TO_DATE, false, reason, format!("{pods} of {wanted} Pods exist."));
+    }
+    if observed.roll_out.is_some()
+        && facts.healthy.len() < facts.voters
+        && observed.record.defragmentation.is_none()
+    {
+        return statement_of(
+            UP_TO_DATE,
+            false,
+            Reason::RollingOut,
+            "The roll-out ends when all members serve again.".to_owned(),
+        );
     }
     let minor = |(_, pod): &(&String, &MemberPod)| Drift::of(desired, pod) == Some(Drift::AtNextRestart);
     let minor: Vec<&str> = observed.pods.iter().filter(minor).map(|(name, _)| name.as_str()).collect();
@@ -587,7 +647,9 @@ fn quorum_safe(facts: &Facts) -> Statement {
             Reason::OneFailureFromOutage,
             format!("{healthy} of {voters} members are healthy; one more failure stops writes."),
         ),
-        None => statement_of(
+        // A linearizable read proves a quorum.
+None if healthy > 0 => statement_of(QUORUM_SAFE, false, Reason::OneFailureFromOutage, format!("Only {healthy} of {voters} members answer the operator; one more failure may stop writes.")),
+None => statement_of(
             QUORUM_SAFE,
             false,
             Reason::QuorumLost,
@@ -675,7 +737,11 @@ fn roll_out(facts: &Facts) -> Option<RollOutStatus> {
     let now = || observed.known_answers().map(|(_, answer)| answer.applied_index).max();
     let raft_index = begun.and_then(|begun| begun.raft_index).or_else(|| i64::try_from(now()?).ok());
     // It ends one look later than the last restart, so that a single look that misses the trial Pod does not leave it.
-    let just_ended = observed.roll_out.as_ref().is_some_and(|before| !before.waiting.is_empty());
+    // And not before the last member serves.
+    let is_down = facts.healthy.len() < facts.voters
+        && facts.hibernated().is_none()
+        && observed.record.cluster_id.is_some();
+    let just_ended = observed.roll_out.as_ref().is_some_and(|before| !before.waiting.is_empty() || is_down);
     let tries_backup = restore::wanted(desired, observed).is_some();
     // While the only member restarts, nothing else remembers that the backup is made.
     let backup = awaited_backup(facts.inputs);
@@ -684,7 +750,14 @@ fn roll_out(facts: &Facts) -> Option<RollOutStatus> {
         || observed.trial.as_ref().is_some_and(|pod| pod.starts_from.is_none() || !tries_backup)
         || just_ended;
     let failed = last_good::failed(facts.inputs);
-    goes_on.then_some(RollOutStatus { waiting, target, failed, raft_index, backup })
+    goes_on.then_some(RollOutStatus {
+        waiting,
+        target,
+        failed,
+        passed: trial::passed(facts.inputs),
+        raft_index,
+        backup,
+    })
 }
 
 /// State of the authorities for the status. It stays as it is if they cannot be read.
@@ -706,6 +779,9 @@ fn authority(before: &EtcdClusterStatus, observed: &Observed) -> Option<Authorit
 
 fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
     let Inputs { desired, observed } = inputs;
+    if let Some(question) = question(inputs).filter(|_| observed.record.bootstrap.is_none()) {
+        return Some(statement_of(FOREIGN_VOLUMES, true, question.reason, question.message));
+    }
     let of_ours = |volume: &&Volume| volume.cluster_uid.as_deref() == Some(desired.uid.as_str());
     let foreign = || observed.volumes.iter().filter(|(_, volume)| !of_ours(volume));
     let earlier: Vec<String> = foreign()
@@ -728,8 +804,13 @@ fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
         sentences.push(format!("The PersistentVolumeClaims {} are bound to volumes that were not empty, so no member uses them. Check the data on them, and delete the claims if you do not need it.", not_empty.join(", ")));
     }
     if !earlier.is_empty() {
-        let (name, namespace) = (&desired.name, &desired.namespace);
-        sentences.push(format!("Volumes of an earlier EtcdCluster {name} exist: {}. No member uses them. To use their data, delete this EtcdCluster and recreate it with the annotation quorate.dev/adopt: <their UID>. To keep them unused: kubectl -n {namespace} annotate --overwrite etcdclusters.quorate.dev {name} quorate.dev/adopt=none. Or delete them.", earlier.join(", ")));
+        let name = &desired.name;
+        let keep = if desired.begins_empty {
+            "Delete them if you do not need the data."
+        } else {
+            "To keep them unused, set spec.storage.existingVolumes to Ignore. Or delete them."
+        };
+        sentences.push(format!("Volumes of an earlier EtcdCluster {name} exist: {}. No member uses them. To use their data, delete this EtcdCluster and recreate it with the annotation quorate.dev/adopt: <their UID>. {keep}", earlier.join(", ")));
     }
     if !unowned.is_empty() {
         sentences.push(format!("PersistentVolumeClaims that Quorate has not created have names of members: {}. They stay as they are, and new members get other names.", unowned.join(", ")));
@@ -738,7 +819,7 @@ fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
         .then(|| statement_of(FOREIGN_VOLUMES, true, Reason::ForeignVolume, sentences.join(" ")))
 }
 
-/// Reports a cluster that has started empty although volumes of an earlier one exist. Only the user knows whether that
+/// Reports a cluster that an earlier release has started empty beside the volumes of another one. Only the user knows whether that
 /// was intended.
 fn undecided(inputs: Inputs) -> Option<Statement> {
     let Inputs { desired, observed } = inputs;
@@ -792,7 +873,7 @@ fn progress(
         |reasons: &[Reason]| facts.findings.iter().find(|finding| reasons.contains(&finding.reason));
     let rolling =
         under_way(&[Reason::BackupRunning]).or_else(|| under_way(&[Reason::RollingOut, Reason::Hibernating]));
-    let rolling = rolling.or_else(|| under_way(&[Reason::VolumeGrowing]));
+    let rolling = rolling.or_else(|| under_way(&[Reason::VolumeGrowing, Reason::Defragmenting]));
     let rolling =
         rolling.map(|finding| statement_of(RECONCILING, true, finding.reason, finding.message.clone()));
     if ready.status && members.status && refused.is_none() && rolling.is_none() {
@@ -895,6 +976,7 @@ fn member(facts: &Facts, name: &str, ran: Option<String>) -> MemberStatus {
         node: observed.pods.get(name).and_then(|pod| pod.node.clone()),
         version: release(observed, name, ran),
         db_size: answer.map(|answer| answer.db_size_bytes),
+        last_defragmentation: observed.record.defragmented.get(name).map(ToString::to_string),
         raft_term: mark.and_then(|(term, _)| i64::try_from(*term).ok()),
         raft_index: mark.and_then(|(_, index)| i64::try_from(*index).ok()),
     }

@@ -85,3 +85,36 @@ async fn an_operator_that_loses_its_lease_stops_writing_and_restarts() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_member_on_a_dead_node_leaves_the_service_before_kubernetes_knows() {
+    story_alone("dead-node", async |story| {
+        story.create(json!({})).await;
+        let status = story.healthy().await;
+        let lease = Api::<Lease>::namespaced(story.client.clone(), "quorate-system")
+            .get("quorate-operator")
+            .await
+            .unwrap();
+        let operator = Api::<Pod>::namespaced(story.client.clone(), "quorate-system")
+            .get(&lease.spec.unwrap().holder_identity.unwrap())
+            .await;
+        let of_operator = operator.unwrap().spec.unwrap().node_name;
+        let member = status.members.iter().find(|member| member.node != of_operator).unwrap();
+        let node = member.node.as_deref().unwrap().trim_start_matches('n');
+        cluster_tool(&["kill-node", node]);
+        let begun = Instant::now();
+        let has_left = async || {
+            story.pod(&member.name).await.filter(|pod| !pod.labels().contains_key("quorate.dev/role"))
+        };
+        let (pod, took) = (eventually("the member has left the Service", has_left).await, begun.elapsed());
+        cluster_tool(&["restart-node", node]);
+        measured(&format!("a dead {} has left the Service after {:.1} s", member.role, took.as_secs_f64()));
+        assert!(crate::support::pod_is_ready(&pod), "Kubernetes was faster");
+        eventually("it is back", async || {
+            story.pod(&member.name).await?.labels().contains_key("quorate.dev/role").then_some(())
+        })
+        .await;
+        story.healthy().await;
+    })
+    .await;
+}

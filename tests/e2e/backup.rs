@@ -37,14 +37,14 @@ async fn a_lost_cluster_is_made_anew_from_a_file() {
         let (code, said, wrong) = quorate(&["backup", "save", "main", &file, "-n", &story.namespace]);
         println!("{said}{wrong}");
         assert!(code == Some(0) && said.contains("has the same data (HashKV "), "{said}{wrong}");
-        // Its volumes are kept, and the new one begins empty beside them.
+        // Its volumes are kept, and the new one is told to begin empty beside them.
         let clusters = Api::<EtcdCluster>::namespaced(story.client.clone(), &story.namespace);
         clusters.delete("main", &kube::api::DeleteParams::foreground()).await.unwrap();
         eventually("main is gone", async || clusters.get_opt("main").await.unwrap().is_none().then_some(()))
             .await;
         let (code, said, wrong) = quorate(&["backups", "main", "-n", &story.namespace]);
         assert!(code == Some(0) && said.contains("  301  "), "{said}{wrong}");
-        story.create(json!({})).await;
+        story.create(json!({"storage": {"existingVolumes": "Ignore"}})).await;
         story.condition("Ready", "Healthy").await;
         let load = ["restore-keys", "main", "--from", &file, "--prefix", "", "--yes", "-n", &story.namespace];
         let (code, said, wrong) = quorate(&load);

@@ -5,7 +5,7 @@ use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use serde_json::json;
 
-use crate::support::{eventually, identities, kill_in_pod, pod_is_ready, story};
+use crate::support::{eventually, identities, kill_in_pod, kubectl, pod_is_ready, story};
 
 #[tokio::test]
 async fn pods_that_are_deleted_one_by_one_and_all_at_once_come_back_as_the_same_members() {
@@ -105,16 +105,12 @@ async fn a_deleted_cluster_keeps_its_volumes_and_can_be_recreated_with_them() {
         story.write("kept-", 100).await;
         delete(story).await;
 
-        // Created again without an annotation about the volumes: an empty cluster with new names beside them.
-        story.create(json!({})).await;
+        // Created again by a user who wants no old data: an empty cluster with new names beside them.
+        story.create(json!({"storage": {"existingVolumes": "Ignore"}})).await;
+        story.healthy().await;
         let said = story.condition("ForeignVolumes", "ForeignVolume").await;
         assert!(said.contains("main-0") && said.contains(&first.uid().unwrap()), "{said}");
-        story.condition("AllMembersHealthy", "Healthy").await;
         let beside = story.status().await;
-        assert!(
-            beside.summary.unwrap().starts_with("ForeignVolume"),
-            "the summary does not mention the kept volumes"
-        );
         assert_eq!(
             beside.members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>(),
             ["main-3", "main-4", "main-5"]
@@ -122,8 +118,12 @@ async fn a_deleted_cluster_keeps_its_volumes_and_can_be_recreated_with_them() {
         assert_eq!(story.count("main-3", "kept-").await, 0);
         delete(story).await;
 
-        // Created again with the old UID in the annotation: the same members with the same data.
-        story.create_annotated(json!({}), json!({"quorate.dev/adopt": first.uid().unwrap()})).await;
+        // With the volumes of two clusters the UID has to be named: the same members with the same data.
+        story.create(json!({"storage": {"existingVolumes": "Adopt"}})).await;
+        let said = story.condition("Stalled", "ForeignVolume").await;
+        assert!(said.contains("several") && said.contains(&first.uid().unwrap()), "{said}");
+        let choice = format!("quorate.dev/adopt={}", first.uid().unwrap());
+        kubectl(&["-n", &story.namespace, "annotate", "ec", "main", &choice]);
         assert_eq!(identities(&story.healthy().await), before);
         assert_eq!(story.count("main-1", "kept-").await, 100);
     })

@@ -352,12 +352,15 @@ fn every_flag_that_the_operator_sets_is_refused_in_extra_args() {
             compaction: Some(("periodic", "1h")),
             log_level: "info",
             checked: true,
+            compares_compactions: false,
             extra: &extra,
         };
         for argument in flags.arguments() {
             let name = argument.trim_start_matches('-').split('=').next().unwrap().to_owned();
             let found = refusals(&cluster(&json!({"extraArgs": {name.as_str(): "x"}})), None);
-            assert_eq!(found.len(), 1, "{name} may be set twice");
+            // Released versions have accepted this one. The user's value comes last, and wins.
+            let is_reserved = name != "experimental-stop-grpc-service-on-defrag";
+            assert_eq!(found.len(), usize::from(is_reserved), "{name}");
         }
     }
 }

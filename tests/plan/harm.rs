@@ -108,7 +108,7 @@ fn budget(plan: &Plan) -> (u64, String) {
     };
     let budget = plan.ensure.iter().find_map(of_budget).unwrap();
     let labels = budget["spec"]["selector"]["matchLabels"].as_object().unwrap();
-    let label = labels.keys().find(|key| *key != "quorate.dev/cluster").unwrap();
+    let label = labels.keys().find(|key| !key.starts_with("quorate.dev/cluster")).unwrap();
     (budget["spec"]["minAvailable"].as_u64().unwrap(), label.clone())
 }
 
@@ -212,8 +212,11 @@ fn a_new_cluster_beside_kept_data_waits_for_the_users_decision() {
         ..volume("main-0", identity)
     };
     kept.volumes.insert("main-0".to_owned(), earlier.clone());
-    let beside = of(kept).2.record.unwrap().bootstrap.unwrap().beside;
-    assert_eq!(beside, ["main-0"]);
+    let asks = of(kept.clone()).2;
+    assert!(asks.record.is_none() && asks.ensure.is_empty(), "{asks:?}");
+    assert!(finding(&asks, Reason::ForeignVolume).message.contains("spec.storage.existingVolumes"));
+    let ignores = plan(&desired(&json!({"quorate.dev/adopt": "none"}), &json!({})), &kept);
+    assert_eq!(ignores.record.unwrap().bootstrap.unwrap().beside, ["main-0"]);
 
     let mut formed = healthy();
     formed.record.bootstrap.as_mut().unwrap().beside = vec!["main-9".to_owned()];
@@ -222,7 +225,7 @@ fn a_new_cluster_beside_kept_data_waits_for_the_users_decision() {
     let (undecided, formed, plan) = of(formed);
     let (status, _, message) = condition(&undecided, &formed, &plan, "ForeignVolumes");
     assert_eq!(status, "True");
-    assert!(message.contains(EARLIER_UID) && message.contains("quorate.dev/adopt=none"), "{message}");
+    assert!(message.contains(EARLIER_UID) && message.contains("existingVolumes"), "{message}");
     let decided = desired(&json!({"quorate.dev/adopt": "none"}), &json!({}));
     let stalled =
         |desired: &Desired| conditions(desired, &formed, &plan).iter().any(|one| one["type"] == "Stalled");
@@ -283,11 +286,8 @@ fn a_member_whose_disk_is_full_is_not_wiped() {
     found.survey.insert("main-1".to_owned(), Err("no answer within 3s".to_owned()));
     let plan = of(found).2;
     assert!(created(&plan, ObjectKind::EtcdMemberReplacement).is_empty(), "{plan:?}");
-    let reported = &finding(&plan, Reason::EtcdFailed).message;
-    assert!(
-        reported.contains("no space left on device. Its volume is full: raise spec.storage.size."),
-        "{reported}"
-    );
+    let reported = &finding(&plan, Reason::VolumeFull).message;
+    assert!(reported.starts_with("The volume main-1 is full: raise spec.storage.size."), "{reported}");
 }
 
 /// Three members, two of them on n1, and these nodes, each with whether it is cordoned.

@@ -484,7 +484,7 @@ fn add(observed: &Observed, plan: Plan, number: u64) -> Plan {
     change(observed, plan, vec![Call::AddLearner(url)])
 }
 
-const BUGS: [(Violation, Bug); 41] = [
+const BUGS: [(Violation, Bug); 42] = [
     (Violation::ActsWhilePaused, |_, observed, plan| {
         create(plan, ObjectKind::Pod, named(observed.volumes.keys()))
     }),
@@ -574,6 +574,10 @@ const BUGS: [(Violation, Bug); 41] = [
         let pod = observed.pods.iter().next();
         let step = pod.map(|(name, pod)| Step::Stop(precondition(name, &pod.uid, &pod.resource_version)));
         Plan { step, ..plan }
+    }),
+    (Violation::ServingMemberDefragmented, |_, observed, plan| Plan {
+        step: observed.pods.keys().next().cloned().map(Step::Defragment),
+        ..plan
     }),
     (Violation::PodExists, |desired, observed, plan| {
         let usable = |name: &&String| {

@@ -54,9 +54,15 @@ fn with(desired: &Desired) -> MemberPod {
 fn calls(plan: &Plan) -> Vec<Call> {
     match &plan.step {
         Some(Step::Change(change)) => change.calls.clone(),
-        Some(Step::DeletePod(_) | Step::Restart(_) | Step::Stop(_) | Step::DeleteVolume(..)) | None => {
-            Vec::new()
-        }
+        Some(
+            Step::DeletePod(_)
+            | Step::Restart(_)
+            | Step::Stop(_)
+            | Step::Drain { .. }
+            | Step::Defragment(_)
+            | Step::DeleteVolume(..),
+        )
+        | None => Vec::new(),
     }
 }
 
@@ -352,34 +358,37 @@ fn fragmented(size_mib: i64, used_mib: i64) -> Observed {
 }
 
 #[test]
-fn free_space_is_given_back_by_restarts_when_it_is_worth_it() {
+fn a_member_is_defragmented_when_it_is_worth_it() {
     let spec = edited(&json!({}));
-    let restarted = |observed: &Observed| restarts(&plan(&spec, observed)).map(str::to_owned);
+    let begun = |spec: &Desired, observed: &Observed| plan(spec, observed).record?.defragmentation;
+    let chosen = |observed: &Observed| begun(&spec, observed).map(|begun| begun.member);
     // The quota is 2 GiB.
-    assert_eq!(restarted(&fragmented(1900, 1200)).as_deref(), Some("main-1"));
-    assert_eq!(restarted(&fragmented(1900, 1800)), None, "too little is free");
+    assert_eq!(chosen(&fragmented(1900, 1200)).as_deref(), Some("main-1"));
+    assert_eq!(chosen(&fragmented(1900, 1800)), None, "too little is free");
     let mut half = fragmented(1000, 400);
-    assert_eq!(restarted(&half), None, "there is room, and the members were restarted today");
+    assert_eq!(chosen(&half), None, "there is room, and the members were restarted today");
     for pod in half.pods.values_mut() {
         pod.running_since = Some(half.now - jiff::SignedDuration::from_hours(25));
     }
-    assert_eq!(restarted(&half).as_deref(), Some("main-1"));
+    assert_eq!(chosen(&half).as_deref(), Some("main-1"));
     let disabled = edited(&json!({"maintenance": {"defragment": "Disabled"}}));
-    assert_eq!(restarts(&plan(&disabled, &half)), None);
+    assert_eq!(begun(&disabled, &half), None);
     let mut full = fragmented(2048, 1700);
-    assert_eq!(restarted(&full), None);
+    assert_eq!(chosen(&full), None);
     for answer in full.survey.values_mut().flatten() {
         answer.quorum.as_mut().unwrap().alarms = vec![(MemberId(1), Alarm::NoSpace)];
     }
-    assert_eq!(restarted(&full).as_deref(), Some("main-1"), "writes are refused");
+    assert_eq!(chosen(&full).as_deref(), Some("main-1"), "writes are refused");
     let mut alone = half.clone();
     alone.record.members.retain(|name, _| name == "main-0");
-    assert_eq!(restarted(&alone), None, "a restart would be an outage");
-    // Pods of an earlier release: an upgrade of Quorate restarts no member.
-    for pod in full.pods.values_mut() {
+    assert_eq!(chosen(&alone), None, "it would be an outage");
+    assert!(begun(&spec, &half).unwrap().restart_pod_uid.is_some(), "its clients must leave first");
+    assert_eq!(begun(&spec, &full).unwrap().restart_pod_uid, None, "they cannot write anyway");
+    // Pods of the first release: an upgrade of Quorate restarts no member.
+    for pod in half.pods.values_mut() {
         pod.defragments = false;
     }
-    assert_eq!(restarted(&full), None);
+    assert_eq!(chosen(&half), None);
 }
 
 /// The grown quota that a plan records.

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::apiserver::{Request, has_voter_label, identity, name_of, text, uid_of};
 use super::etcd::{self, Millis, Start};
-use super::{CLUSTER, World, kubelet, strangers};
+use super::{CLUSTER, World, kubelet, size, strangers};
 
 /// The greatest age of observations that are acted on: the time limits of a request and of the survey before it.
 const FRESH: Millis = 15_000;
@@ -37,6 +37,8 @@ pub(crate) struct Known {
 pub(crate) struct Witness {
     /// Last (term, index) in each member's log when its process ended last.
     high: BTreeMap<MemberId, (u64, u64)>,
+    /// That position, for members that were let start below it.
+    rolled_back: BTreeMap<MemberId, (u64, u64)>,
     /// The volume's data at that position.
     newest: BTreeMap<MemberId, etcd::Disk>,
     /// What members had proven to the operator that created a Pod, by the Pod's UID.
@@ -84,6 +86,10 @@ impl Truth {
         };
         let (mut alive, mut leader) = (BTreeSet::new(), None);
         for (process, data) in running().filter(|(process, data)| data.cluster == cluster && stays(process)) {
+            // It still votes.
+            if world.etcd.is_occupied(process) {
+                alive.insert(data.member);
+            }
             let Ok(status) = world.etcd.status(process) else { continue };
             alive.insert(data.member);
             if status.leader == Some(status.member) {
@@ -170,11 +176,12 @@ pub(crate) fn before_write(world: &mut World, request: &Request) {
 }
 
 fn before_record(world: &mut World, request: &Request) {
-    // A held pass may still write to the remains of an EtcdCluster that is gone: they serve no client any more.
+    // A held pass may still write to the remains of an EtcdCluster that is gone: the next one's Service does not select them.
     let named = &request.body["metadata"]["uid"];
     let pod = existing(world, request).filter(|pod| named.is_null() || *named == uid_of(pod));
     let owner = &pod.unwrap_or(&request.body)["metadata"]["labels"][names::CLUSTER_UID];
-    if world.cluster().is_some_and(|cluster| !world.stale || *owner == uid_of(cluster))
+    let is_unrecorded = |cluster: &&Value| cluster["status"]["clusterID"].is_null();
+    if world.cluster().filter(is_unrecorded).is_some_and(|cluster| !world.stale || *owner == uid_of(cluster))
         && request.kind == "Pod"
         && request.body["metadata"]["labels"]["quorate.dev/role"] == "voter"
     {
@@ -218,11 +225,12 @@ fn foreign(world: &mut World, request: &Request) {
 fn deletes_pod(world: &mut World, request: &Request, truth: &Truth) {
     let Some(pod) = existing(world, request).filter(|pod| applies(pod, request)) else { return };
     let (name, process) = identity(pod);
-    let Ok(status) = world.etcd.status(&process) else { return };
-    if world.etcd.read(&process).is_err() {
+    if hibernates(world) {
         return;
     }
-    if hibernates(world) {
+    size::deletes(world, truth, &process);
+    let Ok(status) = world.etcd.status(&process) else { return };
+    if world.etcd.read(&process).is_err() {
         return;
     }
     let votes = truth.voters.contains_key(&status.member) && status.cluster == truth.cluster;
@@ -230,7 +238,7 @@ fn deletes_pod(world: &mut World, request: &Request, truth: &Truth) {
         world.stale && world.witness.silent.get(&status.member).is_some_and(|at| world.now - at < FRESH);
     let silent = late || world.unreachable.contains(&name);
     // The only member of a cluster cannot restart without an outage.
-    if (world.stale || is_edited(world, &process)) && truth.voters.len() == 1 {
+    if (world.stale || has_cause(world, truth, &process)) && truth.voters.len() == 1 {
         return;
     }
     if votes && !silent && truth.has_quorum() && truth.alive.len() - 1 < quorum(truth.voters.len()) {
@@ -239,7 +247,7 @@ fn deletes_pod(world: &mut World, request: &Request, truth: &Truth) {
         world.violate("I-8 leader", &format!("deletes the Pod of the leader {name}"));
     } else if votes
         && !silent
-        && !((asked_for(world, &name, status.member) || is_edited(world, &process))
+        && !((asked_for(world, &name, status.member) || has_cause(world, truth, &process) || world.stale)
             && truth.alive.len() == truth.voters.len())
     {
         world.violate("I-2 restraint", &format!("deletes the Pod of {name}, which serves"));
@@ -283,13 +291,32 @@ fn is_edited(world: &World, pod: &str) -> bool {
     kept_version || RESTART.iter().any(|field| had[field] != cluster["spec"][field])
 }
 
+/// Whether a healthy member may be stopped: for an edit, on request, to be defragmented, or because it leaves.
+fn has_cause(world: &World, truth: &Truth, process: &str) -> bool {
+    let (Some(cluster), Some(pod)) =
+        (world.cluster(), world.api.all("Pod").find(|pod| uid_of(pod) == process))
+    else {
+        return false;
+    };
+    let is_spare =
+        cluster["spec"]["replicas"].as_u64().is_some_and(|replicas| truth.voters.len() as u64 > replicas);
+    let is_replaced = world
+        .api
+        .all("EtcdMemberReplacement")
+        .any(|one| one["status"]["phase"] == "Running" && one["status"]["member"] == name_of(pod));
+    is_edited(world, process)
+        || pod["metadata"]["annotations"][names::RESTART].is_string()
+        || cluster["status"]["defragmentation"]["restartPodUID"] == process
+        || !has_voter_label(pod) && (is_spare || is_replaced)
+}
+
 /// Whether a request restarts the only member of a cluster.
 pub(crate) fn restarts_alone(world: &World, request: &Request, truth: Option<&Truth>) -> bool {
     let pod = existing(world, request).filter(|_| request.kind == "Pod");
     truth.is_some_and(|truth| truth.voters.len() == 1)
         && (request.evicts || request.method == "DELETE")
         // The request may have been held until the edit was taken back.
-        && pod.is_some_and(|pod| world.stale || is_edited(world, uid_of(pod)))
+        && pod.zip(truth).is_some_and(|(pod, truth)| world.stale || has_cause(world, truth, uid_of(pod)))
 }
 
 /// A healthy member is restarted only for an edit or on request, while all voters are alive, and the leader only if it is alone.
@@ -297,9 +324,9 @@ fn restarts(world: &mut World, request: &Request, truth: &Truth) {
     let Some(pod) = existing(world, request).filter(|pod| applies(pod, request)) else { return };
     let (name, process) = identity(pod);
     let Ok(status) = world.etcd.status(&process) else { return };
-    let is_requested = pod["metadata"]["annotations"][names::RESTART].is_string();
+
     // The request may have been held until the edit was taken back.
-    if !is_requested && !is_edited(world, &process) && !world.stale {
+    if !has_cause(world, truth, &process) && !world.stale {
         world.violate("I-2 restraint", &format!("restarts {name}, whose spec has not changed"));
     } else if is_one_down(world, truth) {
         world.violate("I-1 quorum", &format!("restarts {name} while another member is down"));
@@ -418,6 +445,7 @@ pub(crate) fn before_call(world: &mut World, truth: Option<&Truth>, call: &Call)
             if is_known_leader(world, truth, *id) {
                 world.violate("I-8 leader", "removes the leader");
             }
+            size::removes(world, truth, *id);
             if lacks_only_room(world, truth, *id) {
                 world.violate("I-2 patience", "removes a member that lacks only disk space or memory");
             }
@@ -576,9 +604,10 @@ pub(crate) fn evicted(world: &mut World, name: &str) {
 }
 
 /// The data from before a roll-back that no record can show (docs/architecture.md, "Of the guard"): the older log still has
-/// all that the guard has marked, and all that the member has proven to the operator that created its Pod. No invariant
-/// holds after a start on it, so the world takes such a roll-back back.
-pub(crate) fn before_unseen_roll_back(world: &World, pod: &str, disk: &etcd::Disk) -> Option<etcd::Disk> {
+/// all that the guard has marked, and all that the member has proven to the operator that created its Pod. If all other
+/// voters have what it has lost, it starts, and etcd catches up or ends. Otherwise acknowledged writes can be lost, so the world takes
+/// such a roll-back back.
+pub(crate) fn before_unseen_roll_back(world: &mut World, pod: &str, disk: &etcd::Disk) -> Option<etcd::Disk> {
     let data = disk.data.as_deref()?;
     let end = (data.log.last_term(), data.log.last());
     let is_older = end < *world.witness.high.get(&data.member)?;
@@ -586,7 +615,26 @@ pub(crate) fn before_unseen_roll_back(world: &World, pod: &str, disk: &etcd::Dis
     let durable = world.witness.durable.get(pod).and_then(|durable| durable.get(&data.member)).copied();
     let is_unseen = is_older && Some(end) >= marked.max(durable);
     let votes = || Truth::of(world).is_none_or(|truth| !truth.learners.contains_key(&data.member));
-    world.witness.newest.get(&data.member).filter(|_| is_unseen && votes()).cloned()
+    if !is_unseen || !votes() {
+        return None;
+    }
+    let high = world.witness.high[&data.member];
+    if others_have(world, data.member, high) {
+        world.witness.rolled_back.insert(data.member, high);
+        return None;
+    }
+    world.witness.newest.get(&data.member).cloned()
+}
+
+/// Whether there are other voters, and all run with a log that reaches this position.
+fn others_have(world: &World, member: MemberId, position: (u64, u64)) -> bool {
+    let logs = || world.etcd.running().filter_map(|process| world.etcd.data(process));
+    let has_it = |id: &MemberId| {
+        logs().any(|data| data.member == *id && (data.log.last_term(), data.log.last()) >= position)
+    };
+    Truth::of(world).is_some_and(|truth| {
+        truth.voters.len() > 2 && truth.voters.keys().all(|id| *id == member || has_it(id))
+    })
 }
 
 /// A process is about to start.
@@ -610,7 +658,10 @@ pub(crate) fn process_starts(world: &mut World, uid: &str, start: &Start, disk: 
             let now = (data.log.last_term(), data.log.last());
             // No quorum has counted on the log of a learner yet, so it may begin anew.
             let learns = truth.as_ref().is_some_and(|truth| truth.learners.contains_key(&data.member));
-            if !learns && world.witness.high.get(&data.member).is_some_and(|high| now < *high) {
+            let is_excused =
+                world.witness.rolled_back.get(&data.member) == world.witness.high.get(&data.member);
+            if !learns && !is_excused && world.witness.high.get(&data.member).is_some_and(|high| now < *high)
+            {
                 world.violate("I-4 no amnesia", &format!("{} starts on an older log", data.member));
             }
         }
@@ -722,7 +773,11 @@ pub(crate) fn note_silence(world: &mut World) -> Option<Truth> {
     let truth = Truth::of(world)?;
     let lost = truth.leader.is_none() || !truth.has_quorum();
     for (id, name) in &truth.voters {
-        if lost || !truth.alive.contains(id) || world.unreachable.contains(name) {
+        if lost
+            || !truth.alive.contains(id)
+            || world.unreachable.contains(name)
+            || world.pod(name).is_some_and(|(_, process)| world.etcd.is_occupied(&process))
+        {
             world.witness.silent.insert(*id, world.now);
         }
     }

@@ -18,13 +18,15 @@ use serde_json::{Value, json};
 use super::apiserver::policy::mounts_an_image;
 use super::apiserver::{Key, identity, text, uid_of};
 use super::etcd::{self, Millis, Start};
-use super::{NAMESPACE, World, disruption, invariants};
+use super::{NAMESPACE, World, disruption, invariants, size};
 
 /// How often a kubelet looks at its Pods.
 const TICK: Millis = 500;
 /// A container that ended is restarted after this time.
 const BACK_OFF: Millis = 1000;
 
+/// A Pod whose etcd hangs stays ready for this time.
+const PROBES: Millis = 5000;
 /// etcd's last log line on a full disk (`tests/fixtures/failures`).
 pub(crate) const NO_SPACE: &str = r#"{"level":"fatal","msg":"failed to save Raft hard state and entries","error":"write: no space left on device"}"#;
 
@@ -56,6 +58,8 @@ pub(crate) struct Container {
     since: String,
     restarts: u32,
     not_before: Millis,
+    /// When its readiness probe last succeeded.
+    probed: Millis,
     termination_message: Option<(Value, String)>,
     pub(super) mark: Option<Mark>,
     /// The incarnation for which this Pod has put the old data aside.
@@ -103,6 +107,8 @@ fn tick(world: &mut World) {
     volumes(world);
     disruption::count(world);
     disruption::drain(world);
+    size::note_clients(world);
+    size::check_service(world);
     invariants::after_time(world);
 }
 
@@ -150,6 +156,7 @@ fn pod(world: &mut World, name: &str, uid: &str) {
     }
     let node = node_of(world, name);
     if deleting && node.as_ref().is_none_or(|(_, up)| *up) {
+        last_event(world, name, uid);
         stop(world, uid);
         world.containers.remove(uid);
         world.api.remove(&key("Pod", name));
@@ -161,6 +168,16 @@ fn pod(world: &mut World, name: &str, uid: &str) {
         Some(_) => {}
     }
     report_status(world, name, uid);
+}
+
+/// The status with the guard's last report, which only a watch sees: the Pod is gone right after it.
+fn last_event(world: &mut World, name: &str, uid: &str) {
+    let (Some(data), Some(pod)) = (world.etcd.data(uid), world.api.get("Pod", name)) else { return };
+    let report = json!({"signal": 15, "memberID": data.member.to_string(), "term": data.log.last_term(), "index": data.log.last()});
+    let state = json!({"terminated": {"exitCode": 143, "message": report.to_string()}});
+    let etcd = json!({"name": "etcd", "ready": false, "restartCount": 0, "image": "", "imageID": "", "state": state});
+    let event = json!({"metadata": pod["metadata"], "status": {"containerStatuses": [etcd]}});
+    world.last_events.push(event);
 }
 
 /// The kubelet says why only in events.
@@ -201,6 +218,9 @@ fn trial(world: &mut World, name: &str) {
         world.api.set_status(&key("Pod", name), json!({"phase": "Failed", "initContainerStatuses": [ended]}));
         return;
     }
+    let created: jiff::Timestamp = text(&pod, "/metadata/creationTimestamp").unwrap().parse().unwrap();
+    let age = world.timestamp().duration_since(created).as_secs();
+    let is_overdue = pod["spec"]["activeDeadlineSeconds"].as_i64().is_some_and(|longest| age >= longest);
     let (phase, state) = if text(etcd, "/image").is_some_and(|image| image.contains("nowhere")) {
         ("Pending", json!({"waiting": {"reason": "ErrImagePull", "message": "there is no such image"}}))
     } else if mounts_an_image(&pod) && !world.mounts_images {
@@ -208,6 +228,9 @@ fn trial(world: &mut World, name: &str) {
     } else if etcd["command"].to_string().contains(BAD_FLAG) {
         let message = json!({"exit": 2, "lines": [line]}).to_string();
         ("Failed", json!({"terminated": {"exitCode": 2, "message": message, "finishedAt": world.clock()}}))
+    } else if is_overdue {
+        let message = json!({"signal": 15}).to_string();
+        ("Failed", json!({"terminated": {"exitCode": 143, "message": message, "finishedAt": world.clock()}}))
     } else {
         ("Running", json!({"running": {"startedAt": world.clock()}}))
     };
@@ -340,9 +363,11 @@ fn run(world: &mut World, name: &str, uid: &str) {
         return;
     };
     let (now, address) = (world.now, world.next_address);
+    let not_before = now + world.attaching;
     let container = world.containers.entry(uid.to_owned()).or_insert_with(|| Container {
         address: format!("10.0.{}.{}", address / 250, address % 250 + 1),
         claim,
+        not_before,
         ..Container::default()
     });
     if container.address.ends_with(&format!(".{}", address % 250 + 1)) {
@@ -411,7 +436,14 @@ fn start(world: &mut World, uid: &str, pod: &Value) {
             }
             stamp
         }
-        Decision::Refuse(refusal) => return refuse(world, uid, &refusal),
+        Decision::Refuse(refusal) => {
+            return refuse(
+                world,
+                uid,
+                &refusal,
+                disk.stamp.as_ref().filter(|stamp| stamp.cluster_uid != config.cluster_uid),
+            );
+        }
     };
     if disk.full {
         return ended(world, uid, disk.data, json!({"exit": 1, "lines": [NO_SPACE]}));
@@ -426,8 +458,8 @@ fn start(world: &mut World, uid: &str, pod: &Value) {
     }
     let arguments: Vec<&str> = etcd["command"].as_array().unwrap().iter().filter_map(Value::as_str).collect();
     let start = flags(&arguments);
-    let data = &world.disks[&claim].data;
-    let data = invariants::before_unseen_roll_back(world, uid, data).unwrap_or_else(|| data.clone());
+    let data = world.disks[&claim].data.clone();
+    let data = invariants::before_unseen_roll_back(world, uid, &data).unwrap_or(data);
     if let Some(format) = data.data.as_ref().map(|data| data.format).filter(|format| *format > start.minor) {
         if !world.stale {
             world.violate(
@@ -445,6 +477,12 @@ fn start(world: &mut World, uid: &str, pod: &Value) {
     if let Err((line, data)) = world.etcd.start(world.now, uid.to_owned(), &start, data) {
         return ended(world, uid, data, json!({"exit": 1, "lines": [line]}));
     }
+    let command = config.command_for(world.sizes.used);
+    size::started(
+        world,
+        uid,
+        &command.into_iter().map(|argument| argument.into_string().unwrap()).collect::<Vec<_>>(),
+    );
     let ids = world.etcd.data(uid).map(|data| (HexId(data.cluster.0), HexId(data.member.0)));
     let (cluster_id, member_id) = (ids.map(|ids| ids.0), ids.map(|ids| ids.1));
     let stamp = Stamp { phase: Phase::Started, cluster_id, member_id, ..stamp };
@@ -456,8 +494,9 @@ fn start(world: &mut World, uid: &str, pod: &Value) {
     }
 }
 
-fn refuse(world: &mut World, uid: &str, refusal: &Refusal) {
-    let message = json!({"cause": format!("{:?}", refusal.cause), "message": refusal.sentence});
+fn refuse(world: &mut World, uid: &str, refusal: &Refusal, stamp: Option<&Stamp>) {
+    let message =
+        json!({"cause": format!("{:?}", refusal.cause), "message": refusal.sentence, "stamp": stamp});
     let (now, clock) = (world.now, world.clock());
     if let Some(container) = world.containers.get_mut(uid) {
         container.restarts += 1;
@@ -470,7 +509,8 @@ fn configuration(container: &Value) -> Config {
     let variable = |name: &str| {
         let all = container["env"].as_array()?;
         let value = all.iter().find(|one| one["name"] == name)?;
-        Some(OsString::from(value["value"].as_str().unwrap_or("10.0.0.1")))
+        let of_pod = if name == "QUORATE_POD_IP" { "10.0.0.1" } else { "1073741824" };
+        Some(OsString::from(value["value"].as_str().unwrap_or(of_pod)))
     };
     let command: Vec<OsString> = container["command"]
         .as_array()
@@ -506,7 +546,19 @@ fn flags(arguments: &[&str]) -> Start {
 fn report_status(world: &mut World, name: &str, uid: &str) {
     let Some((_, up)) = node_of(world, name) else { return unscheduled(world, name) };
     let Some(container) = world.containers.get_mut(uid) else { return };
-    let ready = up && container.runs && world.etcd.status(uid).is_ok_and(|status| status.leader.is_some());
+    // Five probes in a row must fail.
+    let was_ready = container.runs
+        && container
+            .reported
+            .is_some_and(|(_, ready, runs, restarts, _)| ready && runs && restarts == container.restarts);
+    let is_probed = world.etcd.status(uid).is_ok_and(|status| status.leader.is_some());
+    if is_probed {
+        container.probed = world.now;
+    }
+    let ready = up
+        && container.runs
+        && (is_probed
+            || was_ready && world.etcd.status(uid).is_err() && world.now - container.probed < PROBES);
     let reported = Some((up, ready, container.runs, container.restarts, world.mounts_images || !up));
     if container.reported == reported {
         return;
@@ -518,6 +570,8 @@ fn report_status(world: &mut World, name: &str, uid: &str) {
         json!({"running": {"startedAt": container.since}})
     } else if mounts && !world.mounts_images {
         json!({"waiting": {"reason": "CreateContainerError", "message": NOT_MOUNTED}})
+    } else if container.restarts == 0 && !container.started && world.now < container.not_before {
+        json!({"waiting": {"reason": "ContainerCreating"}})
     } else if container.termination_message.is_some() || container.started {
         json!({"waiting": {"reason": "CrashLoopBackOff"}})
     } else {

@@ -4,6 +4,7 @@
 //! - [`etcd`]: etcd's own rules, with a real count of the quorum; [`conformance`] compares it with real etcd processes
 //! - [`apiserver`]: the rules of the Kubernetes API, with the rights of the chart's roles, quotas and policies
 //! - [`kubelet`]: nodes, scheduling and containers; the guard's real code decides whether etcd starts
+//! - [`size`]: large databases, with which starts, hashes and defragmentations take time
 //! - [`disruption`]: evictions, and the counts of the PodDisruptionBudget
 //! - [`strangers`]: objects of other applications under names that Quorate uses
 //! - [`operator`]: the operator's clients for Kubernetes and etcd. Every request passes a gate, where it can be held,
@@ -41,6 +42,8 @@ mod rest;
 mod restore;
 mod restores;
 mod search;
+mod size;
+mod size_bugs;
 mod story;
 mod strangers;
 mod upgrade;
@@ -103,6 +106,11 @@ pub(crate) struct World {
     pub(crate) backup_is_lost: bool,
     /// Whether another node holds the volume with the backups, so that Pods wait to mount it.
     pub(crate) store_is_held: bool,
+    pub(crate) sizes: size::Sizes,
+    /// How long a volume takes to attach to a new Pod.
+    pub(crate) attaching: Millis,
+    /// The last watch events of Pods that have ended in order.
+    pub(crate) last_events: Vec<Value>,
     /// Members that compute their hash forever once they are asked for it.
     pub(crate) endless: BTreeSet<String>,
     /// The processes that are computing such a hash.
@@ -152,6 +160,9 @@ impl World {
             mounts_images: true,
             backup_is_lost: false,
             store_is_held: false,
+            sizes: size::Sizes::default(),
+            attaching: 0,
+            last_events: Vec::new(),
             endless: BTreeSet::new(),
             computing: BTreeSet::new(),
             hashes: 0,

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use http::header::{CONTENT_TYPE, DATE};
 use http::{Request as HttpRequest, Response};
 use jiff::fmt::rfc2822::DateTimePrinter;
+use k8s_openapi::api::core::v1::Pod;
 use kube::client::Body;
 use kube::core::{ObjectMeta, PartialObjectMeta};
 use kube::runtime::controller::Action;
@@ -26,6 +27,8 @@ use quorate_operator::metrics::Metrics;
 use quorate_operator::permit::WritePermit;
 use quorate_operator::reconcile::{Kind, reconcile};
 use quorate_plan::installation::Installation;
+use quorate_plan::observed::high_water;
+use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::rules::Planner;
 use serde_json::Value;
 use tokio::sync::{Notify, mpsc};
@@ -34,7 +37,7 @@ use tower::util::MapResponseLayer;
 
 use super::apiserver::{Request, failure, name_of, text, uid_of};
 use super::etcd::{self, Error, Millis};
-use super::{CLUSTER, NAMESPACE, World, disruption, invariants, kubelet};
+use super::{CLUSTER, NAMESPACE, World, disruption, invariants, kubelet, size};
 
 /// What goes wrong in a pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -175,6 +178,8 @@ pub(crate) struct Operator {
     gate: Arc<Gate>,
     signals: mpsc::UnboundedReceiver<Signal>,
     pass: Option<Reconcile>,
+    /// How many of the last events of Pods its watch has delivered, or has missed.
+    watched: usize,
 }
 
 impl Operator {
@@ -188,7 +193,23 @@ impl Operator {
             released: Notify::new(),
         });
         let context = context(name, world, &gate, planner);
-        Self { name, world: world.clone(), planner, context, gate, signals, pass: None }
+        let watched = lock(world).last_events.len();
+        Self { name, world: world.clone(), planner, context, gate, signals, pass: None, watched }
+    }
+
+    /// Delivers the last events of Pods. An operator that has seen no member yet keeps nothing of them.
+    fn watch(&mut self) {
+        let events = lock(&self.world).last_events[self.watched..].to_vec();
+        self.watched += events.len();
+        let mut known = lock(&self.gate.known);
+        for pod in events {
+            let pod: Pod = serde_json::from_value(pod).unwrap();
+            self.context.memory.note_end(&pod);
+            let end = high_water::reported(&MemberPod::of(&pod, self.context.now()));
+            if let Some((member, end)) = end.filter(|(member, _)| known.durable.contains_key(member)) {
+                known.durable.entry(member).and_modify(|mark| *mark = end.max(*mark));
+            }
+        }
     }
 
     /// Runs a pass until it ends, is held or crashes. If a pass is held already, that one goes on.
@@ -202,6 +223,7 @@ impl Operator {
             return self.goes_on().await;
         }
         lock(&self.world).stale = false;
+        self.watch();
         // The metadata that a watch delivers.
         let metadata = ObjectMeta {
             name: Some(name.to_owned()),
@@ -424,6 +446,7 @@ fn ask(world: &mut World, address: &Address) -> Result<Answer, Silence> {
     let process = process(world, address)?;
     let status = world.etcd.status(&process).map_err(|error| error.message().to_owned())?;
     let quorum = if status.learner { None } else { ask_quorum(world, &process).ok() };
+    let (size, used) = world.sizes.of(status.member);
     // etcd 3.5 does not tell these.
     let tells = status.minor > Minor::V3_5;
     Ok(Answer {
@@ -434,8 +457,8 @@ fn ask(world: &mut World, address: &Address) -> Result<Answer, Silence> {
         raft_term: status.term,
         applied_index: status.applied,
         revision: i64::try_from(status.revision).unwrap(),
-        db_size_bytes: 4096,
-        db_used_bytes: 4096,
+        db_size_bytes: i64::try_from(size).unwrap(),
+        db_used_bytes: i64::try_from(used).unwrap(),
         version: status.minor.newest().to_string(),
         format: tells.then_some(status.format),
         downgrade: status.downgrade.filter(|_| tells),
@@ -520,6 +543,39 @@ impl Members for Way {
         })
     }
 
+    fn hash_keys(
+        &self,
+        member: Address,
+        _: Option<ClientIdentity>,
+        revision: i64,
+    ) -> Asked<'_, Result<KeyHash, Silence>> {
+        Box::pin(async move {
+            if self.0.enter(false, || "keys".to_owned()).await.code.is_some() {
+                return Err("no hash".to_owned());
+            }
+            hash(&lock(&self.0.world), &member, revision).map(|hash| KeyHash::of_keys(hash.hash))
+        })
+    }
+
+    /// It runs beside the reconciles, so it meets none of their faults.
+    fn defragment(&self, member: Address, _: Option<ClientIdentity>) -> Asked<'_, Result<(), Silence>> {
+        Box::pin(async move {
+            let process = process(&lock(&self.0.world), &member)?;
+            let end = size::defragments(&mut lock(&self.0.world), &process)?;
+            while lock(&self.0.world).now < end {
+                tokio::time::sleep(Duration::from_millis(200)).await;
+                lock(&self.0.world).etcd.data(&process).ok_or("connection reset")?;
+            }
+            Ok(())
+        })
+    }
+
+    fn heard(&self, leader: Address, _: Duration) -> Asked<'_, Result<BTreeSet<MemberId>, Silence>> {
+        let world = lock(&self.0.world);
+        let heard = process(&world, &leader).map(|process| world.etcd.heard(&process));
+        Box::pin(async move { heard })
+    }
+
     fn peers(&self, members: BTreeMap<String, Address>) -> Asked<'_, Peers> {
         Box::pin(async move {
             let ruling = self.0.enter(false, || "peers".to_owned()).await;
@@ -579,6 +635,7 @@ fn connected(world: &World, address: &Address) -> Result<BTreeSet<MemberId>, Sil
 fn begins_for_ever(world: &mut World, member: &Address) -> Result<bool, Silence> {
     let process = process(world, member)?;
     world.hashes += 1;
+    size::hashes(world, &process);
     if world.computing.iter().any(|other| world.etcd.disk(other).is_some()) {
         world.violate("I-1 quorum", "a member is asked for its hash while another one computes its own");
     }

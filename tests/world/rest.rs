@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::apiserver::{Key, has_voter_label, name_of, text, uid_of};
 use super::invariants::{self, Truth};
 use super::operator::{Operator, Shared, lock};
-use super::story::{cordon, spec, taint};
+use super::story::{cordon, spec, storage, taint};
 use super::{CLUSTER, World, kubelet, strangers};
 
 /// After this many seconds without faults the cluster must be at rest.
@@ -29,7 +29,9 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
         clear(&mut lock(shared));
     }
     let (mut quiet, mut passed, mut pause) = (0, 0, 1);
-    while passed < PATIENCE {
+    // Every start of a large member takes more than a minute.
+    let patience = PATIENCE * if lock(shared).sizes.is_large() { 10 } else { 1 };
+    while passed < patience {
         let before = lock(shared).api.version();
         operators[0].passes(None).await;
         let wrote = operators[0].writes();
@@ -39,6 +41,7 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
         }
         take_back(world);
         name_backup_again(world);
+        start_empty(world);
         // If the cluster is beyond repair, removed members start and end again and again, and the operator
         // keeps reporting it.
         let calm = wrote == 0 || invariants::is_beyond_repair(world);
@@ -56,7 +59,7 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
     }
     let world = &mut *lock(shared);
     let why = at_rest(world).unwrap_or_else(|| "it goes on writing".to_owned());
-    world.violate("ESR", &format!("not at rest after {PATIENCE} s: {why}"));
+    world.violate("ESR", &format!("not at rest after {patience} s: {why}"));
 }
 
 /// A pass that was held while the cluster slept may have woken it. Then its data are kept, and the user follows the message.
@@ -79,7 +82,30 @@ fn name_backup_again(world: &mut World) {
     }
 }
 
+/// A user who is asked about the volumes and Pods of an earlier EtcdCluster chooses to start without them.
+fn start_empty(world: &mut World) {
+    let is_asked = world.cluster().is_some_and(|cluster| {
+        cluster["status"]["reason"] == "ForeignVolume"
+            && cluster["status"]["clusterID"].is_null()
+            && cluster["status"]["observedGeneration"] == cluster["metadata"]["generation"]
+    });
+    if !is_asked {
+        return;
+    }
+    storage(world, "existingVolumes", "Ignore");
+    let is_orphan = |pod: &&Value| {
+        pod["metadata"]["ownerReferences"].is_null()
+            && !pod["metadata"]["labels"][names::CLUSTER_UID].is_null()
+    };
+    let orphans: Vec<String> =
+        world.api.all("Pod").filter(is_orphan).map(|pod| name_of(pod).to_owned()).collect();
+    for pod in orphans {
+        strangers::removed(world, "Pod", &pod);
+    }
+}
+
 fn remove_faults(world: &mut World) {
+    world.attaching = 0;
     for up in world.nodes.values_mut() {
         *up = true;
     }
@@ -134,6 +160,7 @@ async fn endure(shared: &Shared, operator: &mut Operator) {
         operator.passes(None).await;
         let world = &mut *lock(shared);
         name_backup_again(world);
+        start_empty(world);
         quiet = if world.wrote == 0 { quiet + 1 } else { 0 };
         // While a taken name holds the cluster up, an earlier write may no longer be needed. One that is needed is repeated.
         if second == PATIENCE / 2 && !world.foreign_objects.is_empty() {
@@ -196,7 +223,10 @@ fn complaint(world: &World) -> Option<String> {
         return Some(format!("it says Healthy: {why}; {what} was refused"));
     }
     // The status has the words of three obstacles, and counts the others.
-    let is_counted = reported.contains("Other refused writes: ");
+    let counted = reported
+        .split_once("Other refused writes: ")
+        .and_then(|(_, rest)| rest.split('.').next()?.parse::<usize>().ok());
+    let is_counted = counted.is_some_and(|others| 3 + others >= world.refused.keys().filter(stands).count());
     let is_reported = is_counted || world.refused.values().any(|(_, words)| reported.contains(words));
     (!is_reported).then(|| format!("the status does not say that {what} was refused: {why}"))
 }
@@ -281,10 +311,7 @@ fn at_rest(world: &World) -> Option<String> {
         ));
     }
     let summary = text(cluster, "/status/summary").unwrap_or_default();
-    // A cluster that began empty although volumes of an earlier one exist serves, but waits for the user's decision on
-    // them.
-    let serves = ["ForeignVolume: This cluster has started empty"];
-    if summary != "Healthy" && !serves.iter().any(|begin| summary.starts_with(begin)) {
+    if summary != "Healthy" {
         return Some(summary);
     }
     let own = |object: &&Value| object["metadata"]["labels"][names::CLUSTER_UID] == uid_of(cluster);

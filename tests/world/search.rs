@@ -24,6 +24,10 @@ const NO_IMAGE_VOLUMES: u64 = 13;
 const EDITS: u64 = 9;
 /// In one of so many stories the data of a sleeping cluster are given up for a backup.
 const GIVEN_UP: u64 = 11;
+/// In one of so many stories the database is large, and much of it is free.
+const LARGE: u64 = 17;
+/// In one of so many stories the Pods outlive their EtcdCluster.
+const ORPHANS: u64 = 19;
 /// The most acts of a story before it settles.
 const LENGTH: usize = 30;
 
@@ -91,6 +95,28 @@ pub(crate) fn story(seed: u64) -> Vec<Act> {
             given_up.extend([soon, Act::LoseBackup(true), later, Act::NoBackup]);
         }
         acts.splice(at..at, given_up);
+    }
+    if seed % LARGE == 3 && acts.get(1) == Some(&Act::Settle) {
+        let random = &mut StdRng::seed_from_u64(!seed);
+        for _ in 0..random.random_range(1..5) {
+            let act = match random.random_range(0..4) {
+                0 => Act::Occupy(format!("main-{}", random.random_range(0..3)), 90),
+                1 => Act::Attaching(random.random_range(0..120)),
+                _ => Act::Work(random.random_range(1..100)),
+            };
+            acts.insert(random.random_range(2..=acts.len()), act);
+        }
+        acts.splice(2..2, [Act::Data(*[20, 1400].choose(random).unwrap(), 500), Act::Hours(25)]);
+    }
+    if seed % ORPHANS == 7 {
+        let random = &mut StdRng::seed_from_u64(!seed);
+        let at = random.random_range(1..=acts.len());
+        let orphans = if random.random_bool(0.5) {
+            vec![Act::Settle, Act::Reapply]
+        } else {
+            vec![Act::Orphan, Act::Create(3, version, false)]
+        };
+        acts.splice(at..at, orphans);
     }
     acts.push(Act::Settle);
     acts
@@ -323,6 +349,14 @@ fn every_act_is_read_back_from_its_line() {
     }
 }
 
+pub(crate) fn scenario(path: &std::path::Path) -> Vec<Act> {
+    let text = std::fs::read_to_string(path).unwrap();
+    let lines = text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
+    lines
+        .map(|line| Act::parse(line).unwrap_or_else(|| panic!("{}: {line:?} is no act", path.display())))
+        .collect()
+}
+
 /// The hand-written stories.
 #[test]
 fn every_scenario_ends_as_it_says() {
@@ -330,11 +364,7 @@ fn every_scenario_ends_as_it_says() {
     let (mut totals, mut failed) = (0, Vec::new());
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
-        let text = std::fs::read_to_string(&path).unwrap();
-        let lines = text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
-        let acts: Vec<Act> = lines
-            .map(|line| Act::parse(line).unwrap_or_else(|| panic!("{}: {line:?} is no act", path.display())))
-            .collect();
+        let acts = scenario(&path);
         let Report { violation, journal } = run_story(&acts, checked_plan);
         if violation.is_some() {
             failed.push(format!("{}:\n{}", path.display(), journal.join("\n")));

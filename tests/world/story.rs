@@ -27,6 +27,24 @@ pub(crate) enum Act {
     Create(usize, &'static str, bool),
     /// Deletes the EtcdCluster.
     Delete,
+    /// Deletes it with `--cascade=orphan`.
+    Orphan,
+    /// The same, and creates it again at once with the same spec and `Adopt`, as after a restore by Velero.
+    Reapply,
+    /// Sets `storage.existingVolumes`.
+    ExistingVolumes(&'static str),
+    /// Makes all databases this many MiB large, with this many more in free pages.
+    Data(u64, u64),
+    /// From now on a defragmentation finds no room.
+    Cramped,
+    /// A member reads its database for this many seconds, as for a hash that a user has asked for.
+    Occupy(String, u64),
+    /// From now on a volume takes this many seconds to attach.
+    Attaching(u64),
+    /// Lets this many hours pass at once.
+    Hours(u64),
+    /// Sets a field of the spec to this JSON.
+    Set(String, String),
     Replicas(usize),
     /// Restricts the members to a pool of nodes: `old` is n1, `new` are the others, `none` has no node, `any` are all.
     Pool(&'static str),
@@ -167,6 +185,15 @@ impl fmt::Display for Act {
                 write!(formatter, "create {replicas} {version}{}", if *tls { " tls" } else { "" })
             }
             Self::Delete => formatter.write_str("delete"),
+            Self::Orphan => formatter.write_str("orphan"),
+            Self::Reapply => formatter.write_str("reapply"),
+            Self::ExistingVolumes(choice) => write!(formatter, "existing-volumes {choice}"),
+            Self::Data(used, free) => write!(formatter, "data {used} {free}"),
+            Self::Cramped => formatter.write_str("cramped"),
+            Self::Occupy(member, seconds) => write!(formatter, "occupy {member} {seconds}"),
+            Self::Attaching(seconds) => write!(formatter, "attaching {seconds}"),
+            Self::Hours(hours) => write!(formatter, "hours {hours}"),
+            Self::Set(field, value) => write!(formatter, "set {field} {value}"),
             Self::Replicas(replicas) => write!(formatter, "replicas {replicas}"),
             Self::Pool(pool) => write!(formatter, "pool {pool}"),
             Self::Class(class) => write!(formatter, "class {class}"),
@@ -270,6 +297,15 @@ impl Act {
         Some(match *words.first()? {
             "create" => Self::Create(number(1)?, one_of(2, &VERSIONS)?, words.get(3) == Some(&"tls")),
             "delete" => Self::Delete,
+            "orphan" => Self::Orphan,
+            "reapply" => Self::Reapply,
+            "existing-volumes" => Self::ExistingVolumes(one_of(1, &["Adopt", "Ignore"])?),
+            "data" => Self::Data(number(1)? as u64, number(2)? as u64),
+            "cramped" => Self::Cramped,
+            "occupy" => Self::Occupy(own(1)?, number(2)? as u64),
+            "attaching" => Self::Attaching(number(1)? as u64),
+            "hours" => Self::Hours(number(1)? as u64),
+            "set" => Self::Set(own(1)?, words.get(2..)?.join(" ")),
             "replicas" => Self::Replicas(number(1)?),
             "pool" => Self::Pool(one_of(1, &POOLS)?),
             "class" => Self::Class(one_of(1, &CLASSES)?),
@@ -422,7 +458,7 @@ pub(crate) fn spec(world: &mut World, field: &str, value: Value) {
     world.api.change(&key("EtcdCluster", CLUSTER), |object| object["spec"][field] = value);
 }
 
-fn storage(world: &mut World, field: &str, value: &str) {
+pub(crate) fn storage(world: &mut World, field: &str, value: &str) {
     world.api.change(&key("EtcdCluster", CLUSTER), |object| object["spec"]["storage"][field] = json!(value));
 }
 
@@ -488,6 +524,22 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
             }
         }
         Act::Delete => world.api.remove(&key("EtcdCluster", CLUSTER)),
+        Act::Orphan => orphan(world),
+        Act::Reapply => reapply(world),
+        Act::ExistingVolumes(choice) => storage(world, "existingVolumes", choice),
+        Act::Data(used, free) => data(world, used << 20, free << 20),
+        Act::Cramped => world.sizes.is_cramped = true,
+        Act::Occupy(member, seconds) => {
+            if let Some(process) = process(world, member) {
+                world.etcd.occupy(&process, world.now + seconds * 1000);
+            }
+        }
+        Act::Attaching(seconds) => world.attaching = seconds * 1000,
+        Act::Hours(hours) => {
+            world.now += hours * 3_600_000;
+            kubelet::wait(world, 500);
+        }
+        Act::Set(field, value) => spec(world, field, serde_json::from_str(value).unwrap()),
         Act::Replicas(replicas) => spec(world, "replicas", json!(replicas)),
         Act::Pool(pool) => {
             let selector = if *pool == "any" { json!({}) } else { json!({"pool": pool}) };
@@ -649,6 +701,53 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
     invariants::note_silence(world);
 }
 
+fn orphan(world: &mut World) {
+    let Some((_, uid)) = world.cluster().map(identity) else { return };
+    for kind in ["Pod", "PersistentVolumeClaim", "Secret", "Service", "ConfigMap", "PodDisruptionBudget"] {
+        let names: Vec<String> = world.api.all(kind).map(|object| identity(object).0).collect();
+        for name in names {
+            world.api.change(&key(kind, &name), |object| {
+                let Some(owners) =
+                    object["metadata"].get_mut("ownerReferences").and_then(Value::as_array_mut)
+                else {
+                    return;
+                };
+                owners.retain(|owner| owner["uid"] != uid);
+                if owners.is_empty() {
+                    object["metadata"].as_object_mut().unwrap().remove("ownerReferences");
+                }
+            });
+        }
+    }
+    world.api.remove(&key("EtcdCluster", CLUSTER));
+}
+
+/// The writes to the earlier EtcdCluster must stay.
+fn reapply(world: &mut World) {
+    let Some(spec) = world
+        .cluster()
+        .filter(|_| !invariants::is_beyond_repair(world))
+        .map(|cluster| cluster["spec"].clone())
+    else {
+        return;
+    };
+    orphan(world);
+    let now = world.clock();
+    world.api.create(&key("EtcdCluster", CLUSTER), json!({"spec": spec, "metadata": {}}), &now);
+    storage(world, "existingVolumes", "Adopt");
+}
+
+/// With so much data a start takes longer than the short time after which other stories replace a member.
+fn data(world: &mut World, used: u64, free: u64) {
+    world.sizes.used = used;
+    world.sizes.free = Truth::of(world)
+        .into_iter()
+        .flat_map(|truth| truth.voters.into_keys())
+        .map(|id| (id, free))
+        .collect();
+    spec(world, "repair", json!({}));
+}
+
 /// Requests a replacement, with a time limit that a story can reach.
 fn ask(world: &mut World, wishes: &Value) {
     world.asked += 1;
@@ -808,6 +907,18 @@ fn expect(world: &mut World, what: &str, value: &str) {
         }
         "events" => world.journal.iter().filter(|line| !line.contains("  > ")).map(String::as_str).collect(),
         "hashes" => world.hashes.to_string(),
+        "free" => truth
+            .map_or(0, |truth| {
+                truth.voters.keys().filter_map(|id| world.sizes.free.get(id)).sum::<u64>() >> 20
+            })
+            .to_string(),
+        "in-service" => {
+            let served = world.api.all("Pod").filter(|pod| super::apiserver::has_voter_label(pod));
+            served.map(|pod| identity(pod).0).collect::<Vec<_>>().join(" ")
+        }
+        "pods" => world.api.all("Pod").map(|pod| identity(pod).0).collect::<Vec<_>>().join(" "),
+        "secrets" => world.api.all("Secret").map(|secret| identity(secret).0).collect::<Vec<_>>().join(" "),
+        "stops" => world.journal.iter().filter(|line| line.contains("  PodDeleted: ")).count().to_string(),
         "sizes" => {
             let sizes = world
                 .api

@@ -57,10 +57,11 @@
   - apiGroups: [batch]
     resources: [jobs, cronjobs]
     verbs: [get, list, watch, create, patch]
-  # By name only: never listed.
+  # By name only: never listed. None is deleted: OwnerReferencesPermissionEnforcement asks for that verb when the members' volumes
+  # become owners of the CA.
   - apiGroups: [""]
     resources: [secrets]
-    verbs: [get, create, patch]
+    verbs: [get, create, patch, delete]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, create, patch]

@@ -1,18 +1,20 @@
-//! Compares a snapshot with the data of other members, by etcd's own hash.
+//! Compares a snapshot with the data of other members: a small one by etcd's own hash, a large one by reading their keys.
 
 use std::time::{Duration, Instant};
 
 use etcd_client::Client;
 use quorate_backup::bolt::Damage;
 use quorate_backup::inspect::Snapshot;
-use quorate_client::survey::{PATIENCE as HASHING, hash, survey};
+use quorate_client::key_hash::hash_keys;
+use quorate_client::survey::{HASH_DEADLINE, PATIENCE as HASHING, hash, survey};
 use quorate_etcd::MemberId;
 use quorate_etcd::address::Address;
+use quorate_etcd::flags::SMALL_DATABASE;
 
 use super::PATIENCE;
 use crate::reach::{Members, addresses};
 
-/// A member answers no client while it reads its database for the comparison, so a larger one is not compared.
+/// The comparison transfers the data a second time, so a larger snapshot is not compared.
 const COMPARED: u64 = 2 << 30;
 /// A write or a compaction in the wrong moment prevents a comparison.
 const TRIES: u32 = 3;
@@ -46,8 +48,7 @@ pub(super) async fn prove(
     snapshot: &Snapshot,
 ) -> Result<Proof, Damage> {
     if snapshot.bytes > COMPARED {
-        let explanation =
-            "It was not compared with another member, which would not serve while it reads so much.";
+        let explanation = "It was not compared with another member, because it is larger than 2Gi.";
         return Ok(Proof::Good(explanation.to_owned()));
     }
     let others = match others(members, client, source).await {
@@ -57,7 +58,7 @@ pub(super) async fn prove(
             return Ok(Proof::Unknown("No other member can be reached to compare it with.".to_owned()));
         }
     };
-    let mut unclear = Vec::new();
+    let (mut unclear, method) = (Vec::new(), if is_large(snapshot) { "hash of all keys" } else { "HashKV" });
     for attempt in 0..TRIES {
         if attempt > 0 {
             tokio::time::sleep(PAUSE).await;
@@ -68,7 +69,7 @@ pub(super) async fn prove(
             let begun = Instant::now();
             match ask(members, (*id, address), snapshot).await? {
                 MemberResult::Same(hash) => {
-                    let mut explanation = format!("{name} has the same data (HashKV {hash:08x}).");
+                    let mut explanation = format!("{name} has the same data ({method} {hash:08x}).");
                     if !different.is_empty() {
                         let others = different.join(", ");
                         explanation =
@@ -77,9 +78,9 @@ pub(super) async fn prove(
                     return Ok(Proof::Good(explanation));
                 }
                 MemberResult::Other(hash) => {
-                    different.push(format!("{name} has other data (HashKV {hash:08x})"));
+                    different.push(format!("{name} has other data ({method} {hash:08x})"));
                 }
-                // It still computes and serves no client meanwhile, so no further member is asked to.
+                // It may still compute and serve no client, so no further member is asked.
                 MemberResult::Unclear(why) if begun.elapsed() >= HASHING => {
                     return Ok(Proof::Unknown(format!("It was not compared: {name}: {why}.")));
                 }
@@ -94,12 +95,27 @@ pub(super) async fn prove(
     Ok(Proof::Unknown(format!("It was not compared: {}.", unclear.join("; "))))
 }
 
+fn is_large(snapshot: &Snapshot) -> bool {
+    snapshot.bytes > SMALL_DATABASE
+}
+
 async fn ask(
     members: &Members,
     (id, address): (MemberId, &Address),
     snapshot: &Snapshot,
 ) -> Result<MemberResult, Damage> {
     let contents = &snapshot.contents;
+    if is_large(snapshot) {
+        let theirs =
+            hash_keys(address, members.identity.as_ref(), contents.revision, Some(id), HASH_DEADLINE).await;
+        return Ok(match theirs {
+            Ok(theirs) if theirs.hash == contents.key_hash(&snapshot.database)? => {
+                MemberResult::Same(theirs.hash)
+            }
+            Ok(theirs) => MemberResult::Other(theirs.hash),
+            Err(silence) => MemberResult::Unclear(silence),
+        });
+    }
     let theirs = hash(address, members.identity.as_ref(), contents.revision, Some(id), HASHING).await;
     let theirs = match theirs {
         Ok(theirs) => theirs,

@@ -215,7 +215,8 @@ fn running(status: &EtcdClusterStatus) -> Summary {
 
 /// Whether members join or leave as planned: all voters are healthy, and no joining member has failed.
 fn is_scaling(status: &EtcdClusterStatus) -> bool {
-    let failed = [Reason::EtcdFailed.to_string(), Reason::MemberDown.to_string()];
+    let failed =
+        [Reason::EtcdFailed.to_string(), Reason::VolumeFull.to_string(), Reason::MemberDown.to_string()];
     let members = find(status, condition::ALL_MEMBERS_HEALTHY);
     members.is_some_and(|members| members.reason == Reason::Scaling.to_string())
         && Voters::of(status).is_some_and(|voters| voters.healthy == voters.total)
@@ -242,7 +243,9 @@ fn progress(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> String {
 
 /// Why a cluster does not serve, for the most frequent reasons.
 fn phrase_for(reason: &str) -> Option<&'static str> {
-    const WORDS: [(Reason, &str); 11] = [
+    const WORDS: [(Reason, &str); 13] = [
+        (Reason::VolumeFull, "a volume is full"),
+        (Reason::Defragmenting, "the only member is being defragmented"),
         (Reason::QuorumLost, "quorum lost"),
         (Reason::NoLeader, "no leader"),
         (Reason::Unreachable, "no member answers the operator"),

@@ -1,13 +1,14 @@
 //! The reconcile of an EtcdBackup or EtcdBackupSchedule: observe, make the Jobs, report.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::ResourceExt;
 use kube::runtime::controller::{Action, Controller};
-use kube::{Client, ResourceExt};
 use quorate_api::backup::BackupStatus;
 use quorate_api::condition::{READY, STALLED};
 use quorate_api::reason::Reason;
@@ -83,8 +84,8 @@ macro_rules! kind {
                 pass(context, self).await
             }
 
-            fn watch(scope: &Scope, client: &Client) -> Controller<Seen<Self>> {
-                watch(scope, client)
+            fn watch(scope: &Scope, context: &Arc<Context>) -> Controller<Seen<Self>> {
+                watch(scope, &context.client)
             }
         }
     };

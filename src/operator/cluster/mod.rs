@@ -3,6 +3,7 @@
 //! [`observe`] reads Kubernetes and etcd, `quorate-plan` decides and makes the status, and [`apply`] writes.
 
 pub mod apply;
+pub(crate) mod defragmentation;
 pub mod metrics;
 pub mod observe;
 pub mod reconcile;

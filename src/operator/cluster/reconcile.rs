@@ -1,12 +1,13 @@
 //! The reconcile of one EtcdCluster: observe, plan, apply, report. It is repeated at once as long as something changes.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::ResourceExt;
 use kube::runtime::controller::{Action, Controller};
-use kube::{Client, ResourceExt};
 use quorate_api::cluster::{EtcdCluster, EtcdClusterStatus};
 use quorate_api::condition::{READY, STALLED};
 use quorate_api::reason::Reason;
@@ -90,8 +91,8 @@ impl Kind for EtcdCluster {
         pass(context, self).await
     }
 
-    fn watch(scope: &Scope, client: &Client) -> Controller<Seen<Self>> {
-        watch(scope, client)
+    fn watch(scope: &Scope, context: &Arc<Context>) -> Controller<Seen<Self>> {
+        watch(scope, context)
     }
 
     async fn gone(context: &Context, namespace: &str, name: &str) -> Result<(), ReconcileError> {
@@ -220,7 +221,11 @@ fn pause(observed: &Observed, stands: bool) -> Duration {
         since.is_some() && !(answers && pod.ready && pod.voter_label)
     };
     let tries = observed.trial.as_ref().is_some_and(|pod| pod.running && !pod.ready);
-    if tries || observed.pods.iter().any(starts) {
+    // A member that leaves is removed as soon as it has sent its clients away.
+    let drains = observed.pods.values().any(|pod| {
+        pod.running && pod.deleted_at.is_some_and(|at| observed.now.duration_since(at) < STARTING)
+    });
+    if tries || drains || observed.pods.iter().any(starts) {
         SOON
     } else if stands {
         QUIET

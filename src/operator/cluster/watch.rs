@@ -1,20 +1,29 @@
 //! What is watched for EtcdClusters.
 
+use std::sync::Arc;
+
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
 use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::controller::Controller;
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, ResourceExt};
 use quorate_api::{EtcdCluster, EtcdMemberReplacement};
+use quorate_plan::names;
 
+use crate::context::Context;
 use crate::scope::{Scope, Seen};
-use crate::watch::{children, objects};
+use crate::watch::{children, objects, owner};
 
 /// Watches EtcdClusters, and what belongs to them.
-pub(super) fn watch(scope: &Scope, client: &Client) -> Controller<Seen<EtcdCluster>> {
-    let clusters = objects(scope, client);
-    let clusters = children::<_, Pod>(clusters, scope, client);
+pub(super) fn watch(scope: &Scope, context: &Arc<Context>) -> Controller<Seen<EtcdCluster>> {
+    let (client, context) = (&context.client, context.clone());
+    // Whole Pods, because the last event of one has the guard's last report.
+    let members = watcher::Config::default().labels(names::CLUSTER);
+    let clusters = objects(scope, client).watches(scope.api::<Pod>(client), members, move |pod| {
+        context.memory.note_end(&pod);
+        owner(&pod)
+    });
     let clusters = children::<_, PersistentVolumeClaim>(clusters, scope, client);
     let clusters = children::<_, Service>(clusters, scope, client);
     let clusters = children::<_, ConfigMap>(clusters, scope, client);

@@ -1,12 +1,13 @@
 //! The reconcile of an EtcdMirror: observe, plan, apply, report.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::ResourceExt;
 use kube::runtime::controller::{Action, Controller};
-use kube::{Client, ResourceExt};
 use quorate_api::condition::{INITIAL_SYNC_COMPLETE, READY, STALLED, VERIFIED};
 use quorate_api::mirror::{EtcdMirror, EtcdMirrorStatus};
 use quorate_api::reason::Reason;
@@ -84,8 +85,8 @@ impl Kind for EtcdMirror {
         pass(context, self, scope).await
     }
 
-    fn watch(scope: &Scope, client: &Client) -> Controller<Seen<Self>> {
-        watch(scope, client)
+    fn watch(scope: &Scope, context: &Arc<Context>) -> Controller<Seen<Self>> {
+        watch(scope, &context.client)
     }
 }
 

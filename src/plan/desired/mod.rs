@@ -3,13 +3,18 @@
 pub mod quota;
 pub mod restore_order;
 pub mod settings;
+pub mod window;
 
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use jiff::SignedDuration;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
-use quorate_api::cluster::{CompactionMode, EtcdCluster, EtcdClusterSpec, LogLevel, TlsMode, TlsSecrets};
+use quorate_api::cluster::{
+    CompactionMode, EtcdCluster, EtcdClusterSpec, ExistingVolumes, LogLevel, TlsMode, TlsSecrets,
+};
 use quorate_api::duration::parse_duration;
 use quorate_api::quantity::{format_bytes, parse_bytes};
 use quorate_api::restore::RestoreRecord;
@@ -57,6 +62,8 @@ pub struct Desired {
     pub lives: Lives,
     /// Value of the annotation that requests new certificate authorities.
     pub rotation_request: Option<String>,
+    /// When a user has requested a defragmentation.
+    pub defragmentation_request: Option<jiff::Timestamp>,
     pub deleting: bool,
     /// Settings of the installation, which apply unless the spec sets something else.
     pub installation: Installation,
@@ -127,6 +134,7 @@ impl Desired {
                 return Err(InvalidSpec { field: "replicas", message });
             }
         };
+        let adopted = object.status.as_ref().and_then(|status| status.bootstrap.as_ref()?.adopted.as_ref());
         Ok(Self {
             namespace: object.namespace().unwrap_or_default(),
             name: object.name_any(),
@@ -139,10 +147,20 @@ impl Desired {
             quota_bytes: quota_bytes.max(grown),
             lower_quota: None,
             progress_deadline,
-            adopt: object.annotations().get(names::ADOPT).filter(|uid| *uid != names::NONE).cloned(),
-            begins_empty: object.annotations().get(names::ADOPT).is_some_and(|uid| uid == names::NONE),
+            adopt: object
+                .annotations()
+                .get(names::ADOPT)
+                .filter(|uid| *uid != names::NONE)
+                .or(adopted)
+                .cloned(),
+            begins_empty: object.annotations().get(names::ADOPT).is_some_and(|uid| uid == names::NONE)
+                || spec.storage.existing_volumes == ExistingVolumes::Ignore,
             lives,
             rotation_request: object.annotations().get(names::ROTATE_AUTHORITY).cloned(),
+            defragmentation_request: object
+                .annotations()
+                .get(names::DEFRAGMENT)
+                .and_then(|time| time.trim().parse().ok()),
             deleting: object.metadata.deletion_timestamp.is_some(),
             installation: installation.clone(),
             template: OnceLock::new(),
@@ -176,6 +194,18 @@ impl Desired {
         let size = &self.spec.storage.size;
         let is_more = |grown: &u64| parse_bytes(size).is_ok_and(|bytes| bytes < *grown);
         self.grown_quota().map(volume_for).filter(is_more).map_or_else(|| size.clone(), mebibytes)
+    }
+
+    /// What a member requests of its node. Kubernetes takes the limits for missing requests.
+    pub fn requests(&self) -> BTreeMap<String, Quantity> {
+        let resources = &self.spec.resources;
+        resources
+            .limits
+            .iter()
+            .chain(&resources.requests)
+            .flatten()
+            .map(|(name, amount)| (name.clone(), amount.clone()))
+            .collect()
     }
 
     pub fn tls(&self) -> bool {

@@ -34,9 +34,14 @@ fn settings(desired: &Desired) -> Value {
         ("priorityClassName", json!(template.map(|template| &template.priority_class_name))),
         ("grace", json!(template.map(|template| template.termination_grace_period_seconds))),
         ("user", json!(template.map(|template| template.run_as_user))),
+        ("serviceAccountName", json!(template.map(|template| &template.service_account_name))),
+        ("env", json!(template.map(|template| &template.env))),
+        ("sidecars", json!(template.map(|template| &template.sidecars))),
+        ("volumes", json!(template.map(|template| &template.volumes))),
+        ("volumeMounts", json!(template.map(|template| &template.volume_mounts))),
         ("secrets", json!(desired.secrets().map(|secrets| [&secrets.server, &secrets.peer]))),
     ];
-    let is_set = |value: &Value| !value.is_null() && *value != json!({});
+    let is_set = |value: &Value| !value.is_null() && *value != json!({}) && *value != json!([]);
     all.into_iter()
         .filter(|(_, value)| is_set(value))
         .map(|(name, value)| (name.to_owned(), value))

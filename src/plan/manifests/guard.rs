@@ -13,7 +13,9 @@ const VOLUME: &str = "guard";
 /// Folder of this volume in the etcd container.
 const FOLDER: &str = "/quorate";
 /// Folder of the mounted image in the etcd container.
-const IMAGE_FOLDER: &str = "/guard";
+pub(crate) const IMAGE_FOLDER: &str = "/guard";
+/// Name of the volume with that image.
+pub(crate) const IMAGE_VOLUME: &str = "guard-image";
 /// Path of the guard in Quorate's image.
 pub const PROGRAM: &str = "/usr/local/bin/quorate-guard";
 
@@ -71,10 +73,10 @@ pub fn mounted(pod: &Value) -> Value {
             items.push(item);
         }
     };
-    add("/spec/volumes", json!({"name": "guard-image", "image": image}));
+    add("/spec/volumes", json!({"name": IMAGE_VOLUME, "image": image}));
     add(
         "/spec/containers/0/volumeMounts",
-        json!({"name": "guard-image", "mountPath": IMAGE_FOLDER, "readOnly": true}),
+        json!({"name": IMAGE_VOLUME, "mountPath": IMAGE_FOLDER, "readOnly": true}),
     );
     if let Some(program) = pod.pointer_mut("/spec/containers/0/command/0") {
         *program = format!("{IMAGE_FOLDER}{PROGRAM}").into();
@@ -100,7 +102,7 @@ mod tests {
             "volumes": [volume()],
         }});
         let image = json!({"reference": "quorate:1", "pullPolicy": "IfNotPresent"});
-        let image_mount = json!({"name": "guard-image", "mountPath": "/guard", "readOnly": true});
+        let image_mount = json!({"name": IMAGE_VOLUME, "mountPath": "/guard", "readOnly": true});
         let mounted_pod = json!({"spec": {
             "containers": [{
                 "command": ["/guard/usr/local/bin/quorate-guard", "--", "etcd"],
@@ -108,7 +110,7 @@ mod tests {
                 // The guard's notes stay in the emptyDir.
                 "volumeMounts": [mount(), image_mount],
             }],
-            "volumes": [volume(), {"name": "guard-image", "image": image}],
+            "volumes": [volume(), {"name": IMAGE_VOLUME, "image": image}],
         }});
         assert_eq!(mounted(&pod), mounted_pod);
         assert_eq!(mounted(&mounted_pod), mounted_pod);

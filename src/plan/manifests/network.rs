@@ -1,4 +1,7 @@
 //! Services, PodDisruptionBudget and the ConfigMap for applications.
+//!
+//! **Invariant:** every selector has the UID of the EtcdCluster, because Pods of an earlier one may still run. Only while such
+//! Pods are adopted do the Services select both UIDs, so that they never lack endpoints.
 
 use quorate_etcd::flags::{CLIENT_PORT, METRICS_PORT, PEER_PORT, url};
 use serde_json::{Value, json};
@@ -8,32 +11,77 @@ use super::metadata;
 use crate::desired::Desired;
 use crate::kind::ObjectKind;
 use crate::names;
+use crate::observed::Inputs;
 
 /// All manifests of this file, as (kind, manifest).
-pub fn all(desired: &Desired, budget: &Budget, authority: Option<&str>) -> Vec<(ObjectKind, Value)> {
+pub fn all(inputs: Inputs, budget: &Budget, authority: Option<&str>) -> Vec<(ObjectKind, Value)> {
+    let Inputs { desired, observed } = inputs;
+    let found = observed.children.get(&(ObjectKind::Service, desired.name.clone()));
     vec![
-        (ObjectKind::Service, clients(desired)),
-        (ObjectKind::Service, peers(desired)),
+        (ObjectKind::Service, clients(desired, &selector(inputs, Some(names::VOTER)), found)),
+        (ObjectKind::Service, peers(inputs)),
         (ObjectKind::PodDisruptionBudget, disruption_budget(desired, budget)),
-        (ObjectKind::ConfigMap, connection(desired, authority)),
+        (ObjectKind::ConfigMap, connection(inputs, authority)),
     ]
 }
 
+fn selector(Inputs { desired, observed }: Inputs, role: Option<&str>) -> Value {
+    let is_adopted = |name: &String| {
+        observed.pods.get(name).is_some_and(|pod| {
+            pod.owner_uid.is_none()
+                && !pod.deleting
+                && pod.cluster_uid.is_some()
+                && pod.cluster_uid == desired.adopt
+        })
+    };
+    let uid = (!observed.record.members.keys().any(is_adopted)).then_some(desired.uid.as_str());
+    let labels =
+        [(names::CLUSTER, Some(desired.name.as_str())), (names::CLUSTER_UID, uid), (names::ROLE, role)];
+    labels.into_iter().filter_map(|(label, value)| Some((label, value?))).collect()
+}
+
+/// The UID by which a Service selects Pods.
+pub(crate) fn selected_uid(service: &Value) -> Option<&str> {
+    service.pointer("/spec/selector")?.get(names::CLUSTER_UID)?.as_str()
+}
+
+/// Whether the Services select Pods with this EtcdCluster's UID.
+pub(crate) fn would_select(Inputs { desired, observed }: Inputs) -> bool {
+    observed.children.values().filter_map(selected_uid).all(|uid| uid == desired.uid)
+}
+
 /// The Service for clients. It selects only voters whose identity is recorded.
-fn clients(desired: &Desired) -> Value {
+fn clients(desired: &Desired, selector: &Value, found: Option<&Value>) -> Value {
     let access = desired.spec.access.clone().and_then(|access| access.service).unwrap_or_default();
     // Only this hash shows that an annotation was removed from the spec.
     let asked = digest(&json!(access).to_string());
     let mut annotations = access.annotations;
     annotations.insert(names::TEMPLATE.to_owned(), asked);
+    // An apply does not remove a field that was set when the Service was created. Ranges that a user has set on it stay.
+    let had_ranges = found.is_some_and(|found| {
+        found.pointer("/metadata/annotations").is_some_and(|all| all.get(names::SOURCE_RANGES).is_some())
+            && found.pointer("/spec/loadBalancerSourceRanges").is_some()
+    });
+    let has_ranges = !access.source_ranges.is_empty();
+    if has_ranges {
+        annotations.insert(names::SOURCE_RANGES.to_owned(), "true".to_owned());
+    }
+    let mut port =
+        json!({"name": "client", "port": CLIENT_PORT, "targetPort": CLIENT_PORT, "protocol": "TCP"});
+    if let (Some(port), Some(number)) = (port.as_object_mut(), access.node_port) {
+        port.insert("nodePort".to_owned(), number.into());
+    }
     let mut metadata = metadata(desired, &desired.name);
     let mut spec = json!({
         "type": access.type_,
-        "selector": {names::CLUSTER: desired.name, names::ROLE: names::VOTER},
-        "ports": [{"name": "client", "port": CLIENT_PORT, "targetPort": CLIENT_PORT, "protocol": "TCP"}],
+        "selector": selector,
+        "ports": [port],
     });
     if let (Some(metadata), Some(spec)) = (metadata.as_object_mut(), spec.as_object_mut()) {
         metadata.insert("annotations".to_owned(), json!(annotations));
+        if has_ranges || had_ranges {
+            spec.insert("loadBalancerSourceRanges".to_owned(), json!(access.source_ranges));
+        }
         spec.extend(access.class.map(|class| ("loadBalancerClass".to_owned(), class.into())));
     }
     json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
@@ -45,7 +93,8 @@ const SRV_OFFSET: u16 = 10_000;
 /// The headless Service for peers. It also has the addresses of Pods that are not ready, because members must find each
 /// other before any of them can become ready. Two of its ports have the names by which etcd's clients look up SRV
 /// records (etcd/client/pkg/srv/srv.go).
-fn peers(desired: &Desired) -> Value {
+fn peers(inputs: Inputs) -> Value {
+    let desired = inputs.desired;
     let of = |name: &str, port: u16, target: u16| json!({"name": name, "port": port, "targetPort": target, "protocol": "TCP"});
     let port = |name: &str, port: u16| of(name, port, port);
     let tls = if desired.tls() { "-ssl" } else { "" };
@@ -57,7 +106,7 @@ fn peers(desired: &Desired) -> Value {
         "spec": {
             "clusterIP": "None",
             "publishNotReadyAddresses": true,
-            "selector": {names::CLUSTER: desired.name},
+            "selector": selector(inputs, None),
             "ports": [
                 port("client", CLIENT_PORT), port("peer", PEER_PORT), port("metrics", METRICS_PORT),
                 found("etcd-client", CLIENT_PORT), found("etcd-server", PEER_PORT),
@@ -91,7 +140,7 @@ fn disruption_budget(desired: &Desired, budget: &Budget) -> Value {
         "metadata": metadata(desired, &desired.name),
         "spec": {
             "minAvailable": budget.min_available,
-            "selector": {"matchLabels": {names::CLUSTER: desired.name, label: value}},
+            "selector": {"matchLabels": {names::CLUSTER: desired.name, names::CLUSTER_UID: desired.uid, label: value}},
             // A Pod that is not ready may be evicted if enough others are ready, because it contributes nothing to
             // quorum.
             "unhealthyPodEvictionPolicy": "IfHealthyBudget",
@@ -99,11 +148,18 @@ fn disruption_budget(desired: &Desired, budget: &Budget) -> Value {
     })
 }
 
-fn connection(desired: &Desired, authority: Option<&str>) -> Value {
+fn connection(Inputs { desired, observed }: Inputs, authority: Option<&str>) -> Value {
     let endpoint = url(desired.tls(), &format!("{}.{}.svc", desired.name, desired.namespace), CLIENT_PORT);
     let mut data = serde_json::Map::new();
     data.insert("endpoints".to_owned(), endpoint.clone().into());
     data.insert("ETCDCTL_ENDPOINTS".to_owned(), endpoint.into());
+    let mut voters = observed.record.member_names(&desired.name);
+    voters.retain(|name| observed.record.cluster_id.is_some() && !observed.record.joining.contains(name));
+    if !voters.is_empty() {
+        let urls: Vec<String> =
+            voters.iter().map(|name| url(desired.tls(), &desired.address(name), CLIENT_PORT)).collect();
+        data.insert("memberEndpoints".to_owned(), urls.join(",").into());
+    }
     if let Some(authority) = authority {
         data.insert("ca.crt".to_owned(), authority.into());
         if let Some(secret) = desired.client_secret() {
@@ -124,7 +180,7 @@ mod tests {
     use crate::desired::tests::desired;
 
     fn service(access: &Value) -> Value {
-        clients(&desired(&json!({"access": access}), "quorate:test"))
+        clients(&desired(&json!({"access": access}), "quorate:test"), &json!({}), None)
     }
 
     #[test]

@@ -6,7 +6,7 @@ use quorate_api::backup::StartFrom;
 use quorate_api::cluster::{PodTemplateSpec, PullPolicy, TlsSecrets};
 use quorate_api::duration::parse_duration;
 use quorate_etcd::flags::{
-    CLIENT_PORT, Flags, InitialState, METRICS_PORT, PEER_PORT, TLS_DIR, defragmentation, snapshot_count,
+    CLIENT_PORT, Flags, InitialState, METRICS_PORT, PEER_PORT, SMALL_DATABASE, TLS_DIR, snapshot_count, url,
 };
 use quorate_etcd::{ClusterId, MemberId};
 use serde_json::{Value, json};
@@ -20,6 +20,11 @@ use crate::observed::topology::Places;
 
 /// etcd moves leadership and ends within seconds; the guard needs five more to write its report.
 const DEFAULT_GRACE_SECONDS: i64 = 60;
+
+/// The guard's variable for the seconds by which it delays etcd's end.
+pub(crate) const DRAIN: &str = "QUORATE_DRAIN_SECONDS";
+/// kube-proxy updates its rules at most once a second.
+const DRAIN_SECONDS: u32 = 2;
 
 /// The properties in which a Pod differs from the other Pods of its cluster.
 #[expect(clippy::struct_excessive_bools, reason = "properties that do not depend on each other")]
@@ -50,6 +55,10 @@ pub struct PodIdentity<'a> {
     /// Whether the member votes, or belongs to the first members. Then the Pod gets the label of the
     /// PodDisruptionBudget at once.
     pub votes: bool,
+    /// Whether it gets the label of the client Service at once. Load balancers add their readiness gates only to new Pods.
+    pub serves: bool,
+    /// Whether it is the member from which the hash of the template is made, which must stay that of earlier releases.
+    pub is_template: bool,
     /// Size of its volume.
     pub volume_bytes: Option<u64>,
     /// Whether its volume is bound, and so determines where it runs.
@@ -78,6 +87,8 @@ impl<'a> PodIdentity<'a> {
             avoids: &NO_PLACES,
             database_bytes: None,
             votes: true,
+            serves: false,
+            is_template: false,
             volume_bytes: None,
             placed: false,
             starts_from: None,
@@ -92,7 +103,7 @@ pub fn template_hash(desired: &Desired) -> String {
 }
 
 fn hash_of_template(desired: &Desired) -> String {
-    digest(&spec(desired, &PodIdentity::any("")).to_string())
+    digest(&spec(desired, &PodIdentity { is_template: true, ..PodIdentity::any("") }).to_string())
 }
 
 /// The Pod of `member`.
@@ -105,6 +116,9 @@ pub fn pod(desired: &Desired, member: &PodIdentity) -> Value {
     all_labels.insert(names::MEMBER.to_owned(), member.name.into());
     if member.votes {
         all_labels.insert(names::IN_BUDGET.to_owned(), "true".into());
+    }
+    if member.serves {
+        all_labels.insert(names::ROLE.to_owned(), names::VOTER.into());
     }
     let mut annotations = with_defaults(&NO_LINKERD, user.annotations);
     annotations.insert(names::TEMPLATE.to_owned(), template_hash(desired).into());
@@ -142,18 +156,31 @@ fn with_defaults(ours: &[(&str, &str)], user: BTreeMap<String, String>) -> serde
     ours.chain(user.into_iter().map(|(key, value)| (key, value.into()))).collect()
 }
 
-/// A manifest that sets or removes the labels by which the client Service and the PodDisruptionBudget select a Pod. It
+/// A merge patch that sets or removes the labels by which the client Service and the PodDisruptionBudget select a Pod. It
 /// applies only to this Pod. If it lets clients in, the Pod must also be unchanged: another operator may have removed the
 /// member and its label meanwhile.
 pub fn role_labels(desired: &Desired, member: &str, pod: &MemberPod, serves: bool, counts: bool) -> Value {
-    let all = [(names::ROLE, names::VOTER, serves), (names::IN_BUDGET, "true", counts)];
-    let labels: BTreeMap<&str, &str> =
-        all.into_iter().filter(|(.., has)| *has).map(|(label, value, _)| (label, value)).collect();
-    let version = serves.then_some(&pod.resource_version);
-    let metadata = json!({
-        "name": member, "namespace": desired.namespace, "uid": pod.uid, "resourceVersion": version, "labels": labels,
-    });
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata})
+    let labels =
+        json!({names::ROLE: serves.then_some(names::VOTER), names::IN_BUDGET: counts.then_some("true")});
+    let mut metadata =
+        json!({"name": member, "namespace": desired.namespace, "uid": pod.uid, "labels": labels});
+    if let Some(metadata) = metadata.as_object_mut().filter(|_| serves) {
+        metadata.insert("resourceVersion".to_owned(), pod.resource_version.clone().into());
+    }
+    json!({"metadata": metadata})
+}
+
+/// A merge patch that takes over a Pod which has lost its owner. One of an earlier EtcdCluster restarts in its turn, because only a
+/// new guard writes the new UID on the volume.
+pub(crate) fn adoption(desired: &Desired, member: &str, pod: &MemberPod) -> Value {
+    let restarts = pod.cluster_uid.as_ref() != Some(&desired.uid) || pod.restart_requested;
+    json!({"metadata": {
+        "name": member,
+        "resourceVersion": pod.resource_version,
+        "labels": {names::CLUSTER_UID: desired.uid},
+        "annotations": {names::RESTART: restarts.then_some("adopted")},
+        "ownerReferences": owner(desired),
+    }})
 }
 
 fn template(desired: &Desired) -> PodTemplateSpec {
@@ -169,6 +196,9 @@ fn spec(desired: &Desired, member: &PodIdentity) -> Value {
     let placement = &desired.spec.placement;
     let mut node_selector = placement.node_selector.clone();
     node_selector.extend(member.node_selector.clone());
+    let containers: Vec<Value> =
+        std::iter::once(etcd(desired, member)).chain(values(&template.sidecars)).collect();
+    let volumes: Vec<Value> = volumes(desired, member).into_iter().chain(values(&template.volumes)).collect();
     let mut spec = json!({
         "hostname": member.name,
         "subdomain": names::peers(&desired.name),
@@ -178,8 +208,8 @@ fn spec(desired: &Desired, member: &PodIdentity) -> Value {
         "terminationGracePeriodSeconds": grace_seconds(desired),
         "securityContext": security,
         "initContainers": [guard::copied(desired)],
-        "containers": [etcd(desired, member)],
-        "volumes": volumes(desired, member),
+        "containers": containers,
+        "volumes": volumes,
         "affinity": affinity::all(desired, member.avoids),
         "nodeSelector": node_selector,
         "tolerations": placement.tolerations,
@@ -192,6 +222,9 @@ fn spec(desired: &Desired, member: &PodIdentity) -> Value {
         if let Some(class) = template.priority_class_name {
             spec.insert("priorityClassName".to_owned(), class.into());
         }
+        if let Some(account) = template.service_account_name {
+            spec.insert("serviceAccountName".to_owned(), account.into());
+        }
         let own = desired.spec.image.as_ref().map(|image| &image.pull_secrets);
         let general = &desired.installation.pull_secrets;
         if own.is_none_or(Vec::is_empty) && !general.is_empty() {
@@ -201,6 +234,10 @@ fn spec(desired: &Desired, member: &PodIdentity) -> Value {
         }
     }
     spec
+}
+
+fn values(items: &[impl serde::Serialize]) -> impl Iterator<Item = Value> {
+    items.iter().map(|item| json!(item))
 }
 
 fn grace_seconds(desired: &Desired) -> i64 {
@@ -214,13 +251,21 @@ fn etcd(desired: &Desired, member: &PodIdentity) -> Value {
     if desired.tls() {
         mounts.push(json!({"name": "tls", "mountPath": TLS_DIR, "readOnly": true}));
     }
+    let template = template(desired);
+    mounts.extend(values(&template.volume_mounts));
+    let mut variables = environment(desired, member);
+    if !member.is_template {
+        let is_set = |name: &str| template.env.iter().any(|variable| variable.name == name);
+        variables.extend(later_environment(desired, is_set));
+    }
+    variables.extend(values(&template.env));
     let port = |name: &str, port: u16| json!({"name": name, "containerPort": port, "protocol": "TCP"});
     json!({
         "name": "etcd",
         "image": desired.image,
         "imagePullPolicy": pull_policy(desired),
         "command": command,
-        "env": environment(desired, member),
+        "env": variables,
         "ports": [port("client", CLIENT_PORT), port("peer", PEER_PORT), port("metrics", METRICS_PORT)],
         "readinessProbe": {
             "httpGet": {"path": "/readyz", "port": METRICS_PORT},
@@ -259,14 +304,39 @@ fn arguments(desired: &Desired, member: &PodIdentity) -> Vec<String> {
         compaction: desired.compaction(),
         log_level: desired.log_level(),
         checked: member.checked,
+        // Whoever has set the interval of that check relies on it.
+        compares_compactions: member.is_template
+            || desired.spec.extra_args.keys().any(|flag| flag.ends_with("compact-hash-check-time")),
         extra: &desired.spec.extra_args,
     };
     let (quota, extra) = (desired.quota_bytes, &desired.spec.extra_args);
     // What a volume determines is no part of the template, like the other properties of single members.
-    let of_volume = member.volume_bytes.map(|volume| {
-        [snapshot_count(volume, quota, extra), defragmentation(desired.version.minor, quota, extra)]
-    });
-    flags.arguments().into_iter().chain(of_volume.into_iter().flatten().flatten()).collect()
+    let of_volume = member.volume_bytes.and_then(|volume| snapshot_count(volume, quota, extra));
+    flags.arguments().into_iter().chain(of_volume).collect()
+}
+
+/// The variables that earlier releases did not set, unless the user sets them.
+fn later_environment(desired: &Desired, is_set: impl Fn(&str) -> bool) -> Vec<Value> {
+    let mut all =
+        vec![(DRAIN, DRAIN_SECONDS.to_string()), ("QUORATE_CHECKED_BYTES", SMALL_DATABASE.to_string())];
+    if desired.tls() {
+        let files = [
+            ("ETCDCTL_CACERT", "client-ca.crt"),
+            ("ETCDCTL_CERT", "server.crt"),
+            ("ETCDCTL_KEY", "server.key"),
+        ];
+        all.extend(files.map(|(name, file)| (name, format!("{TLS_DIR}/{file}"))));
+    }
+    // etcdctl refuses a flag whose variable is set, and its default, 127.0.0.1, is in the operator's certificates.
+    if desired.secrets().is_some() {
+        all.push(("ETCDCTL_ENDPOINTS", url(true, "localhost", CLIENT_PORT)));
+    }
+    let all = all
+        .into_iter()
+        .filter(|(name, _)| !is_set(name))
+        .map(|(name, value)| json!({"name": name, "value": value}));
+    let limit = json!({"name": "QUORATE_MEMORY_LIMIT", "valueFrom": {"resourceFieldRef": {"resource": "limits.memory"}}});
+    all.chain((!is_set("GOMEMLIMIT")).then_some(limit)).collect()
 }
 
 /// The guard's settings (`src/guard/config.rs`).

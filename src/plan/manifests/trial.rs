@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::backup_store::{gather, variable};
 use super::guard;
-use super::pod::{PodIdentity, pod};
+use super::pod::{DRAIN, PodIdentity, pod};
 use super::restore::extend;
 use crate::desired::Desired;
 use crate::names;
@@ -129,6 +129,11 @@ fn alter(desired: &Desired, member: &str, etcd: &mut Value) {
         // The guard would wait until DNS knows the Pod.
         environment.retain(|variable| {
             !is_named(variable, "QUORATE_ADDRESS") && !is_named(variable, "QUORATE_POD_IP")
+        });
+        // It has no clients, and the guard gives etcdctl other credentials.
+        environment.retain(|variable| {
+            let name = variable.get("name").and_then(Value::as_str).unwrap_or_default();
+            name != DRAIN && !name.starts_with("ETCDCTL_")
         });
         // etcd of another minor version would start on the empty volume, too.
         environment.push(json!({"name": "QUORATE_EXPECT_VERSION", "value": desired.version.minor.text()}));

@@ -8,6 +8,7 @@ use quorate_api::replacement::ReplacementStorage;
 use quorate_etcd::{ClusterId, MemberId};
 use serde_json::{Value, json};
 
+use super::common::digest;
 use super::{labels, owner};
 use crate::desired::Desired;
 use crate::names;
@@ -48,6 +49,7 @@ pub fn volume(desired: &Desired, member: &str, incarnation: i32, special: &Speci
     if !special.node_selector.is_empty() {
         annotations.insert(names::NODE_SELECTOR, json!(special.node_selector).to_string());
     }
+    add_metadata(desired, &mut labels, &mut annotations);
     let metadata = json!({
         "name": member,
         "namespace": desired.namespace,
@@ -63,6 +65,22 @@ pub fn volume(desired: &Desired, member: &str, incarnation: i32, special: &Speci
         spec.insert("storageClassName".to_owned(), class.as_str().into());
     }
     json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec})
+}
+
+/// Hash of the user's labels and annotations for volumes.
+pub(crate) fn metadata_hash(desired: &Desired) -> Option<String> {
+    desired.spec.storage.metadata.as_ref().map(|metadata| digest(&json!(metadata).to_string()))
+}
+
+fn add_metadata<'a>(
+    desired: &'a Desired,
+    labels: &mut serde_json::Map<String, Value>,
+    annotations: &mut BTreeMap<&'a str, String>,
+) {
+    let Some(own) = &desired.spec.storage.metadata else { return };
+    labels.extend(own.labels.iter().map(|(key, value)| (key.clone(), value.as_str().into())));
+    annotations.extend(own.annotations.iter().map(|(key, value)| (key.as_str(), value.clone())));
+    annotations.extend(metadata_hash(desired).map(|hash| (names::METADATA, hash)));
 }
 
 /// The record on a volume.
@@ -125,6 +143,7 @@ pub fn record(desired: &Desired, member: &str, volume: &Volume, known: &VolumeRe
     if let Some(at) = known.delete_after {
         annotations.insert(names::DELETE_AFTER, at.to_string());
     }
+    add_metadata(desired, &mut labels, &mut annotations);
     let mut metadata = json!({
         "name": member,
         "namespace": desired.namespace,

@@ -5,8 +5,11 @@
 //! one member is asked at a time, the leader last, and only while all voters serve and no earlier request can still be
 //! running. After each round without a result the pause is longer.
 //!
+//! That is done only with small databases, and while etcd reports corruption and refuses writes anyway. Otherwise the operator reads
+//! all keys of all members at the same time, and they go on serving.
+//!
 //! Members of different minor versions cannot be compared. So one round begins at once when the spec asks for another one. No
-//! member restarts during a round, because the asked one counts as not serving; a round without a result holds up nothing.
+//! member restarts during that round; a round without a result holds up nothing.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +17,7 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Comparison, Hashes, KeyHash, compare};
 
-/// Interval of the comparisons.
+/// Interval of the comparisons, for each GiB of data that has been begun.
 const PAUSE: SignedDuration = SignedDuration::from_hours(1);
 /// The first pause while etcd reports that data differ, or after a voter was restarted. A voter that was just restarted
 /// is not asked for this time either, because a user who restarts the members one after another continues with the next
@@ -39,6 +42,8 @@ pub struct Voters {
     pub urgent: bool,
     /// Whether the spec asks for another minor version than a member runs.
     pub changes_minor: bool,
+    /// How many bytes of the largest database are in use.
+    pub bytes: u64,
 }
 
 /// The parameters of a comparison.
@@ -60,6 +65,8 @@ pub struct Comparisons {
     about: (Starts, bool),
     /// Number of rounds in this series.
     rounds: u32,
+    /// Number of rounds without a result since the last one with one.
+    failures: u32,
     /// The running round: its revision, and the hashes so far.
     round: Option<(i64, Hashes)>,
     /// The member that is computing its hash.
@@ -87,6 +94,11 @@ impl Comparisons {
             self.last.as_ref().filter(|(hashes, _)| hashes.keys().eq(voters.starts.keys()))?;
         let stands = *starts == voters.starts || compare(hashes) != Comparison::Equal;
         stands.then(|| hashes.clone())
+    }
+
+    /// Whether the last three rounds had no result.
+    pub fn keeps_failing(&self) -> bool {
+        self.failures >= 3
     }
 
     /// The member that is computing its hash now.
@@ -124,6 +136,7 @@ impl Comparisons {
         let Some(asked) = self.asked.take() else { return };
         // The result does not count if its round has been cancelled.
         let Some((_, found)) = &mut self.round else { return };
+        let mut has_result = false;
         if let Some(hash) = hash {
             found.insert(asked.id, hash);
             if found.len() < voters.starts.len() {
@@ -131,12 +144,24 @@ impl Comparisons {
             }
             if compare(found) != Comparison::Incomparable {
                 self.last = Some((found.clone(), voters.starts.clone()));
+                has_result = true;
             }
         }
+        self.failures = if has_result { 0 } else { self.failures.saturating_add(1) };
         let is_late = hash.is_none() && now.duration_since(asked.at).abs() >= LATE;
         self.rounds = if is_late { MOST_ROUNDS } else { self.rounds.saturating_add(1) };
         (self.round, self.ended) = (None, Some(now));
         (self.asked_for_minor, self.late) = (voters.changes_minor, is_late);
+    }
+
+    /// Records the answers of all members, which were asked together with the asked one; `None` if one has returned no hash.
+    pub fn answered_together(&mut self, voters: &Voters, hashes: Option<Hashes>, now: Timestamp) {
+        let hashes = hashes.filter(|hashes| hashes.keys().eq(voters.starts.keys()));
+        let own = self.reader().and_then(|id| hashes.as_ref()?.get(&id).copied());
+        if let (Some((_, found)), Some(hashes)) = (&mut self.round, hashes) {
+            *found = hashes;
+        }
+        self.answered(voters, own, now);
     }
 
     /// Whether a new round may start. A pause also ends if the clock was set back by more than its length.
@@ -152,7 +177,9 @@ impl Comparisons {
             return false;
         }
         let pause = match self.rounds {
-            _ if of_today.is_some() && !restarted && !voters.urgent => PAUSE,
+            _ if of_today.is_some() && !restarted && !voters.urgent => {
+                PAUSE.saturating_mul(i32::try_from(voters.bytes.div_ceil(1 << 30).max(1)).unwrap_or(i32::MAX))
+            }
             0 if of_today.is_none() => SignedDuration::ZERO,
             rounds => SHORT_PAUSE.saturating_mul(1 << rounds.saturating_sub(1).min(MOST_ROUNDS)).min(PAUSE),
         };

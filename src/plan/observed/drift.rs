@@ -5,6 +5,7 @@
 
 use std::sync::OnceLock;
 
+use quorate_api::quantity::parse_billionths;
 use serde_json::{Value, json};
 
 use super::member_pod::MemberPod;
@@ -48,12 +49,22 @@ impl Drift {
             (pod.template.as_deref() != Some(&template_hash(desired))).then_some(Self::AtNextRestart)
         } else if marked.is_none_or(|has| has.strip_prefix(BEFORE) == Some(&wanted)) {
             Some(Self::EditedBefore)
-        } else if with_its_resources(desired, pod).is_some_and(|then| marked == Some(&hash(&then))) {
+        } else if with_its_resources(desired, pod).is_some_and(|then| marked == Some(&hash(&then)))
+            && !keeps_more(desired, pod)
+        {
             Some(Self::Resources)
         } else {
             Some(Self::Edited)
         }
     }
+}
+
+/// Whether lower requests would free nothing on the node, because an init container keeps the old ones.
+fn keeps_more(desired: &Desired, pod: &MemberPod) -> bool {
+    desired.requests().iter().any(|(name, wanted)| {
+        let kept = pod.init_requests.get(name).and_then(|kept| parse_billionths(&kept.0));
+        kept.zip(parse_billionths(&wanted.0)).is_some_and(|(kept, wanted)| kept > wanted)
+    })
 }
 
 /// The current spec, but with the resources that the Pod has.

@@ -56,6 +56,12 @@ pub fn raise(
     }
 }
 
+/// The member, and the end of its log, in the termination message of a Pod's guard.
+pub fn reported(pod: &MemberPod) -> Option<(MemberId, Mark)> {
+    let report = pod.last_exit.as_ref().filter(|report| report.cause.is_none())?;
+    report.member_id.as_ref()?.parse().ok().zip(report.term.zip(report.index))
+}
+
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;

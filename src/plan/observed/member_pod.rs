@@ -13,6 +13,8 @@ use quorate_etcd::flags::{is_checked, is_defragmented, quota};
 use serde::Deserialize;
 
 use crate::manifests::backup_store::words;
+use crate::manifests::guard::{IMAGE_FOLDER, IMAGE_VOLUME};
+use crate::manifests::pod::DRAIN;
 use crate::manifests::restore::CONTAINER;
 use crate::names;
 
@@ -23,6 +25,8 @@ const SCHEDULING: jiff::SignedDuration = jiff::SignedDuration::from_secs(4);
 /// Time in which a Pod gets its volumes and images, and its first container starts. A volume that comes from a dead node takes 6 min.
 pub const STARTING: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
 
+/// Time in which a Pod without data becomes ready.
+pub const READY: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
 /// A container that has ended within this time may be in a restart loop: the kubelet waits at most 5 min between
 /// restarts.
 const RECENTLY: jiff::SignedDuration = jiff::SignedDuration::from_mins(6);
@@ -30,6 +34,8 @@ const RECENTLY: jiff::SignedDuration = jiff::SignedDuration::from_mins(6);
 /// Time after the end of its grace period at which a deleted Pod should be gone.
 const OVERDUE: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
 
+/// The kubelet reports the end of a container within this time after the next one's start. Failing probes take longer.
+const REPORTED: jiff::SignedDuration = jiff::SignedDuration::from_secs(3);
 /// The kubelet's reason for a container that ran out of memory.
 const OUT_OF_MEMORY: &str = "OOMKilled";
 
@@ -42,6 +48,8 @@ pub struct MemberPod {
     pub generation: i64,
     /// UID of its controller, normally the EtcdCluster.
     pub owner_uid: Option<String>,
+    /// UID of the EtcdCluster for which it was created or adopted.
+    pub cluster_uid: Option<String>,
     /// `Pending`, `Running`, `Succeeded`, `Failed` or `Unknown`.
     pub phase: String,
     pub ip: Option<String>,
@@ -50,7 +58,11 @@ pub struct MemberPod {
     pub deleting: bool,
     /// The time at which its grace period ends, while the Pod is being deleted.
     pub ends_by: Option<jiff::Timestamp>,
+    /// When its deletion was requested.
+    pub deleted_at: Option<jiff::Timestamp>,
     pub ready: bool,
+    /// Since when it has been ready, or not ready.
+    pub ready_changed: Option<jiff::Timestamp>,
     /// Whether the kubelet's last report says that the etcd container is ready. If the Pod is not ready all the same,
     /// the kubelet does not report any more: the control plane then changes the Pod's condition, but not the state of
     /// its containers.
@@ -66,6 +78,16 @@ pub struct MemberPod {
     pub unrecorded: Option<ResourceRequirements>,
     /// What its etcd container requests of a node.
     pub requests: BTreeMap<String, Quantity>,
+    /// What its init containers request. That cannot be changed, and the node reserves the larger of the two.
+    pub init_requests: BTreeMap<String, Quantity>,
+    /// Whether it has other containers beside etcd's.
+    pub has_sidecars: bool,
+    /// Whether etcd is ready, and only another container is not.
+    pub awaits_sidecar: bool,
+    /// Whether etcd has run for [`READY`], and the Pod has not become ready.
+    pub is_late: bool,
+    /// Whether its guard delays etcd's end until the Pod has left the Services. Those of earlier releases do not.
+    pub drains: bool,
     /// Why the kubelet has not applied changed resources yet.
     pub resizing: Option<String>,
     /// Whether a user has requested a restart of the member ([`names::RESTART`]).
@@ -138,6 +160,24 @@ pub struct GuardReport {
     pub term: Option<u64>,
     /// Index of the last entry in the log.
     pub index: Option<u64>,
+    /// The member whose log that is.
+    #[serde(rename = "memberID")]
+    pub member_id: Option<String>,
+    /// The stamp on the volume, if the guard has refused it as that of another EtcdCluster.
+    pub stamp: Option<Stamp>,
+}
+
+/// Whose data a volume has (`src/guard/stamp.rs`).
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+pub struct Stamp {
+    #[serde(rename = "clusterUID")]
+    pub cluster_uid: String,
+    pub member: String,
+    pub incarnation: u32,
+    #[serde(rename = "clusterID")]
+    pub cluster_id: Option<String>,
+    #[serde(rename = "memberID")]
+    pub member_id: Option<String>,
 }
 
 impl MemberPod {
@@ -159,6 +199,8 @@ impl MemberPod {
         let is_stuck = etcd.is_some()
             && scheduled.is_some_and(|since| now.duration_since(since.0) > STARTING)
             && all.all(|container| !is_running(container) && last_end(container).is_none());
+        let running_since =
+            etcd.and_then(|etcd| Some(etcd.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0));
         Self {
             uid: pod.uid().unwrap_or_default(),
             resource_version: pod.resource_version().unwrap_or_default(),
@@ -168,7 +210,15 @@ impl MemberPod {
                 .iter()
                 .find(|owner| owner.controller == Some(true))
                 .map(|owner| owner.uid.clone()),
-            phase: status.phase.clone().unwrap_or_default(),
+            cluster_uid: pod.labels().get(names::CLUSTER_UID).cloned(),
+deleted_at: deleted_at(pod),
+ready_changed: condition("Ready").and_then(|condition| Some(condition.last_transition_time?.0)),
+init_requests: init_requests(pod),
+has_sidecars: containers.len() > 1,
+awaits_sidecar: etcd.is_some_and(|etcd| etcd.ready) && containers.iter().any(|container| !container.ready),
+is_late: condition("Ready").is_some_and(|condition| condition.status != "True") && running_since.is_some_and(|since| now.duration_since(since) > READY),
+drains: etcd_of(pod).is_some_and(|etcd| etcd.env.iter().flatten().any(|variable| variable.name == DRAIN)),
+phase: status.phase.clone().unwrap_or_default(),
             ip: status.pod_ip.clone(),
             node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
             tolerations: pod.spec.as_ref().and_then(|spec| spec.tolerations.clone()).unwrap_or_default(),
@@ -205,10 +255,8 @@ impl MemberPod {
             voter_label: pod.labels().get(names::ROLE).is_some_and(|role| role == names::VOTER),
             in_budget: pod.labels().contains_key(names::IN_BUDGET),
             running: etcd.is_some_and(is_running),
-            running_since: etcd
-                .and_then(|container| container.state.as_ref()?.running.as_ref()?.started_at.clone())
-                .map(|since| since.0),
-            ran: etcd.is_some_and(|container| {
+            running_since,
+ran: etcd.is_some_and(|container| {
                 is_running(container) || container.restart_count > 0 || last_message(container).is_some()
             }),
             unschedulable,
@@ -221,7 +269,7 @@ impl MemberPod {
                     name = pod.name_any()
                 )
             }),
-            lacks_guard: etcd.is_some_and(|etcd| lacks_guard(pod, etcd)),
+            lacks_guard: has_lost_guard(pod) || etcd.is_some_and(|etcd| lacks_guard(pod, etcd)),
             ended_recently: etcd
                 .and_then(last_end)
                 .is_some_and(|end| end.finished_at.as_ref().is_some_and(|at| now < at.0 + RECENTLY)),
@@ -249,6 +297,12 @@ impl MemberPod {
     /// after the grace period.
     pub fn is_overdue(&self, now: jiff::Timestamp) -> bool {
         self.ends_by.is_some_and(|at| now.duration_since(at) > OVERDUE)
+    }
+
+    /// Whether the running etcd has served. One that has, and is silent now, is busy or lacks its peers: it may still vote.
+    pub fn has_served(&self) -> bool {
+        let was_ready = |(changed, started): (jiff::Timestamp, _)| changed.duration_since(started) > REPORTED;
+        self.ready || self.ready_changed.zip(self.running_since).is_some_and(was_ready)
     }
 
     /// Whether etcd has ended and will not be restarted, because the Pod is being deleted.
@@ -344,9 +398,46 @@ fn etcd_of(pod: &Pod) -> Option<&Container> {
 fn guard_image(pod: &Pod) -> Option<String> {
     let spec = pod.spec.as_ref()?;
     let copied = spec.init_containers.iter().flatten().find(|container| container.name == "guard");
-    let mounted =
-        || spec.volumes.iter().flatten().find_map(|volume| volume.image.as_ref()?.reference.clone());
+    let mounted = || {
+        spec.volumes
+            .iter()
+            .flatten()
+            .find(|volume| volume.name == IMAGE_VOLUME)?
+            .image
+            .as_ref()?
+            .reference
+            .clone()
+    };
     copied.and_then(|container| container.image.clone()).or_else(mounted)
+}
+
+/// Whether the Pod runs the guard from an image that it does not mount. An apiserver without the feature gate ImageVolume drops such
+/// a volume silently (`dropImageVolumes` in pkg/api/pod/util.go).
+fn has_lost_guard(pod: &Pod) -> bool {
+    command(pod).first().is_some_and(|program| program.starts_with(IMAGE_FOLDER))
+        && guard_image(pod).is_none()
+}
+
+fn deleted_at(pod: &Pod) -> Option<jiff::Timestamp> {
+    let grace =
+        jiff::SignedDuration::from_secs(pod.metadata.deletion_grace_period_seconds.unwrap_or_default());
+    pod.metadata.deletion_timestamp.as_ref()?.0.checked_sub(grace).ok()
+}
+
+/// All of Quorate's init containers request the same.
+fn init_requests(pod: &Pod) -> BTreeMap<String, Quantity> {
+    let containers = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
+    let mut own = containers.filter(|container| ["guard", CONTAINER].contains(&container.name.as_str()));
+    own.find_map(|container| container.resources.as_ref()?.requests.clone()).unwrap_or_default()
+}
+
+/// Marks the Pods whose restart is requested on another one.
+pub fn spread_restart_requests(pods: &mut BTreeMap<String, MemberPod>, objects: &[Pod]) {
+    let requests = objects.iter().filter_map(|pod| pod.annotations().get(names::RESTART));
+    let uids: BTreeSet<&str> = requests.flat_map(|uids| uids.split(' ')).collect();
+    for pod in pods.values_mut() {
+        pod.restart_requested |= uids.contains(pod.uid.as_str());
+    }
 }
 
 /// Command line of the etcd container.
@@ -413,7 +504,11 @@ const NOT_MOUNTED: &str = "ImageVolumeMountFailed";
 /// mount images, or may not allow programs in them to run; or the image does not exist under this name, because a
 /// policy rewrites the names of container images only.
 fn lacks_guard(pod: &Pod, container: &ContainerStatus) -> bool {
-    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let volumes = pod
+        .spec
+        .iter()
+        .flat_map(|spec| spec.volumes.iter().flatten())
+        .filter(|volume| volume.name == IMAGE_VOLUME);
     let image =
         volumes.filter_map(|volume| Some((&volume.name, volume.image.as_ref()?.reference.as_deref()?)));
     let Some((volume, image)) = image.into_iter().next().filter(|_| !is_running(container)) else {

@@ -31,6 +31,10 @@ pub struct Volume {
     pub requested: String,
     /// The size that it has so far, in bytes. It is less than the requested one while the volume grows.
     pub capacity: Option<u64>,
+    /// Since when its file system has waited to be enlarged.
+    pub resize_pending: Option<jiff::Timestamp>,
+    /// Hash of the user's labels and annotations that it has.
+    pub metadata: Option<String>,
     /// How it can be used, such as ReadWriteOnce.
     pub access_mode: Option<String>,
     /// Whether the volume's member joins, votes, or has left.
@@ -113,6 +117,9 @@ impl Volume {
                 .and_then(|spec| Some(spec.resources.as_ref()?.requests.as_ref()?.get("storage")?.0.clone()))
                 .unwrap_or_default(),
             capacity: capacity(claim),
+            resize_pending: resize_pending(claim)
+                .and_then(|condition| Some(condition.last_transition_time.as_ref()?.0)),
+            metadata: annotation(names::METADATA).map(str::to_owned),
             access_mode: claim.spec.as_ref().and_then(|spec| spec.access_modes.as_ref()?.first().cloned()),
             state: match annotation(names::STATE) {
                 Some("retired") => VolumeState::Retired,
@@ -138,14 +145,13 @@ impl Volume {
 
 /// The size of a volume in bytes. Some file systems grow only when the next Pod starts; such a volume counts as grown.
 fn capacity(claim: &PersistentVolumeClaim) -> Option<u64> {
-    let status = claim.status.as_ref()?;
-    let grows = |condition: &PersistentVolumeClaimCondition| {
-        condition.type_ == "FileSystemResizePending" && condition.status == "True"
-    };
-    if status.conditions.iter().flatten().any(grows) {
-        return None;
-    }
+    let status = claim.status.as_ref().filter(|_| resize_pending(claim).is_none())?;
     parse_bytes(&status.capacity.as_ref()?.get("storage")?.0).ok()
+}
+
+fn resize_pending(claim: &PersistentVolumeClaim) -> Option<&PersistentVolumeClaimCondition> {
+    let mut conditions = claim.status.as_ref()?.conditions.iter().flatten();
+    conditions.find(|condition| condition.type_ == "FileSystemResizePending" && condition.status == "True")
 }
 
 /// Whether a claim may have got existing data. Provisioners name a new PersistentVolume after the UID of its claim

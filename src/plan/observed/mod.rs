@@ -93,6 +93,14 @@ pub struct Observed {
     pub peers: Peers,
     /// Hashes of the current voters' data, as of their last comparison.
     pub hashes: Option<Hashes>,
+    /// Whether the voters' keys are being read for a comparison.
+    pub reads_keys: bool,
+    /// Whether the last comparisons had no result.
+    pub is_not_compared: bool,
+    /// What this operator knows of its request for the recorded defragmentation; `None` if it has sent none.
+    pub defragmentation: Option<Request>,
+    /// Members in the Service that answer neither the operator nor the leader.
+    pub unheard: BTreeSet<String>,
     /// EtcdMemberReplacements of this cluster, oldest first.
     pub replacements: Vec<Replacement>,
     /// Nodes of the Pods; only read with `spec.disruption.surge`.
@@ -104,6 +112,14 @@ pub struct Observed {
     pub zones: BTreeMap<String, String>,
     /// The time of the observation.
     pub now: jiff::Timestamp,
+}
+
+/// A request that takes longer than a reconcile.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request {
+    Running,
+    Done,
+    Failed(String),
 }
 
 /// Nodes by name, or the reason why they cannot be read.
@@ -165,6 +181,12 @@ impl Observed {
             ObjectKind::PersistentVolumeClaim => {
                 self.volumes.get(name).map(|volume| volume.resource_version.as_str())
             }
+            ObjectKind::Secret => self
+                .credentials
+                .owners
+                .as_ref()
+                .filter(|owners| owners.secret == name)
+                .map(|owners| owners.resource_version.as_str()),
             ObjectKind::ConfigMap
             | ObjectKind::CronJob
             | ObjectKind::Deployment
@@ -173,7 +195,6 @@ impl Observed {
             | ObjectKind::EtcdRestore
             | ObjectKind::Job
             | ObjectKind::PodDisruptionBudget
-            | ObjectKind::Secret
             | ObjectKind::Service => {
                 self.children.get(&(kind, name.to_owned()))?.pointer("/metadata/resourceVersion")?.as_str()
             }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_api::cluster::{BootstrapStatus, EtcdClusterStatus, MemberStatus};
+use quorate_api::cluster::{BootstrapStatus, DefragmentationStatus, EtcdClusterStatus, MemberStatus};
 use quorate_etcd::version::Version;
 use quorate_etcd::{ClusterId, MemberId};
 
@@ -37,6 +37,10 @@ pub struct Record {
     pub member_quota: Option<u64>,
     /// The last settings with which a member has served, as JSON.
     pub proven_settings: Option<String>,
+    /// The member that is being defragmented.
+    pub defragmentation: Option<DefragmentationStatus>,
+    /// When the last defragmentation of each member ended.
+    pub defragmented: BTreeMap<String, jiff::Timestamp>,
 }
 
 impl Record {
@@ -56,8 +60,13 @@ impl Record {
         let since = |member: &MemberStatus| {
             Some((member.name.clone(), member.unhealthy_since.as_deref()?.parse().ok()?))
         };
+        let defragmented = |member: &MemberStatus| {
+            Some((member.name.clone(), member.last_defragmentation.as_deref()?.parse().ok()?))
+        };
         Self {
             bootstrap: status.bootstrap.clone(),
+            defragmentation: status.defragmentation.clone(),
+            defragmented: status.members.iter().filter_map(defragmented).collect(),
             cluster_id: status.cluster_id.as_deref().and_then(|id| id.parse().ok()),
             members: status.members.iter().filter_map(named).collect(),
             joining: status

@@ -86,7 +86,7 @@ pub enum Ensure {
     },
     /// Turns etcd's auth on or off.
     Auth(bool),
-    /// Server-side apply to an object of this cluster.
+    /// Server-side apply to an object of this cluster; a merge patch if the manifest names no kind.
     Apply {
         kind: ObjectKind,
         /// The fields to set.
@@ -109,7 +109,15 @@ pub enum Step {
     DeletePod(Precondition),
     /// Deletes the Pod of a healthy member, which is recreated on its volume.
     Restart(Precondition),
-    /// Deletes the Pod of a cluster that falls asleep.
+    /// Stops a healthy voter that is removed next, so that its clients' connections end in order. If the PodDisruptionBudget
+    /// `permits_evictions`, it decides between this and the drain of a node.
+    Drain {
+        pod: Precondition,
+        permits_evictions: bool,
+    },
+    /// Asks the member with this name to defragment its database.
+    Defragment(String),
+    /// Deletes the Pod of a cluster that hibernates.
     Stop(Precondition),
     /// Deletes a volume that has never contained a member's data, or whose member is proven to have left.
     DeleteVolume(Precondition, Option<Unlisted>),

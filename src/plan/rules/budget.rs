@@ -70,6 +70,11 @@ pub(super) fn is_in_force(roster: &Roster) -> bool {
             && kept.is_some_and(|kept| usize::try_from(kept).is_ok_and(|kept| kept >= wanted.min_available))
 }
 
+/// Whether the budget that the cluster needs lets any member be evicted.
+pub(super) fn permits_evictions(roster: &Roster) -> bool {
+    wanted(roster.inputs, Some(roster)).min_available < counted(roster.inputs).len()
+}
+
 /// Whether a learner can be promoted next.
 pub(super) fn is_about_to_vote(roster: &Roster, learner: &Member) -> bool {
     let own = Some((roster.cluster_id, learner.id));

@@ -12,6 +12,9 @@ pub(super) enum PodDeletion<'a> {
     DataComparison,
     MemberListChanged,
     CannotStart,
+    NoRoomToDefragment,
+    Adopted,
+    Leaves,
     VolumeReused,
     MemberDown,
     MemberRemoved,
@@ -42,6 +45,14 @@ impl fmt::Display for PodDeletion<'_> {
             }
             Self::CannotStart => {
                 write!(formatter, "it cannot start, and the spec has changed since it was created")
+            }
+            Self::NoRoomToDefragment => write!(
+                formatter,
+                "its etcd defragments at every start, and the volume has no room for that; in the new Pod it does not"
+            ),
+            Self::Adopted => write!(formatter, "its volume is adopted, and the new Pod starts on its data"),
+            Self::Leaves => {
+                write!(formatter, "its member leaves the cluster, and first ends its clients' connections")
             }
             Self::VolumeReused => write!(
                 formatter,

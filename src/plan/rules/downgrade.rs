@@ -28,7 +28,11 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         }
         (_, _) => return,
     };
-    if plan.step.is_none() && safety::allows(roster, Disruption::Restart).is_ok() {
+    if plan.step.is_none()
+        && !super::maintenance::delays_roll_outs(roster.inputs)
+        && !observed.reads_keys
+        && safety::allows(roster, Disruption::Restart).is_ok()
+    {
         change(roster, plan, vec![call], why);
     }
 }

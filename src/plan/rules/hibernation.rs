@@ -39,6 +39,9 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) -> 
         return false;
     }
     plan.findings.push(hibernated(desired));
+    if pods.is_empty() {
+        plan.ensure.extend(super::members::grow_volumes(inputs));
+    }
     let served = pods.iter().filter(|(_, pod)| pod.voter_label && !pod.deleting);
     let shut = |(name, pod): &(&String, &MemberPod)| -> Value {
         role_labels(desired, name, pod, false, pod.in_budget)

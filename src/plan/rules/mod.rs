@@ -5,7 +5,7 @@
 //! 1. The EtcdCluster is paused or being deleted: nothing is changed but EtcdMemberReplacements: their status, and old
 //!    ones of the operator are deleted.
 //! 2. [`restore`]: a hibernated cluster starts again from a backup. [`records`]: what must be recorded before anything else
-//!    happens (adopted volumes, the first start and its repetition, the IDs of the formed cluster). A pass that stores a
+//!    happens (adopted volumes, the question of [`existing_volumes`], the first start and its repetition, the IDs of the formed cluster). A pass that stores a
 //!    record does nothing else.
 //! 3. [`failed_bootstrap`]: Pods and empty volumes of a failed first start are deleted.
 //! 4. [`shared_objects`]: certificates, Services, PodDisruptionBudget, ConfigMap and etcd's auth.
@@ -16,8 +16,8 @@
 //! 8. [`trial`]: the Pod in which an edited spec was tried is deleted.
 //! 9. [`membership`]: the members that join and leave. Its states and invariants are in that file.
 //! 10. [`downgrade`]: etcd stores the data in the format of a lower minor version.
-//! 11. [`restart`]: members that are restarted for an edit of the spec, on request, to forget an old certificate authority,
-//!     or to give free space back.
+//! 11. [`restart`]: members that are restarted for an edit of the spec, on request, or to forget an old CA; and
+//!     [`defragmentation`]. Some of that waits for the window of [`maintenance`].
 //! 12. [`health`]: everything else that users need to know.
 //! 13. [`repair`]: the member that the operator replaces by itself, also because of its node ([`surge`]), or because it
 //!     shares a node or zone with others ([`rebalance`]).
@@ -29,14 +29,18 @@
 //! `messages.rs`; `IntoFinding` adds the reason.
 
 mod actions;
+mod authority_owners;
 mod budget;
+pub mod defragmentation;
 mod deletion;
 mod downgrade;
+mod existing_volumes;
 mod failed_bootstrap;
 mod finding;
 mod health;
 mod hibernation;
 pub mod last_good;
+mod maintenance;
 mod members;
 pub mod membership;
 mod quota_growth;
@@ -61,6 +65,7 @@ use jiff::SignedDuration;
 use quorate_api::duration::parse_duration;
 
 pub use self::actions::{Ensure, MemberChange, Plan, Precondition, StatusUpdate, Step, Unlisted};
+pub(crate) use self::existing_volumes::question;
 pub use self::finding::Finding;
 use self::roster::Roster;
 use crate::desired::Desired;
@@ -93,6 +98,9 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
         plan.findings.extend(shared_objects::taken_names(inputs));
         return plan;
     }
+    if let Some(plan) = defragmentation::end(inputs, roster) {
+        return plan;
+    }
     shared_objects::rule(inputs, roster, &mut plan);
     if hibernation::rule(inputs, roster, &mut plan) {
         replacement_status::rule(inputs, roster, &mut plan);
@@ -108,13 +116,18 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
         membership::rule(roster, &mut plan);
         downgrade::rule(roster, &mut plan);
         restart::rule(roster, &mut plan);
+        defragmentation::rule(roster, &mut plan);
     }
+    defragmentation::report(inputs, &mut plan);
     health::rule(inputs, roster, &mut plan);
     surge::rule(observed, &mut plan);
     if let Some(roster) = in_order {
         repair::rule(roster, &mut plan);
         // This rule is last, so that all other steps continue if Kubernetes refuses to delete what is left over.
         retire::rule(roster, &mut plan);
+    }
+    if let Some(begun) = in_order.and_then(|roster| defragmentation::begin(roster, &mut plan)) {
+        return begun;
     }
     plan.findings.sort_by_key(|finding| !finding.stalled);
     plan

@@ -44,6 +44,7 @@ pub fn is_wanted(inputs: Inputs) -> bool {
         && names.iter().all(|name| observed.serves(name))
         && desired.spec.placement.spread != Spread::None
         && settled
+        && !super::maintenance::is_closed(inputs)
         && !observed.replacements.iter().any(busy)
         && shared_by_all(inputs).is_some()
 }

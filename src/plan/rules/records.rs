@@ -9,7 +9,7 @@ use quorate_etcd::{ClusterId, MemberId};
 
 use super::finding::IntoFinding;
 use super::roster::Roster;
-use super::{Plan, failed_bootstrap, is_ours, quota_growth, restore};
+use super::{Plan, existing_volumes, failed_bootstrap, is_ours, quota_growth, restore};
 use crate::desired::Desired;
 use crate::names;
 use crate::observed::Inputs;
@@ -22,12 +22,16 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
     let observed = inputs.observed;
     let record = &observed.record;
     let Some(bootstrap) = &record.bootstrap else {
-        return Some(adopted(inputs).unwrap_or_else(|| first_start(inputs)));
+        let asked = || Some(Plan { findings: vec![existing_volumes::question(inputs)?], ..Plan::default() });
+        return Some(adopted(inputs).or_else(asked).unwrap_or_else(|| first_start(inputs)));
     };
     if record.cluster_id.is_some() {
         return changed(inputs, roster);
     }
-    cancelled_restore(inputs).or_else(|| repeated_bootstrap(inputs, bootstrap)).or_else(|| formed(inputs))
+    cancelled_restore(inputs)
+        .or_else(|| existing_volumes::pre_bound(inputs, bootstrap))
+        .or_else(|| repeated_bootstrap(inputs, bootstrap))
+        .or_else(|| formed(inputs))
 }
 
 /// A user has taken the backup back before a member has started from it. So the cluster goes on with its former data: an empty one
@@ -83,6 +87,7 @@ fn start(inputs: Inputs, incarnation: i32, replicas: i32) -> BootstrapStatus {
         serials: (first..first + replicas).collect(),
         token: token(desired, incarnation),
         beside: beside.map(|(name, _)| name.clone()).collect(),
+        adopted: observed.record.bootstrap.as_ref().and_then(|bootstrap| bootstrap.adopted.clone()),
     }
 }
 
@@ -101,7 +106,7 @@ fn stop(why: Start) -> Plan {
     Plan { findings: vec![why.into_finding()], ..Plan::default() }
 }
 
-/// Adopts existing volumes if no first start is recorded: those with the UID in `quorate.dev/adopt`, or this cluster's
+/// Adopts existing volumes if no first start is recorded: those that the user has chosen, or this cluster's
 /// own if the status was lost. Their members are the members of the cluster.
 fn adopted(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
@@ -117,7 +122,11 @@ fn adopted(inputs: Inputs) -> Option<Plan> {
     };
     let own: BTreeMap<_, _> =
         of(&desired.uid).into_iter().filter(|(_, volume)| volume.identity.is_some()).collect();
-    let (uid, volumes) = match &desired.adopt {
+    let (uid, volumes) = match desired
+        .adopt
+        .as_ref()
+        .or_else(|| existing_volumes::chosen(inputs).filter(|_| observed.record.bootstrap.is_none()))
+    {
         _ if !own.is_empty() => (&desired.uid, own),
         Some(adopt) => (adopt, of(adopt)),
         None => return None,
@@ -138,7 +147,8 @@ fn adopted(inputs: Inputs) -> Option<Plan> {
     let record = &observed.record;
     let incarnation = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation);
     let token = token(desired, incarnation);
-    let bootstrap = BootstrapStatus { incarnation, serials, token, beside: Vec::new() };
+    let adopted = Some(uid).filter(|uid| **uid != desired.uid).or(desired.adopt.as_ref()).cloned();
+    let bootstrap = BootstrapStatus { incarnation, serials, token, beside: Vec::new(), adopted };
     let grown_quota = record.grown_quota;
     Some(store(Record { bootstrap: Some(bootstrap), cluster_id, members, grown_quota, ..Record::default() }))
 }

@@ -1,5 +1,5 @@
 //! Restarts members because of what etcd reads only when it starts: an edited spec, and the trusted certificate
-//! authorities; because etcd gives free space of its database back only then; or because a user requests it.
+//! authorities; to end the connections of a member that is defragmented; for a larger volume; or because a user requests it.
 //!
 //! None of this is urgent. So a member is restarted only while every member serves, no Pod is ending, nothing else is
 //! planned, and nothing waits for a user that a restart could make worse. The leader comes last, after the leadership
@@ -11,6 +11,8 @@ use quorate_etcd::membership::Call;
 use quorate_etcd::version::Minor;
 use serde_json::{Value, json};
 
+use super::defragmentation::must_restart;
+use super::maintenance::delays_roll_outs;
 use super::membership::{ChangeCause, change};
 use super::restart_cause::{RestartCause, cause};
 use super::roster::{Member, Roster};
@@ -36,12 +38,31 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
     let leads = |member: &Member| Some(member.id) == roster.leader;
     // A node without room for new resources does not hold up the restarts of others.
     let restarts = || outdated.iter().filter(|(_, why)| *why != RestartCause::Resources);
-    let follower = restarts().find(|(member, _)| !leads(member));
-    let Some((next, why)) = follower.or(restarts().next()).copied() else {
+    let is_broken =
+        |member: &Member| member.pod.is_some_and(|pod| safety::awaits_edit(roster.inputs.desired, pod));
+    let is_delayed = |member: &Member, why: RestartCause| {
+        let is_defragmented =
+            member.pod.is_some_and(|pod| must_restart(roster.inputs.observed, &member.name, pod));
+        why == RestartCause::Edited
+            && !is_defragmented
+            && !is_broken(member)
+            && delays_roll_outs(roster.inputs)
+    };
+    let Some((next, why)) = restarts()
+        .min_by_key(|(member, why)| (is_delayed(member, *why), !is_broken(member), leads(member)))
+        .copied()
+    else {
         plan.ensure.extend(resize(roster, &outdated));
         return;
     };
     if !can_open(roster.inputs.observed, roster.inputs.desired.version.minor) || !is_verified(roster, plan) {
+        return;
+    }
+    // The comparison before a change of the minor version is the last one until all members have changed.
+    let changes_minor = next
+        .answer
+        .is_some_and(|answer| Minor::of(&answer.version) != Some(roster.inputs.desired.version.minor));
+    if is_delayed(next, why) || changes_minor && roster.inputs.observed.reads_keys {
         return;
     }
     if let Some(backup) = awaited_backup(roster.inputs).filter(|backup| !backup.done) {
@@ -119,17 +140,24 @@ fn entries_before_3_7(roster: &Roster) -> Option<u32> {
 }
 
 /// Whether the plan has something else to do for the members, or a user has to solve a problem first.
-fn is_busy(plan: &Plan) -> bool {
+pub(super) fn is_busy(plan: &Plan) -> bool {
     let about_clients = |ensure: &Ensure| {
         matches!(
             ensure,
-            Ensure::Apply { kind: ObjectKind::Service | ObjectKind::ConfigMap, .. }
+            Ensure::Apply { kind: ObjectKind::Service | ObjectKind::ConfigMap | ObjectKind::Secret, .. }
                 | Ensure::Grow { .. }
                 | Ensure::EndTrial { .. }
         )
     };
     let harmless = |finding: &Finding| {
-        matches!(finding.reason, Reason::NoSpaceAlarm | Reason::VolumeCannotGrow) || !finding.stalled
+        // A member that serves can lack only the image of a sidecar.
+        matches!(
+            finding.reason,
+            Reason::NoSpaceAlarm
+                | Reason::VolumeCannotGrow
+                | Reason::DefragmentationFailed
+                | Reason::ImagePullFailed
+        ) || !finding.stalled
     };
     plan.step.is_some() || !plan.ensure.iter().all(about_clients) || !plan.findings.iter().all(harmless)
 }

@@ -3,10 +3,8 @@
 use std::fmt;
 
 use jiff::SignedDuration;
-use quorate_api::cluster::Defragment;
-use quorate_etcd::flags::much_free_space;
-use quorate_etcd::survey::Alarm;
 
+use super::defragmentation::must_restart;
 use crate::observed::Inputs;
 use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
@@ -23,8 +21,10 @@ pub(crate) enum RestartCause {
     Resources,
     /// etcd trusts the old certificate authorities until it is restarted.
     Authorities,
-    /// Much of the database file is free, and etcd gives that back when it starts.
-    FreeSpace,
+    /// It is defragmented next, and must not have clients then.
+    Defragmentation,
+    /// Its storage driver enlarges the file system only when a Pod starts.
+    Expansion,
 }
 
 /// For the event about the Pod.
@@ -36,7 +36,8 @@ impl fmt::Display for RestartCause {
             Self::Authorities => {
                 "etcd trusts the old certificate authorities until it is restarted; the Pod is recreated on its volume"
             }
-            Self::FreeSpace => "much of its database is free space, which etcd gives back when it starts",
+            Self::Defragmentation => "its clients move to other members before it is defragmented",
+Self::Expansion => "its file system is enlarged only when a Pod starts",
         })
     }
 }
@@ -52,43 +53,26 @@ pub(crate) fn cause(inputs: Inputs, name: &str, pod: &MemberPod) -> Option<Resta
         Some(Drift::Edited) if !waits => return Some(RestartCause::Edited),
         Some(Drift::Edited | Drift::Resources | Drift::EditedBefore | Drift::AtNextRestart) | None => {}
     }
-    let free = || has_much_free_space(inputs, name, pod).then_some(RestartCause::FreeSpace);
+    let free = || must_restart(observed, name, pod).then_some(RestartCause::Defragmentation);
+    let expansion = || awaits_expansion(inputs, name, pod).then_some(RestartCause::Expansion);
     let resources = || (difference == Some(Drift::Resources) && !waits).then_some(RestartCause::Resources);
-    trusts_old_authorities(inputs, name).then_some(RestartCause::Authorities).or_else(free).or_else(resources)
+    trusts_old_authorities(inputs, name)
+        .then_some(RestartCause::Authorities)
+        .or_else(free)
+        .or_else(expansion)
+        .or_else(resources)
 }
 
-/// A member is restarted for free space at most so often: etcd needs the space again if it becomes free again and again.
-const RARELY: SignedDuration = SignedDuration::from_hours(24);
-/// The same while the database nears its quota.
-const SOMETIMES: SignedDuration = SignedDuration::from_hours(1);
-/// The same while etcd refuses writes because a database has reached its quota.
-const OFTEN: SignedDuration = SignedDuration::from_mins(1);
+/// A kubelet enlarges a mounted file system within this time, if the storage driver can do that.
+const ONLINE_EXPANSION: SignedDuration = SignedDuration::from_mins(5);
 
-/// Whether the member should be restarted to defragment its database. The quota counts the whole file, also the pages that
-/// compaction has made free (etcd server/storage/quota.go).
-///
-/// A Pod that an earlier release has created lacks the flag for it. So an upgrade of Quorate restarts no member.
-fn has_much_free_space(inputs: Inputs, name: &str, pod: &MemberPod) -> bool {
-    let Inputs { desired, observed } = inputs;
-    let Some(Ok(answer)) = observed.survey.get(name) else { return false };
-    let bytes = |bytes: i64| u64::try_from(bytes).unwrap_or_default();
-    let (size, free) = (bytes(answer.db_size_bytes), bytes(answer.db_size_bytes - answer.db_used_bytes));
-    let refuses_writes = observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::NoSpace);
-    let (part, pause) = if refuses_writes {
-        (size / 10, OFTEN)
-    } else if size >= desired.quota_bytes / 10 * 8 {
-        (size / 5, SOMETIMES)
-    } else {
-        (size / 20 * 9, RARELY)
-    };
-    let rested = pod.running_since.is_some_and(|since| observed.now.duration_since(since) >= pause);
-    // A cluster of one does not serve during a restart, so there it must be worth an outage.
-    let may_pause = refuses_writes || observed.record.voters(&desired.name) > 1;
-    desired.spec.maintenance.defragment == Defragment::Auto
-        && pod.defragments
-        && rested
-        && may_pause
-        && free >= much_free_space(desired.quota_bytes).max(part)
+/// Pods of earlier releases are left out, because an upgrade of Quorate restarts no member.
+fn awaits_expansion(Inputs { observed, .. }: Inputs, name: &str, pod: &MemberPod) -> bool {
+    let since = observed.volumes.get(name).and_then(|volume| volume.resize_pending);
+    pod.drains
+        && since.is_some_and(|since| {
+            pod.created < Some(since) && observed.now.duration_since(since) >= ONLINE_EXPANSION
+        })
 }
 
 /// The member serves the certificate that is in its Secret, so the kubelet has updated the trusted authorities, too,

@@ -16,6 +16,8 @@ use quorate_etcd::survey::{Alarm, Answer, Survey};
 
 use super::owns;
 use super::roster::{Member, Roster};
+use crate::desired::Desired;
+use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::{Inputs, Observed};
 
@@ -35,6 +37,8 @@ pub(super) enum Disruption<'a> {
     Removal(&'a [&'a Member<'a>]),
     /// Any one of the healthy members restarts.
     Restart,
+    /// A healthy voter that clients do not reach stops answering.
+    Defragmentation(&'a Member<'a>),
 }
 
 /// Why a member stays for now.
@@ -90,7 +94,8 @@ pub(super) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stay
             require(roster.healthy_beside(member) + 1 == voters, Stays::OtherSilent)
         }
         Disruption::Removal(leaving) => removal(roster, leaving),
-        Disruption::Restart => restart(roster),
+        Disruption::Restart => restart(roster, None),
+        Disruption::Defragmentation(member) => restart(roster, Some(member)),
     }
 }
 
@@ -103,7 +108,27 @@ fn removal(roster: &Roster, leaving: &[&Member]) -> Result<(), Stays> {
     require(!costs_a_vote || roster.voters.iter().filter(stays).all(votes), Stays::OtherSilent)
 }
 
-fn restart(roster: &Roster) -> Result<(), Stays> {
+/// Whether every member but `except` has been ready for `spec.disruption.minReadySeconds`. One that returns from a defragmentation
+/// was ready before it was in the Service.
+pub(super) fn have_settled(roster: &Roster, except: Option<&Member>) -> bool {
+    let Inputs { desired, observed } = roster.inputs;
+    let Some(seconds) = desired.spec.disruption.min_ready_seconds else { return true };
+    let mut others = roster.voters.iter().filter(|member| except.is_none_or(|except| except.id != member.id));
+    others.all(|member| {
+        let since = member
+            .pod
+            .and_then(|pod| pod.ready_changed)
+            .max(observed.record.defragmented.get(&member.name).copied());
+        since.is_some_and(|since| observed.now.duration_since(since).as_secs() >= i64::from(seconds))
+    })
+}
+
+/// Whether only a sidecar keeps a Pod from being ready, and an edit may cure that. Such Pods restart first.
+pub(super) fn awaits_edit(desired: &Desired, pod: &MemberPod) -> bool {
+    pod.awaits_sidecar && Drift::of(desired, pod) == Some(Drift::Edited)
+}
+
+fn restart(roster: &Roster, withdrawn: Option<&Member>) -> Result<(), Stays> {
     let Inputs { desired, observed } = roster.inputs;
     let voters = &roster.voters;
     let settled = roster.learners.is_empty()
@@ -112,9 +137,16 @@ fn restart(roster: &Roster) -> Result<(), Stays> {
         && voters.len() == observed.pods.len()
         && voters.iter().all(|member| member.recorded);
     require(settled, Stays::Unsettled)?;
-    let serves =
-        |member: &Member| member.pod.is_some_and(|pod| owns(desired, pod) && pod.ready && pod.voter_label);
+    let is_withdrawn = |member: &Member| withdrawn.is_some_and(|withdrawn| withdrawn.id == member.id);
+    let serves = |member: &Member| {
+        member.pod.is_some_and(|pod| {
+            owns(desired, pod)
+                && (pod.ready || awaits_edit(desired, pod))
+                && (pod.voter_label || is_withdrawn(member))
+        })
+    };
     require(roster.all_healthy() && voters.iter().all(serves), Stays::NotServing)?;
+    require(have_settled(roster, withdrawn), Stays::NotServing)?;
     require(roster.leader.is_some(), Stays::NoLeader)?;
     // etcd compares the data when it starts, and may end on a member whose data are right. The alarm of a full database
     // does not count: it needs a restart to get a larger quota.
@@ -122,6 +154,18 @@ fn restart(roster: &Roster) -> Result<(), Stays> {
         matches!(observed.hashes.as_ref().map(compare), Some(Comparison::Differ(_) | Comparison::NoMajority));
     let corrupt = observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
     require(!differ && !corrupt, Stays::DataDiffer)
+}
+
+/// Whether a running voter that has never served may be stopped: the others have quorum without it, or none of them serves.
+pub(super) fn may_stop_starting(Inputs { desired, observed }: Inputs, name: &str) -> bool {
+    let record = &observed.record;
+    let others = record.members.keys().filter(|other| *other != name && !record.joining.contains(*other));
+    let serving = others
+        .filter(|other| observed.serves(other) || observed.pods.get(*other).is_some_and(|pod| pod.ready))
+        .count();
+    serving == 0
+        || record.joining.contains(name)
+        || others_have_quorum(serving, record.voters(&desired.name)).is_ok()
 }
 
 /// Checks that no Pod was deleted since the observation. Answers do not show that: an etcd whose Pod was just deleted

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::finding::IntoFinding;
 use super::roster::Roster;
-use super::{Ensure, Finding, Plan, budget, owns};
+use super::{Ensure, Finding, Plan, authority_owners, budget, owns};
 use crate::kind::ObjectKind;
 use crate::manifests::common::fingerprint;
 use crate::manifests::{network, says_all};
@@ -32,7 +32,7 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
         None
     };
     plan.findings.extend(taken_names(inputs));
-    for (kind, manifest) in network::all(desired, &budget::wanted(inputs, roster), trust.as_deref()) {
+    for (kind, manifest) in network::all(inputs, &budget::wanted(inputs, roster), trust.as_deref()) {
         want(observed, kind, manifest, plan);
     }
     touches(inputs, plan);
@@ -56,7 +56,7 @@ fn want(observed: &Observed, kind: ObjectKind, mut manifest: Value, plan: &mut P
         plan.ensure.push(Ensure::Create { kind, manifest });
         return;
     };
-    if says_all(&manifest, found) {
+    if says_all(&manifest, found) && network::selected_uid(&manifest) == network::selected_uid(found) {
         return;
     }
     // Only the observed object is changed. Another one may have taken its name since.
@@ -80,13 +80,18 @@ fn certificates(inputs: Inputs, plan: &mut Plan) -> Option<String> {
     }
     let of_another = |pod: &MemberPod| pod.owner_uid.is_some() && !owns(desired, pod);
     match &observed.credentials.authority {
+        SecretState::Usable(_) if authority_owners::may_be_collected(inputs) => {
+            plan.ensure.extend(authority_owners::missing(inputs));
+            None
+        }
         SecretState::Usable(authority) => {
             leafs(inputs, plan);
             let members = holders(desired, &observed.record, &observed.volumes);
             // Before the cluster is recorded, no member can be asked which authorities it trusts.
             let formed = observed.record.cluster_id.is_some();
             let change = rotation::due(desired, &observed.credentials, &members).filter(|_| formed);
-            plan.ensure.extend(change.map(Ensure::ChangeAuthority));
+            plan.ensure
+                .extend(change.map(Ensure::ChangeAuthority).or_else(|| authority_owners::missing(inputs)));
             Some(authority.client.trust(authority.stage))
         }
         SecretState::Damaged(why) => {

@@ -1,7 +1,8 @@
 //! Tries an edited spec in a Pod of its own, before any member is restarted for it. So an image that cannot be pulled, or
 //! a flag or value that etcd does not accept, costs no member.
 //!
-//! The spec is proven when etcd is ready in the trial Pod, or when a member already runs with it. The Pod is created only
+//! The spec is proven when etcd is ready in the trial Pod, or when a member already runs with it. The status records the pass,
+//! and the Pod is deleted then, however long the roll-out takes. The Pod is created only
 //! after the status says that members wait for a restart, and the status says so until the Pod is gone. So no crash leaves
 //! it behind.
 //!
@@ -22,12 +23,14 @@ use crate::manifests::pod::template_hash;
 use crate::manifests::trial::{trial, with_resources_of_member};
 use crate::observed::Inputs;
 use crate::observed::drift::was_made_from;
-use crate::observed::member_pod::{GuardReport, MemberPod};
+use crate::observed::member_pod::{GuardReport, MemberPod, READY};
 
 /// Whether members may be restarted with the current spec. If that is not known yet, the trial begins.
 pub(super) fn is_verified(roster: &Roster, plan: &mut Plan) -> bool {
     let Inputs { desired, observed } = roster.inputs;
-    if roster.voters.iter().any(|member| member.healthy && runs_spec(roster.inputs, &member.name)) {
+    if has_passed(roster.inputs)
+        || roster.voters.iter().any(|member| member.healthy && runs_spec(roster.inputs, &member.name))
+    {
         return true;
     }
     match &observed.trial {
@@ -42,6 +45,19 @@ pub(super) fn is_verified(roster: &Roster, plan: &mut Plan) -> bool {
             false
         }
     }
+}
+
+/// Whether the status has on record that the current spec has passed its trial.
+fn has_passed(Inputs { desired, observed }: Inputs) -> bool {
+    let roll_out = observed.roll_out.as_ref().filter(|roll_out| roll_out.target == settings::hash(desired));
+    roll_out.is_some_and(|roll_out| roll_out.passed == Some(template_hash(desired)))
+}
+
+/// Hash of the current template for the status, if it has passed its trial.
+pub(crate) fn passed(inputs: Inputs) -> Option<String> {
+    let Inputs { desired, observed } = inputs;
+    let passes = |pod: &MemberPod| pod.ready && pod.starts_from.is_none() && tries_spec(desired, pod);
+    (has_passed(inputs) || observed.trial.as_ref().is_some_and(passes)).then(|| template_hash(desired))
 }
 
 /// Whether a member runs with the current spec, and with the etcd that this names. A Pod that was made anew before the trial
@@ -65,10 +81,7 @@ pub(super) fn runs_spec(inputs: Inputs, name: &str) -> bool {
 /// Whether the spec requests more of a node than a member has.
 fn wants_more(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
-    let resources = desired.spec.resources.clone();
-    // Kubernetes takes the limits for missing requests.
-    let mut wanted = resources.limits.unwrap_or_default();
-    wanted.extend(resources.requests.unwrap_or_default());
+    let wanted = desired.requests();
     observed.pods.values().any(|pod| has_less(pod, &wanted))
 }
 
@@ -89,7 +102,7 @@ pub(super) fn rule(inputs: Inputs, plan: &mut Plan) {
     let current = Some(settings::hash(desired));
     let waits =
         observed.pods.iter().any(|(name, pod)| pod.settings != current || cause(inputs, name, pod).is_some());
-    let verified = observed.pods.keys().any(|name| runs_spec(inputs, name));
+    let verified = has_passed(inputs) || observed.pods.keys().any(|name| runs_spec(inputs, name));
     let in_vain = pod.ended() && failure(pod).is_none();
     let of_backup = pod.starts_from.is_some();
     if of_backup || !waits || verified || !tries_spec(desired, pod) || in_vain {
@@ -105,12 +118,30 @@ pub(super) fn tries_spec(desired: &Desired, pod: &MemberPod) -> bool {
     pod.settings == current && is_current && !pod.lacks_guard
 }
 
+const SIGTERM: i32 = 15;
+/// Time in which an autoscaler brings a node.
+const NEW_NODE: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
+
+/// The scheduler's message, while a node may still come for the Pod.
+pub(super) fn awaited_node(pod: &MemberPod, now: jiff::Timestamp) -> Option<&str> {
+    pod.unschedulable
+        .as_deref()
+        .filter(|_| pod.created.is_some_and(|created| now.duration_since(created) < NEW_NODE))
+}
+
 /// Why members would not start with the spec or the backup that a Pod tries, if it has shown that.
 pub fn failure(pod: &MemberPod) -> Option<String> {
     if let Some(why) = &pod.lacks_backup {
         return Some(why.clone());
     }
     if pod.lacks_guard {
+        return None;
+    }
+    // A kubelet stops the Pod at its deadline, or when its node shuts down. That says nothing about a spec.
+    if pod.starts_from.is_none()
+        && !pod.running
+        && pod.last_exit.as_ref().is_some_and(|end| end.signal == Some(SIGTERM))
+    {
         return None;
     }
     if let Some(end) = pod.last_exit.as_ref().filter(|_| !pod.running) {
@@ -124,4 +155,8 @@ pub fn failure(pod: &MemberPod) -> Option<String> {
         .filter(|waiting| !waiting.starts_with("PodInitializing"))
         .or(pod.stuck.as_deref())
         .map(str::to_owned)
+        .or_else(|| {
+            (pod.is_late && !pod.ready && pod.starts_from.is_none())
+                .then(|| format!("its Pod is not ready after {} minutes", READY.as_mins()))
+        })
 }

@@ -19,7 +19,12 @@ pub fn is_pending(desired: &Desired, record: &Record) -> bool {
 }
 
 /// The backup that the upgrade needs. It has all that was written before the upgrade was asked for.
-pub(crate) fn awaited_backup(Inputs { desired, observed }: Inputs) -> Option<AwaitedBackup> {
+pub(crate) fn awaited_backup(inputs: Inputs) -> Option<AwaitedBackup> {
+    let Inputs { desired, observed } = inputs;
+    // It would be days old when the window opens.
+    if super::maintenance::delays_roll_outs(inputs) {
+        return None;
+    }
     let begun = observed.roll_out.as_ref().filter(|before| before.target == settings::hash(desired));
     let asked = begun.and_then(|begun| Some(begun.backup.as_ref()?.revision));
     let revision = asked.or_else(|| observed.known_answers().map(|(_, answer)| answer.revision).max())?;

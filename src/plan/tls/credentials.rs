@@ -8,6 +8,7 @@ use std::net::IpAddr;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use quorate_etcd::address::ClientIdentity;
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
@@ -44,6 +45,8 @@ pub struct Presented {
 pub struct Credentials {
     /// The certificate authorities.
     pub authority: SecretState<CertificateAuthority>,
+    /// The owners of their Secret, if Quorate has created it.
+    pub owners: Option<Owners>,
     /// State of each leaf Secret, by its name. A missing Secret has no entry.
     pub leafs: BTreeMap<String, LeafState>,
     /// UIDs of the Secrets by name. Each change is made only to the Secret with that UID.
@@ -70,6 +73,14 @@ pub struct Credentials {
     /// Members that do not know the authority of the operator's certificate. Only checked if the user brings the
     /// Secrets.
     pub refused_by: BTreeSet<String>,
+}
+
+/// The owner references of a Secret.
+#[derive(Clone, Debug)]
+pub struct Owners {
+    pub secret: String,
+    pub resource_version: String,
+    pub references: Vec<OwnerReference>,
 }
 
 /// State of etcd's auth.

@@ -56,6 +56,9 @@ pub(crate) const STORIES: &[&str] = &[
     // Roll out
     "rollout::an_edit_reaches_every_member",
     "rollout::an_edit_that_etcd_refuses",
+    "large::large_members_are_defragmented",
+    // Delete and adopt
+    "existing_volumes::a_protected_cluster",
     // Back up and restore
     "backup::a_new_cluster_starts",
     "backup::an_etcd_restore_puts",

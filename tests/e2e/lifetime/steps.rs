@@ -18,7 +18,7 @@ use super::journal::{Journal, State};
 use super::store::StoreVolume;
 use crate::support::{Story, eventually, kubectl, processes, quorate};
 
-pub(super) const STEPS: [&str; 20] = [
+pub(super) const STEPS: [&str; 24] = [
     "compact",
     "backup-now",
     "pause",
@@ -39,6 +39,10 @@ pub(super) const STEPS: [&str; 20] = [
     "scale",
     "replace",
     "recreate",
+    "restart",
+    "defragment",
+    "orphan",
+    "adopt",
 ];
 /// Begins every value that is written while the store has a key.
 pub(super) const SECRET: &str = "confidential";
@@ -138,6 +142,10 @@ impl<'a> Life<'a> {
                 .await;
             }
             "recreate" => self.recreate().await,
+            "restart" => drop(self.quorate(&["restart", "main", "--wait"]).unwrap()),
+            "defragment" => self.defragment().await,
+            "orphan" => self.apply_again("--cascade=orphan").await,
+            "adopt" => self.apply_again("--cascade=foreground").await,
             restore => self.restore(restore, random).await,
         }
         self.settle().await;
@@ -292,6 +300,32 @@ impl<'a> Life<'a> {
         self.story.create(spec).await;
         self.settle().await;
         self.begins_timeline(self.journal.last().state.clone(), begun).await;
+    }
+
+    /// The EtcdCluster is deleted, with or without its Pods, and a new one goes on with its volumes.
+    async fn apply_again(&self, cascade: &str) {
+        self.kubectl(&["delete", "ec", "main", cascade]);
+        let mut spec = self.spec();
+        spec["storage"] = json!({"existingVolumes": "Adopt"});
+        self.story.create(spec).await;
+    }
+
+    async fn defragment(&self) {
+        let request = Timestamp::now();
+        self.kubectl(&[
+            "annotate",
+            "--overwrite",
+            "ec",
+            "main",
+            &format!("quorate.dev/defragment={request}"),
+        ]);
+        let is_done = |member: &quorate::api::cluster::MemberStatus| {
+            member.last_defragmentation.as_ref().is_some_and(|at| at.parse::<Timestamp>().unwrap() > request)
+        };
+        eventually("all members are defragmented", async || {
+            self.story.healthy().await.members.iter().all(is_done).then_some(())
+        })
+        .await;
     }
 
     async fn hibernate(&self) {

@@ -243,7 +243,11 @@ impl Etcd {
         if process.ending.as_ref().is_some_and(|(when, _)| *when <= self.now) {
             return Err(Error::Refused);
         }
-        if process.paused || !process.serving { Err(Error::Timeout) } else { Ok(index) }
+        if process.paused || !process.serving || process.occupied > self.now {
+            Err(Error::Timeout)
+        } else {
+            Ok(index)
+        }
     }
 
     fn answering_voter(&self, process: &str) -> Result<usize, Error> {

@@ -1,6 +1,6 @@
 //! Which members are connected, and since when.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_etcd::MemberId;
 
@@ -122,6 +122,13 @@ impl Etcd {
     /// Whether a process believes itself connected to a member (the metric `etcd_network_active_peers`).
     pub(crate) fn is_connected(&self, process: &str, member: MemberId) -> bool {
         self.index(process).is_some_and(|index| self.active_since(index, member).is_some())
+    }
+
+    /// The members whose answers to its heartbeats a leader gets now.
+    pub(crate) fn heard(&self, leader: &str) -> BTreeSet<MemberId> {
+        let Some(index) = self.index(leader) else { return BTreeSet::new() };
+        let answers = |id: &MemberId| self.peer(index, *id).is_some_and(|peer| self.connects(index, peer));
+        self.processes[index].list().keys().copied().filter(answers).collect()
     }
 
     /// Whether messages between a process and the leader that it follows are lost, in either direction.

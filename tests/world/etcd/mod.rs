@@ -182,6 +182,8 @@ struct Process {
     /// How long it waits from then on before it starts an election.
     patience: Millis,
     paused: bool,
+    /// Until when it reads or copies its database. It takes part in raft meanwhile, but answers no client.
+    occupied: Millis,
     /// Whether it answers clients: it must have published itself before, which needs a quorum.
     serving: bool,
     published: Option<Millis>,
@@ -282,6 +284,7 @@ impl Etcd {
             heard: self.now,
             patience: if alone { STEP } else { 3 * STEP },
             paused: false,
+            occupied: 0,
             serving: false,
             published: None,
             links: BTreeMap::new(),
@@ -341,6 +344,17 @@ impl Etcd {
             self.processes[index].paused = true;
             self.relink();
         }
+    }
+
+    /// Makes a process answer no client until this time.
+    pub(crate) fn occupy(&mut self, process: &str, until: Millis) {
+        if let Some(index) = self.index(process) {
+            self.processes[index].occupied = until;
+        }
+    }
+
+    pub(crate) fn is_occupied(&self, process: &str) -> bool {
+        self.get(process).is_some_and(|process| process.occupied > self.now)
     }
 
     /// SIGCONT.

@@ -262,8 +262,9 @@ fn member_row(member: &MemberStatus) -> Vec<Cell> {
 
 /// Whether a member is starting or joining, which is no failure.
 fn is_on_its_way(member: &MemberStatus) -> bool {
-    let starting =
-        [Reason::Bootstrapping, Reason::Recovering].iter().any(|reason| reason.to_string() == member.health);
+    let starting = [Reason::Bootstrapping, Reason::Recovering, Reason::Defragmenting]
+        .iter()
+        .any(|reason| reason.to_string() == member.health);
     starting || !votes(member)
 }
 
@@ -338,10 +339,23 @@ fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, 
         let told = format!("{} ({})", sentence(condition), style.since(condition.last_transition_time.0));
         text.push_str(&labelled(label, &style.wrap(&told, LABEL)));
     }
-    let told = format!("{} ({})", sentence(worst), style.since(worst.last_transition_time.0));
+    let whole = sentence(worst);
+    let (first, rest) = whole.split_at(whole.find(". ").map_or(whole.len(), |end| end + 1));
+    if !rest.is_empty() {
+        text.push_str(&labelled("Details", &style.wrap(rest.trim_start(), LABEL)));
+    }
+    let told = format!("{first} ({})", style.since(worst.last_transition_time.0));
     text.push_str(&labelled("What now", &style.wrap(&told, LABEL)));
-    let more = format!("More: kubectl quorate explain {}", printable(&worst.reason));
-    text.push_str(&labelled("", &style.paint(&more, Ink::Faint)));
+    let command = if worst.type_ == condition::STALLED && worst.reason == Reason::QuorumLost.to_string() {
+        format!(
+            "Run: kubectl quorate recover {} -n {}",
+            cluster.name_any(),
+            cluster.namespace().unwrap_or_default()
+        )
+    } else {
+        style.paint(&format!("More: kubectl quorate explain {}", printable(&worst.reason)), Ink::Faint)
+    };
+    text.push_str(&labelled("", &command));
     text
 }
 

@@ -75,7 +75,8 @@ fn an_empty_cluster_beside_kept_volumes_is_not_called_healthy() {
             main-1  leader    ok      worker-2  3.6.16   212Mi
             main-2  follower  ok      worker-3  3.6.16   212Mi
 
-            What now  ForeignVolume: Volumes of an earlier EtcdCluster main exist: main-0 (of 7f0c2f5e). They are left alone. (12m)
+            Details   They are left alone.
+            What now  ForeignVolume: Volumes of an earlier EtcdCluster main exist: main-0 (of 7f0c2f5e). (12m)
                       More: kubectl quorate explain ForeignVolume
         "#]],
     );
@@ -114,7 +115,8 @@ fn one_member_down() {
             main-2  -         Unschedulable  worker-3  -        -      0/3 nodes have room
 
             Also      OneFailureFromOutage: 2 of 3 voters are healthy: one more failure costs quorum. (12m)
-            What now  MemberDown: main-2 is down since its node has no room for it. The operator waits for the node. Free memory on worker-3. (12m)
+            Details   The operator waits for the node. Free memory on worker-3.
+            What now  MemberDown: main-2 is down since its node has no room for it. (12m)
                       More: kubectl quorate explain MemberDown
         "#]],
     );
@@ -138,7 +140,8 @@ fn quorum_lost() {
             main-1  -     DataLost    worker-3  -        -      the volume is empty
             main-2  -     MemberDown  worker-3  -        -      dial tcp 10.0.3.7:2379: i/o timeout
 
-            What now  QuorumLost: 1 of 3 voters answers (main-0), 2 are needed. Nothing is changed automatically. Bring back the node of main-2. (12m)
+            Details   Nothing is changed automatically. Bring back the node of main-2.
+            What now  QuorumLost: 1 of 3 voters answers (main-0), 2 are needed. (12m)
                       More: kubectl quorate explain QuorumLost
         "#]],
     );
@@ -150,18 +153,19 @@ fn data_lost_stalls() {
         &samples::stalled(),
         Exit::Unavailable,
         &expect![[r#"
-        main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● STALLED - a member has lost its data; you have to act
-        Quorum    □ □ □  0/3 voters healthy, quorum 2, 2 short
-        Spec      up to date      Certificates ok
+            main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● STALLED - a member has lost its data; you have to act
+            Quorum    □ □ □  0/3 voters healthy, quorum 2, 2 short
+            Spec      up to date      Certificates ok
 
-        MEMBER  ROLE  HEALTH    NODE      VERSION  DB
-        main-0  -     DataLost  worker-3  -        -   the volume is empty
-        main-1  -     DataLost  worker-3  -        -   the volume is empty
-        main-2  -     DataLost  worker-3  -        -   the volume is empty
+            MEMBER  ROLE  HEALTH    NODE      VERSION  DB
+            main-0  -     DataLost  worker-3  -        -   the volume is empty
+            main-1  -     DataLost  worker-3  -        -   the volume is empty
+            main-2  -     DataLost  worker-3  -        -   the volume is empty
 
-        What now  DataLost: The volumes of main-0, main-1 and main-2 hold no data any more. Nothing is started empty. Restore a backup into a new EtcdCluster. (12m)
-                  More: kubectl quorate explain DataLost
-    "#]],
+            Details   Nothing is started empty. Restore a backup into a new EtcdCluster.
+            What now  DataLost: The volumes of main-0, main-1 and main-2 hold no data any more. (12m)
+                      More: kubectl quorate explain DataLost
+        "#]],
     );
 }
 
@@ -179,7 +183,8 @@ fn bootstrapping() {
             main-1  -     Bootstrapping  worker-2  -        -   pulling the image
             main-2  -     Bootstrapping  -         -        -   waiting for a node
 
-            What now  Unschedulable: main-2 waits for a node: 0/3 nodes have room. The operator waits. Add a node. (12m)
+            Details   The operator waits. Add a node.
+            What now  Unschedulable: main-2 waits for a node: 0/3 nodes have room. (12m)
                       More: kubectl quorate explain Unschedulable
         "#]],
     );
@@ -202,7 +207,8 @@ fn paused() {
             main-1  leader    ok      worker-2  3.6.16   212Mi
             main-2  follower  ok      worker-3  3.6.16   212Mi
 
-            What now  PausedByUser: spec.paused is true: the operator changes nothing. Set it to false to continue. (12m)
+            Details   Set it to false to continue.
+            What now  PausedByUser: spec.paused is true: the operator changes nothing. (12m)
                       More: kubectl quorate explain PausedByUser
         "#]],
     );
@@ -214,19 +220,20 @@ fn asleep() {
         &samples::asleep(),
         Exit::Unavailable,
         &expect![[r#"
-        main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● ASLEEP - all members are stopped, their data are kept
-        Quorum    □ □ □  0/3 voters healthy, quorum 2, 2 short
-        Leader    main-1 (term 12)      Revision 18,233,412
-        DB        ██░░░░░░░░░░░░░░░░░░░░░░  212Mi of 2Gi quota (10 %)
+            main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● ASLEEP - all members are stopped, their data are kept
+            Quorum    □ □ □  0/3 voters healthy, quorum 2, 2 short
+            Leader    main-1 (term 12)      Revision 18,233,412
+            DB        ██░░░░░░░░░░░░░░░░░░░░░░  212Mi of 2Gi quota (10 %)
 
-        MEMBER  ROLE  HEALTH      NODE  VERSION  DB
-        main-0  -     Hibernated  -     3.6.16   -
-        main-1  -     Hibernated  -     3.6.16   -
-        main-2  -     Hibernated  -     3.6.16   -
+            MEMBER  ROLE  HEALTH      NODE  VERSION  DB
+            main-0  -     Hibernated  -     3.6.16   -
+            main-1  -     Hibernated  -     3.6.16   -
+            main-2  -     Hibernated  -     3.6.16   -
 
-        What now  Hibernated: spec.state is Hibernated: no member runs, and the volumes are kept. To wake the cluster, set spec.state to Running. (12m)
-                  More: kubectl quorate explain Hibernated
-    "#]],
+            Details   To wake the cluster, set spec.state to Running.
+            What now  Hibernated: spec.state is Hibernated: no member runs, and the volumes are kept. (12m)
+                      More: kubectl quorate explain Hibernated
+        "#]],
     );
 }
 
@@ -239,18 +246,19 @@ fn paused_while_it_starts() {
         &cluster,
         Exit::Unavailable,
         &expect![[r#"
-        main (default)  3.6.16  40d  ● PAUSED - not started yet, the operator changes nothing
-        Quorum    □ □ □  0/3 voters healthy, quorum 2, 2 short
+            main (default)  3.6.16  40d  ● PAUSED - not started yet, the operator changes nothing
+            Quorum    □ □ □  0/3 voters healthy, quorum 2, 2 short
 
-        MEMBER  ROLE  HEALTH         NODE      VERSION  DB
-        main-0  -     Bootstrapping  worker-1  -        -
-        main-1  -     Bootstrapping  worker-2  -        -   pulling the image
-        main-2  -     Bootstrapping  -         -        -   waiting for a node
+            MEMBER  ROLE  HEALTH         NODE      VERSION  DB
+            main-0  -     Bootstrapping  worker-1  -        -
+            main-1  -     Bootstrapping  worker-2  -        -   pulling the image
+            main-2  -     Bootstrapping  -         -        -   waiting for a node
 
-        Also      Unschedulable: main-2 waits for a node: 0/3 nodes have room. The operator waits. Add a node. (12m)
-        What now  PausedByUser: spec.paused is true: the operator changes nothing. Set it to false to continue. (12m)
-                  More: kubectl quorate explain PausedByUser
-    "#]],
+            Also      Unschedulable: main-2 waits for a node: 0/3 nodes have room. The operator waits. Add a node. (12m)
+            Details   Set it to false to continue.
+            What now  PausedByUser: spec.paused is true: the operator changes nothing. (12m)
+                      More: kubectl quorate explain PausedByUser
+        "#]],
     );
 }
 
@@ -357,9 +365,11 @@ fn in_ascii() {
         main-2  -         Unschedulable  worker-3  -        -      0/3 nodes have room
 
         Also      OneFailureFromOutage: 2 of 3 voters are healthy: one more failure costs quorum. (12m)
-        What now  MemberDown: main-2 is down since its node has no room for it. The operator waits for the node. Free memory on worker-3. (12m)
+        Details   The operator waits for the node. Free memory on worker-3.
+        What now  MemberDown: main-2 is down since its node has no room for it. (12m)
                   More: kubectl quorate explain MemberDown
-    "#]].assert_eq(&text);
+    "#]]
+    .assert_eq(&text);
 }
 
 #[test]
@@ -378,7 +388,8 @@ fn in_colour() {
         main-2  ESC[2m-ESC[0m         ESC[31mUnschedulableESC[0m  worker-3  ESC[2m-ESC[0m        ESC[2m-ESC[0m      0/3 nodes have room
 
         Also      OneFailureFromOutage: 2 of 3 voters are healthy: one more failure costs quorum. (12m)
-        What now  MemberDown: main-2 is down since its node has no room for it. The operator waits for the node. Free memory on worker-3. (12m)
+        Details   The operator waits for the node. Free memory on worker-3.
+        What now  MemberDown: main-2 is down since its node has no room for it. (12m)
                   ESC[2mMore: kubectl quorate explain MemberDownESC[0m
     "#]].assert_eq(&details(&samples::degraded(), None, &style).replace('\u{1b}', "ESC"));
 }
@@ -409,8 +420,8 @@ fn on_a_narrow_terminal() {
         main-1  -     DataLost    worker-3  -        -      the volume is empty
         main-2  -     MemberDown  worker-3  -        -      dial tcp 10.0.3.7:2379: i/o timeout
 
-        What now  QuorumLost: 1 of 3 voters answers (main-0), 2 are needed. Nothing is changed
-                  automatically. Bring back the node of main-2. (12m)
+        Details   Nothing is changed automatically. Bring back the node of main-2.
+        What now  QuorumLost: 1 of 3 voters answers (main-0), 2 are needed. (12m)
                   More: kubectl quorate explain QuorumLost
     "#]]
     .assert_eq(&details(&samples::quorum_lost(), None, &style));

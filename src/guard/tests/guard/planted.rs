@@ -40,6 +40,9 @@ pub(crate) fn config() -> Config {
         member_id: None,
         expect_stamp: false,
         minor: None,
+        drain: std::time::Duration::ZERO,
+        checked_bytes: None,
+        memory_limit: None,
         high_water: None,
         leader_db_bytes: None,
         keep_old_data: None,
@@ -198,6 +201,11 @@ fn cases() -> Vec<Case> {
         healthy(),
         "Start",
     );
+    let second = Config { cluster_uid: "third".to_owned(), adopt_uid: Some("second".to_owned()), ..config() };
+    let with_ids =
+        Config { cluster_id: Some(IDENTITY.cluster), member_id: Some(IDENTITY.member), ..second.clone() };
+    case("a volume that is adopted twice, by its IDs", with_ids, healthy(), "Start");
+    case("the same without IDs", second, healthy(), "ForeignVolume");
     case(
         "another member's volume",
         Config { member: "main-1".to_owned(), ..config() },

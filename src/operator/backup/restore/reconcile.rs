@@ -1,12 +1,12 @@
 //! The reconcile of an EtcdRestore: observe, decide, and one write.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::Client;
 use kube::runtime::controller::{Action, Controller};
 use quorate_api::EtcdRestore;
 use quorate_api::condition::{READY, STALLED};
@@ -73,8 +73,8 @@ impl Kind for EtcdRestore {
         pass(context, self, scope).await
     }
 
-    fn watch(scope: &Scope, client: &Client) -> Controller<Seen<Self>> {
-        children::<Self, Pod>(objects(scope, client), scope, client)
+    fn watch(scope: &Scope, context: &Arc<Context>) -> Controller<Seen<Self>> {
+        children::<Self, Pod>(objects(scope, &context.client), scope, &context.client)
     }
 }
 

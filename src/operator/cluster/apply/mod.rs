@@ -327,6 +327,7 @@ fn concerns(step: &Step, inputs: Inputs, lacking: &BTreeSet<(ObjectKind, String)
         Step::DeletePod(precondition) | Step::Restart(precondition) | Step::DeleteVolume(precondition, _) => {
             lacks(&precondition.name)
         }
+        Step::Drain { pod: Precondition { name, .. }, .. } | Step::Defragment(name) => lacks(name),
         Step::Stop(_) => false,
         Step::Change(change) => change.calls.iter().any(|call| match call {
             Call::AddLearner(url) => {
@@ -347,7 +348,8 @@ async fn take(
     applied: &mut Applied,
 ) -> Result<(), ApplyError> {
     let Inputs { desired, observed } = inputs;
-    let rests_on_record = observed.record.cluster_id.is_none() || matches!(step, Step::Stop(_));
+    let rests_on_record =
+        observed.record.cluster_id.is_none() || matches!(step, Step::Stop(_) | Step::Defragment(_));
     if rests_on_record && !is_same_start(context, inputs).await {
         applied.refused = Some(called_off(Stays::RecordChanged));
         return Ok(());
@@ -379,20 +381,31 @@ async fn take(
             }
         }
         Step::Restart(_) if !context.memory.takes_turn(&desired.uid) => {}
-        Step::Restart(precondition) => {
-            if let Err(why) = still_answer(context, inputs).await {
-                applied.refused = Some(called_off(why));
-                return Ok(());
-            }
-            let subject = Subject { part: "/restart", ..Subject::of(ObjectKind::Pod, &precondition.name) };
-            let work = async {
-                restart(context, desired, precondition).await?;
-                Ok(Done::Changed)
-            };
-            if attempt(context, desired, applied, subject, work).await? {
-                applied.deleted(Reason::PodDeleted, ObjectKind::Pod, precondition);
-            }
+        Step::Restart(pod) => {
+            // With `surge` the budget permits no eviction at all. A Pod that is not ready counts as missing already.
+            let is_counted =
+                observed.pods.get(&pod.name).is_some_and(|pod| pod.ready) && !desired.spec.disruption.surge;
+            stop_healthy(context, inputs, pod, if is_counted { Stop::Evict } else { Stop::Delete }, applied)
+                .await?;
         }
+        Step::Drain { pod, permits_evictions } => {
+            stop_healthy(
+                context,
+                inputs,
+                pod,
+                if *permits_evictions { Stop::EvictOrDelete } else { Stop::Delete },
+                applied,
+            )
+            .await?;
+        }
+        Step::Defragment(member) => match still_answer(context, inputs).await {
+            Ok(()) => {
+                context.authority.check()?;
+                super::defragmentation::request(context, inputs, member);
+                applied.changed = true;
+            }
+            Err(why) => applied.refused = Some(called_off(why)),
+        },
         Step::DeleteVolume(precondition, evidence) => {
             if let Some(evidence) = evidence
                 && let Err(finding) = still_unlisted(context, observed, evidence).await
@@ -411,6 +424,49 @@ async fn take(
             }
         }
         Step::Change(change) => make(context, inputs, change, applied).await?,
+    }
+    Ok(())
+}
+
+/// How the Pod of a member that serves is stopped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    Evict,
+    /// It is deleted if Kubernetes evicts no such Pod at all, as when two budgets select it.
+    EvictOrDelete,
+    Delete,
+}
+
+/// Stops a member that serves, if all still answer as in the observation.
+async fn stop_healthy(
+    context: &Context,
+    inputs: Inputs<'_>,
+    pod: &Precondition,
+    how: Stop,
+    applied: &mut Applied,
+) -> Result<(), ApplyError> {
+    let desired = inputs.desired;
+    if let Err(why) = still_answer(context, inputs).await {
+        applied.refused = Some(called_off(why));
+        return Ok(());
+    }
+    let subject = Subject { part: "/restart", ..Subject::of(ObjectKind::Pod, &pod.name) };
+    let work = async {
+        if how != Stop::Delete {
+            match evict(context, desired, pod).await {
+                Err(error)
+                    if how == Stop::EvictOrDelete
+                        && error.is_refusal()
+                        && !error.is_too_early()
+                        && !error.is_overtaken() => {}
+                done => return done.map(|()| Done::Changed),
+            }
+        }
+        delete(context, desired, ObjectKind::Pod, pod).await?;
+        Ok(Done::Changed)
+    };
+    if attempt(context, desired, applied, subject, work).await? {
+        applied.deleted(Reason::PodDeleted, ObjectKind::Pod, pod);
     }
     Ok(())
 }
@@ -464,17 +520,9 @@ async fn delete_pod(
     Ok(precondition)
 }
 
-/// Evicts the Pod of a healthy member, which is recreated on its volume. The eviction, unlike a deletion, needs the
+/// Evicts the Pod of a healthy member. The eviction, unlike a deletion, needs the
 /// permission of the PodDisruptionBudget, so it waits for a drain that takes the last member that the quorum can do without.
-async fn restart(
-    context: &Context,
-    desired: &Desired,
-    precondition: &Precondition,
-) -> Result<(), ApplyError> {
-    // With `surge` the budget permits no eviction at all.
-    if desired.spec.disruption.surge {
-        return delete(context, desired, ObjectKind::Pod, precondition).await;
-    }
+async fn evict(context: &Context, desired: &Desired, precondition: &Precondition) -> Result<(), ApplyError> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let eviction = Eviction {
         metadata: ObjectMeta { name: Some(precondition.name.clone()), ..ObjectMeta::default() },
@@ -572,8 +620,10 @@ async fn is_same_start(context: &Context, inputs: Inputs<'_>) -> bool {
     let Inputs { desired, observed } = inputs;
     let clusters = Api::<EtcdCluster>::namespaced(context.client.clone(), &desired.namespace);
     read("the EtcdCluster", clusters.get(&desired.name)).await.is_ok_and(|now| {
-        let Record { bootstrap, cluster_id, .. } = Record::of(now.status.as_ref());
-        bootstrap == observed.record.bootstrap && cluster_id == observed.record.cluster_id
+        let Record { bootstrap, cluster_id, defragmentation, .. } = Record::of(now.status.as_ref());
+        bootstrap == observed.record.bootstrap
+            && cluster_id == observed.record.cluster_id
+            && defragmentation == observed.record.defragmentation
     })
 }
 

@@ -52,6 +52,14 @@ pub(crate) async fn certificates(
     let stored = secrets.next().flatten();
     let authority = credentials::authority(stored.as_ref());
     let mut found = Credentials { authority, looked_at: context.now(), ..Credentials::default() };
+    found.owners =
+        stored.as_ref().filter(|secret| !matches!(whose(secret), Holder::Other(_))).map(|secret| {
+            credentials::Owners {
+                secret: names::authority(&desired.name),
+                resource_version: secret.metadata.resource_version.clone().unwrap_or_default(),
+                references: secret.metadata.owner_references.clone().unwrap_or_default(),
+            }
+        });
     // A Secret that was restored from a copy may have lost its labels. Its certificates then prove that it belongs to
     // this cluster.
     let unusable_holder =

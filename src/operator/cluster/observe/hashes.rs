@@ -4,8 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
+use futures::future::try_join_all;
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::KeyHash;
+use quorate_etcd::hash::{Hashes, KeyHash, compare};
 use quorate_etcd::survey::{Alarm, Answer, Silence};
 use quorate_etcd::version::Minor;
 use quorate_plan::desired::Desired;
@@ -25,21 +27,37 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub struct HashRounds {
     comparisons: Comparisons,
     /// At most one request.
-    question: JoinSet<Result<KeyHash, Silence>>,
+    question: JoinSet<Result<Reply, Silence>>,
+    /// Whether it reads keys, so that no member stops serving for it.
+    reads_keys: bool,
+}
+
+#[derive(Debug)]
+enum Reply {
+    /// etcd's own hash of the asked member.
+    One(KeyHash),
+    /// The hashes of all voters' keys.
+    All(Hashes),
 }
 
 /// Adds to `observed` the result of the last comparison of all voters, and starts the next comparison when it is due.
 pub(crate) async fn verify(context: &Context, desired: &Desired, observed: &mut Observed) {
     let voters = voters(desired, observed);
     let mut verification = context.memory.take_hash_rounds(&desired.uid);
-    let HashRounds { comparisons, question } = &mut verification;
+    let HashRounds { comparisons, question, reads_keys } = &mut verification;
     if comparisons.is_in_vain(&voters) {
         *question = JoinSet::new();
     }
     let mut end = std::pin::pin!(tokio::time::sleep(PATIENCE));
     loop {
         if let Some((id, revision)) = comparisons.next(&voters, context.now()) {
-            ask(context, observed, id, revision, question);
+            *reads_keys =
+                observed.known_answers().any(|(_, answer)| answer.is_large()) && !is_doubted(observed);
+            if *reads_keys {
+                read_keys(context, observed, &voters, revision, question);
+            } else {
+                ask(context, observed, id, revision, question);
+            }
         }
         let answer = tokio::select! {
             biased;
@@ -54,14 +72,48 @@ pub(crate) async fn verify(context: &Context, desired: &Desired, observed: &mut 
                 })
                 .ok()
         });
-        comparisons.answered(&voters, hash, context.now());
+        match hash {
+            Some(Reply::One(hash)) => comparisons.answered(&voters, Some(hash), context.now()),
+            Some(Reply::All(hashes)) => {
+                tracing::info!(cluster = desired.name, result = ?compare(&hashes), "the members' keys were compared");
+                comparisons.answered_together(&voters, Some(hashes), context.now());
+            }
+            None => comparisons.answered(&voters, None, context.now()),
+        }
     }
     observed.hashes = comparisons.known(&voters);
-    let reader = comparisons.reader();
+    observed.is_not_compared = comparisons.keeps_failing();
+    observed.reads_keys = *reads_keys && comparisons.reader().is_some();
+    let reader = comparisons.reader().filter(|_| !*reads_keys);
     context.memory.keep_hash_rounds(&desired.uid, verification);
-    if let Some(reader) = reader {
-        spare(observed, reader);
+    if let Some((name, _)) = observed.record.members.iter().find(|(_, id)| Some(**id) == reader) {
+        spare(observed, name.clone(), "it is reading its database for a comparison with the other members");
     }
+}
+
+/// Whether etcd has found that data differ. That may be in old values, which only its own hash covers.
+fn is_doubted(observed: &Observed) -> bool {
+    observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt)
+}
+
+/// All at the same time, so that the revision is not compacted before the last one has been read.
+fn read_keys(
+    context: &Context,
+    observed: &Observed,
+    voters: &Voters,
+    revision: i64,
+    question: &mut JoinSet<Result<Reply, Silence>>,
+) {
+    let members = observed.record.members.iter().filter(|(_, id)| voters.starts.contains_key(id));
+    let members: Vec<_> =
+        members.filter_map(|(name, id)| Some((*id, observed.addresses.get(name)?.clone()))).collect();
+    let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
+    question.spawn(async move {
+        let read = members.into_iter().map(|(id, address)| {
+            etcd.hash_keys(address, identity.clone(), revision).map_ok(move |hash| (id, hash))
+        });
+        Ok(Reply::All(try_join_all(read).await?.into_iter().collect()))
+    });
 }
 
 fn ask(
@@ -69,28 +121,24 @@ fn ask(
     observed: &Observed,
     id: MemberId,
     revision: i64,
-    question: &mut JoinSet<Result<KeyHash, Silence>>,
+    question: &mut JoinSet<Result<Reply, Silence>>,
 ) {
     let member = observed.record.members.iter().find(|(_, member)| **member == id);
     let address = member.and_then(|(name, _)| observed.addresses.get(name)).cloned();
     let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
     question.spawn(async move {
         let address = address.ok_or("it has no address")?;
-        etcd.hash(address, identity, revision).await
+        etcd.hash(address, identity, revision).await.map(Reply::One)
     });
 }
 
-/// A member that computes its hash answers no client meanwhile. So it counts as not serving, which prevents every
+/// A member that computes its hash or is defragmented answers no client meanwhile. So it counts as not serving, which prevents every
 /// action that needs it, and as ready, because it is not down.
-fn spare(observed: &mut Observed, reader: MemberId) {
-    let name = observed.record.members.iter().find(|(_, id)| **id == reader).map(|(name, _)| name.clone());
-    let Some(name) = name else { return };
+pub(super) fn spare(observed: &mut Observed, name: String, why: &str) {
     if let Some(pod) = observed.pods.get_mut(&name) {
         pod.ready = true;
     }
-    observed
-        .survey
-        .insert(name, Err("it is reading its database for a comparison with the other members".to_owned()));
+    observed.survey.insert(name, Err(why.to_owned()));
 }
 
 /// The recorded voters, and whether they can be asked: all of them must serve, and run the same minor version, because
@@ -111,18 +159,24 @@ fn voters(desired: &Desired, observed: &Observed) -> Voters {
         serving.map(|(_, answer)| answer).filter(|answer| ids.contains(&answer.member_id)).collect();
     let minors: BTreeSet<_> =
         serving.iter().map(|answer| answer.version.rsplit_once('.').map(|(minor, _)| minor)).collect();
-    let can_be_asked = serving.len() == ids.len() && ids.len() > 1 && minors.len() == 1;
+    let can_be_asked =
+        serving.len() == ids.len() && ids.len() > 1 && minors.len() == 1 && record.defragmentation.is_none();
     let revision = serving.iter().map(|answer| answer.revision).min().filter(|_| can_be_asked);
     let leader = serving.iter().find_map(|answer| answer.leader);
     let waits = observed.volumes.values().any(|volume| matches!(volume.intent, Some(Intent::Compare(_))));
-    let doubted = observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
+    let bytes = serving
+        .iter()
+        .filter_map(|answer| u64::try_from(answer.db_used_bytes).ok())
+        .max()
+        .unwrap_or_default();
     let wanted = desired.release.next.as_ref().map_or(desired.version.minor, |next| next.version.minor);
     let changes_minor =
         observed.known_answers().any(|(_, answer)| Minor::of(&answer.version) != Some(wanted));
     Voters {
         starts,
         at: revision.map(|revision| HashParameters { revision, leader }),
-        urgent: waits || doubted,
+        urgent: waits || is_doubted(observed),
+        bytes,
         changes_minor,
     }
 }

@@ -15,14 +15,14 @@ use quorate_api::EtcdMemberReplacement;
 use quorate_api::cluster::{EtcdClusterStatus, PlacementSpec};
 use quorate_api::replacement::Phase;
 use quorate_etcd::address::Address;
-use quorate_etcd::flags::CLIENT_PORT;
-use quorate_etcd::survey::Peers;
+use quorate_etcd::flags::{CLIENT_PORT, heartbeat};
+use quorate_etcd::survey::{Answer, Peers};
 use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::affinity;
 use quorate_plan::names;
 use quorate_plan::observed::fleet::Fleet;
-use quorate_plan::observed::member_pod::MemberPod;
+use quorate_plan::observed::member_pod::{MemberPod, spread_restart_requests};
 use quorate_plan::observed::member_volume::{Volume, VolumeState};
 use quorate_plan::observed::nat::{Translated, translated};
 use quorate_plan::observed::record::Record;
@@ -34,8 +34,9 @@ use quorate_plan::rules::trial::failure;
 use quorate_plan::rules::{rebalance, upgrade_backup};
 use serde_json::Value;
 
+use super::defragmentation;
 use super::observe::certificates::{certificates, inspect, refused_by};
-use super::observe::hashes::verify;
+use super::observe::hashes::{spare, verify};
 use crate::backup::observe::schedules;
 use crate::context::Context;
 use crate::memory::Question;
@@ -43,6 +44,8 @@ use crate::read::{ObserveError, child, read};
 
 /// Interval of the searches for nodes with room for one of the members that share a node or zone.
 const ROOM_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
+/// A member that has answered none of so many heartbeats counts as dead for the Service.
+const HEARTBEATS: u32 = 5;
 /// Maximum number of nodes in such a search.
 const MOST_NODES: u32 = 500;
 
@@ -110,6 +113,8 @@ pub async fn observe(
     );
     let futile = futile(context, desired, &children);
     let addresses = addresses(desired, &pods);
+    // Before the survey, which then sees the new size.
+    let defragmentation = defragmentation::state(context, desired, record.defragmentation.as_ref()).await;
     let (inspection, survey) = tokio::join!(
         inspect(context, desired, status, &credentials, &addresses),
         context.etcd.survey(addresses.clone(), credentials.operator.clone()),
@@ -127,6 +132,10 @@ pub async fn observe(
     let mut observed = Observed {
         schedules,
         hashes: None,
+        reads_keys: false,
+        is_not_compared: false,
+        defragmentation,
+        unheard: BTreeSet::new(),
         out_of_sight: BTreeSet::new(),
         homeless: false,
         translated: None,
@@ -152,6 +161,10 @@ pub async fn observe(
         zones: fleet(context).await.zones,
         now: context.now(),
     };
+    observed.unheard = unheard(context, Inputs { desired, observed: &observed }).await;
+    if let Some(name) = defragmentation::working(&observed) {
+        spare(&mut observed, name, "it is being defragmented");
+    }
     verify(context, desired, &mut observed).await;
     observed.room = room(context, Inputs { desired, observed: &observed }).await;
     observed.homeless = matches_no_node(context, Inputs { desired, observed: &observed }).await?;
@@ -185,6 +198,28 @@ async fn refused_peer(context: &Context, inputs: Inputs<'_>) -> Option<Translate
     let found = log.ok()?.ok().and_then(|log| translated(name, &log, &observed.pods));
     context.memory.keep_translated(&desired.uid, found.clone());
     found
+}
+
+/// Finds members that are dead while Kubernetes takes them for ready, which lasts up to a minute after a node has died. The leader is
+/// the witness, and it must be in the Service itself, so that this never empties it.
+async fn unheard(context: &Context, Inputs { desired, observed }: Inputs<'_>) -> BTreeSet<String> {
+    let is_in_service = |name: &String| {
+        observed.pods.get(name).is_some_and(|pod| pod.voter_label && pod.ready && !pod.deleting)
+    };
+    let is_silent = |name: &String| observed.survey.get(name).is_some_and(Result::is_err);
+    let silent: Vec<_> =
+        observed.record.members.iter().filter(|(name, _)| is_in_service(name) && is_silent(name)).collect();
+    let leads = |(name, answer): &(&String, &Answer)| {
+        answer.quorum.is_some() && answer.leader == Some(answer.member_id) && is_in_service(name)
+    };
+    let leader = observed.known_answers().find(leads).and_then(|(name, _)| observed.addresses.get(name));
+    let Some(leader) = leader.filter(|_| !silent.is_empty()) else { return BTreeSet::new() };
+    let Ok(heard) =
+        context.etcd.heard(leader.clone(), heartbeat(&desired.spec.extra_args) * HEARTBEATS).await
+    else {
+        return BTreeSet::new();
+    };
+    silent.into_iter().filter(|(_, id)| !heard.contains(id)).map(|(name, _)| name.clone()).collect()
 }
 
 /// Finds members that would be replaced, but whose kubelet does not report any more.
@@ -337,12 +372,10 @@ pub(super) async fn pods(
     let selector = ListParams::default().labels(&format!("{}={}", names::CLUSTER, desired.name));
     let list = read("Pods", api.list(&selector)).await?;
     let now = context.now();
-    Ok(list
-        .items
-        .iter()
-        .filter(|pod| is_member_name(desired, *pod))
-        .map(|pod| (pod.name_any(), MemberPod::of(pod, now)))
-        .collect())
+    let members = list.items.iter().filter(|pod| is_member_name(desired, *pod));
+    let mut pods = members.map(|pod| (pod.name_any(), MemberPod::of(pod, now))).collect();
+    spread_restart_requests(&mut pods, &list.items);
+    Ok(pods)
 }
 
 /// Reads the Pod that tries an edited spec.
@@ -354,7 +387,7 @@ async fn trial(context: &Context, desired: &Desired) -> Result<Option<MemberPod>
     let Some(mut pod) = pod.filter(|pod| pod.owner_uid.as_ref() == Some(&desired.uid)) else {
         return Ok(None);
     };
-    if let Some(ip) = pod.ip.clone().filter(|_| pod.running && !pod.ready) {
+    if let Some(ip) = pod.ip.clone().filter(|_| pod.running && !pod.ready && !pod.has_sidecars) {
         pod.ready = context.etcd.is_ready(Address { dial: dial(&ip), name }).await;
     }
     Ok(Some(pod))

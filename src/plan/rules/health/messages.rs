@@ -70,6 +70,7 @@ impl IntoFinding for MemberReport<'_> {
             MemberProblem::NoDefaultClass => Reason::StorageClassMissing,
             MemberProblem::EmptyClass | MemberProblem::Unbound { .. } => Reason::VolumeUnbound,
             MemberProblem::ImagePull { .. } => Reason::ImagePullFailed,
+            MemberProblem::Exited(_, Exit::DiskFull) => Reason::VolumeFull,
             MemberProblem::Exited(..) => Reason::EtcdFailed,
             MemberProblem::Stuck(_) | MemberProblem::NodeSilent { .. } | MemberProblem::Silent { .. } => {
                 Reason::MemberDown
@@ -81,7 +82,7 @@ impl IntoFinding for MemberReport<'_> {
 
     fn is_stalled(&self) -> bool {
         if let MemberProblem::Exited(_, exit) = self.problem {
-            return exit == Exit::BadFlags;
+            return matches!(exit, Exit::BadFlags | Exit::DiskFull);
         }
         // These need no user: the member returns or is replaced, the other process ends, or DNS answers.
         !matches!(self.reason(), Reason::MemberDown | Reason::VolumeInUse | Reason::NameUnresolved)
@@ -149,6 +150,12 @@ impl fmt::Display for MemberReport<'_> {
                 "The image of {name} cannot be pulled ({waiting}). The kubelet keeps retrying. Correct {field}, let the node reach the registry, or load the image into it."
             ),
             MemberProblem::Stuck(why) => write!(formatter, "{name} does not start: {why}."),
+            MemberProblem::Exited(report, Exit::DiskFull) => write!(
+                formatter,
+                "The volume {name} is full: raise spec.storage.size. {}. {}.",
+                Exit::DiskFull.advice(),
+                report.sentence().trim_end_matches('.')
+            ),
             MemberProblem::Exited(report, exit) => {
                 let advice = exit.advice();
                 write!(formatter, "{name}: {}. {advice}.", report.sentence().trim_end_matches('.'))
@@ -193,9 +200,7 @@ impl Exit {
     fn advice(self) -> &'static str {
         match self {
             Self::BadFlags => "Correct spec.extraArgs; then its Pod is made anew",
-            Self::DiskFull => {
-                "Its volume is full: raise spec.storage.size. The kubelet keeps restarting it until there is space"
-            }
+            Self::DiskFull => "The kubelet keeps restarting etcd until there is space",
             Self::OutOfMemory => {
                 "It has run out of memory: raise the memory in spec.resources. The kubelet keeps restarting it"
             }
@@ -222,6 +227,11 @@ impl fmt::Display for ImageField {
 
 pub(super) enum ClusterProblem<'a> {
     ClassMissing(&'a str),
+    QuorumCannotReturn {
+        desired: &'a Desired,
+        lost: Vec<&'a str>,
+        voters: usize,
+    },
     /// The smallest volume is too small for the quota of the spec.
     VolumeBelowQuota {
         desired: &'a Desired,
@@ -244,6 +254,7 @@ impl IntoFinding for ClusterProblem<'_> {
     fn reason(&self) -> Reason {
         match self {
             Self::ClassMissing(_) => Reason::StorageClassMissing,
+            Self::QuorumCannotReturn { .. } => Reason::QuorumLost,
             Self::VolumeBelowQuota { grows: true, .. } | Self::VolumesGrowing { .. } => Reason::VolumeGrowing,
             Self::VolumeBelowQuota { grows: false, .. } => Reason::VolumeCannotGrow,
             Self::QuotaBelowData(_) => Reason::RollOutStopped,
@@ -259,6 +270,14 @@ impl IntoFinding for ClusterProblem<'_> {
 impl fmt::Display for ClusterProblem<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         match self {
+            Self::QuorumCannotReturn { desired, lost, voters } => write!(
+                formatter,
+                "Quorum cannot return: {} of {voters} members have lost their data ({}). To go on from the data that are left: kubectl quorate recover {} -n {}.",
+                lost.len(),
+                lost.join(", "),
+                desired.name,
+                desired.namespace
+            ),
             Self::ClassMissing(class) => write!(
                 formatter,
                 "The storage class {class} does not exist, and volumes wait for it. Create it, or change spec.storage.storageClassName."
@@ -396,6 +415,14 @@ pub(super) enum RollOut<'a> {
     TrialEnds {
         cluster: &'a str,
     },
+    TrialAwaitsNode {
+        cluster: &'a str,
+        why: &'a str,
+    },
+    AwaitsWindow {
+        cluster: &'a str,
+        opens: Option<jiff::Timestamp>,
+    },
     Downgrade(Downgrade),
     /// `why` is the kubelet's message, and may be empty.
     ResizePending {
@@ -425,7 +452,7 @@ impl IntoFinding for RollOut<'_> {
     fn reason(&self) -> Reason {
         if self.is_stalled() {
             Reason::RollOutStopped
-        } else if matches!(self, Self::EditedBefore { .. }) {
+        } else if matches!(self, Self::EditedBefore { .. } | Self::AwaitsWindow { .. }) {
             Reason::RollOutPending
         } else {
             Reason::RollingOut
@@ -433,7 +460,12 @@ impl IntoFinding for RollOut<'_> {
     }
 
     fn is_stalled(&self) -> bool {
-        matches!(self, Self::TrialFailed { .. } | Self::Downgrade(Downgrade::Unsafe { .. }))
+        matches!(
+            self,
+            Self::TrialFailed { .. }
+                | Self::AwaitsWindow { opens: None, .. }
+                | Self::Downgrade(Downgrade::Unsafe { .. })
+        )
     }
 }
 
@@ -455,6 +487,20 @@ impl fmt::Display for RollOut<'_> {
                     why.trim_end_matches('.')
                 )
             }
+            Self::TrialAwaitsNode { cluster, why } => write!(
+                formatter,
+                "The Pod {}, which tries this spec, finds no node yet: {}. No member is restarted before it has run.",
+                names::trial(cluster),
+                why.trim_end_matches('.')
+            ),
+            Self::AwaitsWindow { cluster, opens: Some(opens) } => write!(
+                formatter,
+                "The edit waits for spec.maintenance.window, which opens at {opens}. To roll it out now, set rollOuts of the window to false, or restart the members: kubectl quorate restart {cluster}."
+            ),
+            Self::AwaitsWindow { opens: None, .. } => write!(
+                formatter,
+                "The edit waits for spec.maintenance.window, whose time zone the operator does not know. Choose another one."
+            ),
             Self::TrialEnds { cluster } => {
                 let trial = names::trial(cluster);
                 write!(formatter, "All members run this spec. The Pod {trial} is deleted.")

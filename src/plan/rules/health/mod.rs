@@ -4,16 +4,19 @@ mod messages;
 
 use quorate_api::cluster::RepairMode;
 use quorate_api::quantity::parse_bytes;
-use quorate_etcd::failure::Failure;
+use quorate_etcd::failure::{Failure, Remedy};
 use quorate_etcd::hash::{Comparison, compare};
+use quorate_etcd::quorum::quorum;
 use quorate_etcd::survey::Alarm;
 
 use self::messages::{AlarmState, ClusterProblem, Exit, ImageField, MemberProblem, RollOut, TrialRemedy};
+use super::finding::IntoFinding;
 use super::restart_cause::RestartCause;
 use super::roster::Roster;
-use super::{Plan, downgrade, quota_growth, restart_cause, restore, trial};
+use super::{Plan, defragmentation, downgrade, maintenance, quota_growth, restart_cause, restore, trial};
 use crate::desired::Desired;
 use crate::desired::quota::{largest_database, smallest_volume};
+use crate::desired::window::opens_next;
 use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::Volume;
@@ -27,6 +30,9 @@ const FORMING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 
 pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     let Inputs { desired, observed } = inputs;
+    // Before what other rules have found about single members, whose remedies need a quorum.
+    plan.findings
+        .splice(..0, lasting_loss(inputs).filter(|_| roster.is_none()).map(IntoFinding::into_finding));
     plan.report_all(storage_class(inputs));
     plan.report_all(restore::must_hibernate_first(inputs));
     for name in &observed.record.member_names(&desired.name) {
@@ -42,12 +48,38 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     plan.report_all(quota_below_data(inputs));
 }
 
+/// Reports that too few voters still have their data.
+fn lasting_loss(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
+    let Inputs { desired, observed } = inputs;
+    let record = &observed.record;
+    let has_lost = |name: &&String| {
+        let is_damaged = observed
+            .pods
+            .get(*name)
+            .and_then(MemberPod::failure)
+            .is_some_and(|failure| failure.remedy() == Remedy::Wipe);
+        !record.joining.contains(*name) && (is_damaged || !observed.volumes.contains_key(*name))
+    };
+    let lost: Vec<&str> = record.members.keys().filter(has_lost).map(String::as_str).collect();
+    let voters = record.voters(&desired.name);
+    // A learner may have been promoted unseen, and without any volume there is nothing to recover.
+    let has_volume = record.members.keys().any(|name| observed.volumes.contains_key(name));
+    (has_volume && record.joining.is_empty() && voters.saturating_sub(lost.len()) < quorum(voters))
+        .then_some(ClusterProblem::QuorumCannotReturn { desired, lost, voters })
+}
+
 fn pod_problem<'a>(observed: &'a Observed, name: &str, pod: &'a MemberPod) -> Option<MemberProblem<'a>> {
     if pod.ready || pod.deleting {
         return None;
     }
-    if let Some(report) = pod.refusal() {
+    if let Some(report) = pod.refusal().filter(|_| pod.failure() != Some(Failure::DiskFull)) {
         return Some(MemberProblem::GuardRefused(report));
+    }
+    // Also while the container runs again for a moment.
+    if let Some(report) =
+        pod.standing_exit().filter(|_| pod.ended_recently && pod.failure() == Some(Failure::DiskFull))
+    {
+        return Some(MemberProblem::Exited(report, Exit::DiskFull));
     }
     if let Some(why) = &pod.lacks_backup {
         return Some(MemberProblem::BackupMissing { why, has_former_data: observed.record.gives_data_up() });
@@ -60,6 +92,10 @@ fn pod_problem<'a>(observed: &'a Observed, name: &str, pod: &'a MemberPod) -> Op
     }
     if let Some(why) = &pod.stuck {
         return Some(MemberProblem::Stuck(why));
+    }
+    // A member that is defragmented is restarted and silent on purpose.
+    if defragmentation::may_be_working(observed, name, pod) && pod.last_exit.is_none() {
+        return None;
     }
     let first_start = observed.record.cluster_id.is_none() || observed.record.joining.contains(name);
     // A member that joins or restores a backup needs as long as its data take.
@@ -245,7 +281,19 @@ fn roll_out(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
     if let Some(pod) = observed.trial.as_ref().filter(|_| !due.is_empty())
         && let Some(why) = trial::failure(pod)
     {
-        return Some(RollOut::TrialFailed { cluster, why, remedy: trial_remedy(pod) });
+        return Some(match trial::awaited_node(pod, observed.now) {
+            Some(why) => RollOut::TrialAwaitsNode { cluster, why },
+            None => RollOut::TrialFailed { cluster, why, remedy: trial_remedy(pod) },
+        });
+    }
+    let is_requested = due.iter().any(|(_, cause)| *cause == RestartCause::Requested);
+    let is_edited = due.iter().any(|(_, cause)| *cause == RestartCause::Edited)
+        || desired.release.next.is_some()
+        || other_volumes(inputs).is_some();
+    if is_edited && !is_requested && maintenance::delays_roll_outs(inputs) {
+        let opens =
+            desired.spec.maintenance.window.as_ref().and_then(|window| opens_next(window, observed.now));
+        return Some(RollOut::AwaitsWindow { cluster, opens });
     }
     if let Some(waits) = downgrade::pending(inputs) {
         return Some(RollOut::Downgrade(waits));

@@ -8,6 +8,7 @@ use quorate_api::backup::StartFrom;
 use quorate_api::quantity::parse_bytes;
 use quorate_etcd::failure::Failure;
 use quorate_etcd::flags::InitialState;
+use quorate_etcd::hash::{Comparison, compare};
 use quorate_etcd::identity::bootstrap_member_id;
 use quorate_etcd::{ClusterId, MemberId};
 
@@ -15,10 +16,14 @@ use self::messages::{AllVolumesLost, MemberState};
 use super::deletion::{PodDeletion, VolumeDeletion};
 use super::roster::{Member, Roster};
 use super::scaling::{Joiners, learners_at_once, leaving};
-use super::{Ensure, Plan, Step, budget, is_ours, last_good, owns, quota_growth, rebalance, replacement};
+use super::{
+    Ensure, Plan, Step, budget, defragmentation, is_ours, last_good, owns, quota_growth, rebalance,
+    replacement, safety,
+};
 use crate::desired::{Desired, mebibytes};
 use crate::kind::ObjectKind;
 use crate::manifests::backup_store::mark as mark_of_backup;
+use crate::manifests::network::would_select;
 use crate::manifests::{pod as pods, volume as volumes};
 use crate::names;
 use crate::observed::drift::mark;
@@ -46,6 +51,18 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     for name in roster.map(waiting_for_their_turn).unwrap_or_default() {
         member(&Instance::of(inputs, roster, &leaving, &name), plan);
     }
+}
+
+/// Requests larger volumes for members that are stopped. Some storage drivers enlarge only volumes that no Pod uses.
+pub(super) fn grow_volumes(inputs: Inputs) -> impl Iterator<Item = Ensure> {
+    let mut plan = Plan::default();
+    for name in inputs.observed.record.members.keys() {
+        let member = Instance::of(inputs, None, &[], name);
+        if let Some(volume) = usable_volume(&member, &mut plan) {
+            record(&member, volume, &mut plan);
+        }
+    }
+    plan.ensure.into_iter()
 }
 
 /// Members that will join, and whose Pods are created before they are in etcd's member list. Only where etcd allows one
@@ -141,7 +158,27 @@ impl<'a> Instance<'a> {
         let answer = observed.survey.get(self.name).and_then(|answer| answer.as_ref().ok());
         let is_another =
             answer.is_some_and(|answer| Some((answer.cluster_id, answer.member_id)) != volume.identity);
-        Some(known && votes && !is_another && is_compared && !self.leaves)
+        let comparison = observed.hashes.as_ref().map(compare);
+        let differs = matches!((comparison, self.listed), (Some(Comparison::Differ(minority)), Some(listed)) if minority.contains(&listed.id));
+        let is_withdrawn = differs || self.leaves || defragmentation::is_withdrawn(self.inputs, self.name);
+        // A label that the operator has removed returns when the member serves. It is removed only on the leader's evidence.
+        let is_up = match self.pod {
+            Some(pod) if pod.voter_label => !observed.unheard.contains(self.name),
+            Some(_) | None => observed.serves(self.name),
+        };
+        Some(known && votes && !is_another && is_compared && !is_withdrawn && is_up)
+    }
+
+    /// Whether its new Pod gets the Service's label at once, so that only its readiness decides. The guard starts nothing on it but
+    /// this recorded voter.
+    fn serves_from_start(&self, volume: &Volume) -> bool {
+        let record = &self.inputs.observed.record;
+        let recorded = record.cluster_id.zip(record.members.get(self.name).copied());
+        let is_known = volume.started && recorded.is_some() && volume.identity == recorded;
+        is_known
+            && !self.joins
+            && volume.intent.is_none()
+            && !defragmentation::is_withdrawn(self.inputs, self.name)
     }
 
     /// Whether the PodDisruptionBudget must select its Pod: each voter, and a learner that is promoted next, once the
@@ -248,7 +285,9 @@ fn record(member: &Instance, volume: &Volume, plan: &mut Plan) {
         && (volume.identity, volume.started) == (identity, started)
         && volume.state == state
         && volume.intent == intent
-        && volume.asked.is_some();
+        && volume.asked.is_some()
+        && (volume.metadata == volumes::metadata_hash(desired)
+            || volume.metadata.is_some() && desired.spec.storage.metadata.is_none());
     if unchanged && volume.requested == size {
         return;
     }
@@ -343,6 +382,8 @@ fn create(member: &Instance, volume: &Volume, plan: &mut Plan) {
             avoids: &rebalance::avoided(member.inputs, volume),
             database_bytes: member.database_bytes().filter(|_| volume.incarnation > 0),
             votes: !member.joins,
+            serves: member.serves_from_start(volume),
+            is_template: false,
             volume_bytes: volume.bytes(),
             placed: volume.bound,
             starts_from: backup(member, volume),
@@ -370,6 +411,17 @@ fn certificates_exist(observed: &Observed, member: &str) -> bool {
 
 fn existing(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
     let (desired, name) = (member.inputs.desired, member.name);
+    let was_ours = pod
+        .cluster_uid
+        .as_ref()
+        .is_some_and(|uid| *uid == desired.uid || Some(uid) == desired.adopt.as_ref());
+    if pod.owner_uid.is_none() && was_ours && !pod.deleting {
+        if would_select(member.inputs) {
+            plan.ensure
+                .push(Ensure::Apply { kind: ObjectKind::Pod, manifest: pods::adoption(desired, name, pod) });
+        }
+        return;
+    }
     if !owns(desired, pod) {
         plan.report(MemberState::PodForeign.of(name));
         return;
@@ -447,13 +499,18 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
     if behind {
         return delete(PodDeletion::MemberListChanged);
     }
-    // A member also counts as unable to start if etcd runs, but has not answered for a minute, such as when its peers
-    // refuse it. Until then it may vote, even if only the operator cannot reach it, and also if etcd ended a moment ago:
-    // one that cannot start ends again, and is deleted then. A member that was ready when its kubelet stopped reporting
-    // may still vote.
+    if pod.defragments && !pod.drains && pod.failure() == Some(Failure::DiskFull) {
+        return delete(PodDeletion::NoRoomToDefragment);
+    }
+    // A member also counts as unable to start if etcd runs, but has not served within a minute after its start, such as when its peers
+    // refuse it. Until then it may vote, even if only the operator cannot reach it, and also if etcd ended a moment ago: one that
+    // cannot start ends again, and is deleted then. A member that has served may be busy, or only its kubelet may be silent.
     let may_come_up = pod.running_since.is_none_or(|since| observed.now.duration_since(since) < COMING_UP);
-    let came_up = may_come_up || pod.has_fallen_silent();
-    let cannot_start = !pod.running || !came_up;
+    let may_vote = may_come_up
+        || pod.has_served()
+        || pod.has_fallen_silent()
+        || !safety::may_stop_starting(member.inputs, name);
+    let cannot_start = !pod.running || !may_vote;
     let outdated = pod.template.as_deref() != Some(pods::template_hash(member.desired()).as_str());
     // A new Pod would not free any space on the volume, and the report of the old one prevents that the member is
     // replaced.

@@ -18,6 +18,7 @@ pub(crate) enum ChangeCause<'a> {
     NudgeLearner(&'a str),
     LeaderLeaves { successor: &'a str, why: Departure<'a> },
     LeaderRestarts { successor: &'a str, leader: &'a str },
+    LeaderDefragments { successor: &'a str, leader: &'a str },
     SpaceFreed(&'a str),
     AlarmOfRemoved(MemberId),
     Downgrade(Minor),
@@ -49,6 +50,9 @@ impl fmt::Display for ChangeCause<'_> {
             }
             Self::LeaderRestarts { successor, leader } => {
                 write!(formatter, "the leadership moves to {successor}, because {leader} is restarted")
+            }
+            Self::LeaderDefragments { successor, leader } => {
+                write!(formatter, "the leadership moves to {successor}, because {leader} is defragmented")
             }
             Self::SpaceFreed(name) => {
                 write!(formatter, "the alarm of {name} is disarmed: all databases have room again")

@@ -10,7 +10,7 @@
 //! | V = W, L = 0 | | nothing |
 //! | V odd | W > V | two members join: two volumes, two learners, two Pods; when both have caught up, they are promoted directly after each other |
 //! | V even | W > V | a promotion was interrupted: the missing voter joins or is promoted |
-//! | V odd | W < V | two members leave: their labels are removed, the leadership moves, and they are removed directly after each other; their Pods and volumes follow later |
+//! | V odd | W < V | two members leave: their labels are removed, and the leadership moves; then one after the other is stopped and removed; their volumes follow later |
 //! | V even | W < V | one member leaves: the replaced one (`replacement`), if there is one |
 //! | | | a voter that is replaced (`replacement`) and leaves first does so before any member is added |
 //! | | | a learner that is not needed, or can never catch up, is removed before everything else |
@@ -29,6 +29,7 @@
 //! - I-2: a pass has at most one step. While a voter is down, the list is changed only to remove that voter, or to
 //!   complete an even number of voters.
 //! - I-4: a learner is promoted only after its ID is recorded on its volume and in the status.
+//! - A removed etcd ends at once and fails the requests that it has. So a healthy voter is stopped first, unless it is one of two.
 //! - A leader is removed only after the leadership has moved to another member.
 //! - I-10: the name of a removed member is never used again, because numbers only rise. Only a member that is replaced on
 //!   its own volume keeps its name.
@@ -47,6 +48,7 @@ use quorate_etcd::survey::Alarm;
 
 pub(super) use self::messages::ChangeCause;
 use self::messages::{Departure, JoinerState, Scaling};
+use super::defragmentation::may_be_working;
 use super::deletion::PodDeletion;
 use super::replacement::{How, Running, is_marked, replaced_now, wanted};
 use super::roster::{Member, Roster};
@@ -93,7 +95,11 @@ fn nudge(roster: &Roster, plan: &mut Plan) {
         let runs = since.map(|since| roster.inputs.observed.now.duration_since(since));
         // After a while, once a minute is enough. Looks are up to 4 s apart while a member does not answer.
         let is_time = |runs: jiff::SignedDuration| runs < OFTEN || runs.as_secs() % 60 < 5;
-        !member.healthy && runs.is_some_and(|runs| runs >= RETURNED && is_time(runs))
+        !member.healthy
+            && !member
+                .pod
+                .is_some_and(|pod| pod.ready && may_be_working(roster.inputs.observed, &member.name, pod))
+            && runs.is_some_and(|runs| runs >= RETURNED && is_time(runs))
     };
     if let Some(member) = roster.voters.iter().find(returns) {
         change(roster, plan, vec![Call::Nudge(1)], ChangeCause::NudgeVoter(&member.name));
@@ -275,6 +281,9 @@ fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: &mut Plan) 
     if leaving.iter().any(|member| still_uses_its_volume(roster, member, plan)) {
         return;
     }
+    if leaving.iter().any(|member| still_has_clients(roster, member, plan)) {
+        return;
+    }
     let calls = leaving.iter().map(|member| Call::Remove(member.id)).collect();
     change(roster, plan, calls, why);
 }
@@ -299,6 +308,28 @@ fn still_uses_its_volume(roster: &Roster, member: &Member, plan: &mut Plan) -> b
     }
     let others_are_well = safety::allows(roster, Disruption::OnlyFailure(member)).is_ok();
     !marked || member.pod.is_some_and(|pod| !(others_are_well && pod.has_ended_for_good()))
+}
+
+/// Time in which the etcd of a deleted Pod sends its clients away, if its kubelet runs.
+const DRAINING: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
+
+/// Whether a leaving voter may still have clients. It is stopped for that, as for a restart; when it takes no new connection, it has
+/// told them to reconnect.
+fn still_has_clients(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
+    let Some(pod) = member.pod.filter(|_| member.answer.is_some()) else { return false };
+    // With its Pod it would lose its volume, and could not come back if another voter failed just then.
+    let is_needed = safety::allows(roster, Disruption::Absence(member)).is_err();
+    if is_needed || !pod.deleting && member.volume.is_none_or(|volume| volume.deleting) {
+        return false;
+    }
+    if let Some(deleted_at) = pod.deleted_at {
+        return roster.inputs.observed.now.duration_since(deleted_at) < DRAINING;
+    }
+    if roster.all_healthy() && safety::have_settled(roster, Some(member)) {
+        let pod = pod.precondition(&member.name, PodDeletion::Leaves);
+        plan.step.get_or_insert(Step::Drain { pod, permits_evictions: budget::permits_evictions(roster) });
+    }
+    true
 }
 
 /// The member's Pod, unless it is being deleted. A Pod with its name may also belong to another owner.

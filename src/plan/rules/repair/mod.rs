@@ -27,7 +27,9 @@ use quorate_etcd::survey::{Alarm, QuorumAnswer};
 use serde_json::json;
 
 use self::messages::{Doubt, Obstacle, Refusal, Symptom};
+use super::defragmentation::may_be_working;
 use super::finding::IntoFinding;
+use super::maintenance::delays_roll_outs;
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
 use super::trial::has_less;
@@ -64,6 +66,7 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         let (volume, why) = (ReplacementVolume::New, Symptom::SharesPlace(crowded));
         found.push(Diagnosis { member, cause: ReplacementCause::SharesPlace, volume, why });
     }
+    found.retain(|one| one.cause != ReplacementCause::StorageEdited || !delays_roll_outs(roster.inputs));
     // Members with bad data come first, then those that are only down, and healthy ones last.
     found.sort_by_key(|one| (one.member.healthy, one.cause == ReplacementCause::Down));
     if found.iter().filter(|one| one.cause == ReplacementCause::BadData).count() > 1 {
@@ -305,7 +308,9 @@ fn is_merely_down(observed: &Observed, member: &Member) -> bool {
         return pod.is_overdue(observed.now);
     }
     let has_reported_error = pod.failure().is_some() && pod.ended_recently;
-    !has_reported_error && pod.waiting.as_deref().is_none_or(|waiting| !waiting.contains("Image"))
+    !has_reported_error
+        && !may_be_working(observed, &member.name, pod)
+        && pod.waiting.as_deref().is_none_or(|waiting| !waiting.contains("Image"))
 }
 
 fn manifest(inputs: Inputs, found: &Diagnosis) -> serde_json::Value {

@@ -10,7 +10,16 @@ use quorate_etcd::error::EtcdError;
 /// Keys in one answer, unless that is too large for the client.
 const PAGE: i64 = 500;
 
-pub(crate) struct KeyPages {
+/// The same from a member that has other work. etcd builds a whole answer in memory, and a value may have 1.5 MiB.
+const SMALL_PAGE: i64 = 64;
+/// Such pages are halved above this size.
+const SMALL_PAGE_BYTES: usize = 1 << 20;
+/// The client refuses answers above 4 MiB, so that it needs little memory. Only a single key may be larger.
+const LARGEST_KEY: usize = 32 << 20;
+
+pub struct KeyPages {
+    /// The revision at which one member's own data are read; `None` for the cluster's current ones.
+    revision: Option<i64>,
     prefix: usize,
     /// The next key to read; `None` at the end.
     from: Option<Vec<u8>>,
@@ -20,16 +29,29 @@ pub(crate) struct KeyPages {
 }
 
 impl KeyPages {
-    pub(crate) fn of(prefix: &[u8]) -> Self {
+    pub fn of(prefix: &[u8]) -> Self {
         let from = if prefix.is_empty() { vec![0] } else { prefix.to_vec() };
-        Self { prefix: prefix.len(), from: Some(from), shared: prefix.len(), page: PAGE }
+        Self { revision: None, prefix: prefix.len(), from: Some(from), shared: prefix.len(), page: PAGE }
+    }
+
+    /// All keys that the connected member has at a revision.
+    pub fn of_member(revision: i64) -> Self {
+        Self { revision: Some(revision), page: 1, ..Self::of(&[]) }
     }
 
     /// The next keys, in order. A page may be empty.
-    pub(crate) async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<KeyValue>>, Error> {
+    pub async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<KeyValue>>, Error> {
         let Some(from) = self.from.take() else { return Ok(None) };
         let end = after(from.get(..self.shared).unwrap_or(&from));
         let options = GetOptions::new().with_range(end.clone()).with_limit(self.page);
+        let options = match self.revision {
+            Some(revision) => options.with_revision(revision).with_serializable(),
+            None => options,
+        };
+        let mut client = client.kv_client();
+        if self.page == 1 {
+            client = client.max_decoding_message_size(LARGEST_KEY);
+        }
         let mut answer = match client.get(from.clone(), Some(options)).await {
             Err(Error::GRpcStatus(status))
                 if self.page > 1 && EtcdError::of(status.message()) == Some(EtcdError::ResponseTooLarge) =>
@@ -39,8 +61,13 @@ impl KeyPages {
             }
             answer => answer?,
         };
-        self.page = PAGE.min(self.page * 2);
         let (more, keys) = (answer.more(), answer.take_kvs());
+        let bytes: usize = keys.iter().map(|key| key.value().len()).sum();
+        self.page = match self.revision {
+            Some(_) if bytes > SMALL_PAGE_BYTES => (self.page / 2).max(1),
+            Some(_) => SMALL_PAGE.min(self.page * 2),
+            None => PAGE.min(self.page * 2),
+        };
         let ends = keys.first().zip(keys.last()).filter(|_| more);
         self.advance(ends.map(|(first, last)| (first.key(), last.key())), end);
         Ok(Some(keys))

@@ -1,0 +1,74 @@
+//! Hashes the keys of one member by reading them, for databases so large that etcd's own hash would keep clients waiting.
+//!
+//! A range request keeps writes waiting only while it counts its keys in the index. The hash covers every key as it is at one revision, but no older values.
+
+use std::time::{Duration, Instant};
+
+use etcd_client::Client;
+use quorate_etcd::MemberId;
+use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::hash::KeyHash;
+use quorate_etcd::survey::Silence;
+
+use crate::connect::connect;
+use crate::error::{chain, error_message};
+use crate::key_pages::KeyPages;
+
+/// The reader pauses for as long as it has waited for pages, whenever that adds up to this time. So it takes at most half of one
+/// processor from a member, and less from one that is busy.
+const BURST: Duration = Duration::from_millis(20);
+
+/// Adds a key to a hash. The order of the keys does not matter, because a snapshot has them in another one.
+pub fn add(sum: u32, key: &[u8], value: &[u8], [created, modified, version, lease]: [i64; 4]) -> u32 {
+    let numbers = [created, modified, version, lease, i64::try_from(key.len()).unwrap_or_default()];
+    let head = numbers.iter().fold(0, |hash, number| crc32c::crc32c_append(hash, &number.to_be_bytes()));
+    sum.wrapping_add(crc32c::crc32c_append(crc32c::crc32c_append(head, key), value))
+}
+
+/// Hashes one member's keys at a revision. An address may be a Service, which leads to any of them: with `member` only this one's
+/// answers count.
+pub async fn hash_keys(
+    address: &Address,
+    identity: Option<&ClientIdentity>,
+    revision: i64,
+    member: Option<MemberId>,
+    deadline: Duration,
+) -> Result<KeyHash, Silence> {
+    let hash = async {
+        let mut client = connect(address, identity).await.map_err(|error| chain(&error))?;
+        check_member(&mut client, member).await?;
+        let hash = read(&mut client, revision).await.map_err(|error| error_message(&error))?;
+        // The client reconnects by itself.
+        check_member(&mut client, member).await?;
+        Ok(KeyHash::of_keys(hash))
+    };
+    tokio::time::timeout(deadline, hash)
+        .await
+        .unwrap_or_else(|_| Err(format!("no hash within {}s", deadline.as_secs())))
+}
+
+async fn check_member(client: &mut Client, member: Option<MemberId>) -> Result<(), Silence> {
+    let Some(member) = member else { return Ok(()) };
+    let status = client.status().await.map_err(|error| error_message(&error))?;
+    let is_it = status.header().is_some_and(|header| header.member_id() == member.0);
+    if is_it { Ok(()) } else { Err("its address leads to another member".to_owned()) }
+}
+
+async fn read(client: &mut Client, revision: i64) -> Result<u32, etcd_client::Error> {
+    let (mut pages, mut sum, mut since) = (KeyPages::of_member(revision), 0, Instant::now());
+    while let Some(keys) = pages.next(client).await? {
+        for key in keys {
+            sum = add(
+                sum,
+                key.key(),
+                key.value(),
+                [key.create_revision(), key.mod_revision(), key.version(), key.lease()],
+            );
+        }
+        if since.elapsed() >= BURST {
+            tokio::time::sleep(since.elapsed()).await;
+            since = Instant::now();
+        }
+    }
+    Ok(sum)
+}

@@ -1,0 +1,109 @@
+//! Accidents with objects: an EtcdCluster is deleted or restored, and its volumes or Pods are still there.
+
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::ResourceExt;
+use kube::api::{DeleteParams, ListParams};
+use quorate::api::EtcdCluster;
+use serde_json::json;
+
+use crate::support::{Story, dial, eventually, identities, kubectl, story};
+
+async fn pod_names(story: &Story) -> Vec<String> {
+    let members = ListParams::default().labels("quorate.dev/cluster=main");
+    story.api::<Pod>().list(&members).await.unwrap().iter().map(ResourceExt::name_any).collect()
+}
+
+async fn adopt(story: &Story) {
+    story.patch(json!({"storage": {"existingVolumes": "Adopt"}})).await;
+}
+
+#[tokio::test]
+async fn a_protected_cluster_is_not_deleted_and_a_deleted_one_comes_back_with_its_ca() {
+    story("protected", async |story| {
+        story.create(json!({"replicas": 1, "deletionProtection": true})).await;
+        let (before, client) = (identities(&story.healthy().await), story.identity().await);
+        story.write("kept-", 10).await;
+        let refused = story.api::<EtcdCluster>().delete("main", &DeleteParams::default()).await.unwrap_err();
+        assert!(refused.to_string().contains("spec.deletionProtection is true"), "{refused}");
+
+        story.patch(json!({"deletionProtection": false})).await;
+        kubectl(&["-n", &story.namespace, "delete", "ec", "main", "--cascade=foreground"]);
+        story.create(json!({"replicas": 1})).await;
+        let asked = story.condition("Stalled", "ForeignVolume").await;
+        assert!(asked.contains("main-0") && asked.contains("spec.storage.existingVolumes"), "{asked}");
+        assert_eq!(pod_names(story).await, [""; 0]);
+
+        adopt(story).await;
+        assert_eq!(identities(&story.healthy().await), before);
+        let mut etcd = dial(&story.addresses().await["main-0"], Some(&client)).await;
+        assert_eq!(etcd.get("kept-9", None).await.unwrap().count(), 1, "with the earlier certificate");
+
+        kubectl(&["-n", &story.namespace, "delete", "ec,pvc", "--all"]);
+        let has_none = async || {
+            kubectl(&["-n", &story.namespace, "get", "secrets", "-o", "name"]).is_empty().then_some(())
+        };
+        eventually("the CA is gone with the volumes", has_none).await;
+    })
+    .await;
+}
+
+/// Velero restores the same: objects without owners, and an EtcdCluster with another UID and no status.
+#[tokio::test]
+async fn pods_that_outlive_their_cluster_serve_until_they_are_adopted() {
+    story("orphans", async |story| {
+        story.create(json!({})).await;
+        let before = identities(&story.healthy().await);
+        story.write("kept-", 10).await;
+        kubectl(&["-n", &story.namespace, "delete", "ec", "main", "--cascade=orphan"]);
+        story.create(json!({})).await;
+        story.condition("Stalled", "ForeignVolume").await;
+        assert_eq!(pod_names(story).await, ["main-0", "main-1", "main-2"]);
+        assert_eq!(story.etcdctl(&["get", "kept-9"]).await, (0, "kept-9\nacknowledged\n".to_owned()));
+
+        let adopted = async {
+            adopt(story).await;
+            story.healthy().await
+        };
+        assert_eq!(identities(&story.under_load(adopted).await.0), before);
+
+        // Only a new guard writes the new UID on its volume, which the next adoption needs.
+        kubectl(&["-n", &story.namespace, "delete", "ec", "main", "--cascade=foreground"]);
+        story.create(json!({"storage": {"existingVolumes": "Adopt"}})).await;
+        assert_eq!(identities(&story.healthy().await), before);
+        assert_eq!(story.etcdctl(&["get", "kept-9"]).await, (0, "kept-9\nacknowledged\n".to_owned()));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn volumes_that_are_pre_bound_to_the_new_claims_are_adopted() {
+    story("pre-bound", async |story| {
+        story.create(json!({})).await;
+        let before = identities(&story.healthy().await);
+        story.write("kept-", 10).await;
+        let claims = story.api::<PersistentVolumeClaim>().list(&ListParams::default()).await.unwrap();
+        let volumes: Vec<String> = claims.into_iter().filter_map(|claim| claim.spec?.volume_name).collect();
+        let patch = |spec: &str| {
+            for volume in &volumes {
+                kubectl(&["patch", "pv", volume, "--type=merge", "-p", &format!(r#"{{"spec": {spec}}}"#)]);
+            }
+        };
+        patch(r#"{"persistentVolumeReclaimPolicy": "Retain"}"#);
+        kubectl(&["-n", &story.namespace, "delete", "ec,pvc", "--all"]);
+        patch(r#"{"claimRef": {"uid": null, "resourceVersion": null}}"#);
+
+        story.create(json!({})).await;
+        let asked = async || {
+            let asked = story.condition("Stalled", "ForeignVolume").await;
+            asked
+                .contains("The claims main-0, main-1, main-2 are bound to volumes with the data")
+                .then_some(())
+        };
+        eventually("the user is asked", asked).await;
+        adopt(story).await;
+        assert_eq!(identities(&story.healthy().await), before);
+        assert_eq!(story.count("main-1", "kept-").await, 10);
+        patch(r#"{"persistentVolumeReclaimPolicy": "Delete"}"#);
+    })
+    .await;
+}
