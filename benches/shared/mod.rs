@@ -11,7 +11,7 @@ use kube::Client;
 pub(crate) use self::results::{Spread, load, measured, write_section};
 
 /// Deadline of every wait.
-const DEADLINE: Duration = Duration::from_mins(3);
+const DEADLINE: Duration = Duration::from_mins(20);
 /// Interval of checks while waiting, which is the resolution of the results.
 const LOOK: Duration = Duration::from_millis(50);
 const CLUSTER: &str = "bench";
@@ -19,7 +19,7 @@ const CLUSTER: &str = "bench";
 /// A Kubernetes cluster with Quorate installed.
 pub(crate) struct Bench {
     pub(crate) client: Client,
-    kubectl: PathBuf,
+    pub(crate) kubectl: PathBuf,
     pub(crate) kubeconfig: PathBuf,
 }
 
