@@ -43,6 +43,10 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
     let leftover_pods = observed.pods.iter().filter(|(name, _)| !stays(name));
     for (name, pod) in leftover_pods {
         if owns(desired, pod) && !pod.deleting {
+            // The budget counts it as missing, and so permits no eviction until it is gone.
+            plan.step.take_if(|step| {
+                pod.in_budget && !pod.ready && matches!(step, Step::Drain { .. } | Step::Restart(_))
+            });
             plan.step.get_or_insert(Step::DeletePod(pod.precondition(name, PodDeletion::MemberLeft)));
         }
     }
