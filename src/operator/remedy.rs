@@ -3,7 +3,7 @@
 use kube::core::Status;
 
 /// Fields of the operator's objects, and the fields of the spec that they come from.
-const FIELDS: [(&str, &str); 12] = [
+const FIELDS: [(&str, &str); 18] = [
     ("spec.affinity", "spec.placement.affinity"),
     ("spec.topologySpreadConstraints", "spec.placement.topologySpreadConstraints"),
     ("spec.tolerations", "spec.placement.tolerations"),
@@ -11,6 +11,12 @@ const FIELDS: [(&str, &str); 12] = [
     ("spec.priorityClassName", "spec.podTemplate.priorityClassName"),
     ("spec.securityContext", "spec.podTemplate.runAsUser"),
     ("spec.imagePullSecrets", "spec.image.pullSecrets"),
+    ("spec.serviceAccountName", "spec.podTemplate.serviceAccountName"),
+    ("spec.volumes", "spec.podTemplate.volumes"),
+    ("spec.containers[0].volumeMounts", "spec.podTemplate.volumeMounts"),
+    ("spec.containers[0].env", "spec.podTemplate.env"),
+    ("spec.initContainers", "spec.podTemplate.sidecars or spec.resources"),
+    ("spec.ports", "spec.access.service.nodePort"),
     ("spec.containers", "spec.resources or spec.image"),
     ("spec.storageClassName", "spec.storage.storageClassName"),
     ("spec.resources", "spec.storage.size"),
@@ -65,7 +71,9 @@ pub fn cure(refusal: &Status) -> String {
     if refusal.code == 403 && said.contains(" cannot ") {
         return "The operator lacks a right: apply the roles of its release again.".to_owned();
     }
+    let is_claim = refusal.details.as_ref().is_some_and(|details| details.kind == "PersistentVolumeClaim");
     match field {
+        Some(field) if is_claim => format!("Correct {}.", field.replace("podTemplate", "storage")),
         Some(field) => format!("Correct {field}."),
         None => "Solve the problem that the API server names.".to_owned(),
     }
@@ -112,5 +120,19 @@ mod tests {
         }
         let invalid = status(422, "Pod \"main-0\" is invalid", "spec.tolerations[0].operator");
         assert_eq!(cure(&invalid), "Correct spec.placement.tolerations.");
+    }
+
+    #[test]
+    fn a_refused_field_leads_to_the_field_of_the_spec_that_it_came_from() {
+        let of = |kind: &str, field: &str| {
+            let details = serde_json::json!({"kind": kind, "causes": [{"field": field}]});
+            cure(&serde_json::from_value(serde_json::json!({"code": 422, "details": details})).unwrap())
+        };
+        assert_eq!(of("PersistentVolumeClaim", "metadata.labels"), "Correct spec.storage.metadata.labels.");
+        assert_eq!(of("Pod", "metadata.labels"), "Correct spec.podTemplate.metadata.labels.");
+        assert_eq!(
+            of("Pod", "spec.containers[0].volumeMounts[4].name"),
+            "Correct spec.podTemplate.volumeMounts."
+        );
     }
 }
