@@ -314,6 +314,8 @@ spec:
             spec of an EtcdMemberReplacement cannot change. Delete it, and create another
             one. Until the old member has left, a deletion undoes the replacement.
           rule: "!has(oldSelf.spec) || self.spec == oldSelf.spec"
+    selectableFields:
+    - jsonPath: .spec.clusterRef.name
     served: true
     storage: true
     subresources:

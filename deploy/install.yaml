@@ -3912,6 +3912,8 @@ spec:
             spec of an EtcdMemberReplacement cannot change. Delete it, and create another
             one. Until the old member has left, a deletion undoes the replacement.
           rule: "!has(oldSelf.spec) || self.spec == oldSelf.spec"
+    selectableFields:
+    - jsonPath: .spec.clusterRef.name
     served: true
     storage: true
     subresources:
@@ -6406,7 +6408,7 @@ rules:
     verbs: [get, create, patch, delete]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
-    verbs: [get, create, patch]
+    verbs: [get, list, watch, create, patch]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
@@ -6418,7 +6420,7 @@ rules:
   # whether one is silent, before its member is given up; which one has room for a member that shares its node.
   - apiGroups: [""]
     resources: [nodes]
-    verbs: [get, list]
+    verbs: [get, list, watch]
 ---
 # Source: quorate/templates/rbac.yaml
 # What people need who look after clusters, in the roles that they have already.
@@ -6599,6 +6601,31 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+
+---
+# Source: quorate/templates/flowschema.yaml
+# The lease is renewed at the priority of Kubernetes' own leader elections, so that an overloaded apiserver does not end the operator.
+apiVersion: flowcontrol.apiserver.k8s.io/v1
+kind: FlowSchema
+metadata:
+  name: quorate-lease-quorate-system
+spec:
+  priorityLevelConfiguration:
+    name: leader-election
+  matchingPrecedence: 200
+  distinguisherMethod:
+    type: ByUser
+  rules:
+    - subjects:
+        - kind: ServiceAccount
+          serviceAccount:
+            name: quorate-operator
+            namespace: quorate-system
+      resourceRules:
+        - apiGroups: [coordination.k8s.io]
+          resources: [leases]
+          namespaces: ["quorate-system"]
+          verbs: [get, create, update]
 
 ---
 # Source: quorate/templates/deletion-protection.yaml

@@ -162,6 +162,14 @@ groups:
         annotations:
           description: '{{ $value | humanizePercentage }} of the looks at {{ $labels.kind }}s end with an error.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdoperatorreconcileerrors
+      - alert: EtcdOperatorBehind
+        expr: quorate_queue_oldest_seconds > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'An object has waited {{ $value | humanizeDuration }} for its reconcile.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdoperatorbehind
   - name: etcd
     rules:
       - alert: etcdMembersDown

@@ -28,6 +28,9 @@ crds:
 # Let the roles view, edit and admin of Kubernetes see and edit EtcdClusters. One release does that, or none.
 aggregateRoles: true
 
+# A FlowSchema that gives the operator's lease the priority of Kubernetes' own leader elections.
+flowSchema: true
+
 # Make the namespace of the release, with the Pod Security level restricted. Where Helm makes it (--create-namespace),
 # it stays false.
 createNamespace: false

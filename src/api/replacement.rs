@@ -33,6 +33,7 @@ use crate::{crd, rules};
     doc = "Replaces one member of an etcd cluster by a new one, once. The operator creates such objects for its own repairs, too.",
     status = "EtcdMemberReplacementStatus",
     derive = "PartialEq",
+    selectable = ".spec.clusterRef.name",
     annotation("kustomize.toolkit.fluxcd.io/substitute", "disabled"),
     printcolumn(
         name = "Cluster",

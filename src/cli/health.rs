@@ -12,6 +12,7 @@ use quorate_etcd::quorum::{margin, quorum};
 use quorate_etcd::survey::{Answer, QuorumAnswer, Survey};
 
 use crate::reach::Endpoints;
+use crate::status::fleet::Fleet;
 use crate::{Exit, connect, status, terminal};
 
 /// Arguments of `health`.
@@ -43,15 +44,15 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         Some(name) => vec![status::get(&host, name).await?],
         None => status::list(&host, (!arguments.all_namespaces).then_some(host.namespace.as_str())).await?,
     };
-    let mut exits = Vec::new();
-    for object in &objects {
-        let cluster = status::understand(object)?;
-        let (word, phrase, exit) = status::verdict(&cluster);
-        let name = format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any());
+    let clusters = objects.iter().map(status::understand).collect::<anyhow::Result<Vec<_>>>()?;
+    let Fleet { listed, count } = Fleet::of(&clusters, terminal::is_terminal());
+    for cluster in listed {
+        let (word, phrase) = status::verdict(cluster);
+        let name = format!("{}/{}", cluster.namespace().unwrap_or_default(), cluster.name_any());
         terminal::print(&format!("{name}  {word}  {phrase}\n"))?;
-        exits.push(exit);
     }
-    Ok(status::worst_of(exits))
+    count.inspect(|count| terminal::print_error(count));
+    Ok(status::worst(&clusters))
 }
 
 async fn of_endpoints(arguments: &Arguments) -> anyhow::Result<Exit> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_etcd::address::{Address, ClientIdentity};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{AlertDescription, ClientConfig, RootCertStore};
+use rustls::{AlertDescription, ClientConfig, RootCertStore, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -44,7 +44,7 @@ fn failed(error: &std::io::Error) -> Handshake {
 }
 
 async fn shake(address: &Address, identity: &ClientIdentity) -> std::io::Result<Vec<u8>> {
-    let config = config(identity).map_err(std::io::Error::other)?;
+    let config = config(identity, &[&rustls::version::TLS12]).map_err(std::io::Error::other)?;
     let name = ServerName::try_from(address.name.clone()).map_err(std::io::Error::other)?;
     let tcp = TcpStream::connect(&address.dial).await?;
     let stream = TlsConnector::from(Arc::new(config)).connect(name, tcp).await?;
@@ -52,7 +52,10 @@ async fn shake(address: &Address, identity: &ClientIdentity) -> std::io::Result<
     Ok(served.map(|leaf| leaf.to_vec()).unwrap_or_default())
 }
 
-fn config(identity: &ClientIdentity) -> Result<ClientConfig, Box<dyn std::error::Error + Send + Sync>> {
+pub(crate) fn config(
+    identity: &ClientIdentity,
+    versions: &[&'static SupportedProtocolVersion],
+) -> Result<ClientConfig, Box<dyn std::error::Error + Send + Sync>> {
     let mut roots = RootCertStore::empty();
     for authority in CertificateDer::pem_slice_iter(&identity.authority) {
         roots.add(authority?)?;
@@ -60,7 +63,7 @@ fn config(identity: &ClientIdentity) -> Result<ClientConfig, Box<dyn std::error:
     let chain = CertificateDer::pem_slice_iter(&identity.certificate).collect::<Result<Vec<_>, _>>()?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS12])?
+        .with_protocol_versions(versions)?
         .with_root_certificates(roots)
         .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&identity.key)?)?;
     Ok(config)

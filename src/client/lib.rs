@@ -4,6 +4,7 @@ pub mod auth;
 pub mod connect;
 pub mod error;
 pub mod handshake;
+pub mod heartbeat;
 pub mod http;
 pub mod key_hash;
 pub mod key_pages;

@@ -35,12 +35,17 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 pub async fn survey(members: BTreeMap<String, Address>, identity: Option<&ClientIdentity>) -> Survey {
     let questions = members.into_iter().map(async |(name, address)| {
         let answer = match tokio::time::timeout(DEADLINE, ask(&address, identity)).await {
-            Err(_) => Err(format!("no answer within {}s", DEADLINE.as_secs())),
+            Err(_) => Err(no_answer()),
             Ok(answer) => answer,
         };
         (name, answer)
     });
     join_all(questions).await.into_iter().collect()
+}
+
+/// The error of a member that has let the deadline pass.
+pub fn no_answer() -> Silence {
+    format!("no answer within {}s", DEADLINE.as_secs())
 }
 
 async fn ask(address: &Address, identity: Option<&ClientIdentity>) -> Result<Answer, Silence> {

@@ -10,15 +10,44 @@ use quorate_plan::installation::Installation;
 use quorate_plan::invariants::checked_plan;
 use quorate_plan::rules::Planner;
 
+use crate::cache::Cache;
 use crate::clock::Clock;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::permit::WritePermit;
+use crate::requests::Requests;
+use crate::tracked::Tracked;
+use crate::write::ApplyError;
 
 /// Deadline of one request to the apiserver: far longer than a normal answer takes, but shorter than a lease.
 pub const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Shared by all reconciles of this process.
+/// Where the observations of a reconcile come from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reads {
+    /// From the apiserver, with linearizable reads.
+    #[default]
+    Anew,
+    /// From the cache, as far as it has them. The reconcile may only report.
+    Cached,
+}
+
+/// What differs between reconciles. By default one reads anew, and keeps nothing.
+#[derive(Clone, Default)]
+pub struct View {
+    pub reads: Reads,
+    /// The reconciled object, if its kind has a cache.
+    pub object: Option<Arc<Tracked>>,
+    /// Limits the reads of this and other reconciles.
+    pub requests: Arc<Requests>,
+    /// Whether a user has just edited the object, and waits.
+    pub is_edited: bool,
+    /// Number of objects of the kind.
+    pub objects: u32,
+}
+
+/// All but the view is shared by the reconciles of this process.
+#[derive(Clone)]
 pub struct Context {
     /// Client of the apiserver.
     pub client: Client,
@@ -34,7 +63,8 @@ pub struct Context {
     pub planner: Planner,
     /// Checked before every write.
     pub authority: Arc<WritePermit>,
-    pub memory: Memory,
+    pub memory: Arc<Memory>,
+    pub(crate) view: View,
     clock: Clock,
 }
 
@@ -58,9 +88,31 @@ impl Context {
             metrics,
             planner: checked_plan,
             authority,
-            memory: Memory::new(clock.clone()),
+            memory: Arc::new(Memory::new(clock.clone())),
+            view: View::default(),
             clock,
         }
+    }
+
+    /// The context of one reconcile.
+    #[must_use]
+    pub fn with(&self, view: View) -> Self {
+        Self { view, ..self.clone() }
+    }
+
+    /// Checks that this reconcile may change something. Every write but a report does so first.
+    pub(crate) fn may_write(&self) -> Result<(), ApplyError> {
+        self.authority.check()?;
+        if self.view.reads == Reads::Cached {
+            return Err(ApplyError::Cached);
+        }
+        // The write's event may come late, or never: Secrets are not watched.
+        self.cache().inspect(|cache| cache.forget_all());
+        Ok(())
+    }
+
+    pub(crate) fn cache(&self) -> Option<&Cache> {
+        self.view.object.as_ref().map(|object| &object.cache)
     }
 
     /// The current time. Decisions about objects use no other clock.

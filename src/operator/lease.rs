@@ -17,7 +17,6 @@ use kube::{Api, Client};
 use quorate_plan::names;
 use tokio::time::timeout;
 
-use crate::context::REQUEST_DEADLINE;
 use crate::permit::WritePermit;
 
 /// Other replicas take over this long after the last renewal that they saw.
@@ -26,6 +25,8 @@ const LEASE: Duration = Duration::from_secs(15);
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 /// Pause between two attempts.
 const RETRY: Duration = Duration::from_secs(2);
+/// Deadline of one request: so short that a second attempt fits in before the permit ends.
+const REQUEST_DEADLINE: Duration = Duration::from_secs(3);
 /// Name of the Lease.
 const NAME: &str = "quorate-operator";
 
@@ -68,8 +69,11 @@ impl Candidate {
 
     /// Renews the Lease until it is lost. After that nothing is written.
     pub async fn hold(&mut self) {
+        let mut next = tokio::time::Instant::now() + RETRY;
         loop {
-            tokio::time::sleep(RETRY).await;
+            // An attempt that has taken long is followed by the next one at once.
+            tokio::time::sleep_until(next).await;
+            next = tokio::time::Instant::now() + RETRY;
             let held = match self.attempt().await {
                 Ok(true) => true,
                 // Another client has changed the Lease since it was read, perhaps only a label. The second attempt
@@ -114,21 +118,21 @@ impl Candidate {
     /// request.
     async fn attempt(&mut self) -> Result<bool, LeadError> {
         let begun = Instant::now();
-        let held = timeout(REQUEST_DEADLINE, self.take()).await.map_err(|_| LeadError::Deadline)??;
+        let held = self.take().await?;
         if held {
             self.authority.extend(begun + RENEW_DEADLINE);
         }
         Ok(held)
     }
 
-    async fn take(&mut self) -> Result<bool, kube::Error> {
-        let Some(lease) = self.leases.get_opt(NAME).await? else {
-            return written(self.leases.create(&parameters(), &self.renewed(None)).await);
+    async fn take(&mut self) -> Result<bool, LeadError> {
+        let Some(lease) = in_time(self.leases.get_opt(NAME)).await? else {
+            return written(in_time(self.leases.create(&parameters(), &self.renewed(None))).await);
         };
         if !self.is_free(&lease) {
             return Ok(false);
         }
-        written(self.leases.replace(NAME, &parameters(), &self.renewed(Some(lease))).await)
+        written(in_time(self.leases.replace(NAME, &parameters(), &self.renewed(Some(lease)))).await)
     }
 
     fn is_free(&mut self, lease: &Lease) -> bool {
@@ -171,15 +175,19 @@ impl Candidate {
     }
 }
 
+async fn in_time<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, LeadError> {
+    Ok(timeout(REQUEST_DEADLINE, request).await.map_err(|_| LeadError::Deadline)??)
+}
+
 fn parameters() -> PostParams {
     PostParams { field_manager: Some(names::MANAGER.to_owned()), ..PostParams::default() }
 }
 
 /// Turns a conflict into `false`, because it only means that another client was faster.
-fn written(result: Result<Lease, kube::Error>) -> Result<bool, kube::Error> {
+fn written(result: Result<Lease, LeadError>) -> Result<bool, LeadError> {
     match result {
         Ok(_) => Ok(true),
-        Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
+        Err(LeadError::Refused(kube::Error::Api(status))) if status.code == 409 => Ok(false),
         Err(error) => Err(error),
     }
 }

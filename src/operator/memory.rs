@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, Taint};
@@ -36,6 +35,8 @@ pub struct Memory {
     clock: Clock,
     objects: Mutex<Objects>,
     nodes: Mutex<Nodes>,
+    /// Held while all nodes are read.
+    pub(crate) reading_nodes: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
@@ -46,12 +47,13 @@ struct Objects {
     states: HashMap<String, ObjectState>,
 }
 
-/// The state of one custom resource. Only EtcdClusters use more than the first two fields.
+/// The state of one custom resource. Only EtcdClusters use more than the first field.
 #[derive(Default)]
 struct ObjectState {
-    failures: Failures,
     /// Applies that changed nothing, by the kind and name of their object.
     futile: HashMap<(ObjectKind, String), Futile>,
+    /// Names of volumes that existed when they were to be created.
+    taken_claims: BTreeSet<String>,
     /// Writes that the apiserver has refused.
     refusals: Refusals<Finding>,
     /// Highest (term, index) seen of each member. They are kept here because the status is written only rarely.
@@ -77,16 +79,6 @@ struct Nodes {
     copying: BTreeSet<String>,
 }
 
-/// Consecutive failures of the reconciles of one object.
-#[derive(Clone, Copy, Debug, Default)]
-struct Failures {
-    count: u32,
-    /// Events do not trigger the next reconcile before this, unless the spec has changed.
-    until: Option<Instant>,
-    /// The generation with which the last reconcile has failed.
-    generation: Option<i64>,
-}
-
 /// A question that needs an answer only from time to time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Question {
@@ -106,7 +98,12 @@ struct Futile {
 
 impl Memory {
     pub(crate) fn new(clock: Clock) -> Self {
-        Self { clock, objects: Mutex::default(), nodes: Mutex::default() }
+        Self {
+            clock,
+            objects: Mutex::default(),
+            nodes: Mutex::default(),
+            reading_nodes: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Reads an object's state, if it has one.
@@ -143,32 +140,6 @@ impl Memory {
         }
     }
 
-    /// Number of consecutive failures of an object's reconciles.
-    pub(crate) fn failures(&self, uid: &str) -> u32 {
-        self.read(uid, |state| Some(state.failures.count)).unwrap_or(0)
-    }
-
-    /// Records a failure with that generation. Events do not trigger the next reconcile within `pause`.
-    pub(crate) fn failed(&self, uid: &str, generation: Option<i64>, pause: Duration) {
-        self.change(uid, |state| {
-            let count = state.failures.count.saturating_add(1);
-            state.failures = Failures { count, until: Instant::now().checked_add(pause), generation };
-        });
-    }
-
-    /// Resets the failures of an object.
-    pub(crate) fn succeeded(&self, uid: &str) {
-        self.clear(uid, |state| state.failures = Failures::default());
-    }
-
-    /// The rest of the pause after a failure. A new generation ends the pause, because the user may have solved the
-    /// problem.
-    pub(crate) fn pause_left(&self, uid: &str, generation: Option<i64>) -> Option<Duration> {
-        let failures = self.read(uid, |state| Some(state.failures))?;
-        let left = failures.until?.checked_duration_since(Instant::now())?;
-        (failures.generation == generation && !left.is_zero()).then_some(left)
-    }
-
     /// Raises the highest known position of a member, and returns it.
     pub(crate) fn raise_mark(&self, uid: &str, member: MemberId, mark: (u64, u64)) -> (u64, u64) {
         self.change(uid, |state| {
@@ -198,6 +169,19 @@ impl Memory {
             }
             due
         })
+    }
+
+    pub(crate) fn claim_is_taken(&self, uid: &str, name: String) {
+        self.change(uid, |state| state.taken_claims.insert(name));
+    }
+
+    pub(crate) fn taken_claims(&self, uid: &str) -> BTreeSet<String> {
+        self.read(uid, |state| Some(state.taken_claims.clone())).unwrap_or_default()
+    }
+
+    /// The answers to these questions were lost with their observation.
+    pub(crate) fn forget_questions(&self, uid: &str) {
+        self.clear(uid, |state| state.asked.clear());
     }
 
     /// Whether members of this cluster may restart or move for an edit now, or too many other clusters are doing so.
@@ -354,8 +338,7 @@ mod tests {
             assert_eq!(uids(), [uid], "an object of the same name replaces the earlier one");
         }
         memory.forget("EtcdCluster", "test", "main");
-        // The reconcile that has found the object gone then succeeds.
-        memory.succeeded("second");
+        memory.forget_questions("second");
         assert!(uids().is_empty());
     }
 }

@@ -25,6 +25,10 @@ pub struct Metrics {
     pub duration: Histogram,
     /// 1 while this replica holds the lease.
     pub leader: Gauge,
+    /// Number of objects that wait for a reconcile.
+    pub queue_length: Gauge,
+    /// Seconds that the oldest of them has waited.
+    pub queue_oldest: Gauge,
     objects: Arc<Objects>,
 }
 
@@ -115,12 +119,19 @@ impl Metrics {
         registry.register("reconcile_duration_seconds", "How long reconciles took", duration.clone());
         let leader = Gauge::default();
         registry.register("leader", "1 while this replica holds the lease", leader.clone());
+        let (queue_length, queue_oldest) = (Gauge::default(), Gauge::default());
+        registry.register("queue_length", "Objects that wait for a reconcile", queue_length.clone());
+        registry.register(
+            "queue_oldest_seconds",
+            "How long the oldest of them has waited",
+            queue_oldest.clone(),
+        );
         let build: Family<Vec<(&'static str, &'static str)>, Gauge> = Family::default();
         build.get_or_create(&vec![("version", env!("CARGO_PKG_VERSION"))]).set(1);
         registry.register("build_info", "The operator's version", build);
         let objects = Arc::new(Objects::default());
         registry.register_collector(Box::new(objects.clone()));
-        Self { registry, reconciles, duration, leader, objects }
+        Self { registry, reconciles, duration, leader, queue_length, queue_oldest, objects }
     }
 
     /// Counts a refused write like a failed reconcile, so that the alert on those includes it.

@@ -2,12 +2,14 @@
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::ListParams;
 use kube::{Api, Resource};
 use quorate_plan::kind::ObjectKind;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::cache::cached;
 use crate::context::{Context, REQUEST_DEADLINE};
 
 /// Kubernetes could not be read. The reconcile ends, because a decision would be a guess.
@@ -52,6 +54,23 @@ pub(crate) async fn read<T>(
     }
 }
 
+/// Reads one object of an observation, or takes it from the cache.
+pub(crate) async fn get<K>(context: &Context, api: &Api<K>, name: &str) -> Result<Option<K>, ObserveError>
+where
+    K: Resource<DynamicType = ()> + Clone + std::fmt::Debug + DeserializeOwned + Serialize,
+{
+    let kind = K::kind(&());
+    cached(context, &kind, name, read(&format!("{kind} {name}"), api.get_opt(name))).await
+}
+
+/// Reads the objects of one list.
+pub(crate) async fn list<K>(what: &str, api: &Api<K>, parameters: &ListParams) -> Result<Vec<K>, ObserveError>
+where
+    K: Clone + std::fmt::Debug + DeserializeOwned,
+{
+    Ok(read(what, api.list(parameters)).await?.items)
+}
+
 /// An object: its kind and name, its metadata, and all of it as JSON.
 pub(crate) type Child = ((ObjectKind, String), ObjectMeta, Value);
 
@@ -70,7 +89,7 @@ where
         + Serialize,
 {
     let api: Api<K> = Api::namespaced(context.client.clone(), namespace);
-    let Some(found) = read(&format!("{kind} {name}"), api.get_opt(&name)).await? else { return Ok(None) };
+    let Some(found) = get(context, &api, &name).await? else { return Ok(None) };
     let json = serde_json::to_value(&found).ok();
     Ok(json.map(|json| ((kind, name), found.meta().clone(), json)))
 }

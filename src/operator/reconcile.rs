@@ -8,7 +8,6 @@ use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{ApiResource, DynamicObject};
-use kube::runtime::controller::{Action, Controller};
 use kube::{Api, Resource, ResourceExt};
 use quorate_api::condition::STALLED;
 use quorate_api::reason::Reason;
@@ -17,14 +16,30 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::context::{Context, REQUEST_DEADLINE};
+use crate::cache::cached;
+use crate::context::{Context, REQUEST_DEADLINE, Reads};
 use crate::failure::ReconcileError;
 use crate::metrics::Sample;
-use crate::scope::{Scope, Seen};
-use crate::write::{Notes, publish, put_status};
+use crate::scope::Scope;
+use crate::watch::Watches;
+use crate::write::{ApplyError, Notes, publish, put_status};
 
 /// Pause after too many passes, and while this replica does not hold the lease.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// When an object is reconciled next, unless it changes before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// It waits for something: after this time, or later the longer nothing changes.
+    Wait(Duration),
+    /// It waits for nothing: after this time, or later the more objects there are.
+    Quiet(Duration),
+    /// There is something to do, which is not decided on the cache.
+    ReadAnew,
+    AwaitChange,
+    /// It does not exist.
+    Gone,
+}
 
 /// Result of a pass.
 pub enum Pass {
@@ -54,6 +69,8 @@ pub trait Kind:
     const PASSES: usize;
     /// Whether the status has a record that is needed again, so that it is not overwritten if it cannot be read.
     const HAS_RECORD: bool;
+    /// Whether its checks use the cache. That needs a watch of all that it reads and that changes by itself.
+    const IS_CACHED: bool = false;
     /// Conditions whose changes are events.
     const TOLD: &[&str];
 
@@ -72,6 +89,11 @@ pub trait Kind:
     /// Whether the change is worth a write.
     fn differs(before: &Self::Status, after: &Self::Status, now: Timestamp) -> bool;
 
+    /// Whether the change only reports what members have just answered. Only such a status is written from the cache.
+    fn only_reports(_before: &Self::Status, _after: &Self::Status) -> bool {
+        false
+    }
+
     /// Events about changes of the status that no condition shows.
     fn events(before: &Self::Status, after: &Self::Status) -> Notes;
 
@@ -86,7 +108,7 @@ pub trait Kind:
     ) -> impl Future<Output = Result<Pass, ReconcileError>> + Send;
 
     /// Watches the objects, and what belongs to them.
-    fn watch(scope: &Scope, context: &Arc<Context>) -> Controller<Seen<Self>>;
+    fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<Self>;
 
     /// What is left to do when an object has been deleted.
     fn gone(
@@ -111,18 +133,28 @@ pub async fn reconcile<K: Kind>(
     scope: Option<String>,
 ) -> Result<Action, ReconcileError> {
     if context.authority.check().is_err() {
-        return Ok(Action::requeue(PAUSE));
+        return Ok(Action::Wait(PAUSE));
     }
     let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
     let resource = ApiResource::erase::<K>(&());
     let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &namespace, &resource);
     for _ in 0..K::PASSES {
-        // The object is read again, because the watched copy may be outdated, and all decisions depend on it.
-        let get = tokio::time::timeout(REQUEST_DEADLINE, api.get_opt(&name)).await;
-        let Some(mut found) = get.map_err(|_| ReconcileError::Deadline)?.map_err(ReconcileError::Get)? else {
-            gone::<K>(&context, &namespace, &name).await?;
-            return Ok(Action::await_change());
+        if context.view.reads == Reads::Anew {
+            context.cache().inspect(|cache| cache.clear());
+        }
+        let get = async {
+            // The name may come from the spec of a replacement, and would change the request's path.
+            if !is_name(&name) {
+                return Ok(None);
+            }
+            let get = tokio::time::timeout(REQUEST_DEADLINE, api.get_opt(&name)).await;
+            get.map_err(|_| ReconcileError::Deadline)?.map_err(ReconcileError::Get)
         };
+        let Some(mut found) = cached(&context, &K::kind(&()), &name, get).await? else {
+            return unless_cached(gone::<K>(&context, &namespace, &name).await.map(|()| Action::Gone));
+        };
+        let uid = found.uid().unwrap_or_default();
+        context.memory.register(&K::kind(&()), &namespace, &name, &uid);
         if !K::HAS_RECORD
             && let Some(status) = found.data.get_mut("status")
             && K::Status::deserialize(&*status).is_err()
@@ -130,18 +162,36 @@ pub async fn reconcile<K: Kind>(
             status.take();
         }
         let Ok(current) = found.clone().try_parse::<K>() else {
-            return report_unreadable::<K>(&context, &found).await;
+            return unless_cached(report_unreadable::<K>(&context, &found).await);
         };
         match current.pass(&context, scope.as_deref()).await {
             Ok(Pass::Again) => {}
             Ok(Pass::Done(action)) => return Ok(action),
             Err(ReconcileError::Apply(error)) if error.is_conflict() => {
                 tracing::debug!(error = %chain(&error), "another client has changed an object, starting again");
+                context.cache().inspect(|cache| cache.forget(&K::kind(&())));
+            }
+            Err(ReconcileError::Apply(ApplyError::Cached)) => {
+                context.memory.forget_questions(&uid);
+                return Ok(Action::ReadAnew);
             }
             Err(error) => return Err(error),
         }
     }
-    Ok(Action::requeue(PAUSE))
+    Ok(Action::Wait(PAUSE))
+}
+
+fn is_name(name: &str) -> bool {
+    name.starts_with(char::is_alphanumeric)
+        && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-.".contains(letter))
+}
+
+fn unless_cached(result: Result<Action, ReconcileError>) -> Result<Action, ReconcileError> {
+    if matches!(result, Err(ReconcileError::Apply(ApplyError::Cached))) {
+        Ok(Action::ReadAnew)
+    } else {
+        result
+    }
 }
 
 /// Reports an object that this version cannot read, because it was stored under another version of the CRD. The report
@@ -184,7 +234,7 @@ pub(crate) async fn report_invalid<K: Kind>(
     let after = object.invalid(why, context.now());
     object.measure_invalid(context, &after);
     write_status(context, object, after).await?;
-    Ok(Action::await_change())
+    Ok(Action::AwaitChange)
 }
 
 /// Writes the status if it has changed. The write has the resourceVersion of the object, so it is refused if another
@@ -199,6 +249,10 @@ pub(crate) async fn write_status<K: Kind>(
     if !K::differs(&before, &after, context.now()) {
         return Ok(object.resource_version());
     }
+    let only_reports = K::only_reports(&before, &after);
+    if !only_reports && context.view.reads == Reads::Cached {
+        return Err(ApplyError::Cached.into());
+    }
     // The events come first, because they result from the difference between the old status and the new one. If the
     // operator ends in between, it publishes them again.
     let mut notes = transitions(K::conditions(&before), K::conditions(&after), K::TOLD);
@@ -206,7 +260,12 @@ pub(crate) async fn write_status<K: Kind>(
     publish(context, object, notes).await;
     let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
     let version = object.resource_version();
-    Ok(put_status::<K>(context, (&namespace, &name), version.as_deref(), &after).await?)
+    context.cache().inspect(|cache| cache.forget(&K::kind(&())));
+    let version = put_status::<K>(context, (&namespace, &name), version.as_deref(), &after).await?;
+    if let Some(object) = context.view.object.as_ref().filter(|_| only_reports) {
+        object.has_reported(version.clone());
+    }
+    Ok(version)
 }
 
 /// Events for the changed conditions. If an object is stalled, another cause with the same reason is an event, too.

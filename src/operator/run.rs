@@ -1,35 +1,28 @@
 //! Starts the operator's tasks, and stops them in the right order: first the reconciles, then the lease.
 
 use std::net::SocketAddr;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt};
-use kube::api::ListParams;
 use kube::client::ClientBuilder;
-use kube::runtime::controller::{Action, Error as ControllerError};
-use kube::{Client, Config as ClientConfig, Resource, ResourceExt};
-use quorate_api;
-use quorate_client::error::chain;
+use kube::{Client, Config as ClientConfig};
 use quorate_client::members::Dialled;
 use quorate_plan::installation::Installation;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::watch;
 use tower::util::MapResponseLayer;
 
 use crate::clock::ApiserverClock;
 use crate::context::Context;
-use crate::failure::{ReconcileError, pause_after};
+use crate::control::{Shared, control};
 use crate::lease::Candidate;
 use crate::listen::{ListenError, listen};
-use crate::metrics::{Metrics, ReconcileLabels};
+use crate::metrics::Metrics;
 use crate::permit::WritePermit;
-use crate::read::read;
-use crate::reconcile::{Kind, gone, reconcile};
-use crate::scope::{Scope, Seen};
+use crate::scope::Scope;
 use crate::serve::serve;
-use crate::write::publish_mistake;
+use crate::watch::impatient;
 
 /// Settings of the operator.
 #[derive(Clone, Debug)]
@@ -71,8 +64,9 @@ pub fn run(config: OperatorConfig) -> BoxFuture<'static, Result<(), RunError>> {
 }
 
 async fn operate(config: OperatorConfig) -> Result<(), RunError> {
+    raise_file_limit();
     let clock = ApiserverClock::new(Arc::new(jiff::Timestamp::now));
-    let client = client(clock.clone()).await.map_err(RunError::Client)?;
+    let (client, watches) = clients(clock.clone()).await.map_err(RunError::Client)?;
     let listener = listen(config.listen).await?;
     let metrics = Arc::new(Metrics::new());
     let authority = Arc::new(WritePermit::default());
@@ -91,7 +85,7 @@ async fn operate(config: OperatorConfig) -> Result<(), RunError> {
     let (clock, installation) = (clock.clock(), config.installation.clone());
     let context = Context::new(client, Arc::new(Dialled), clock, installation, metrics.clone(), authority);
     let context = Arc::new(context);
-    let controllers = controllers(&config, &context);
+    let controllers = controllers(&config, &context, watches);
     let result = tokio::select! {
         () = controllers => Ok(()),
         () = candidate.hold() => Err(RunError::LeaseLost),
@@ -106,11 +100,11 @@ async fn operate(config: OperatorConfig) -> Result<(), RunError> {
     result
 }
 
-/// Connects to the cluster of the kubeconfig or of the Pod. Its answers set the clock.
-async fn client(clock: ApiserverClock) -> kube::Result<Client> {
+/// Connects to the cluster of the kubeconfig or of the Pod. The answers to the first client set the clock; the second is for watches.
+async fn clients(clock: ApiserverClock) -> kube::Result<(Client, Client)> {
     let config = ClientConfig::infer().await.map_err(kube::Error::InferConfig)?;
     let hear = MapResponseLayer::new(move |answer| clock.hear(answer));
-    Ok(ClientBuilder::try_from(config)?.with_layer(&hear).build())
+    Ok((ClientBuilder::try_from(config.clone())?.with_layer(&hear).build(), impatient(config).try_into()?))
 }
 
 /// Becomes true at SIGTERM or SIGINT.
@@ -138,137 +132,37 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
 }
 
 /// Runs the controllers of all kinds, for each watched namespace or for all.
-async fn controllers(config: &OperatorConfig, context: &Arc<Context>) {
+async fn controllers(config: &OperatorConfig, context: &Arc<Context>, watches: Client) {
     let scopes: Vec<_> = if config.namespaces.is_empty() {
         vec![Scope::All]
     } else {
         config.namespaces.iter().cloned().map(Scope::One).collect()
     };
+    let shared = Shared::new(context.clone(), watches);
     let kinds = async |scope: Scope| {
         tokio::join!(
-            control::<quorate_api::EtcdCluster>(&scope, context),
-            control::<quorate_api::EtcdMirror>(&scope, context),
-            control::<quorate_api::EtcdBackup>(&scope, context),
-            control::<quorate_api::EtcdBackupSchedule>(&scope, context),
-            control::<quorate_api::EtcdRestore>(&scope, context)
+            control::<quorate_api::EtcdCluster>(&scope, &shared),
+            control::<quorate_api::EtcdMirror>(&scope, &shared),
+            control::<quorate_api::EtcdBackup>(&scope, &shared),
+            control::<quorate_api::EtcdBackupSchedule>(&scope, &shared),
+            control::<quorate_api::EtcdRestore>(&scope, &shared)
         );
     };
-    futures::future::join_all(scopes.into_iter().map(kinds)).await;
+    let measure = async {
+        loop {
+            let (waiting, oldest) = shared.queue.backlog();
+            context.metrics.queue_length.set(i64::try_from(waiting).unwrap_or(i64::MAX));
+            context.metrics.queue_oldest.set(i64::try_from(oldest.as_secs()).unwrap_or(i64::MAX));
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    futures::future::join(futures::future::join_all(scopes.into_iter().map(kinds)), measure).await;
 }
 
-/// Waits for the CRD of a kind and the right to list it, which an upgrade of the image alone does not bring. A watch would log its
-/// failure several times a second.
-async fn installed<K: Kind>(scope: &Scope, context: &Arc<Context>) {
-    let (objects, one) = (scope.api::<Seen<K>>(&context.client), ListParams::default().limit(1));
-    let plural = K::plural(&());
-    while let Err(error) = read(&plural, objects.list(&one)).await
-        && (error.is_missing() || error.is_forbidden())
-    {
-        tracing::warn!(error = %chain(&error), "apply the CRDs and roles of this release, on Kubernetes 1.34 or newer; other kinds work without");
-        tokio::time::sleep(Duration::from_secs(10)).await;
-    }
-}
-
-/// Runs the controller of one kind.
-async fn control<K: Kind>(scope: &Scope, context: &Arc<Context>) {
-    context.metrics.introduce::<K::Sample>();
-    installed::<K>(scope, context).await;
-    let namespace = scope.namespace().map(str::to_owned);
-    K::watch(scope, context)
-        .run(
-            move |object, context| {
-                let work = reconcile::<K>(object.clone(), context.clone(), namespace.clone());
-                measured(object, context, work)
-            },
-            |object, error, context| backed_off(&object, error, &context),
-            context.clone(),
-        )
-        .for_each(async |result| match result {
-            Ok(_) => {}
-            // kube has no other event for a deletion.
-            Err(ControllerError::ObjectNotFound(object)) => {
-                if let Err(error) =
-                    gone::<K>(context, &object.namespace.unwrap_or_default(), &object.name).await
-                {
-                    tracing::warn!(error = %chain(&error), "cannot finish the work for a deleted object");
-                }
-            }
-            Err(error) => tracing::warn!(error = %chain(&error), "reconcile ended with an error"),
-        })
-        .await;
-}
-
-/// Runs one reconcile: respects the pause after a failure, measures the time and catches a panic.
-async fn measured<K: Resource<DynamicType = ()>>(
-    object: Arc<Seen<K>>,
-    context: Arc<Context>,
-    work: impl Future<Output = Result<Action, ReconcileError>>,
-) -> Result<Action, ReconcileError> {
-    let begun = Instant::now();
-    let uid = object.uid().unwrap_or_default();
-    let kind = K::kind(&());
-    context.memory.register(&kind, &object.namespace().unwrap_or_default(), &object.name_any(), &uid);
-    if let Some(left) = context.memory.pause_left(&uid, object.metadata.generation) {
-        return Ok(Action::requeue(left));
-    }
-    let result = contained(work).await;
-    match &result {
-        Ok(_) => context.memory.succeeded(&uid),
-        Err(ReconcileError::Panic(what)) => publish_mistake(&context, &*object, what).await,
-        Err(_) => {}
-    }
-    let word = result.as_ref().map_or_else(ReconcileError::word, |_| "success");
-    let took = begun.elapsed();
-    // The surrounding span has the trigger of the reconcile.
-    tracing::debug!(result = word, ?took, "reconciled");
-    context.metrics.duration.observe(took.as_secs_f64());
-    context
-        .metrics
-        .reconciles
-        .get_or_create(&ReconcileLabels { kind: kind.into_owned(), result: word })
-        .inc();
-    result
-}
-
-/// Turns a panic into an error. kube unwraps the result of a reconcile's task, so the panic would end the process, and
-/// with it the work on all other clusters, again and again.
-async fn contained(
-    reconcile: impl Future<Output = Result<Action, ReconcileError>>,
-) -> Result<Action, ReconcileError> {
-    AssertUnwindSafe(reconcile).catch_unwind().await.unwrap_or_else(|panic| {
-        let words = panic.downcast_ref::<&str>().map(|words| (*words).to_owned());
-        let words = words.or_else(|| panic.downcast_ref::<String>().cloned());
-        Err(ReconcileError::Panic(words.unwrap_or_else(|| "no message".to_owned())))
-    })
-}
-
-fn backed_off<K: Resource<DynamicType = ()>>(
-    object: &Seen<K>,
-    error: &ReconcileError,
-    context: &Context,
-) -> Action {
-    let uid = object.uid().unwrap_or_default();
-    let pause = pause_after(error, context.memory.failures(&uid), rand::random::<f64>());
-    let pause = pause.max(Duration::from_millis(10));
-    context.memory.failed(
-        &uid,
-        object.metadata.generation,
-        if error.wakes_itself() { pause } else { Duration::ZERO },
-    );
-    Action::requeue(pause)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_panic_in_a_reconcile_is_an_error_of_that_reconcile() {
-        let empty: Vec<u8> = Vec::new();
-        let panics = async { Ok(Action::requeue(Duration::from_secs(u64::from(empty[1])))) };
-        let error = contained(panics).await.unwrap_err();
-        assert_eq!(error.word(), "panic");
-        assert!(error.to_string().contains("index out of bounds"), "{error}");
-        assert!(contained(async { Ok(Action::await_change()) }).await.is_ok());
+/// Each member has a connection, and a container's soft limit is often 1,024 files.
+fn raise_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        tracing::debug!(%error, "cannot raise the limit of open files");
     }
 }

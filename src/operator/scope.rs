@@ -1,7 +1,7 @@
 //! What the operator sees by its watches: which namespaces, and which part of an object.
 
 use k8s_openapi::NamespaceResourceScope;
-use kube::core::PartialObjectMeta;
+use kube::core::{ApiResource, DynamicObject, PartialObjectMeta};
 use kube::{Api, Client, Resource};
 
 /// The namespaces that the operator watches.
@@ -30,6 +30,14 @@ impl Scope {
         match self {
             Self::All => Api::all(client.clone()),
             Self::One(namespace) => Api::namespaced(client.clone(), namespace),
+        }
+    }
+
+    /// The same, not parsed.
+    pub(crate) fn untyped(&self, client: &Client, resource: &ApiResource) -> Api<DynamicObject> {
+        match self {
+            Self::All => Api::all_with(client.clone(), resource),
+            Self::One(namespace) => Api::namespaced_with(client.clone(), namespace, resource),
         }
     }
 }

@@ -1,76 +1,206 @@
 //! Watches the objects of a kind, and what belongs to them.
 //!
-//! A watch only tells which object has changed, so only metadata is watched. Decisions use the data that are read in each
-//! pass. So an object that cannot be read, because it was stored under another version of the CRD, does not hide others,
-//! and no copies of objects are kept.
+//! A watch only tells what has changed, and no copies of objects are kept. So the operator's memory does not depend on the size
+//! of the Kubernetes cluster.
 
+use std::fmt::{self, Debug};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::marker::PhantomData;
 use std::time::Duration;
 
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt};
 use k8s_openapi::NamespaceResourceScope;
-use kube::runtime::controller::{Config as ControllerConfig, Controller};
-use kube::runtime::reflector::ObjectRef;
-use kube::runtime::utils::Backoff;
-use kube::runtime::watcher;
-use kube::{Client, Resource, ResourceExt};
+use kube::api::{ApiResource, DynamicObject};
+use kube::runtime::watcher::{self, Event, watcher};
+use kube::{Api, Client, Resource, ResourceExt};
+use quorate_api::condition::{ALL_MEMBERS_HEALTHY, RECONCILING, STALLED};
+use quorate_client::error::chain;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::reconcile::Kind;
 use crate::scope::{Scope, Seen};
 
-/// Number of concurrent reconciles of a kind. Each spends most of its time waiting for the network.
-const CONCURRENCY: u16 = 32;
+/// Longest pause after a watch has failed. A restart of the apiserver ends every watch two or three times: the connection is
+/// refused, the client is not authorized yet, or the history is gone. With growing pauses, events would be missing for minutes.
+const PAUSE: Duration = Duration::from_millis(500);
+/// The same if the operator has no permission for the watch.
+const REFUSED_PAUSE: Duration = Duration::from_secs(5);
+/// A watch is renewed after so many seconds, so a connection that is silent for longer is dead.
+const RENEWAL: u32 = 120;
+/// Objects in a page of the list with which a watch begins.
+const PAGE: u32 = 200;
 
-/// Watches the objects of a kind. Its queue is limited by their number: kube keeps one entry for each object, and runs one
-/// reconcile at a time for it.
-pub fn objects<K: Kind>(scope: &Scope, client: &Client) -> Controller<Seen<K>> {
-    Controller::new(scope.api::<Seen<K>>(client), watcher::Config::default())
-        .with_config(ControllerConfig::default().concurrency(CONCURRENCY))
-        .trigger_backoff(WatchPause)
+/// Makes a client's configuration one for watches: a failure must show at once, because the cache is trusted until then.
+pub(crate) fn impatient(mut config: kube::Config) -> kube::Config {
+    (config.default_retry, config.read_timeout) = (false, Some(Duration::from_secs(u64::from(RENEWAL) + 15)));
+    config
 }
 
-/// Also watches the objects of `Child` that have the label of the kind.
-pub fn children<K, Child>(
-    controller: Controller<Seen<K>>,
-    scope: &Scope,
-    client: &Client,
-) -> Controller<Seen<K>>
-where
-    K: Kind,
-    Child: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-        + Clone
-        + std::fmt::Debug
-        + Send
-        + Sync
-        + 'static,
-{
-    let ours = watcher::Config::default().labels(K::LABEL);
-    controller.watches(scope.api::<Seen<Child>>(client), ours, |child| owner(&child))
+/// The name of a custom resource.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key {
+    pub(crate) namespace: String,
+    pub(crate) name: String,
 }
 
-/// The custom resource that an object belongs to.
-pub(crate) fn owner<K: Kind>(child: &impl ResourceExt) -> Option<ObjectRef<Seen<K>>> {
-    let name = child.labels().get(K::LABEL)?;
-    Some(ObjectRef::new(name).within(&child.namespace()?))
-}
-
-/// The pause after a watch has failed.
-///
-/// kube merges all watches into one stream, and an error of one watch pauses all of them. Its default pauses grow to
-/// 30 s. A restart of the apiserver ends every watch two or three times: the connection is refused, the client is not
-/// authorized yet, or the history is gone. So the operator once received no events for four minutes. Two replicas that
-/// retry twice a second are no load for an apiserver.
-struct WatchPause;
-
-/// Longest pause.
-const WATCH_PAUSE: Duration = Duration::from_millis(500);
-
-impl Iterator for WatchPause {
-    type Item = Duration;
-
-    fn next(&mut self) -> Option<Duration> {
-        Some(WATCH_PAUSE.mul_f64(0.5 + 0.5 * rand::random::<f64>()))
+impl fmt::Display for Key {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}/{}", self.namespace, self.name)
     }
 }
 
-impl Backoff for WatchPause {
-    fn reset(&mut self) {}
+#[derive(Clone, Debug)]
+pub(crate) struct Revision {
+    pub(crate) uid: String,
+    pub(crate) generation: Option<i64>,
+    /// Their hash. Users ask for restarts and the like by them.
+    pub(crate) annotations: u64,
+    pub(crate) resource_version: String,
+}
+
+impl Revision {
+    pub(crate) fn has_spec_of(&self, other: &Self) -> bool {
+        (&self.uid, self.generation, self.annotations) == (&other.uid, other.generation, other.annotations)
+    }
+}
+
+/// What a watch reports.
+pub(crate) enum Change {
+    /// A custom resource existed when its watch began. It is quiet if its status shows nothing to do.
+    Listed { key: Key, version: Revision, is_quiet: bool },
+    /// A custom resource has changed, or is gone.
+    Own { key: Key, version: Option<Revision> },
+    /// An object that belongs to one has changed.
+    Child { kind: String, owner: Key },
+    /// An object that any of them may read has changed.
+    Shared { kind: String, namespace: Option<String>, name: String },
+    /// The watch of a kind has failed.
+    Unwatched { kind: String },
+    /// It has begun, and says nothing of the changes before.
+    Watched { kind: String },
+}
+
+/// How a watch has come by an object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sight {
+    Listed,
+    Changed,
+    Deleted,
+}
+
+/// The watches for one kind of custom resource.
+pub struct Watches<K>(Vec<BoxStream<'static, Change>>, PhantomData<K>);
+
+impl<K: Kind> Watches<K> {
+    /// Adds a watch.
+    pub(crate) fn and<T>(
+        mut self,
+        (kind, api): (&str, Api<T>),
+        config: watcher::Config,
+        change: impl Fn(&T, Sight) -> Option<Change> + Send + 'static,
+    ) -> Self
+    where
+        T: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
+    {
+        let (kind, mut was_refused) = (kind.to_owned(), false);
+        let changes = watcher(api, config.page_size(PAGE).timeout(RENEWAL)).map(move |event| {
+            let mut pause = None;
+            let change = match event {
+                Ok(Event::Init) => None,
+                Ok(Event::InitApply(object)) => change(&object, Sight::Listed),
+                Ok(Event::InitDone) => Some(Change::Watched { kind: kind.clone() }),
+                Ok(Event::Apply(object)) => change(&object, Sight::Changed),
+                Ok(Event::Delete(object)) => change(&object, Sight::Deleted),
+                Err(error) => {
+                    let is_refused = is_refused(&error);
+                    if !(is_refused && was_refused) {
+                        tracing::warn!(kind, error = %chain(&error), "a watch has failed; each check reads this kind until it works");
+                    }
+                    was_refused = is_refused;
+                    pause = Some(if is_refused { REFUSED_PAUSE } else { PAUSE.mul_f64(rand::random_range(0.5..1.0)) });
+                    Some(Change::Unwatched { kind: kind.clone() })
+                }
+            };
+            (change, pause)
+        });
+        let paused = changes.flat_map(|(change, pause)| {
+            let rest = futures::stream::iter(pause).filter_map(async |pause| {
+                tokio::time::sleep(pause).await;
+                None
+            });
+            futures::stream::iter(change).chain(rest)
+        });
+        self.0.push(paused.boxed());
+        self
+    }
+
+    /// Adds a watch of objects that belong to none of the custom resources, but that some of them read.
+    pub(crate) fn and_shared<T>(self, api: Api<Seen<T>>) -> Self
+    where
+        T: Resource<DynamicType = ()> + Clone + Debug + Send + 'static,
+    {
+        self.and((&T::kind(&()), api), watcher::Config::default(), |object, sight| {
+            let (kind, namespace, name) = (T::kind(&()).into_owned(), object.namespace(), object.name_any());
+            (sight != Sight::Listed).then_some(Change::Shared { kind, namespace, name })
+        })
+    }
+
+    pub(crate) fn changes(self) -> impl Stream<Item = Change> + Unpin + use<K> {
+        futures::stream::select_all(self.0)
+    }
+}
+
+fn is_refused(error: &watcher::Error) -> bool {
+    use watcher::Error::{InitialListFailed, WatchError, WatchStartFailed};
+    matches!(error, InitialListFailed(kube::Error::Api(status)) | WatchStartFailed(kube::Error::Api(status)) | WatchError(status)
+        if matches!(status.code, 403 | 404))
+}
+
+/// Watches the objects of a kind. They are not parsed, so one that was stored under another version of the CRD does not hide others.
+pub fn objects<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
+    let api = scope.untyped(client, &ApiResource::erase::<K>(&()));
+    Watches(Vec::new(), PhantomData).and((&K::kind(&()), api), watcher::Config::default(), |object, sight| {
+        let key = Key { namespace: object.namespace()?, name: object.name_any() };
+        let (uid, resource_version) = (object.uid()?, object.resource_version()?);
+        let annotations = BuildHasherDefault::<DefaultHasher>::new().hash_one(object.annotations());
+        let version = Revision { uid, generation: object.metadata.generation, annotations, resource_version };
+        Some(match sight {
+            Sight::Listed => Change::Listed { key, version, is_quiet: is_quiet(object) },
+            Sight::Changed => Change::Own { key, version: Some(version) },
+            Sight::Deleted => Change::Own { key, version: None },
+        })
+    })
+}
+
+fn is_quiet(object: &DynamicObject) -> bool {
+    let conditions = object.data.pointer("/status/conditions").and_then(Value::as_array);
+    let is_trouble = |condition: &Value| {
+        let field = |name: &str| condition.get(name).and_then(Value::as_str).unwrap_or_default();
+        matches!(
+            (field("type"), field("status")),
+            (STALLED | RECONCILING, "True") | (ALL_MEMBERS_HEALTHY, "False")
+        )
+    };
+    object.data.pointer("/status/observedGeneration").and_then(Value::as_i64) == object.metadata.generation
+        && conditions.is_some_and(|conditions| !conditions.iter().any(is_trouble))
+}
+
+/// Also watches the objects of `Child` that have the label of the kind.
+pub fn children<K, Child>(watches: Watches<K>, scope: &Scope, client: &Client) -> Watches<K>
+where
+    K: Kind,
+    Child: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Send + Sync + 'static,
+{
+    let ours = watcher::Config::default().labels(K::LABEL);
+    watches.and((&Child::kind(&()), scope.api::<Seen<Child>>(client)), ours, |child, sight| {
+        owner::<K>(&Child::kind(&()), child).filter(|_| sight != Sight::Listed)
+    })
+}
+
+/// The change for the custom resource that an object belongs to.
+pub(crate) fn owner<K: Kind>(kind: &str, child: &impl ResourceExt) -> Option<Change> {
+    let name = child.labels().get(K::LABEL).filter(|name| !name.is_empty())?.clone();
+    Some(Change::Child { kind: kind.to_owned(), owner: Key { namespace: child.namespace()?, name } })
 }

@@ -23,6 +23,9 @@ pub enum ApplyError {
     /// The lease is lost.
     #[error("not written")]
     NoAuthority(#[from] NotLeader),
+    /// The observation came from the cache. The reconcile is repeated without it.
+    #[error("not written, because the observation came from the cache")]
+    Cached,
     /// The apiserver has refused the write.
     #[error("cannot {verb} {what}")]
     Refused {
@@ -73,7 +76,7 @@ impl ApplyError {
     pub fn is_refusal(&self) -> bool {
         match self {
             Self::Refused { source: kube::Error::Api(_), .. } | Self::Issue(_) => !self.namespace_ends(),
-            Self::NoAuthority(_) | Self::Refused { .. } | Self::Deadline { .. } => false,
+            Self::NoAuthority(_) | Self::Cached | Self::Refused { .. } | Self::Deadline { .. } => false,
         }
     }
 
@@ -81,9 +84,11 @@ impl ApplyError {
     pub fn cure(&self) -> String {
         match self {
             Self::Refused { source: kube::Error::Api(status), .. } => cure(status),
-            Self::NoAuthority(_) | Self::Refused { .. } | Self::Deadline { .. } | Self::Issue(_) => {
-                String::new()
-            }
+            Self::NoAuthority(_)
+            | Self::Cached
+            | Self::Refused { .. }
+            | Self::Deadline { .. }
+            | Self::Issue(_) => String::new(),
         }
     }
 
@@ -96,8 +101,19 @@ impl ApplyError {
     }
 }
 
-/// Sends a write request, if this replica still has the right to write.
+/// Sends a write request, if this reconcile may write.
 pub(crate) async fn write<T>(
+    context: &Context,
+    verb: &'static str,
+    what: String,
+    request: impl Future<Output = kube::Result<T>>,
+) -> Result<T, ApplyError> {
+    context.may_write()?;
+    report(context, verb, what, request).await
+}
+
+/// Sends a status or an event, if this replica still holds the lease.
+async fn report<T>(
     context: &Context,
     verb: &'static str,
     what: String,
@@ -190,7 +206,7 @@ where
     }));
     let parameters = PatchParams::apply(names::MANAGER).force();
     let request = api.patch_status(name, &parameters, &patch);
-    let written = write(context, "write the status of", format!("{kind} {name}"), request).await?;
+    let written = report(context, "write the status of", format!("{kind} {name}"), request).await?;
     Ok(written.resource_version())
 }
 
@@ -225,7 +241,7 @@ where
         };
         let reference = object.object_ref(&());
         let request = context.recorder.publish(&event, &reference);
-        if let Err(error) = write(context, "publish an event of", object.name_any(), request).await {
+        if let Err(error) = report(context, "publish an event of", object.name_any(), request).await {
             tracing::warn!(error = %chain(&error), "cannot publish an event");
         }
     }

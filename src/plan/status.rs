@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::backup::RestoredFrom;
 use quorate_api::cluster::{
-    AuthorityStatus, ClusterState, EtcdCluster, EtcdClusterStatus, MemberStatus, RepairMode, RollOutStatus,
-    Spread, VersionStatus,
+    AuthorityStatus, ClusterState, EtcdCluster, EtcdClusterStatus, ExistingVolumes, MemberStatus, RepairMode,
+    RollOutStatus, Spread, VersionStatus,
 };
 use quorate_api::condition;
 use quorate_api::condition::{
@@ -181,6 +181,34 @@ pub fn differs(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
         })
 }
 
+/// Whether the two differ only in what they say about the members' answers, and not in what was decided or is read from Kubernetes.
+pub fn only_reports(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
+    let decided = |status: &EtcdClusterStatus| {
+        let recorded = |member: &MemberStatus| MemberStatus {
+            name: member.name.clone(),
+            member_id: member.member_id.clone(),
+            joining: member.joining,
+            last_defragmentation: member.last_defragmentation.clone(),
+            ..MemberStatus::default()
+        };
+        EtcdClusterStatus {
+            ready: None,
+            summary: None,
+            reason: None,
+            ready_replicas: 0,
+            leader: None,
+            raft_term: None,
+            revision: None,
+            db: None,
+            alarms: Vec::new(),
+            members: status.members.iter().map(recorded).collect(),
+            conditions: Vec::new(),
+            ..status.clone()
+        }
+    };
+    decided(before) == decided(after)
+}
+
 /// Whether a number has changed by more than a tenth of itself, and of `least`.
 fn moved(before: Option<i64>, after: Option<i64>, least: u64) -> bool {
     match (before, after) {
@@ -341,6 +369,10 @@ fn starting(before: &EtcdClusterStatus, facts: &Facts, now: Timestamp) -> Option
     let message = "The members start on their kept volumes, as soon as their former Pods have ended.";
     let starts = match before.conditions.iter().find(|condition| condition.type_ == READY) {
         None => desired.adopt.is_some() || before.reason == Some(Reason::Hibernated.to_string()),
+        // The user has answered the question about the volumes.
+        Some(ready) if ready.reason == Reason::ForeignVolume.to_string() => {
+            desired.adopt.is_some() || desired.spec.storage.existing_volumes == ExistingVolumes::Adopt
+        }
         Some(ready) => {
             was_starting(before, &ready.reason) && now.duration_since(ready.last_transition_time.0) < STARTING
         }
@@ -784,12 +816,14 @@ fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
     }
     let of_ours = |volume: &&Volume| volume.cluster_uid.as_deref() == Some(desired.uid.as_str());
     let foreign = || observed.volumes.iter().filter(|(_, volume)| !of_ours(volume));
+    let members = observed.record.member_names(&desired.name);
+    // Adopted volumes are recorded before they get this cluster's label.
     let earlier: Vec<String> = foreign()
+        .filter(|(name, _)| !observed.record.members.contains_key(*name))
         .filter_map(|(name, volume)| Some(format!("{name} (of {})", volume.cluster_uid.as_ref()?)))
         .collect();
     let unowned: Vec<&str> =
         foreign().filter(|(_, volume)| volume.cluster_uid.is_none()).map(|(name, _)| name.as_str()).collect();
-    let members = observed.record.member_names(&desired.name);
     // Claims of this cluster that Kubernetes has bound to a volume with data. Their members were given new volumes.
     let not_empty: Vec<&str> = observed
         .volumes

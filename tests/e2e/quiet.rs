@@ -1,5 +1,5 @@
 //! A quiet cluster causes no writes: the apiserver's audit log shows none of the operator but those to its lease, and
-//! etcd's own log does not grow.
+//! etcd's own log does not grow. It causes few reads, too.
 
 use std::time::{Duration, Instant};
 
@@ -12,15 +12,20 @@ use quorate::api::EtcdCluster;
 use serde_json::json;
 
 use crate::operator::{Operator, writes};
-use crate::support::{Story, eventually, full, measured, quorate, story, story_alone};
+use crate::support::{Story, eventually, full, kubectl, measured, quorate, story, story_alone};
 
 /// The most memory that an operator may use.
 const MEMORY_MIB: f64 = 64.0;
 
+/// The seconds at the end of the window in which reads are counted. For a minute after a change they are frequent.
+const COUNTED: u64 = 40;
+/// The FlowSchemas of the operator's requests, and of those for its lease.
+const SCHEMAS: [&str; 2] = ["service-accounts", "quorate-lease-quorate-system"];
+
 #[tokio::test]
 async fn healthy_clusters_cause_no_writes() {
     story_alone("quiet", async |story| {
-        let (clusters, window) = if full() { (10, 300) } else { (2, 70) };
+        let (clusters, window) = if full() { (10, 300) } else { (2, 100) };
         story.create(json!({})).await;
         for number in 1..clusters {
             let replicas = if number % 2 == 0 { 3 } else { 1 };
@@ -43,7 +48,13 @@ async fn healthy_clusters_cause_no_writes() {
         let operator = Operator::find(&story.client).await;
         let (since, cpu, entries) = (Timestamp::now(), operator.cpu_seconds(), entries(story).await);
         // This is the length of the measurement, so there is no condition to wait for.
-        tokio::time::sleep(Duration::from_secs(window)).await;
+        tokio::time::sleep(Duration::from_secs(window - COUNTED)).await;
+        let before = SCHEMAS.map(requests);
+        tokio::time::sleep(Duration::from_secs(COUNTED)).await;
+        let (reads, renewals) = (requests(SCHEMAS[0]) - before[0], requests(SCHEMAS[1]) - before[1]);
+        // One check of each cluster every 5 s that read anew would be 3 requests a second for each.
+        assert!(reads < 3 * COUNTED, "{reads} requests in {COUNTED} s");
+        assert!(renewals > COUNTED / 2, "only {renewals} requests have the FlowSchema of the lease");
         let found = writes(since);
         for write in &found {
             println!("{} {} {} {} {}", write.time, write.verb, write.resource, write.object, write.code);
@@ -60,6 +71,17 @@ async fn healthy_clusters_cause_no_writes() {
         assert!(memory < MEMORY_MIB, "the operator takes {memory:.1} MiB");
     })
     .await;
+}
+
+/// The number of requests of a FlowSchema so far.
+fn requests(schema: &str) -> u64 {
+    let counter = format!("apiserver_flowcontrol_dispatched_requests_total{{flow_schema=\"{schema}\"");
+    let metrics = kubectl(&["get", "--raw", "/metrics"]);
+    metrics
+        .lines()
+        .filter(|line| line.starts_with(&counter))
+        .map(|line| line.rsplit_once(' ').unwrap().1.parse::<u64>().unwrap())
+        .sum()
 }
 
 /// The number of entries in the log of `main`.

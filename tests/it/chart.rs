@@ -178,6 +178,7 @@ fn every_value_has_an_effect() {
         "crds.enabled=false",
         "crds.keep=false",
         "aggregateRoles=false",
+        "flowSchema=false",
         "createNamespace=true",
         "runAsUser=1000",
         "runAsUser=none",
@@ -259,7 +260,7 @@ fn an_operator_for_certain_namespaces_has_rights_only_there() {
         *beyond,
         json!([
             {"apiGroups": ["storage.k8s.io"], "resources": ["storageclasses"], "verbs": ["get"]},
-            {"apiGroups": [""], "resources": ["nodes"], "verbs": ["get", "list"]},
+            {"apiGroups": [""], "resources": ["nodes"], "verbs": ["get", "list", "watch"]},
         ])
     );
     assert!(!some.contains_key("ClusterRole quorate-operator"), "it has rights in all namespaces");

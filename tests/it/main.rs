@@ -18,6 +18,7 @@ mod failures;
 mod fuzz;
 mod gitops;
 mod hashes;
+mod heartbeat;
 mod metrics;
 mod mirror;
 mod mirror_plan;

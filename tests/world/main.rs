@@ -9,6 +9,7 @@
 //! - [`strangers`]: objects of other applications under names that Quorate uses
 //! - [`operator`]: the operator's clients for Kubernetes and etcd. Every request passes a gate, where it can be held,
 //!   lose its reply or crash the operator
+//! - [`watches`]: the operator's cache, with watches that lag or break
 //! - [`invariants`]: what must hold after every write
 //! - [`rest`]: the state that the cluster must reach in the end, also while foreign objects or policies are in the way
 //! - [`story`]: what happens, as lines that a person can read and write (`tests/scenarios/*.txt`)
@@ -47,6 +48,7 @@ mod size_bugs;
 mod story;
 mod strangers;
 mod upgrade;
+mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
 

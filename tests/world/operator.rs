@@ -11,7 +11,6 @@ use jiff::fmt::rfc2822::DateTimePrinter;
 use k8s_openapi::api::core::v1::Pod;
 use kube::client::Body;
 use kube::core::{ObjectMeta, PartialObjectMeta};
-use kube::runtime::controller::Action;
 use quorate_api::EtcdCluster;
 use quorate_client::survey::HASH_DEADLINE;
 use quorate_etcd::MemberId;
@@ -25,7 +24,7 @@ use quorate_operator::context::Context;
 use quorate_operator::failure::ReconcileError;
 use quorate_operator::metrics::Metrics;
 use quorate_operator::permit::WritePermit;
-use quorate_operator::reconcile::{Kind, reconcile};
+use quorate_operator::reconcile::{Action, Kind, reconcile};
 use quorate_plan::installation::Installation;
 use quorate_plan::observed::high_water;
 use quorate_plan::observed::member_pod::MemberPod;
@@ -37,6 +36,7 @@ use tower::util::MapResponseLayer;
 
 use super::apiserver::{Request, failure, name_of, text, uid_of};
 use super::etcd::{self, Error, Millis};
+use super::watches::Watches;
 use super::{CLUSTER, NAMESPACE, World, disruption, invariants, kubelet, size};
 
 /// What goes wrong in a pass.
@@ -111,6 +111,8 @@ struct Gate {
     known: Mutex<invariants::Known>,
     signals: mpsc::UnboundedSender<Signal>,
     released: Notify,
+    /// For a planted bug: the first answers to reads, which are given again.
+    replayed: Mutex<Option<BTreeMap<String, (u16, String)>>>,
 }
 
 pub(crate) type Shared = Arc<Mutex<World>>;
@@ -180,6 +182,7 @@ pub(crate) struct Operator {
     pass: Option<Reconcile>,
     /// How many of the last events of Pods its watch has delivered, or has missed.
     watched: usize,
+    watches: Option<Arc<Mutex<Watches>>>,
 }
 
 impl Operator {
@@ -191,10 +194,34 @@ impl Operator {
             known: Mutex::default(),
             signals: sender,
             released: Notify::new(),
+            replayed: Mutex::default(),
         });
         let context = context(name, world, &gate, planner);
         let watched = lock(world).last_events.len();
-        Self { name, world: world.clone(), planner, context, gate, signals, pass: None, watched }
+        Self {
+            name,
+            world: world.clone(),
+            planner,
+            context,
+            gate,
+            signals,
+            pass: None,
+            watched,
+            watches: None,
+        }
+    }
+
+    pub(crate) fn watches(&mut self, behaviour: &'static str) {
+        lock(self.watches.get_or_insert_default()).behave(behaviour);
+        if behaviour == "decide" {
+            *lock(&self.gate.replayed) = Some(BTreeMap::new());
+        }
+    }
+
+    pub(crate) fn repair_watches(&mut self) {
+        if self.watches.is_some() {
+            self.watches("work");
+        }
     }
 
     /// Delivers the last events of Pods. An operator that has seen no member yet keeps nothing of them.
@@ -233,7 +260,18 @@ impl Operator {
         let object: PartialObjectMeta<K> =
             PartialObjectMeta { types: None, metadata, _phantom: std::marker::PhantomData };
         *lock(&self.gate.orders) = Orders { fault, ..Orders::default() };
-        self.pass = Some(Box::pin(reconcile::<K>(Arc::new(object), self.context.clone(), None)));
+        let (object, context, world) = (Arc::new(object), self.context.clone(), self.world.clone());
+        let watches = self.watches.clone().filter(|_| K::IS_CACHED);
+        self.pass = Some(Box::pin(async move {
+            let Some(watches) = watches else { return reconcile::<K>(object, context, None).await };
+            let view = lock(&watches).check(&lock(&world));
+            let action = reconcile::<K>(object.clone(), Arc::new(context.with(view)), None).await?;
+            if action != Action::ReadAnew {
+                return Ok(action);
+            }
+            let view = lock(&watches).anew(&lock(&world));
+            reconcile::<K>(object, Arc::new(context.with(view)), None).await
+        }));
         self.drive().await;
     }
 
@@ -348,6 +386,10 @@ async fn serve(gate: &Gate, request: HttpRequest<Body>) -> Response<Body> {
         Some(429) => failed(429, "TooManyRequests", "too many requests"),
         Some(code) => failed(code, "InternalError", "the apiserver is ill"),
         None => act(&mut lock(&gate.world), &request, &mut lock(&gate.known)),
+    };
+    let (code, text) = match lock(&gate.replayed).as_mut().filter(|_| !request.is_write()) {
+        Some(first) => first.entry(parts.uri.to_string()).or_insert((code, text)).clone(),
+        None => (code, text),
     };
     let date = DateTimePrinter::new().timestamp_to_rfc9110_string(&lock(&gate.world).timestamp()).unwrap();
     gate.leave(&ruling).await;

@@ -23,6 +23,7 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
     remove_faults(&mut lock(shared));
     for operator in operators.iter_mut() {
         operator.goes_on().await;
+        operator.repair_watches();
     }
     if is_obstructed(&lock(shared)) {
         endure(shared, &mut operators[0]).await;

@@ -15,6 +15,7 @@ use rand::{RngExt, SeedableRng};
 use super::apiserver::policy::Policy;
 use super::operator::{Fault, Moment, lock};
 use super::story::{Act, LEVELS, MEMORY, OWNERS, Report, STRATEGIES, VERSIONS, VOLUMES, run_story};
+use super::watches::BEHAVIOURS;
 
 /// One story in so many uses certificates, since that takes four times as long.
 const TLS: u64 = 25;
@@ -28,6 +29,8 @@ const GIVEN_UP: u64 = 11;
 const LARGE: u64 = 17;
 /// In one of so many stories the Pods outlive their EtcdCluster.
 const ORPHANS: u64 = 19;
+/// In one of so many stories the operators use their caches, and their watches lag and break.
+const CACHES: u64 = 3;
 /// The most acts of a story before it settles.
 const LENGTH: usize = 30;
 
@@ -117,6 +120,16 @@ pub(crate) fn story(seed: u64) -> Vec<Act> {
             vec![Act::Orphan, Act::Create(3, version, false)]
         };
         acts.splice(at..at, orphans);
+    }
+    if seed % CACHES == 1 {
+        let random = &mut StdRng::seed_from_u64(!seed);
+        let first = if acts.get(1) == Some(&Act::Settle) { 2 } else { 1 };
+        for _ in 0..random.random_range(1..5) {
+            let watches =
+                Act::Watches(usize::from(random.random_bool(0.2)), BEHAVIOURS.choose(random).unwrap());
+            acts.insert(random.random_range(first..=acts.len()), watches);
+        }
+        acts.splice(first..first, [Act::Watches(0, "work"), Act::Pass(0, None)]);
     }
     acts.push(Act::Settle);
     acts

@@ -16,6 +16,7 @@ use super::kubelet::Disk;
 use super::operator::Moment::{Counted, Named};
 use super::operator::{Fault, Operator, Shared, lock};
 use super::rest::settle;
+use super::watches::BEHAVIOURS;
 use super::{CLUSTER, HOSTNAME, NAMESPACE, World, disruption, etcd, kubelet, strangers};
 
 /// Keys from here on were never written by a client.
@@ -77,6 +78,8 @@ pub(crate) enum Act {
     Expandable(bool),
     /// Operator 0 or 1 runs a pass.
     Pass(usize, Option<Fault>),
+    /// From now on an operator checks with its cache first, and its watches behave like this.
+    Watches(usize, &'static str),
     /// Lets a held pass go on.
     GoOn(usize),
     /// Members of other EtcdClusters restart for an edit, as many as may do so at once.
@@ -223,6 +226,9 @@ impl fmt::Display for Act {
                     Some(Fault::Fail(at, code)) => write!(formatter, " fails at request {at} with {code}"),
                 }
             }
+            Self::Watches(operator, behaviour) => {
+                write!(formatter, "watches {} {behaviour}", OPERATORS[*operator])
+            }
             Self::GoOn(operator) => write!(formatter, "go-on {}", OPERATORS[*operator]),
             Self::BusyElsewhere => formatter.write_str("others-roll-out"),
             Self::KillOperator(operator) => write!(formatter, "kill-operator {}", OPERATORS[*operator]),
@@ -338,6 +344,7 @@ impl Act {
                     Some(_) => return None,
                 },
             ),
+            "watches" => Self::Watches(operator(1)?, one_of(2, &BEHAVIOURS)?),
             "go-on" => Self::GoOn(operator(1)?),
             "others-roll-out" => Self::BusyElsewhere,
             "kill-operator" => Self::KillOperator(operator(1)?),
@@ -490,6 +497,9 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
             lock(world).violate("story", &format!("the pass has ended without {missed}"));
         }
         return;
+    }
+    if let Act::Watches(operator, behaviour) = act {
+        return operators[*operator].watches(behaviour);
     }
     if let Act::GoOn(operator) = act {
         return operators[*operator].goes_on().await;
@@ -693,6 +703,7 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         Act::Expect(what, value) => expect(world, what, value),
         Act::Pass(..)
         | Act::GoOn(_)
+        | Act::Watches(..)
         | Act::BusyElsewhere
         | Act::KillOperator(_)
         | Act::Work(_)

@@ -64,7 +64,7 @@
     verbs: [get, create, patch, delete]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
-    verbs: [get, create, patch]
+    verbs: [get, list, watch, create, patch]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
@@ -79,7 +79,7 @@
   # whether one is silent, before its member is given up; which one has room for a member that shares its node.
   - apiGroups: [""]
     resources: [nodes]
-    verbs: [get, list]
+    verbs: [get, list, watch]
 {{- end }}
 {{- /* A fixed name where it looks after all: a second such operator is refused by Helm. */}}
 {{- $clusterRole := "quorate-operator" }}

@@ -1,12 +1,14 @@
 //! `status`: shows the state of clusters, once or at every change.
 
 pub(super) mod backups;
+pub(super) mod fleet;
 mod render;
 mod summary;
 mod watch;
 
 use anyhow::Context as _;
 use backups::Backups;
+use fleet::Fleet;
 use jiff::Timestamp;
 use kube::api::{Api, DynamicObject, ListParams};
 use kube::core::ApiResource;
@@ -142,25 +144,36 @@ impl Arguments {
     fn table(&self, clusters: &[EtcdCluster], backups: Option<&Backups>) -> String {
         match clusters {
             [only] if !self.all_namespaces => render::details(only, backups, &self.style()),
-            clusters => render::overview(clusters, self.all_namespaces, &self.style()),
+            clusters => {
+                let Fleet { listed, count } = Fleet::of(clusters, terminal::is_terminal());
+                let rows = if listed.is_empty() {
+                    String::new()
+                } else {
+                    render::overview(&listed, self.all_namespaces, &self.style())
+                };
+                match count {
+                    Some(count) if terminal::is_terminal() => format!("{rows}{count}\n"),
+                    Some(count) => {
+                        terminal::print_error(&count);
+                        rows
+                    }
+                    None => rows,
+                }
+            }
         }
     }
 }
 
-/// The state of a cluster as a word, a phrase and an exit code.
-pub(crate) fn verdict(cluster: &EtcdCluster) -> (&'static str, String, Exit) {
+/// The state of a cluster as a word and a phrase.
+pub(crate) fn verdict(cluster: &EtcdCluster) -> (&'static str, String) {
     let verdict = summary::summarize(cluster);
-    (verdict.state.word(), verdict.phrase.clone(), verdict.exit())
+    (verdict.state.word(), verdict.phrase)
 }
 
 /// The exit code for several clusters.
-fn worst(clusters: &[EtcdCluster]) -> Exit {
-    worst_of(clusters.iter().map(|cluster| summary::summarize(cluster).exit()))
-}
-
-/// The worst exit code.
-pub(crate) fn worst_of(exits: impl IntoIterator<Item = Exit>) -> Exit {
-    exits.into_iter().fold(Exit::Done, |worst, exit| match (worst, exit) {
+pub(crate) fn worst(clusters: &[EtcdCluster]) -> Exit {
+    let exits = clusters.iter().map(|cluster| summary::summarize(cluster).exit());
+    exits.fold(Exit::Done, |worst, exit| match (worst, exit) {
         (Exit::Unavailable, _) | (_, Exit::Unavailable) => Exit::Unavailable,
         (Exit::Degraded, _) | (_, Exit::Degraded) => Exit::Degraded,
         (worst, _) => worst,

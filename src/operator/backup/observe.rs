@@ -1,4 +1,4 @@
-//! Reads Kubernetes. Nothing is written, and nothing comes from a cache.
+//! Reads Kubernetes. Nothing is written.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,9 @@ use super::drill;
 use super::manifests::{changes, first};
 use super::observed::{DrillPod, Observed, Run, is_of, keeps_changes, makes_backup, refused, stuck};
 use super::task::Task;
+use crate::cache::cached;
 use crate::context::Context;
-use crate::read::{ObserveError, child, read};
+use crate::read::{ObserveError, child, list, read};
 
 /// Reads everything once.
 pub async fn observe(context: &Context, task: &Task) -> Result<Observed, ObserveError> {
@@ -60,7 +61,9 @@ pub(crate) async fn schedules(
 async fn cluster(context: &Context, task: &Task) -> Result<Option<EtcdCluster>, ObserveError> {
     let resource = ApiResource::erase::<EtcdCluster>(&());
     let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &task.namespace, &resource);
-    let found = read(&format!("EtcdCluster {}", task.cluster), api.get_opt(&task.cluster)).await?;
+    let what = format!("EtcdCluster {}", task.cluster);
+    let found =
+        cached(context, "EtcdCluster", &task.cluster, read(&what, api.get_opt(&task.cluster))).await?;
     Ok(found.and_then(|found| found.try_parse().ok()))
 }
 
@@ -99,7 +102,7 @@ async fn drilled(context: &Context, task: &Task) -> Result<Option<DrillPod>, Obs
 async fn runs(context: &Context, task: &Task) -> Result<(Vec<Run>, Option<String>), ObserveError> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &task.namespace);
     let selector = ListParams::default().labels(&format!("{}={}", names::BACKUP_UID, task.uid));
-    let pods = read("Pods", api.list(&selector)).await?.items;
+    let pods = cached(context, "Pod", "", list("Pods", &api, &selector)).await?;
     let mut runs: Vec<Run> = pods.iter().filter(|pod| makes_backup(pod)).map(Run::of).collect();
     runs.sort_by_key(|run| run.created);
     Ok((runs, pods.iter().filter(|pod| keeps_changes(pod)).find_map(stuck)))

@@ -8,7 +8,6 @@ use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
-use kube::runtime::controller::{Action, Controller};
 use quorate_api::backup::BackupStatus;
 use quorate_api::condition::{READY, STALLED};
 use quorate_api::reason::Reason;
@@ -30,14 +29,13 @@ use super::{drill, status};
 use crate::context::Context;
 use crate::failure::ReconcileError;
 use crate::read::child;
-use crate::reconcile::{Kind, Pass, write_status};
-use crate::scope::{Scope, Seen};
+use crate::reconcile::{Action, Kind, Pass, write_status};
+use crate::scope::Scope;
+use crate::watch::Watches;
 use crate::write::{ApplyError, Notes, api, end_trial, put, refusal};
 
-/// Time until the next look. Events of its Jobs and Pods cause one at once.
+/// Time until the next check. Events of its cluster, Jobs and Pods cause one at once.
 const PAUSE: Duration = Duration::from_secs(30);
-/// The same while the EtcdCluster does not exist or has not formed, since no event tells that.
-const SOON: Duration = Duration::from_secs(5);
 
 /// Both kinds differ only in what they ask for.
 macro_rules! kind {
@@ -49,6 +47,7 @@ macro_rules! kind {
             const LABEL: &str = $label;
             const PASSES: usize = 4;
             const HAS_RECORD: bool = false;
+            const IS_CACHED: bool = true;
             const TOLD: &[&str] = &[READY, STALLED];
 
             fn smallest_spec() -> Value {
@@ -84,7 +83,7 @@ macro_rules! kind {
                 pass(context, self).await
             }
 
-            fn watch(scope: &Scope, context: &Arc<Context>) -> Controller<Seen<Self>> {
+            fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<Self> {
                 watch(scope, &context.client)
             }
         }
@@ -101,7 +100,7 @@ where
     let (task, before) = (object.task(), object.status().cloned().unwrap_or_default());
     if task.deleting {
         // Kubernetes deletes the Jobs by their owner references.
-        return Ok(Pass::Done(Action::await_change()));
+        return Ok(Pass::Done(Action::AwaitChange));
     }
     let observed = observe(context, &task).await?;
     let (mut changed, mut finding) = (false, None);
@@ -146,15 +145,15 @@ where
         match one {
             Ok(done) => changed |= done,
             Err(Refused::Reported(reported)) => finding = Some(reported),
-            Err(Refused::Ends) => return Ok(Pass::Done(Action::await_change())),
+            Err(Refused::Ends) => return Ok(Pass::Done(Action::AwaitChange)),
             Err(Refused::Other(error)) => return Err(error.into()),
         }
     }
     let after = status::status(&before, &task, &observed, finding.as_ref(), context.now());
     measure(context, object, &after);
     write_status(context, object, after).await?;
-    let forms = observed.cluster.as_ref().is_some_and(has_formed);
-    Ok(if changed { Pass::Again } else { Pass::Done(Action::requeue(if forms { PAUSE } else { SOON })) })
+    let action = if finding.is_some() { Action::Wait(PAUSE) } else { Action::Quiet(PAUSE) };
+    Ok(if changed { Pass::Again } else { Pass::Done(action) })
 }
 
 pub(super) async fn begin_drill(

@@ -5,6 +5,7 @@
 pub mod apply;
 pub(crate) mod defragmentation;
 pub mod metrics;
+pub(crate) mod monitor;
 pub mod observe;
 pub mod reconcile;
 pub mod restore_order;

@@ -7,7 +7,6 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
-use kube::runtime::controller::{Action, Controller};
 use quorate_api::cluster::{EtcdCluster, EtcdClusterStatus};
 use quorate_api::condition::{READY, STALLED};
 use quorate_api::reason::Reason;
@@ -29,19 +28,17 @@ use super::metrics::ClusterSample;
 use super::observe::{observe, replacements};
 use super::restore_order::{has_orphan, put_order};
 use super::watch::watch;
-use crate::context::Context;
+use crate::context::{Context, Reads};
 use crate::failure::ReconcileError;
-use crate::reconcile::{Kind, Pass, report_invalid, write_status};
-use crate::scope::{Scope, Seen};
+use crate::reconcile::{Action, Kind, Pass, report_invalid, write_status};
+use crate::scope::Scope;
+use crate::watch::Watches;
 use crate::write::{ApplyError, Notes, end_trial, publish};
 
 /// Interval of the observations of a healthy cluster.
 const QUIET: Duration = Duration::from_secs(5);
 /// Interval while the cluster is not healthy.
 const BUSY: Duration = Duration::from_secs(1);
-/// After this time without a change of any condition a cluster that is not healthy is looked at as rarely as a healthy one.
-/// Events still cause a look at once.
-const STANDING: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
 /// Interval while a member starts, because no event tells when it answers or has the data.
 const SOON: Duration = Duration::from_millis(250);
 /// A member counts as starting for this time.
@@ -55,6 +52,7 @@ impl Kind for EtcdCluster {
     // A first start takes five.
     const PASSES: usize = 12;
     const HAS_RECORD: bool = true;
+    const IS_CACHED: bool = true;
     const TOLD: &[&str] = &[READY, STALLED];
 
     fn smallest_spec() -> Value {
@@ -77,6 +75,10 @@ impl Kind for EtcdCluster {
         status::differs(before, after)
     }
 
+    fn only_reports(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
+        status::only_reports(before, after)
+    }
+
     fn events(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Notes {
         let (Some(was), Some(is)) = (&before.leader, &after.leader) else { return Notes::new() };
         let note = || format!("leader {was} -> {is} (term {})", after.raft_term.unwrap_or_default());
@@ -91,7 +93,7 @@ impl Kind for EtcdCluster {
         pass(context, self).await
     }
 
-    fn watch(scope: &Scope, context: &Arc<Context>) -> Controller<Seen<Self>> {
+    fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<Self> {
         watch(scope, context)
     }
 
@@ -119,9 +121,27 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
         Ok(desired) => desired,
         Err(error) => return report_invalid(context, object, &error).await.map(Pass::Done),
     };
+    let has_cached_pods =
+        context.view.reads == Reads::Cached && context.cache().is_some_and(|cache| cache.has_any("Pod"));
     let observed = observe(context, &desired, object.status.as_ref()).await?;
+    // A member that does not answer may have a new Pod, of which the watch has not told yet.
+    if has_cached_pods && health_has_changed(object, &observed) {
+        context.cache().inspect(|cache| cache.forget("Pod"));
+        // If none answers, the operator's certificate may have been renewed.
+        context
+            .cache()
+            .filter(|_| observed.survey.values().all(Result::is_err))
+            .inspect(|cache| cache.forget("Secret"));
+        context.memory.forget_questions(&desired.uid);
+        return Ok(Pass::Again);
+    }
     let desired = fitting(desired, &observed);
     let mut plan = (context.planner)(&desired, &observed);
+    let decides = context.view.reads == Reads::Anew && plan.step.is_some();
+    if decides && context.view.object.as_ref().is_some_and(|object| object.monitor.must_ask_again()) {
+        context.memory.forget_questions(&desired.uid);
+        return Ok(Pass::Again);
+    }
     if desired.restore.is_some()
         && let Some((order, why)) = RestoreOrder::on(object).zip(restore::failed(&observed, &plan))
     {
@@ -151,6 +171,13 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     Ok(Pass::Again)
 }
 
+/// Whether other members serve than the status says.
+fn health_has_changed(object: &EtcdCluster, observed: &Observed) -> bool {
+    let mut members =
+        object.status.iter().flat_map(|status| &status.members).filter(|member| !member.joining);
+    members.any(|member| (member.health == Reason::Healthy.to_string()) != observed.serves(&member.name))
+}
+
 /// Writes a new record into the status. Returns the object with it.
 async fn store(
     context: &Context,
@@ -159,6 +186,7 @@ async fn store(
     plan: &Plan,
     record: &Record,
 ) -> Result<EtcdCluster, ReconcileError> {
+    context.may_write()?;
     let before = object.status.clone().unwrap_or_default();
     let after = status::recorded(&before, desired, record);
     publish(context, object, plan_notes(&before, plan, record)).await;
@@ -180,7 +208,11 @@ async fn carry_out(
     let mut applied = apply(context, desired, observed, &plan).await;
     // The namespace is being deleted, so nothing can be created in it. Its deletion causes an event.
     if applied.as_ref().is_err_and(ApplyError::namespace_ends) {
-        return Ok(Pass::Done(Action::await_change()));
+        return Ok(Pass::Done(Action::AwaitChange));
+    }
+    // This status would lack the refusals. That is worth it only to tell at once that a member has failed or is back.
+    if matches!(applied, Err(ApplyError::Cached)) && !health_has_changed(object, observed) {
+        return Err(ApplyError::Cached.into());
     }
     let refusals = applied.as_ref().map(|applied| applied.refusals.clone()).unwrap_or_default();
     let mut findings = [refusals, plan.findings].concat();
@@ -191,9 +223,13 @@ async fn carry_out(
     let hibernated = observed.pods.is_empty()
         && observed.trial.is_none()
         && after.reason == Some(Reason::Hibernated.to_string());
-    let quiet = after.reason == Some(Reason::Healthy.to_string()) || hibernated;
-    let changed = after.conditions.iter().map(|condition| condition.last_transition_time.0).max();
-    let stands = changed.is_some_and(|at| context.now().duration_since(at) > STANDING);
+    let is_healthy = after.reason == Some(Reason::Healthy.to_string());
+    let action =
+        if hibernated || (is_healthy && findings.is_empty() && observed.credentials.problems.is_empty()) {
+            Action::Quiet(QUIET)
+        } else {
+            Action::Wait(if is_healthy { QUIET } else { pause(observed) })
+        };
     let notes = applied.as_mut().map(|applied| std::mem::take(&mut applied.notes)).unwrap_or_default();
     publish(context, object, notes).await;
     let chosen = |status: &EtcdClusterStatus| status.version.as_ref().map(|version| version.resolved.clone());
@@ -204,17 +240,14 @@ async fn carry_out(
     }
     write_status(context, object, after).await?;
     if applied?.changed || decided {
+        context.view.object.as_ref().inspect(|object| object.has_changed());
         return Ok(Pass::Again);
     }
-    Ok(Pass::Done(if desired.deleting {
-        Action::await_change()
-    } else {
-        Action::requeue(if quiet { QUIET } else { pause(observed, stands) })
-    }))
+    Ok(Pass::Done(if desired.deleting { Action::AwaitChange } else { action }))
 }
 
 /// Time until the next observation while the cluster is not healthy.
-fn pause(observed: &Observed, stands: bool) -> Duration {
+fn pause(observed: &Observed) -> Duration {
     let starts = |(name, pod): (&String, &MemberPod)| {
         let since = pod.running_since.filter(|since| observed.now.duration_since(*since) < STARTING);
         let answers = observed.survey.get(name).is_some_and(Result::is_ok);
@@ -225,13 +258,7 @@ fn pause(observed: &Observed, stands: bool) -> Duration {
     let drains = observed.pods.values().any(|pod| {
         pod.running && pod.deleted_at.is_some_and(|at| observed.now.duration_since(at) < STARTING)
     });
-    if tries || drains || observed.pods.iter().any(starts) {
-        SOON
-    } else if stands {
-        QUIET
-    } else {
-        BUSY
-    }
+    if tries || drains || observed.pods.iter().any(starts) { SOON } else { BUSY }
 }
 
 /// Rejects replacements for a cluster that does not exist, because no reconcile of a cluster would do it.

@@ -2,43 +2,48 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ApiResource, DynamicObject};
-use kube::runtime::controller::Controller;
-use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
 use kube::{Api, ResourceExt};
 use quorate_api::{EtcdCluster, EtcdMemberReplacement};
+use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
+use quorate_plan::observed::member_pod::MemberPod;
 
 use crate::context::Context;
-use crate::scope::{Scope, Seen};
-use crate::watch::{children, objects, owner};
+use crate::scope::Scope;
+use crate::watch::{Change, Key, Sight, Watches, children, objects, owner};
 
 /// Watches EtcdClusters, and what belongs to them.
-pub(super) fn watch(scope: &Scope, context: &Arc<Context>) -> Controller<Seen<EtcdCluster>> {
+pub(super) fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<EtcdCluster> {
     let (client, context) = (&context.client, context.clone());
     // Whole Pods, because the last event of one has the guard's last report.
     let members = watcher::Config::default().labels(names::CLUSTER);
-    let clusters = objects(scope, client).watches(scope.api::<Pod>(client), members, move |pod| {
-        context.memory.note_end(&pod);
-        owner(&pod)
-    });
-    let clusters = children::<_, PersistentVolumeClaim>(clusters, scope, client);
-    let clusters = children::<_, Service>(clusters, scope, client);
-    let clusters = children::<_, ConfigMap>(clusters, scope, client);
-    let resource = ApiResource::erase::<EtcdMemberReplacement>(&());
-    let replacements: Api<DynamicObject> = match scope {
-        Scope::All => Api::all_with(client.clone(), &resource),
-        Scope::One(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
-    };
-    clusters.watches_with(replacements, resource, watcher::Config::default(), |replacement| {
-        replaced(&replacement)
-    })
+    let watches =
+        objects(scope, client).and(("Pod", scope.api::<Pod>(client)), members, move |pod, sight| {
+            context.memory.note_end(pod);
+            owner::<EtcdCluster>("Pod", pod)
+                .filter(|_| sight != Sight::Listed || !MemberPod::of(pod, context.now()).ready)
+        });
+    let watches = children::<_, PersistentVolumeClaim>(watches, scope, client);
+    let watches = children::<_, Service>(watches, scope, client);
+    let watches = children::<_, ConfigMap>(watches, scope, client);
+    let watches = children::<_, PodDisruptionBudget>(watches, scope, client);
+    let replacements = scope.untyped(client, &ApiResource::erase::<EtcdMemberReplacement>(&()));
+    let replacements = (ObjectKind::EtcdMemberReplacement.name(), replacements);
+    watches
+        .and(replacements, watcher::Config::default(), replaced)
+        .and_shared::<Node>(Api::all(client.clone()))
 }
 
-/// The cluster that a replacement belongs to. The spec is not parsed, so an invalid replacement does not hide others.
-fn replaced(replacement: &DynamicObject) -> Option<ObjectRef<Seen<EtcdCluster>>> {
-    let cluster = replacement.data.pointer("/spec/clusterRef/name")?.as_str()?;
-    Some(ObjectRef::new(cluster).within(&replacement.namespace()?))
+/// The change for the cluster that a replacement names. The spec is not parsed, so an invalid replacement does not hide others.
+fn replaced(replacement: &DynamicObject, sight: Sight) -> Option<Change> {
+    if sight == Sight::Listed && replacement.data.pointer("/status/finishedAt").is_some() {
+        return None;
+    }
+    let name = replacement.data.pointer("/spec/clusterRef/name")?.as_str()?.to_owned();
+    let owner = Key { namespace: replacement.namespace()?, name };
+    Some(Change::Child { kind: ObjectKind::EtcdMemberReplacement.to_string(), owner })
 }

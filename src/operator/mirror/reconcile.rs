@@ -7,7 +7,6 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
-use kube::runtime::controller::{Action, Controller};
 use quorate_api::condition::{INITIAL_SYNC_COMPLETE, READY, STALLED, VERIFIED};
 use quorate_api::mirror::{EtcdMirror, EtcdMirrorStatus};
 use quorate_api::reason::Reason;
@@ -24,8 +23,9 @@ use super::status;
 use super::watch::watch;
 use crate::context::Context;
 use crate::failure::ReconcileError;
-use crate::reconcile::{Kind, Pass, report_invalid, write_status};
-use crate::scope::{Scope, Seen};
+use crate::reconcile::{Action, Kind, Pass, report_invalid, write_status};
+use crate::scope::Scope;
+use crate::watch::Watches;
 use crate::write::{ApplyError, Notes, refusal};
 
 /// Interval at which the agent is asked while nothing happens.
@@ -85,7 +85,7 @@ impl Kind for EtcdMirror {
         pass(context, self, scope).await
     }
 
-    fn watch(scope: &Scope, context: &Arc<Context>) -> Controller<Seen<Self>> {
+    fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<Self> {
         watch(scope, &context.client)
     }
 }
@@ -99,14 +99,14 @@ async fn pass(context: &Context, object: &EtcdMirror, scope: Option<&str>) -> Re
     // Kubernetes deletes the mirror's objects by their owner references. The records in etcd stay, for a new
     // EtcdMirror.
     if desired.deleting {
-        return Ok(Pass::Done(Action::await_change()));
+        return Ok(Pass::Done(Action::AwaitChange));
     }
     let observed = observe(context, &desired, scope).await?;
     let mut plan = plan(&desired, &observed, &before);
     let applied = apply(context, &desired, &observed, &plan).await;
     // Nothing can be created in this namespace any more. A watch reports its end.
     if applied.as_ref().is_err_and(ApplyError::namespace_ends) {
-        return Ok(Pass::Done(Action::await_change()));
+        return Ok(Pass::Done(Action::AwaitChange));
     }
     if let Err(error @ ApplyError::Refused { .. }) = &applied
         && !error.is_conflict()
@@ -117,7 +117,7 @@ async fn pass(context: &Context, object: &EtcdMirror, scope: Option<&str>) -> Re
     measure(context, object, &after, Some((&desired, &observed)));
     let pause = pause(&after);
     write_status(context, object, after).await?;
-    Ok(if applied? { Pass::Again } else { Pass::Done(Action::requeue(pause)) })
+    Ok(if applied? { Pass::Again } else { Pass::Done(Action::Wait(pause)) })
 }
 
 fn pause(status: &EtcdMirrorStatus) -> Duration {

@@ -3,15 +3,14 @@
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::Client;
-use kube::runtime::controller::Controller;
 use quorate_api::EtcdMirror;
 
-use crate::scope::{Scope, Seen};
-use crate::watch::{children, objects};
+use crate::scope::Scope;
+use crate::watch::{Watches, children, objects};
 
 /// Watches EtcdMirrors, and what belongs to them. Agents and EtcdClusters are polled every few seconds anyway. The watches
 /// are for changes that need an answer at once: an edit, and an agent that starts or ends.
-pub(super) fn watch(scope: &Scope, client: &Client) -> Controller<Seen<EtcdMirror>> {
+pub(super) fn watch(scope: &Scope, client: &Client) -> Watches<EtcdMirror> {
     let mirrors = children::<_, Pod>(objects(scope, client), scope, client);
     let mirrors = children::<_, Deployment>(mirrors, scope, client);
     children::<_, ConfigMap>(mirrors, scope, client)

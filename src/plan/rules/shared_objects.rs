@@ -230,7 +230,7 @@ impl fmt::Display for TlsProblem<'_> {
             }
             Self::Unusable(SecretProblem { secret, what, .. }) => write!(
                 formatter,
-                "The Secret {secret} of spec.tls.secrets cannot be used: {what}. Existing connections stay, but new ones are refused as soon as the Pods have the changed Secret, within two minutes. Correct the Secret. The operator checks it again within seconds."
+                "The Secret {secret} of spec.tls.secrets cannot be used: {what}. Existing connections stay, but new ones are refused as soon as the Pods have the changed Secret, within two minutes. Correct the Secret. The operator checks it again within a minute."
             ),
             Self::Expired(SecretProblem { secret, what, .. }) => write!(
                 formatter,

@@ -19,8 +19,9 @@ pub(crate) const TESTS: &[Tests] = &[
             "alerts::",
             "chart::",
             "gitops::",
-            // Compare members
+            // Compare and monitor members
             "hashes::",
+            "heartbeat::",
             // Back up and restore
             "backup::",
             "moments::every_revision",

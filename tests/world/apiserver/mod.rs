@@ -49,8 +49,8 @@ pub(crate) struct Request {
     pub(crate) evicts: bool,
     /// The part of the object that it is about, such as `resize`; empty for the whole object.
     pub(crate) part: String,
-    /// Labels that the objects of a list must have.
-    pub(crate) selector: Vec<(String, String)>,
+    /// Values that the objects of a list must have, or lack, by their JSON pointers.
+    pub(crate) selector: Vec<(String, Option<String>)>,
     /// Whether an apply may take fields from other managers.
     pub(crate) force: bool,
     pub(crate) body: Value,
@@ -107,10 +107,21 @@ impl Request {
             parts.drain(..2);
         }
         let (_, kind, _) = KINDS.iter().find(|(plural, ..)| *plural == parts[0])?;
-        let selector = query.split('&').find_map(|pair| pair.strip_prefix("labelSelector="));
-        let selector = selector.map(unescaped).unwrap_or_default();
-        let labels = selector.split(',').filter_map(|label| label.split_once('='));
-        let selector = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let terms = |parameter: &str| {
+            let selector = query.split('&').find_map(|pair| pair.strip_prefix(parameter)).map(unescaped);
+            let term = |term: &str| match term.split_once('=') {
+                Some((key, value)) => Some((key.to_owned(), Some(value.to_owned()))),
+                None => Some((term.strip_prefix('!')?.to_owned(), None)),
+            };
+            selector.unwrap_or_default().split(',').filter_map(term).collect::<Vec<_>>()
+        };
+        let labels = terms("labelSelector=")
+            .into_iter()
+            .map(|(key, value)| (format!("/metadata/labels/{}", key.replace('/', "~1")), value));
+        let fields = terms("fieldSelector=")
+            .into_iter()
+            .map(|(key, value)| (format!("/{}", key.replace('.', "/")), value));
+        let selector = labels.chain(fields).collect();
         let evicts = parts.get(2) == Some(&"eviction");
         let body = if evicts { body["deleteOptions"].clone() } else { body };
         Some(Self {
@@ -166,7 +177,8 @@ impl Request {
 }
 
 fn unescaped(text: &str) -> String {
-    let escaped = [("%3D", "="), ("%3d", "="), ("%2F", "/"), ("%2f", "/"), ("%2C", ","), ("%2c", ",")];
+    let escaped =
+        [("%3D", "="), ("%3d", "="), ("%2F", "/"), ("%2f", "/"), ("%2C", ","), ("%2c", ","), ("%21", "!")];
     escaped.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
 }
 
@@ -219,8 +231,10 @@ impl Apiserver {
                 .map_or_else(|| (404, not_found().1.to_string()), |object| (200, object.text().to_owned()));
         }
         let selected = |object: &&Arc<Object>| {
-            let labels = &object.value["metadata"]["labels"];
-            request.selector.iter().all(|(key, value)| labels[key] == **value)
+            request
+                .selector
+                .iter()
+                .all(|(at, value)| object.value.pointer(at).and_then(Value::as_str) == value.as_deref())
         };
         let items = self.of(request.kind).map(|(_, object)| object).filter(selected);
         let items: Vec<&str> = items.map(|object| object.text()).collect();

@@ -49,18 +49,15 @@ pub(super) fn details(cluster: &EtcdCluster, backups: Option<&Backups>, style: &
     text
 }
 
-/// One row per cluster, the worst first.
-pub(super) fn overview(clusters: &[EtcdCluster], with_namespace: bool, style: &Style) -> String {
-    let mut judged: Vec<(Summary, &EtcdCluster)> =
-        clusters.iter().map(|cluster| (summarize(cluster), cluster)).collect();
-    judged.sort_by_key(|(summary, cluster)| (summary.state, cluster.namespace(), cluster.name_any()));
+/// One row per cluster.
+pub(super) fn overview(clusters: &[&EtcdCluster], with_namespace: bool, style: &Style) -> String {
     let mut titles = vec!["NAMESPACE", "NAME", "STATE", "MEMBERS", "LEADER", "VERSION", "DB", "AGE", "WHAT"];
     if !with_namespace {
         titles.remove(0);
     }
     let mut rows: Vec<Vec<Cell>> = vec![headings(&titles, style)];
-    for (summary, cluster) in judged {
-        let mut row = overview_row(cluster, &summary, style);
+    for cluster in clusters {
+        let mut row = overview_row(cluster, &summarize(cluster), style);
         if with_namespace {
             row.insert(0, (cluster.namespace().unwrap_or_default(), Ink::Plain));
         }
@@ -301,6 +298,15 @@ fn abnormal(status: &EtcdClusterStatus) -> Vec<&Condition> {
             found.push(condition);
         }
     }
+    // During a roll-out, the roll-out is why a member is down.
+    let is_roll_out = |condition: &&Condition| condition.reason == Reason::RollingOut.to_string();
+    let is_down = |first: &&Condition| {
+        first.type_ == condition::ALL_MEMBERS_HEALTHY && first.reason == Reason::MemberDown.to_string()
+    };
+    if let Some(at) = found.iter().position(is_roll_out).filter(|_| found.first().is_some_and(is_down)) {
+        let roll_out = found.remove(at);
+        found.insert(0, roll_out);
+    }
     found
 }
 
@@ -340,12 +346,17 @@ fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, 
         text.push_str(&labelled(label, &style.wrap(&told, LABEL)));
     }
     let whole = sentence(worst);
-    let (first, rest) = whole.split_at(whole.find(". ").map_or(whole.len(), |end| end + 1));
+    let ends = |at: &usize| {
+        let (before, after) = whole.split_at(*at);
+        !before.ends_with("e.g") && after.trim_start_matches(['.', ' ']).starts_with(char::is_alphabetic)
+    };
+    let end = whole.match_indices(". ").map(|(at, _)| at).find(ends);
+    let (first, rest) = whole.split_at(end.map_or(whole.len(), |end| end + 1));
+    let told = format!("{first} ({})", style.since(worst.last_transition_time.0));
+    text.push_str(&labelled("What now", &style.wrap(&told, LABEL)));
     if !rest.is_empty() {
         text.push_str(&labelled("Details", &style.wrap(rest.trim_start(), LABEL)));
     }
-    let told = format!("{first} ({})", style.since(worst.last_transition_time.0));
-    text.push_str(&labelled("What now", &style.wrap(&told, LABEL)));
     let command = if worst.type_ == condition::STALLED && worst.reason == Reason::QuorumLost.to_string() {
         format!(
             "Run: kubectl quorate recover {} -n {}",

@@ -2,6 +2,7 @@ use expect_test::{Expect, expect};
 
 use super::*;
 use crate::Exit;
+use crate::status::fleet::Fleet;
 
 fn check(cluster: &EtcdCluster, exit: Exit, expected: &Expect) {
     expected.assert_eq(&details(cluster, None, &samples::style()));
@@ -75,14 +76,30 @@ fn an_empty_cluster_beside_kept_volumes_is_not_called_healthy() {
             main-1  leader    ok      worker-2  3.6.16   212Mi
             main-2  follower  ok      worker-3  3.6.16   212Mi
 
-            Details   They are left alone.
             What now  ForeignVolume: Volumes of an earlier EtcdCluster main exist: main-0 (of 7f0c2f5e). (12m)
+            Details   They are left alone.
                       More: kubectl quorate explain ForeignVolume
         "#]],
     );
     // `health` prints the same.
-    let (word, phrase, _) = crate::status::verdict(&samples::beside_kept_volumes());
+    let (word, phrase) = crate::status::verdict(&samples::beside_kept_volumes());
     assert_eq!((word, phrase.contains("adopt, keep or delete")), ("UNDECIDED", true));
+}
+
+#[test]
+fn a_roll_out_comes_before_the_member_that_it_has_stopped() {
+    let mut cluster = samples::degraded();
+    let conditions = &mut cluster.status.as_mut().unwrap().conditions;
+    conditions.retain(|one| one.type_ != condition::UP_TO_DATE);
+    let roll_out = samples::condition(
+        "UpToDate",
+        "False",
+        "RollingOut",
+        "Members restart (e.g. main-2). One at a time.",
+    );
+    conditions.push(serde_json::from_value(roll_out).unwrap());
+    let text = details(&cluster, None, &samples::style());
+    assert!(text.contains("What now  RollingOut: Members restart (e.g. main-2). ("), "{text}");
 }
 
 /// If the cluster cannot go on without a decision, the operator reports Stalled.
@@ -115,8 +132,8 @@ fn one_member_down() {
             main-2  -         Unschedulable  worker-3  -        -      0/3 nodes have room
 
             Also      OneFailureFromOutage: 2 of 3 voters are healthy: one more failure costs quorum. (12m)
-            Details   The operator waits for the node. Free memory on worker-3.
             What now  MemberDown: main-2 is down since its node has no room for it. (12m)
+            Details   The operator waits for the node. Free memory on worker-3.
                       More: kubectl quorate explain MemberDown
         "#]],
     );
@@ -140,8 +157,8 @@ fn quorum_lost() {
             main-1  -     DataLost    worker-3  -        -      the volume is empty
             main-2  -     MemberDown  worker-3  -        -      dial tcp 10.0.3.7:2379: i/o timeout
 
-            Details   Nothing is changed automatically. Bring back the node of main-2.
             What now  QuorumLost: 1 of 3 voters answers (main-0), 2 are needed. (12m)
+            Details   Nothing is changed automatically. Bring back the node of main-2.
                       More: kubectl quorate explain QuorumLost
         "#]],
     );
@@ -162,8 +179,8 @@ fn data_lost_stalls() {
             main-1  -     DataLost  worker-3  -        -   the volume is empty
             main-2  -     DataLost  worker-3  -        -   the volume is empty
 
-            Details   Nothing is started empty. Restore a backup into a new EtcdCluster.
             What now  DataLost: The volumes of main-0, main-1 and main-2 hold no data any more. (12m)
+            Details   Nothing is started empty. Restore a backup into a new EtcdCluster.
                       More: kubectl quorate explain DataLost
         "#]],
     );
@@ -183,8 +200,8 @@ fn bootstrapping() {
             main-1  -     Bootstrapping  worker-2  -        -   pulling the image
             main-2  -     Bootstrapping  -         -        -   waiting for a node
 
-            Details   The operator waits. Add a node.
             What now  Unschedulable: main-2 waits for a node: 0/3 nodes have room. (12m)
+            Details   The operator waits. Add a node.
                       More: kubectl quorate explain Unschedulable
         "#]],
     );
@@ -207,8 +224,8 @@ fn paused() {
             main-1  leader    ok      worker-2  3.6.16   212Mi
             main-2  follower  ok      worker-3  3.6.16   212Mi
 
-            Details   Set it to false to continue.
             What now  PausedByUser: spec.paused is true: the operator changes nothing. (12m)
+            Details   Set it to false to continue.
                       More: kubectl quorate explain PausedByUser
         "#]],
     );
@@ -230,8 +247,8 @@ fn asleep() {
             main-1  -     Hibernated  -     3.6.16   -
             main-2  -     Hibernated  -     3.6.16   -
 
-            Details   To wake the cluster, set spec.state to Running.
             What now  Hibernated: spec.state is Hibernated: no member runs, and the volumes are kept. (12m)
+            Details   To wake the cluster, set spec.state to Running.
                       More: kubectl quorate explain Hibernated
         "#]],
     );
@@ -255,8 +272,8 @@ fn paused_while_it_starts() {
             main-2  -     Bootstrapping  -         -        -   waiting for a node
 
             Also      Unschedulable: main-2 waits for a node: 0/3 nodes have room. The operator waits. Add a node. (12m)
-            Details   Set it to false to continue.
             What now  PausedByUser: spec.paused is true: the operator changes nothing. (12m)
+            Details   Set it to false to continue.
                       More: kubectl quorate explain PausedByUser
         "#]],
     );
@@ -365,8 +382,8 @@ fn in_ascii() {
         main-2  -         Unschedulable  worker-3  -        -      0/3 nodes have room
 
         Also      OneFailureFromOutage: 2 of 3 voters are healthy: one more failure costs quorum. (12m)
-        Details   The operator waits for the node. Free memory on worker-3.
         What now  MemberDown: main-2 is down since its node has no room for it. (12m)
+        Details   The operator waits for the node. Free memory on worker-3.
                   More: kubectl quorate explain MemberDown
     "#]]
     .assert_eq(&text);
@@ -388,8 +405,8 @@ fn in_colour() {
         main-2  ESC[2m-ESC[0m         ESC[31mUnschedulableESC[0m  worker-3  ESC[2m-ESC[0m        ESC[2m-ESC[0m      0/3 nodes have room
 
         Also      OneFailureFromOutage: 2 of 3 voters are healthy: one more failure costs quorum. (12m)
-        Details   The operator waits for the node. Free memory on worker-3.
         What now  MemberDown: main-2 is down since its node has no room for it. (12m)
+        Details   The operator waits for the node. Free memory on worker-3.
                   ESC[2mMore: kubectl quorate explain MemberDownESC[0m
     "#]].assert_eq(&details(&samples::degraded(), None, &style).replace('\u{1b}', "ESC"));
 }
@@ -420,8 +437,8 @@ fn on_a_narrow_terminal() {
         main-1  -     DataLost    worker-3  -        -      the volume is empty
         main-2  -     MemberDown  worker-3  -        -      dial tcp 10.0.3.7:2379: i/o timeout
 
-        Details   Nothing is changed automatically. Bring back the node of main-2.
         What now  QuorumLost: 1 of 3 voters answers (main-0), 2 are needed. (12m)
+        Details   Nothing is changed automatically. Bring back the node of main-2.
                   More: kubectl quorate explain QuorumLost
     "#]]
     .assert_eq(&details(&samples::quorum_lost(), None, &style));
@@ -440,13 +457,13 @@ fn many_clusters_worst_first() {
         default    delta  PENDING      -        -       3.6      -          40d  the operator has not looked at it yet
         default    beta   DEGRADED     2/3      main-1  3.6.16   1.7Gi/2Gi  40d  serving, one failure from outage
         default    alpha  HEALTHY      3/3      main-1  3.6.16   212Mi/2Gi  40d  serving, can lose 1 member
-    "#]].assert_eq(&overview(&clusters, true, &samples::style()));
+    "#]].assert_eq(&overview(&Fleet::of(&clusters, true).listed, true, &samples::style()));
     expect![[r#"
         NAME   STATE     MEMBERS  LEADER  VERSION  DB         AGE  WHAT
         beta   DEGRADED  2/3      main-1  3.6.16   1.7Gi/2Gi  40d  serving, one failure from outage
         alpha  HEALTHY   3/3      main-1  3.6.16   212Mi/2Gi  40d  serving, can lose 1 member
     "#]]
-    .assert_eq(&overview(&clusters[..2], false, &samples::style()));
+    .assert_eq(&overview(&Fleet::of(&clusters[..2], true).listed, false, &samples::style()));
 }
 
 #[test]

@@ -7,7 +7,6 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::runtime::controller::{Action, Controller};
 use quorate_api::EtcdRestore;
 use quorate_api::condition::{READY, STALLED};
 use quorate_api::reason::Reason;
@@ -24,9 +23,9 @@ use crate::backup::task::Asks as _;
 use crate::cluster::restore_order::put_order;
 use crate::context::Context;
 use crate::failure::ReconcileError;
-use crate::reconcile::{Kind, Pass, write_status};
-use crate::scope::{Scope, Seen};
-use crate::watch::{children, objects};
+use crate::reconcile::{Action, Kind, Pass, write_status};
+use crate::scope::Scope;
+use crate::watch::{Watches, children, objects};
 use crate::write::{Notes, end_trial};
 
 /// Time until the next look at the cluster, which is not watched.
@@ -73,7 +72,7 @@ impl Kind for EtcdRestore {
         pass(context, self, scope).await
     }
 
-    fn watch(scope: &Scope, context: &Arc<Context>) -> Controller<Seen<Self>> {
+    fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<Self> {
         children::<Self, Pod>(objects(scope, &context.client), scope, &context.client)
     }
 }
@@ -82,15 +81,15 @@ async fn pass(context: &Context, restore: &EtcdRestore, scope: Option<&str>) -> 
     let task = restore.task();
     if task.deleting {
         // Kubernetes deletes the Pod, and the pass over the cluster removes the order.
-        return Ok(Pass::Done(Action::await_change()));
+        return Ok(Pass::Done(Action::AwaitChange));
     }
     let observed = observe(context, restore, &task, scope).await?;
     let now = context.now();
     let done = match next(restore, &observed, &context.installation, now) {
-        Next::Rest => return Ok(Pass::Done(Action::await_change())),
+        Next::Rest => return Ok(Pass::Done(Action::AwaitChange)),
         Next::Report(phase, message) => {
             write_status(context, restore, in_phase(restore, phase, &message, now)).await?;
-            return Ok(Pass::Done(Action::requeue(SOON)));
+            return Ok(Pass::Done(Action::Wait(SOON)));
         }
         Next::Pin(backup) => {
             let phase = if restore.spec.gives_up.is_empty() {
@@ -116,11 +115,11 @@ async fn pass(context: &Context, restore: &EtcdRestore, scope: Option<&str>) -> 
     };
     match done {
         Ok(()) => Ok(Pass::Again),
-        Err(Refused::Ends) => Ok(Pass::Done(Action::await_change())),
+        Err(Refused::Ends) => Ok(Pass::Done(Action::AwaitChange)),
         Err(Refused::Other(error)) => Err(error.into()),
         Err(Refused::Reported((reason, message))) => {
             write_status(context, restore, with_condition(restore, STALLED, reason, &message, now)).await?;
-            Ok(Pass::Done(Action::requeue(PAUSE)))
+            Ok(Pass::Done(Action::Wait(PAUSE)))
         }
     }
 }

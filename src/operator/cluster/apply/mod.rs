@@ -400,7 +400,7 @@ async fn take(
         }
         Step::Defragment(member) => match still_answer(context, inputs).await {
             Ok(()) => {
-                context.authority.check()?;
+                context.may_write()?;
                 super::defragmentation::request(context, inputs, member);
                 applied.changed = true;
             }
@@ -674,7 +674,7 @@ async fn make(
         return Ok(());
     }
     for call in &change.calls {
-        context.authority.check()?;
+        context.may_write()?;
         if let Err(error) = context.etcd.change(address.clone(), identity(), call.clone()).await {
             applied.refused = Some(refused(&error));
             break;
@@ -765,7 +765,7 @@ async fn set_auth(
     on: bool,
 ) -> Result<Result<(Reason, String), Finding>, ApplyError> {
     let Inputs { desired, observed } = inputs;
-    context.authority.check()?;
+    context.may_write()?;
     let serves = |name: &String| {
         let answer = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
         answer.is_some_and(|answer| answer.quorum.is_some())

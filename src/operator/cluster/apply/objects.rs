@@ -83,6 +83,8 @@ pub(crate) async fn write_replacement_status(
     update: &StatusUpdate,
 ) -> Result<(), ApplyError> {
     let StatusUpdate { name, resource_version, status, note: _ } = update;
+    // It is a record, on which later steps depend.
+    context.may_write()?;
     put_status::<EtcdMemberReplacement>(context, (namespace, name), Some(resource_version), status)
         .await
         .map(drop)
@@ -144,10 +146,12 @@ pub(crate) async fn create(
     let parameters = PostParams { field_manager: Some(names::MANAGER.to_owned()), ..PostParams::default() };
     let api = api(context, &desired.namespace, kind);
     match write(context, "create", format!("{kind} {name}"), api.create(&parameters, &object)).await {
-        // Volumes are observed by name, so an existing one is in the next observation.
-        Err(error) if error.is_conflict() && kind != ObjectKind::PersistentVolumeClaim => {
-            existing(context, desired, kind, manifest, error).await
+        Err(error) if error.is_conflict() && kind == ObjectKind::PersistentVolumeClaim => {
+            // The next observation asks for it by name.
+            context.memory.claim_is_taken(&desired.uid, name);
+            Err(error)
         }
+        Err(error) if error.is_conflict() => existing(context, desired, kind, manifest, error).await,
         done => done.map(|_| Done::Changed),
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::{join_all, try_join_all};
 use k8s_openapi::api::core::v1::Secret;
-use kube::Api;
+use kube::{Api, ResourceExt};
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_client::auth::{AuthError, has_role, is_enabled};
 use quorate_client::error::chain;
@@ -25,7 +25,7 @@ use quorate_plan::tls::{credentials, user_certificates};
 use crate::cluster::apply::issue::issue_old_client;
 use crate::context::Context;
 use crate::memory::Question;
-use crate::read::{ObserveError, read};
+use crate::read::{ObserveError, get};
 
 /// Interval of the checks of etcd's auth while it matches the spec, because a user may change it by hand.
 const AUTH_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
@@ -88,7 +88,12 @@ pub(crate) async fn certificates(
             SecretState::Usable(authority) => {
                 let state =
                     credentials::leaf(leaf, &secret, authority, desired.lives.renew_before, found.looked_at);
-                match credentials::lacking_name(&secret, desired.further_names()) {
+                // Without an owner it would outlive the cluster that has adopted it.
+                let is_orphan = record.cluster_id.is_some()
+                    && secret.owner_references().is_empty()
+                    && secret.labels().get(names::CLUSTER_UID).is_some_and(|uid| *uid != desired.uid);
+                let orphaned = is_orphan.then(|| "they were issued for an earlier EtcdCluster".to_owned());
+                match credentials::lacking_name(&secret, desired.further_names()).or(orphaned) {
                     Some(why) if matches!(state, LeafState::Good(_)) => LeafState::Renew(why),
                     Some(_) | None => state,
                 }
@@ -139,7 +144,7 @@ async fn secrets(
     names: &[String],
 ) -> Result<Vec<Option<Secret>>, ObserveError> {
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &desired.namespace);
-    let requests = names.iter().map(async |name| read(&format!("Secret {name}"), api.get_opt(name)).await);
+    let requests = names.iter().map(|name| get(context, &api, name));
     try_join_all(requests).await
 }
 

@@ -6,13 +6,16 @@ use std::time::Duration;
 
 use futures::TryFutureExt as _;
 use futures::future::try_join_all;
+use jiff::Timestamp;
+use quorate_api::cluster::EtcdClusterStatus;
+use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Hashes, KeyHash, compare};
 use quorate_etcd::survey::{Alarm, Answer, Silence};
 use quorate_etcd::version::Minor;
 use quorate_plan::desired::Desired;
 use quorate_plan::observed::Observed;
-use quorate_plan::observed::comparison::{Comparisons, HashParameters, Voters};
+use quorate_plan::observed::comparison::{Comparisons, HashParameters, Starts, Voters};
 use quorate_plan::observed::member_volume::Intent;
 use tokio::task::JoinSet;
 
@@ -22,6 +25,11 @@ use crate::context::Context;
 /// observation does not become outdated.
 const PATIENCE: Duration = Duration::from_secs(1);
 
+/// So many clusters are compared as soon as an operator starts.
+const AT_ONCE: u32 = 10;
+/// Each further one adds this to the time in which all are.
+const ONE_COMPARISON: Duration = Duration::from_secs(4);
+
 /// The comparisons of one cluster, and the request that is running. They are kept in memory only.
 #[derive(Debug, Default)]
 pub struct HashRounds {
@@ -30,6 +38,8 @@ pub struct HashRounds {
     question: JoinSet<Result<Reply, Silence>>,
     /// Whether it reads keys, so that no member stops serving for it.
     reads_keys: bool,
+    /// When the first comparison by this operator is due, while the cluster is healthy and these processes run.
+    first: Option<(Timestamp, Starts)>,
 }
 
 #[derive(Debug)]
@@ -41,10 +51,24 @@ enum Reply {
 }
 
 /// Adds to `observed` the result of the last comparison of all voters, and starts the next comparison when it is due.
-pub(crate) async fn verify(context: &Context, desired: &Desired, observed: &mut Observed) {
+pub(crate) async fn verify(
+    context: &Context,
+    desired: &Desired,
+    status: Option<&EtcdClusterStatus>,
+    observed: &mut Observed,
+) {
     let voters = voters(desired, observed);
     let mut verification = context.memory.take_hash_rounds(&desired.uid);
-    let HashRounds { comparisons, question, reads_keys } = &mut verification;
+    let HashRounds { comparisons, question, reads_keys, first } = &mut verification;
+    let is_healthy = status.is_some_and(|status| status.reason == Some(Reason::Healthy.to_string()));
+    let (at, starts) =
+        first.get_or_insert_with(|| (context.now() + delay(context.view.objects), voters.starts.clone()));
+    if !is_healthy || voters.urgent || voters.changes_minor || *starts != voters.starts {
+        *at = Timestamp::MIN;
+    }
+    if context.now() < *at {
+        return context.memory.keep_hash_rounds(&desired.uid, verification);
+    }
     if comparisons.is_in_vain(&voters) {
         *question = JoinSet::new();
     }
@@ -89,6 +113,11 @@ pub(crate) async fn verify(context: &Context, desired: &Desired, observed: &mut 
     if let Some((name, _)) = observed.record.members.iter().find(|(_, id)| Some(**id) == reader) {
         spare(observed, name.clone(), "it is reading its database for a comparison with the other members");
     }
+}
+
+/// Spreads the first comparisons of many clusters over up to an hour, and so all later ones.
+fn delay(clusters: u32) -> Duration {
+    (ONE_COMPARISON * clusters.saturating_sub(AT_ONCE)).min(Duration::from_hours(1)).mul_f64(rand::random())
 }
 
 /// Whether etcd has found that data differ. That may be in old values, which only its own hash covers.

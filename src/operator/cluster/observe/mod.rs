@@ -1,5 +1,4 @@
-//! Reads Kubernetes and asks the members. Nothing is written. Everything is read again each time, except for the
-//! properties of all nodes, which are read every few minutes.
+//! Reads Kubernetes and asks the members. Nothing is written. The properties of all nodes are read only every few minutes.
 
 pub mod certificates;
 pub mod hashes;
@@ -34,13 +33,14 @@ use quorate_plan::rules::trial::failure;
 use quorate_plan::rules::{rebalance, upgrade_backup};
 use serde_json::Value;
 
-use super::defragmentation;
 use super::observe::certificates::{certificates, inspect, refused_by};
 use super::observe::hashes::{spare, verify};
+use super::{defragmentation, monitor};
 use crate::backup::observe::schedules;
-use crate::context::Context;
+use crate::cache::cached;
+use crate::context::{Context, Reads};
 use crate::memory::Question;
-use crate::read::{ObserveError, child, read};
+use crate::read::{ObserveError, child, get, list, read};
 
 /// Interval of the searches for nodes with room for one of the members that share a node or zone.
 const ROOM_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
@@ -76,7 +76,7 @@ pub async fn observe(
     let mut record = Record::of(status);
     let (pods, volumes, (children, mut taken), replacements) = tokio::try_join!(
         pods(context, desired),
-        volumes(context, desired),
+        volumes(context, desired, &record),
         children(context, desired),
         replacements(context, &desired.namespace, &desired.name)
     )?;
@@ -87,7 +87,7 @@ pub async fn observe(
     let may_exist = roll_out.is_some()
         || is_edited
         // A delayed pass of another operator may have created it after the roll-out's end.
-        || context.now().as_second() % 60 >= 50
+        || context.view.reads == Reads::Anew
         || desired.spec.start_from.as_ref().is_some_and(|from| from.gives_up.is_some());
     let trial = if may_exist { trial(context, desired).await? } else { None };
     let is_moving = |volume: &Volume| volume.state != VolumeState::Retired && volume.is_outdated(desired);
@@ -117,7 +117,7 @@ pub async fn observe(
     let defragmentation = defragmentation::state(context, desired, record.defragmentation.as_ref()).await;
     let (inspection, survey) = tokio::join!(
         inspect(context, desired, status, &credentials, &addresses),
-        context.etcd.survey(addresses.clone(), credentials.operator.clone()),
+        monitor::survey(context, &addresses, credentials.operator.as_ref()),
     );
     (credentials.presented, credentials.auth) = inspection;
     credentials.refused_by = refused_by(&credentials, &addresses, &survey).await;
@@ -165,7 +165,7 @@ pub async fn observe(
     if let Some(name) = defragmentation::working(&observed) {
         spare(&mut observed, name, "it is being defragmented");
     }
-    verify(context, desired, &mut observed).await;
+    verify(context, desired, status, &mut observed).await;
     observed.room = room(context, Inputs { desired, observed: &observed }).await;
     observed.homeless = matches_no_node(context, Inputs { desired, observed: &observed }).await?;
     observed.out_of_sight = out_of_sight(context, Inputs { desired, observed: &observed }).await?;
@@ -240,13 +240,25 @@ async fn out_of_sight(context: &Context, inputs: Inputs<'_>) -> Result<BTreeSet<
 async fn is_silent(context: &Context, node: Option<&str>) -> Result<bool, ObserveError> {
     let Some(name) = node else { return Ok(false) };
     let api: Api<Node> = Api::all(context.client.clone());
-    let node = match read(&format!("Node {name}"), api.get_opt(name)).await {
+    let node = match self::node(context, &api, name).await {
         Err(error) if error.is_forbidden() => return Ok(false),
         node => node?,
     };
     let conditions = node.and_then(|node| node.status?.conditions);
     let ready = conditions.into_iter().flatten().find(|condition| condition.type_ == "Ready");
     Ok(ready.is_none_or(|ready| ready.status == "Unknown"))
+}
+
+/// Reads a node. The list of its images is most of it, and is not kept.
+async fn node(context: &Context, api: &Api<Node>, name: &str) -> Result<Option<Node>, ObserveError> {
+    let request = async {
+        let mut node = read(&format!("Node {name}"), api.get_opt(name)).await?;
+        if let Some(status) = node.as_mut().and_then(|node| node.status.as_mut()) {
+            status.images = None;
+        }
+        Ok(node)
+    };
+    cached(context, "Node", name, request).await
 }
 
 /// Asks the serving voters which members they are connected with, if the replacement of a member depends on it.
@@ -266,7 +278,20 @@ pub(super) async fn replacements(
 ) -> Result<Vec<EtcdMemberReplacement>, ObserveError> {
     let resource = ApiResource::erase::<EtcdMemberReplacement>(&());
     let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), namespace, &resource);
-    let list = read("EtcdMemberReplacements", api.list(&ListParams::default())).await?;
+    let request = async {
+        let own = ListParams::default().fields(&format!("spec.clusterRef.name={cluster}"));
+        let mut found = match list("EtcdMemberReplacements", &api, &own).await {
+            // The CRD of an earlier release does not offer this selector.
+            Err(ObserveError::Read { source: kube::Error::Api(status), .. }) if status.code == 400 => {
+                list("EtcdMemberReplacements", &api, &ListParams::default()).await?
+            }
+            found => found?,
+        };
+        found.retain(|one| one.data.pointer("/spec/clusterRef/name").is_some_and(|name| name == cluster));
+        Ok(found)
+    };
+    let found: Vec<DynamicObject> =
+        cached(context, ObjectKind::EtcdMemberReplacement.name(), "", request).await?;
     // An object that was stored under another version of the CRD is skipped, and does not hide the others.
     let typed = |object: DynamicObject| {
         let name = object.name_any();
@@ -274,9 +299,7 @@ pub(super) async fn replacements(
         let warn = |error| tracing::warn!(name, %error, "cannot read an EtcdMemberReplacement; another version of Quorate may have written it");
         parsed.map_err(warn).ok()
     };
-    let typed = list.items.into_iter().filter_map(typed);
-    let mut found: Vec<_> =
-        typed.filter(|replacement| replacement.spec.cluster_ref.name == cluster).collect();
+    let mut found: Vec<_> = found.into_iter().filter_map(typed).collect();
     found.sort_by_key(|replacement| (replacement.creation_timestamp(), replacement.name_any()));
     Ok(found)
 }
@@ -298,7 +321,7 @@ async fn missing_classes(
     let api: Api<StorageClass> = Api::all(context.client.clone());
     let mut missing = BTreeSet::new();
     for name in names {
-        if matches!(storage_class(&api, &name).await?, Class::Missing) {
+        if matches!(storage_class(context, &api, &name).await?, Class::Missing) {
             missing.insert(name);
         }
     }
@@ -316,7 +339,7 @@ async fn placeless(
     let mut found = BTreeSet::new();
     for replacement in replacements.iter().filter(|replacement| replacement.phase() == Phase::Pending) {
         let Some(placement) = replacement.spec.placement.as_ref() else { continue };
-        if !has_node(&api, desired, &placement.node_selector).await? {
+        if !has_node(context, &api, desired, &placement.node_selector).await? {
             found.insert(replacement.name.clone());
         }
     }
@@ -326,6 +349,7 @@ async fn placeless(
 /// Whether a node has these labels and those that `spec.placement` requires; also true if the operator may not read
 /// nodes.
 async fn has_node(
+    context: &Context,
     api: &Api<Node>,
     desired: &Desired,
     labels: &BTreeMap<String, String>,
@@ -334,12 +358,15 @@ async fn has_node(
     let mut wanted = node_selector.clone();
     wanted.extend(labels.clone());
     let limit = if affinity::chooses_nodes(own.as_ref()) { MOST_NODES } else { 1 };
-    match read("Nodes", api.list(&labelled(&wanted).limit(limit))).await {
+    let parameters = labelled(&wanted).limit(limit);
+    let request = async {
+        let mut nodes = list("Nodes", api, &parameters).await?.into_iter();
+        let found = nodes.find(|node| affinity::admits(own.as_ref(), &node.name_any(), node.labels()));
+        Ok::<_, ObserveError>(found.map(|_| Node::default()))
+    };
+    match cached(context, "Node", parameters.label_selector.as_deref().unwrap_or_default(), request).await {
         Err(error) if error.is_forbidden() => Ok(true),
-        nodes => {
-            let mut nodes = nodes?.items.into_iter();
-            Ok(nodes.any(|node| affinity::admits(own.as_ref(), &node.name_any(), node.labels())))
-        }
+        found => Ok(found?.is_some()),
     }
 }
 
@@ -360,7 +387,7 @@ async fn matches_no_node(context: &Context, inputs: Inputs<'_>) -> Result<bool, 
     if !chooses || !observed.pods.iter().any(is_at_stake) {
         return Ok(false);
     }
-    Ok(!has_node(&Api::all(context.client.clone()), desired, &BTreeMap::new()).await?)
+    Ok(!has_node(context, &Api::all(context.client.clone()), desired, &BTreeMap::new()).await?)
 }
 
 /// Reads the Pods with names of members.
@@ -370,11 +397,11 @@ pub(super) async fn pods(
 ) -> Result<BTreeMap<String, MemberPod>, ObserveError> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let selector = ListParams::default().labels(&format!("{}={}", names::CLUSTER, desired.name));
-    let list = read("Pods", api.list(&selector)).await?;
+    let all = cached(context, "Pod", "", list("Pods", &api, &selector)).await?;
     let now = context.now();
-    let members = list.items.iter().filter(|pod| is_member_name(desired, *pod));
+    let members = all.iter().filter(|pod| is_member_name(desired, *pod));
     let mut pods = members.map(|pod| (pod.name_any(), MemberPod::of(pod, now))).collect();
-    spread_restart_requests(&mut pods, &list.items);
+    spread_restart_requests(&mut pods, &all);
     Ok(pods)
 }
 
@@ -382,6 +409,7 @@ pub(super) async fn pods(
 async fn trial(context: &Context, desired: &Desired) -> Result<Option<MemberPod>, ObserveError> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let name = names::trial(&desired.name);
+    // It is not watched.
     let pod = read(&format!("Pod {name}"), api.get_opt(&name)).await?;
     let pod = pod.map(|pod| MemberPod::of(&pod, context.now()));
     let Some(mut pod) = pod.filter(|pod| pod.owner_uid.as_ref() == Some(&desired.uid)) else {
@@ -406,7 +434,7 @@ async fn nodes(
     let api: Api<Node> = Api::all(context.client.clone());
     let names: BTreeSet<&String> = pods.values().filter_map(|pod| pod.node.as_ref()).collect();
     for name in names {
-        match read(&format!("Node {name}"), api.get_opt(name)).await {
+        match node(context, &api, name).await {
             Ok(node) => found.extend(node.map(|node| {
                 let mut state = NodeState::of(&node);
                 state.taints = context.memory.lasting(name, state.taints, TAINT_PAUSE);
@@ -439,6 +467,11 @@ async fn fleet(context: &Context) -> Fleet {
     if let Some(known) = context.memory.fleet(FLEET_PAUSE) {
         return known;
     }
+    let _alone = context.memory.reading_nodes.lock().await;
+    // Another reconcile may have read them meanwhile.
+    if let Some(known) = context.memory.fleet(FLEET_PAUSE) {
+        return known;
+    }
     match all_nodes(context).await {
         Ok(fleet) => context.memory.keep_fleet(fleet),
         Err(error) if error.is_forbidden() => context.memory.keep_fleet(Fleet::default()),
@@ -462,17 +495,39 @@ async fn all_nodes(context: &Context) -> Result<Fleet, ObserveError> {
     Ok(fleet)
 }
 
-/// Reads the volumes with names of members. They are found by name, not by label, so that a foreign volume with a
-/// member's name is found, too.
-async fn volumes(context: &Context, desired: &Desired) -> Result<BTreeMap<String, Volume>, ObserveError> {
+/// Reads the volumes with names of members: also those without the label, which are foreign, but not those of all the other clusters.
+async fn volumes(
+    context: &Context,
+    desired: &Desired,
+    record: &Record,
+) -> Result<BTreeMap<String, Volume>, ObserveError> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &desired.namespace);
-    let list = read("PersistentVolumeClaims", api.list(&ListParams::default())).await?;
-    Ok(list
-        .items
-        .iter()
-        .filter(|claim| is_member_name(desired, *claim))
-        .map(|claim| (claim.name_any(), Volume::of(claim)))
-        .collect())
+    let claims = async |what: &str, parameters: ListParams| {
+        let request = async {
+            let mut claims = list("PersistentVolumeClaims", &api, &parameters).await?;
+            claims.retain(|claim| is_member_name(desired, claim));
+            Ok::<_, ObserveError>(claims)
+        };
+        let claims = cached(context, ObjectKind::PersistentVolumeClaim.name(), what, request).await?;
+        Ok::<BTreeMap<_, _>, ObserveError>(
+            claims.iter().map(|claim| (claim.name_any(), Volume::of(claim))).collect(),
+        )
+    };
+    let (own, foreign) = (format!("{}={}", names::CLUSTER, desired.name), format!("!{}", names::CLUSTER));
+    let labelled = |selector: &str| ListParams::default().labels(selector);
+    let (own, mut found) =
+        tokio::try_join!(claims(&own, labelled(&own)), claims(&foreign, labelled(&foreign)))?;
+    found.extend(own);
+    // A volume whose label was changed may be in neither list, and must count neither as gone nor as a free name.
+    for name in
+        record.member_names(&desired.name).into_iter().chain(context.memory.taken_claims(&desired.uid))
+    {
+        if !found.contains_key(&name) {
+            found
+                .extend(claims(&name, ListParams::default().fields(&format!("metadata.name={name}"))).await?);
+        }
+    }
+    Ok(found)
 }
 
 fn is_member_name<K: ResourceExt>(desired: &Desired, object: &K) -> bool {
@@ -529,8 +584,12 @@ enum Class {
 
 /// If the operator may not read storage classes, the class counts as expandable: the apiserver refuses the expansion if
 /// the class does not allow it, and the scheduler reports a class that does not exist.
-async fn storage_class(api: &Api<StorageClass>, name: &str) -> Result<Class, ObserveError> {
-    Ok(match read(&format!("StorageClass {name}"), api.get_opt(name)).await {
+async fn storage_class(
+    context: &Context,
+    api: &Api<StorageClass>,
+    name: &str,
+) -> Result<Class, ObserveError> {
+    Ok(match get(context, api, name).await {
         Ok(None) => Class::Missing,
         Ok(Some(class)) if class.allow_volume_expansion == Some(true) => Class::Expandable,
         Ok(Some(_)) => Class::Fixed,
@@ -554,7 +613,7 @@ async fn classes(
     let names: BTreeSet<String> = names.filter(|class| !class.is_empty()).collect();
     let api: Api<StorageClass> = Api::all(context.client.clone());
     for name in names {
-        match storage_class(&api, &name).await? {
+        match storage_class(context, &api, &name).await? {
             Class::Missing => {
                 let waits = |volume: &Volume| !volume.bound && volume.storage_class.as_ref() == Some(&name);
                 if volumes.values().any(waits) {

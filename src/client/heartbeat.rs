@@ -1,0 +1,149 @@
+//! Asks one member for its status again and again, over one connection.
+//!
+//! It speaks gRPC by h2 alone: an operator holds thousands of these connections, and a whole client for each would need several
+//! times the memory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use h2::client::SendRequest;
+use prost::Message;
+use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::survey::Answer;
+use rustls::client::Resumption;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio_rustls::TlsConnector;
+
+/// A status needs neither the disk nor another member.
+const DEADLINE: Duration = Duration::from_secs(2);
+/// A message of gRPC begins with a flag for compression and its length. That of the request is empty.
+const EMPTY_MESSAGE: [u8; 5] = [0; 5];
+/// A status has a hundred bytes, and a line for each alarm.
+const LONGEST: usize = 16 * 1024;
+
+/// The part of a member's status that does not change while it is well.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pulse {
+    Answered {
+        /// 0 if it has none.
+        leader: u64,
+        term: u64,
+        learner: bool,
+        /// Number of its errors and alarms.
+        errors: usize,
+    },
+    /// The connection or the request has failed.
+    Refused,
+    /// No answer in time.
+    Silent,
+}
+
+impl Pulse {
+    pub fn of(answer: &Answer) -> Self {
+        let leader = answer.leader.map_or(0, |leader| leader.0);
+        Self::Answered {
+            leader,
+            term: answer.raft_term,
+            learner: answer.learner,
+            errors: answer.errors.len(),
+        }
+    }
+
+    /// Whether it is a voter without a leader.
+    pub fn lacks_leader(self) -> bool {
+        matches!(self, Self::Answered { leader: 0, learner: false, .. })
+    }
+}
+
+/// Fields of `StatusResponse` (etcd, api/etcdserverpb/rpc.proto).
+#[derive(Message)]
+struct Status {
+    #[prost(uint64, tag = "4")]
+    leader: u64,
+    #[prost(uint64, tag = "6")]
+    term: u64,
+    #[prost(string, repeated, tag = "8")]
+    errors: Vec<String>,
+    #[prost(bool, tag = "10")]
+    learner: bool,
+}
+
+pub struct Heartbeat {
+    address: Address,
+    identity: Option<ClientIdentity>,
+    connection: Option<Connection>,
+}
+
+struct Connection {
+    requests: SendRequest<Bytes>,
+    /// Reads and writes the socket until it is dropped.
+    _task: JoinSet<Result<(), h2::Error>>,
+}
+
+impl Heartbeat {
+    /// It connects with its first request.
+    pub fn new(address: Address, identity: Option<ClientIdentity>) -> Self {
+        Self { address, identity, connection: None }
+    }
+
+    pub async fn ask(&mut self) -> Pulse {
+        let answer = tokio::time::timeout(DEADLINE, self.status()).await;
+        answer.map_or(Pulse::Silent, |status| {
+            status.map_or(Pulse::Refused, |Status { leader, term, errors, learner }| Pulse::Answered {
+                leader,
+                term,
+                learner,
+                errors: errors.len(),
+            })
+        })
+    }
+
+    /// The connection is kept only if it has answered. So one that was closed is reported once, as it is when etcd has restarted.
+    async fn status(&mut self) -> Option<Status> {
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => Box::pin(self.connect()).await?,
+        };
+        let scheme = if self.identity.is_some() { "https" } else { "http" };
+        let request =
+            http::Request::post(format!("{scheme}://{}/etcdserverpb.Maintenance/Status", self.address.dial))
+                .header("content-type", "application/grpc")
+                .header("te", "trailers");
+        connection.requests = connection.requests.ready().await.ok()?;
+        let (response, mut body) = connection.requests.send_request(request.body(()).ok()?, false).ok()?;
+        body.send_data(Bytes::from_static(&EMPTY_MESSAGE), true).ok()?;
+        let (mut body, mut message) = (response.await.ok()?.into_body(), Vec::new());
+        while let Some(part) = body.data().await {
+            let part = part.ok().filter(|part| message.len() + part.len() <= LONGEST)?;
+            body.flow_control().release_capacity(part.len()).ok()?;
+            message.extend_from_slice(&part);
+        }
+        // An error has no message.
+        let status = Status::decode(message.get(EMPTY_MESSAGE.len()..)?).ok()?;
+        self.connection = Some(connection);
+        Some(status)
+    }
+
+    async fn connect(&self) -> Option<Connection> {
+        let tcp = TcpStream::connect(&self.address.dial).await.ok()?;
+        tcp.set_nodelay(true).ok()?;
+        let Some(identity) = &self.identity else { return Connection::over(tcp).await };
+        let mut config = crate::handshake::config(identity, rustls::DEFAULT_VERSIONS).ok()?;
+        (config.alpn_protocols, config.resumption) = (vec![b"h2".to_vec()], Resumption::disabled());
+        let name = ServerName::try_from(self.address.name.clone()).ok()?;
+        Connection::over(TlsConnector::from(Arc::new(config)).connect(name, tcp).await.ok()?).await
+    }
+}
+
+impl Connection {
+    async fn over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Option<Self> {
+        let (requests, connection) = h2::client::handshake(stream).await.ok()?;
+        let mut task = JoinSet::new();
+        task.spawn(connection);
+        Some(Self { requests, _task: task })
+    }
+}

@@ -1,0 +1,169 @@
+//! The apiserver's last answers for one custom resource. A watch event removes those of its kind.
+//!
+//! **Invariant:** nothing is decided on them. A reconcile that uses them may report, but its first other write fails with
+//! [`ApplyError::Cached`](crate::write::ApplyError::Cached), and it is repeated with everything read anew.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use kube::Resource;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::context::{Context, Reads};
+use crate::memory::lock;
+
+/// By the kind of the objects.
+#[derive(Default)]
+pub struct Cache(Mutex<BTreeMap<String, Answers>>);
+
+#[derive(Default)]
+struct Answers {
+    /// JSON, which takes a fraction of the memory of the parsed objects; by the name or the selector that was asked for.
+    /// `None` while the answer is outdated or under way.
+    json: BTreeMap<String, Option<Arc<[u8]>>>,
+    /// Number of events so far. An answer that was under way during one may be older than it, and is not kept.
+    events: u64,
+}
+
+impl Cache {
+    /// An object of this kind has changed, or may have.
+    pub fn forget(&self, kind: &str) {
+        if let Some(answers) = lock(&self.0).get_mut(kind) {
+            answers.json.values_mut().for_each(|json| *json = None);
+            answers.events += 1;
+        }
+    }
+
+    pub(crate) fn forget_all(&self) {
+        lock(&self.0)
+            .values_mut()
+            .flat_map(|answers| answers.json.values_mut())
+            .for_each(|json| *json = None);
+    }
+
+    /// Also forgets what was asked for.
+    pub(crate) fn clear(&self) {
+        lock(&self.0).values_mut().for_each(|answers| answers.json.clear());
+    }
+
+    /// Whether this object was asked for.
+    pub(crate) fn has_asked(&self, kind: &str, name: &str) -> bool {
+        lock(&self.0).get(kind).is_some_and(|answers| answers.json.contains_key(name))
+    }
+
+    pub(crate) fn has_any(&self, kind: &str) -> bool {
+        lock(&self.0).get(kind).is_some_and(|answers| answers.json.values().any(Option::is_some))
+    }
+
+    async fn answer<T: Found, E>(
+        &self,
+        reads: Reads,
+        (kind, what): (&str, &str),
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let (known, events) = {
+            let mut kinds = lock(&self.0);
+            let answers = kinds.entry(kind.to_owned()).or_default();
+            (
+                answers.json.entry(what.to_owned()).or_default().clone().filter(|_| reads == Reads::Cached),
+                answers.events,
+            )
+        };
+        if let Some(known) = known.and_then(|json| serde_json::from_slice(&json).ok()) {
+            return Ok(known);
+        }
+        let mut found = request.await?;
+        found.trim();
+        if let Ok(json) = serde_json::to_vec(&found)
+            && let Some(answers) = lock(&self.0).get_mut(kind).filter(|answers| answers.events == events)
+        {
+            answers.json.insert(what.to_owned(), Some(json.into()));
+        }
+        Ok(found)
+    }
+}
+
+/// The answer to a get or a list.
+pub(crate) trait Found: Serialize + DeserializeOwned {
+    /// Removes the lists of managed fields, which are half of an object.
+    fn trim(&mut self);
+}
+
+impl<K: Resource + Serialize + DeserializeOwned> Found for Option<K> {
+    fn trim(&mut self) {
+        self.iter_mut().for_each(trim);
+    }
+}
+
+impl<K: Resource + Serialize + DeserializeOwned> Found for Vec<K> {
+    fn trim(&mut self) {
+        self.iter_mut().for_each(trim);
+    }
+}
+
+fn trim(object: &mut impl Resource) {
+    for entry in object.meta_mut().managed_fields.iter_mut().flatten() {
+        entry.fields_v1 = None;
+    }
+}
+
+/// Sends a read request of an observation, unless the reconcile may use the last answer to it.
+pub(crate) async fn cached<T: Found, E>(
+    context: &Context,
+    kind: &str,
+    what: &str,
+    request: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    let view = &context.view;
+    let request = async {
+        let _turn = view.requests.turn(view.is_edited).await;
+        request.await
+    };
+    // Boxed, because a request is large, and most are never sent.
+    match &view.object {
+        Some(object) => object.cache.answer(view.reads, (kind, what), Box::pin(request)).await,
+        None => Box::pin(request).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use k8s_openapi::api::core::v1::Pod;
+    use kube::ResourceExt;
+
+    use super::*;
+
+    /// The version that a reconcile gets while the apiserver has `version`.
+    async fn read(cache: &Cache, reads: Reads, version: u32, meanwhile: impl FnOnce()) -> u32 {
+        let request = async {
+            meanwhile();
+            let mut pod = Pod::default();
+            pod.metadata.resource_version = Some(version.to_string());
+            Ok::<_, Infallible>(Some(pod))
+        };
+        let Ok(pod) = cache.answer(reads, ("Pod", "main-0"), request).await;
+        pod.unwrap().resource_version().unwrap().parse().unwrap()
+    }
+
+    #[tokio::test]
+    async fn an_answer_counts_until_an_event_of_its_kind_and_never_for_a_decision() {
+        let cache = Cache::default();
+        assert_eq!(read(&cache, Reads::Cached, 1, || ()).await, 1);
+        cache.forget("Service");
+        assert_eq!(read(&cache, Reads::Cached, 2, || ()).await, 1);
+        assert_eq!(read(&cache, Reads::Anew, 2, || ()).await, 2);
+        assert_eq!(read(&cache, Reads::Cached, 3, || ()).await, 2);
+        cache.forget("Pod");
+        assert_eq!(read(&cache, Reads::Cached, 3, || ()).await, 3);
+    }
+
+    #[tokio::test]
+    async fn an_answer_that_an_event_has_overtaken_is_not_kept() {
+        let cache = Cache::default();
+        assert_eq!(read(&cache, Reads::Anew, 1, || cache.forget("Pod")).await, 1);
+        assert_eq!(read(&cache, Reads::Cached, 2, || ()).await, 2);
+    }
+}

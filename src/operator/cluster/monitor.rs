@@ -1,0 +1,155 @@
+//! Asks the members of one cluster for their status between its reconciles, over connections that stay open. It only wakes the
+//! reconcile, which asks them again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_client::heartbeat::{Heartbeat, Pulse};
+use quorate_client::survey::no_answer;
+use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::survey::Survey;
+use tokio::sync::watch;
+use tokio::time::{Instant, MissedTickBehavior};
+
+use crate::context::Context;
+use crate::memory::lock;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// How long an observation waits for a member that the monitor has just waited for in vain. With the full time, a zone of silent
+/// members would keep all places of the queue for minutes. No step is decided on such an observation.
+const HASTE: Duration = Duration::from_millis(250);
+
+#[derive(Default)]
+pub(crate) struct Monitor {
+    members: watch::Sender<Members>,
+    /// Members that have not answered since a heartbeat timed out, or that have had no leader twice, so that a linearizable read would time out.
+    silent: watch::Sender<BTreeSet<String>>,
+    haste: Mutex<Haste>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Haste {
+    #[default]
+    Unused,
+    /// The last observation has not waited for a member.
+    Used,
+    /// The next one must.
+    Forbidden,
+}
+
+#[derive(Clone, Default)]
+struct Members {
+    addresses: BTreeMap<String, Address>,
+    identity: Option<ClientIdentity>,
+    /// What the reconcile has seen that first had these addresses.
+    first: Vec<Pulse>,
+}
+
+impl Monitor {
+    /// Calls `changed` whenever a member answers differently than before. Never returns.
+    pub(crate) async fn run(&self, changed: impl Fn()) {
+        let mut receiver = self.members.subscribe();
+        loop {
+            let members = receiver.borrow_and_update().clone();
+            tokio::select! {
+                () = Box::pin(self.ask(members, &changed)) => {}
+                _ = receiver.changed() => {}
+            }
+            self.silent.send_replace(BTreeSet::new());
+        }
+    }
+
+    async fn ask(&self, Members { addresses, identity, first: mut before }: Members, changed: impl Fn()) {
+        if addresses.is_empty() {
+            return std::future::pending().await;
+        }
+        let heartbeat = |address: &Address| Heartbeat::new(address.clone(), identity.clone());
+        let mut heartbeats: Vec<_> = addresses.values().map(heartbeat).collect();
+        let mut ticks = tokio::time::interval_at(Instant::now() + INTERVAL, INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let now = join_all(heartbeats.iter_mut().map(Heartbeat::ask)).await;
+            let mut silent = self.silent.borrow().clone();
+            for (name, (before, now)) in addresses.keys().zip(before.iter().zip(&now)) {
+                if *now == Pulse::Silent || (before.lacks_leader() && now.lacks_leader()) {
+                    silent.insert(name.clone());
+                } else if *now != Pulse::Refused {
+                    silent.remove(name);
+                }
+            }
+            self.silent.send_replace(silent);
+            // Connections to a dead node are refused and time out in turn.
+            let answer = |pulse: &Pulse| matches!(pulse, Pulse::Answered { .. }).then_some(*pulse);
+            if !now.iter().map(answer).eq(before.iter().map(answer)) {
+                changed();
+            }
+            before = now;
+        }
+    }
+
+    /// Whether the last observation has not waited for a member. If so, the next one does.
+    pub(super) fn must_ask_again(&self) -> bool {
+        let mut haste = lock(&self.haste);
+        let was_used = *haste == Haste::Used;
+        if was_used {
+            *haste = Haste::Forbidden;
+        }
+        was_used
+    }
+
+    pub(crate) fn stop(&self) {
+        self.follow(&BTreeMap::new(), None, &Survey::new());
+    }
+
+    fn follow(
+        &self,
+        addresses: &BTreeMap<String, Address>,
+        identity: Option<&ClientIdentity>,
+        survey: &Survey,
+    ) {
+        self.members.send_if_modified(|members| {
+            let is_new = members.addresses != *addresses || members.identity.as_ref() != identity;
+            if is_new {
+                let first =
+                    survey.values().map(|answer| answer.as_ref().map_or(Pulse::Refused, Pulse::of)).collect();
+                *members = Members { addresses: addresses.clone(), identity: identity.cloned(), first };
+            }
+            is_new
+        });
+    }
+}
+
+/// Asks all members for an observation, and has them monitored from then on.
+pub(super) async fn survey(
+    context: &Context,
+    addresses: &BTreeMap<String, Address>,
+    identity: Option<&ClientIdentity>,
+) -> Survey {
+    let ask = |members: BTreeMap<String, Address>| context.etcd.survey(members, identity.cloned());
+    let monitor = context.view.object.as_ref().map(|object| &object.monitor);
+    let Some(monitor) = monitor.filter(|monitor| !monitor.members.is_closed()) else {
+        return ask(addresses.clone()).await;
+    };
+    let may_hurry = std::mem::take(&mut *lock(&monitor.haste)) != Haste::Forbidden;
+    let one = async |(name, address): (&String, &Address)| {
+        let is_monitored = monitor.members.borrow().addresses.get(name) == Some(address);
+        // The heartbeat may also time out while the survey waits.
+        let is_late = async {
+            drop(monitor.silent.subscribe().wait_for(|silent| silent.contains(name)).await);
+            tokio::time::sleep(HASTE).await;
+        };
+        tokio::select! {
+            answer = ask([(name.clone(), address.clone())].into()) => answer,
+            () = is_late, if may_hurry && is_monitored => {
+                *lock(&monitor.haste) = Haste::Used;
+                [(name.clone(), Err(no_answer()))].into()
+            }
+        }
+    };
+    let survey: Survey = join_all(addresses.iter().map(one)).await.into_iter().flatten().collect();
+    monitor.follow(addresses, identity, &survey);
+    survey
+}

@@ -1,0 +1,236 @@
+//! The controller of one kind: a task for each object, which waits for a cause and for its place in the queue, and reconciles.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{FutureExt, StreamExt};
+use kube::api::{ListParams, ObjectMeta};
+use kube::core::PartialObjectMetaExt;
+use quorate_client::error::chain;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::Instrument;
+
+use crate::context::{Context, Reads, View};
+use crate::failure::{ReconcileError, pause_after};
+use crate::metrics::ReconcileLabels;
+use crate::pace::{OLDEST, Pace};
+use crate::queue::{Queue, Urgency};
+use crate::read::read;
+use crate::reconcile::{Action, Kind, reconcile};
+use crate::requests::Requests;
+use crate::scope::{Scope, Seen};
+use crate::tracked::{Cause, Objects, Tracked};
+use crate::watch::Key;
+use crate::write::publish_mistake;
+
+/// Concurrent reconciles of all kinds. Each spends most of its time waiting for members.
+const PLACES: usize = 64;
+
+/// What the controllers of all kinds share.
+pub(crate) struct Shared {
+    context: Arc<Context>,
+    /// The same with the client for watches.
+    watching: Arc<Context>,
+    pub(crate) queue: Arc<Queue>,
+    requests: Arc<Requests>,
+}
+
+impl Shared {
+    pub(crate) fn new(context: Arc<Context>, watches: kube::Client) -> Arc<Self> {
+        let mut watching = Context::clone(&context);
+        watching.client = watches;
+        Arc::new(Self {
+            context,
+            watching: Arc::new(watching),
+            queue: Queue::new(PLACES),
+            requests: Arc::default(),
+        })
+    }
+}
+
+/// Runs the controller of one kind. Its reconciles end when it is dropped.
+pub(crate) async fn control<K: Kind>(scope: &Scope, shared: &Arc<Shared>) {
+    shared.context.metrics.introduce::<K::Sample>();
+    installed::<K>(scope, &shared.context).await;
+    let (objects, mut new) = Objects::new(&K::kind(&()));
+    let (objects, mut tasks) = (Arc::new(objects), JoinSet::new());
+    let mut changes = K::watch(scope, &shared.watching).changes();
+    loop {
+        tokio::select! {
+            Some(change) = changes.next() => objects.apply(change),
+            Some((key, object)) = new.recv() => {
+                let task = Task { shared: shared.clone(), objects: objects.clone(), scope: scope.clone(), key, object };
+                tasks.spawn(task.run::<K>());
+            }
+            Some(_) = tasks.join_next() => {}
+        }
+    }
+}
+
+/// Waits for the CRD of a kind and the right to list it, which an upgrade of the image alone does not bring.
+async fn installed<K: Kind>(scope: &Scope, context: &Context) {
+    let (objects, one) = (scope.api::<Seen<K>>(&context.client), ListParams::default().limit(1));
+    let plural = K::plural(&());
+    while let Err(error) = read(&plural, objects.list(&one)).await
+        && (error.is_missing() || error.is_forbidden())
+    {
+        tracing::warn!(error = %chain(&error), "apply the CRDs and roles of this release, on Kubernetes 1.34 or newer; other kinds work without");
+        tokio::time::sleep(Duration::from_secs(10)).await;
+    }
+}
+
+/// The work on one object.
+struct Task {
+    shared: Arc<Shared>,
+    objects: Arc<Objects>,
+    scope: Scope,
+    key: Key,
+    object: Arc<Tracked>,
+}
+
+impl Task {
+    /// Ends when the object is gone.
+    async fn run<K: Kind>(self) {
+        let changed = || {
+            // The member may have another address by now.
+            self.object.cache.forget("Pod");
+            self.object.wake(Cause::Change);
+        };
+        tokio::select! {
+            () = self.reconciles::<K>() => {}
+            () = self.object.monitor.run(changed) => {}
+        }
+    }
+
+    async fn reconciles<K: Kind>(&self) {
+        let (mut failures, mut read_anew) = (0, None::<Instant>);
+        // Objects that were read at the same time are not read at the same time again.
+        let spread = rand::random_range(0.75..1.25);
+        loop {
+            self.object.is_due().await;
+            let object = self.object.clone();
+            let place = self.shared.queue.enter(move || object.urgency()).await;
+            let is_edited = self.object.urgency() == Urgency::Edited;
+            let ((cause, uid), pace) = (self.object.begin(), self.objects.pace(&self.object));
+            let age = read_anew.filter(|_| K::IS_CACHED).map(|at| at.elapsed().div_f64(spread));
+            let reads = age.map_or(Reads::Anew, |age| reads(cause, place.has_waited, age, pace));
+            if reads == Reads::Anew {
+                read_anew = Some(Instant::now());
+            }
+            let view = View {
+                reads,
+                object: K::IS_CACHED.then(|| self.object.clone()),
+                requests: self.shared.requests.clone(),
+                is_edited,
+                objects: pace.objects,
+            };
+            let span =
+                tracing::info_span!("reconcile", kind = %K::kind(&()), object = %self.key, ?cause, ?reads);
+            // Boxed, so that a task that waits is small.
+            let result = Box::pin(self.reconcile::<K>(view, uid).instrument(span)).await;
+            drop(place);
+            match result {
+                Ok(action) => {
+                    failures = 0;
+                    if action == Action::Gone && self.objects.remove(&self.key) {
+                        return;
+                    }
+                    self.schedule::<K>(action);
+                }
+                Err(error) => {
+                    // A check would only find the same work again.
+                    read_anew = None;
+                    self.back_off(&error, failures).await;
+                    failures = failures.saturating_add(1);
+                }
+            }
+        }
+    }
+
+    fn schedule<K: Kind>(&self, action: Action) {
+        match action {
+            Action::Wait(least) | Action::Quiet(least) => {
+                self.object.set_waiting(matches!(action, Action::Wait(_)));
+                let pause = if K::IS_CACHED { self.objects.pace(&self.object).pause(least) } else { least };
+                self.object.check_in(pause.mul_f64(rand::random_range(0.9..1.0)));
+            }
+            Action::ReadAnew => self.object.wake(Cause::Work),
+            Action::AwaitChange | Action::Gone => {
+                self.object.set_waiting(false);
+                self.object.monitor.stop();
+            }
+        }
+    }
+
+    async fn back_off(&self, error: &ReconcileError, failures: u32) {
+        let pause = pause_after(error, failures, rand::random::<f64>()).max(Duration::from_millis(10));
+        self.object.set_waiting(true);
+        self.object.check_in(pause);
+        if error.wakes_itself() {
+            // An edit ends the pause, because the user may have solved the problem.
+            drop(tokio::time::timeout(pause, self.object.is_edited()).await);
+        }
+    }
+
+    /// Runs one reconcile, measures it, and catches a panic.
+    async fn reconcile<K: Kind>(&self, view: View, uid: Option<String>) -> Result<Action, ReconcileError> {
+        let (context, begun) = (Arc::new(self.shared.context.with(view)), Instant::now());
+        let (namespace, name) = (Some(self.key.namespace.clone()), Some(self.key.name.clone()));
+        let object = Arc::new(
+            ObjectMeta { namespace, name, uid, ..ObjectMeta::default() }.into_response_partial::<K>(),
+        );
+        let scope = self.scope.namespace().map(str::to_owned);
+        let result = contained(reconcile::<K>(object.clone(), context.clone(), scope)).await;
+        if let Err(error) = &result {
+            tracing::warn!(error = %chain(error), "reconcile ended with an error");
+        }
+        if let Err(ReconcileError::Panic(what)) = &result {
+            publish_mistake(&context, &*object, what).await;
+        }
+        let (word, took) =
+            (result.as_ref().map_or_else(ReconcileError::word, |_| "success"), begun.elapsed());
+        tracing::debug!(result = word, ?took, "reconciled");
+        context.metrics.duration.observe(took.as_secs_f64());
+        let labels = ReconcileLabels { kind: K::kind(&()).into_owned(), result: word };
+        context.metrics.reconciles.get_or_create(&labels).inc();
+        result
+    }
+}
+
+/// A change usually leads to a write, so it is faster to read anew at once. But when many objects change together, as when a zone
+/// fails, all of them get their status first.
+fn reads(cause: Cause, is_crowded: bool, age: Duration, pace: Pace) -> Reads {
+    match cause {
+        Cause::Check if age < pace.oldest() => Reads::Cached,
+        Cause::Version | Cause::Change if is_crowded && age < OLDEST => Reads::Cached,
+        Cause::Check | Cause::Version | Cause::Change | Cause::Work | Cause::Edit => Reads::Anew,
+    }
+}
+
+/// Turns a panic into an error, so that the work on the object goes on.
+async fn contained(
+    reconcile: impl Future<Output = Result<Action, ReconcileError>>,
+) -> Result<Action, ReconcileError> {
+    AssertUnwindSafe(reconcile).catch_unwind().await.unwrap_or_else(|panic| {
+        let words = panic.downcast_ref::<&str>().map(|words| (*words).to_owned());
+        let words = words.or_else(|| panic.downcast_ref::<String>().cloned());
+        Err(ReconcileError::Panic(words.unwrap_or_else(|| "no message".to_owned())))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_in_a_reconcile_is_an_error_of_that_reconcile() {
+        let empty: Vec<u8> = Vec::new();
+        let panics = async { Ok(Action::Wait(Duration::from_secs(u64::from(empty[1])))) };
+        let error = contained(panics).await.unwrap_err();
+        assert_eq!(error.word(), "panic");
+        assert!(error.to_string().contains("index out of bounds"), "{error}");
+        assert!(contained(async { Ok(Action::AwaitChange) }).await.is_ok());
+    }
+}

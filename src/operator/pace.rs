@@ -1,0 +1,76 @@
+//! How often an object is checked, and how often everything about it is read anew. Both intervals grow with the number of objects,
+//! so that the load on the operator and on the apiserver does not.
+
+use std::time::Duration;
+
+/// Interval of the checks of a quiet object, in a small installation and at most.
+const CHECKS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(2));
+/// All objects of a kind together have one routine check in this time.
+const ONE_CHECK: Duration = Duration::from_millis(250);
+/// All quiet objects of a kind together have one routine read in this time.
+const ONE_QUIET_READ: Duration = Duration::from_secs(15);
+/// The same for those that wait. They may wait for something that is not watched: a Secret, or a storage class.
+const ONE_WAITING_READ: Duration = Duration::from_millis(1500);
+/// No cached answer gets older than this, on average.
+pub(crate) const OLDEST: Duration = Duration::from_mins(20);
+/// An object that waits is checked again after this part of the time in which nothing has changed.
+const BACK_OFF: u32 = 10;
+/// After a change, an object counts as waiting for this time.
+pub(crate) const SETTLING: Duration = Duration::from_mins(1);
+/// When all objects must be read, as at the operator's start, quiet ones follow each other at this interval.
+pub(crate) const ONE_AFTER_ANOTHER: Duration = Duration::from_millis(100);
+
+/// The state of one object, and the numbers of its kind.
+#[derive(Clone, Copy, Debug)]
+pub struct Pace {
+    /// Whether it waits for nothing.
+    pub is_quiet: bool,
+    /// Time since a watch or a member last reported a change.
+    pub unchanged: Duration,
+    pub objects: u32,
+    /// How many of them wait.
+    pub waiting: u32,
+}
+
+impl Pace {
+    /// The time until the next check, if the reconcile has asked for `least`.
+    pub fn pause(self, least: Duration) -> Duration {
+        let longest = (ONE_CHECK * self.objects).clamp(CHECKS.0, CHECKS.1);
+        least.max(if self.is_quiet { longest } else { longest.min(self.unchanged / BACK_OFF) })
+    }
+
+    /// The age of the cache at which a check reads everything anew.
+    pub fn oldest(self) -> Duration {
+        let age = if self.is_quiet && self.unchanged >= SETTLING {
+            ONE_QUIET_READ * self.objects
+        } else {
+            (ONE_WAITING_READ * self.waiting).max((self.unchanged / BACK_OFF).clamp(CHECKS.0, SETTLING))
+        };
+        age.min(OLDEST)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The pause and the age, in seconds.
+    fn of(is_quiet: bool, unchanged: u64, objects: u32, waiting: u32) -> (u64, u64) {
+        let pace = Pace { is_quiet, unchanged: Duration::from_secs(unchanged), objects, waiting };
+        (pace.pause(Duration::from_secs(1)).as_secs(), pace.oldest().as_secs())
+    }
+
+    #[test]
+    fn quiet_objects_share_a_fixed_load() {
+        let quiet = [1, 10, 100, 1000, 5000].map(|objects| of(true, 3600, objects, 0));
+        assert_eq!(quiet, [(5, 15), (5, 150), (25, 1200), (120, 1200), (120, 1200)]);
+        assert_eq!(of(true, 10, 1000, 1), (120, 5), "it has just changed");
+    }
+
+    #[test]
+    fn objects_that_wait_back_off_and_share_a_fixed_load() {
+        let alone = [0, 30, 300, 3000].map(|unchanged| of(false, unchanged, 1, 1));
+        assert_eq!(alone, [(1, 5), (3, 5), (5, 30), (5, 60)]);
+        assert_eq!(of(false, 300, 1000, 300), (30, 450));
+    }
+}

@@ -1,0 +1,304 @@
+//! The objects of one kind that the operator knows of, and why each is to be reconciled next.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::{Notify, mpsc};
+use tokio::time::Instant;
+
+use crate::cache::Cache;
+use crate::cluster::monitor::Monitor;
+use crate::memory::lock;
+use crate::pace::{ONE_AFTER_ANOTHER, Pace, SETTLING};
+use crate::queue::Urgency;
+use crate::watch::{Change, Key, Revision};
+
+/// Why an object is reconciled. The greatest of several causes counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Cause {
+    /// Its time has come, or an object has changed that many read.
+    Check,
+    /// The object has a new resourceVersion, perhaps only by the operator's own report.
+    Version,
+    /// One of its members or Kubernetes objects has changed.
+    Change,
+    /// A check has found something to do.
+    Work,
+    /// It is new, or its spec or annotations were edited.
+    Edit,
+}
+
+/// One custom resource.
+#[derive(Default)]
+pub struct Tracked {
+    pub cache: Cache,
+    pub(crate) monitor: Monitor,
+    state: Mutex<State>,
+    woken: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    cause: Option<Cause>,
+    /// When the next check is due.
+    due: Option<Instant>,
+    /// As the watch has last reported it; `None` if it does not exist.
+    version: Option<Revision>,
+    /// The resourceVersion after the last status that only reported, and so needs no further reconcile.
+    reported: Option<String>,
+    edited: Option<Instant>,
+    changed: Option<Instant>,
+    /// Whether its last reconcile has left it waiting for something.
+    waits: bool,
+}
+
+impl State {
+    /// The time since the last change. What happened before the operator's start counts as long ago.
+    fn unchanged(&self) -> Duration {
+        self.changed.map_or(SETTLING * 10, |changed| changed.elapsed())
+    }
+}
+
+impl Tracked {
+    pub(crate) fn wake(&self, cause: Cause) {
+        let (mut state, now) = (lock(&self.state), Some(Instant::now()));
+        state.cause = state.cause.max(Some(cause));
+        match cause {
+            Cause::Edit => (state.edited, state.changed) = (now, now),
+            Cause::Change => state.changed = now,
+            Cause::Check | Cause::Version | Cause::Work => {}
+        }
+        self.woken.notify_one();
+    }
+
+    /// Checks it after this time at the latest.
+    pub(crate) fn check_in(&self, pause: Duration) {
+        let (mut state, due) = (lock(&self.state), Instant::now() + pause);
+        state.due = Some(state.due.map_or(due, |earlier| earlier.min(due)));
+        self.woken.notify_one();
+    }
+
+    /// A reconcile has changed something, whose effect no watch may report.
+    pub(crate) fn has_changed(&self) {
+        lock(&self.state).changed = Some(Instant::now());
+    }
+
+    pub(crate) fn has_reported(&self, resource_version: Option<String>) {
+        lock(&self.state).reported = resource_version;
+    }
+
+    /// Returns when there is a cause for a reconcile.
+    pub(crate) async fn is_due(&self) {
+        loop {
+            let due = {
+                let mut state = lock(&self.state);
+                let version = state.version.as_ref().map(|version| &version.resource_version);
+                if state.cause == Some(Cause::Version) && version == state.reported.as_ref() {
+                    state.cause = None;
+                }
+                if state.cause.is_some() {
+                    return;
+                }
+                state.due
+            };
+            let Some(due) = due else {
+                self.woken.notified().await;
+                continue;
+            };
+            if tokio::time::timeout_at(due, self.woken.notified()).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns when its spec has been edited since the last reconcile began.
+    pub(crate) async fn is_edited(&self) {
+        while lock(&self.state).cause != Some(Cause::Edit) {
+            self.woken.notified().await;
+        }
+    }
+
+    pub(crate) fn urgency(&self) -> Urgency {
+        let state = lock(&self.state);
+        if state.edited.is_some_and(|edited| edited.elapsed() < SETTLING) {
+            Urgency::Edited
+        } else if state.cause > Some(Cause::Check) {
+            Urgency::Changed
+        } else {
+            Urgency::Routine
+        }
+    }
+
+    /// A reconcile begins, and covers all causes so far. Returns the greatest, and the object's UID.
+    pub(crate) fn begin(&self) -> (Cause, Option<String>) {
+        let mut state = lock(&self.state);
+        state.due = None;
+        (state.cause.take().unwrap_or(Cause::Check), state.version.as_ref().map(|seen| seen.uid.clone()))
+    }
+
+    pub(crate) fn set_waiting(&self, waits: bool) {
+        let mut state = lock(&self.state);
+        if waits && !state.waits {
+            state.changed = Some(Instant::now());
+        }
+        state.waits = waits;
+    }
+}
+
+/// All of one kind. There is one entry and one task for each object, which bounds the queue.
+pub(crate) struct Objects {
+    kind: String,
+    all: Mutex<BTreeMap<Key, Arc<Tracked>>>,
+    /// New ones, for which a task is to be started.
+    new: mpsc::UnboundedSender<(Key, Arc<Tracked>)>,
+}
+
+impl Objects {
+    pub(crate) fn new(kind: &str) -> (Self, mpsc::UnboundedReceiver<(Key, Arc<Tracked>)>) {
+        let (new, receiver) = mpsc::unbounded_channel();
+        (Self { kind: kind.to_owned(), all: Mutex::default(), new }, receiver)
+    }
+
+    /// Takes note of what a watch reports.
+    pub(crate) fn apply(&self, change: Change) {
+        let mut all = lock(&self.all);
+        let turn = ONE_AFTER_ANOTHER * u32::try_from(all.len()).unwrap_or(u32::MAX);
+        let mut tracked = |key: Key| {
+            let track = |key: &Key| {
+                let object = Arc::<Tracked>::default();
+                drop(self.new.send((key.clone(), object.clone())));
+                object
+            };
+            all.entry(key).or_insert_with_key(track).clone()
+        };
+        match change {
+            Change::Listed { key, version, is_quiet } => {
+                let object = tracked(key);
+                let before = lock(&object.state).version.replace(version.clone());
+                match before {
+                    Some(before) if before.has_spec_of(&version) => {}
+                    Some(_) => object.wake(Cause::Edit),
+                    None if is_quiet => object.check_in(turn),
+                    None => object.wake(Cause::Change),
+                }
+            }
+            Change::Own { key, version } => {
+                let object = tracked(key);
+                object.cache.forget(&self.kind);
+                let before = std::mem::replace(&mut lock(&object.state).version, version.clone());
+                object.wake(match (before, version) {
+                    (Some(before), Some(version)) if before.has_spec_of(&version) => Cause::Version,
+                    (_, Some(_)) => Cause::Edit,
+                    (_, None) => Cause::Work,
+                });
+            }
+            Change::Child { kind, owner } => {
+                let object = tracked(owner);
+                object.cache.forget(&kind);
+                object.wake(Cause::Change);
+            }
+            Change::Shared { kind, namespace, name } => {
+                let near =
+                    all.iter().filter(|(key, _)| namespace.as_ref().is_none_or(|own| *own == key.namespace));
+                for (_, object) in near.filter(|(_, object)| object.cache.has_asked(&kind, &name)) {
+                    object.cache.forget(&kind);
+                    object.check_in(Duration::ZERO);
+                }
+            }
+            Change::Unwatched { kind } => all.values().for_each(|object| object.cache.forget(&kind)),
+            Change::Watched { kind } => {
+                for (number, object) in (0..).zip(all.values()) {
+                    object.cache.forget(&kind);
+                    object.check_in(ONE_AFTER_ANOTHER * number);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn pace(&self, object: &Tracked) -> Pace {
+        let count = |objects: usize| u32::try_from(objects).unwrap_or(u32::MAX);
+        let waits = |object: &&Arc<Tracked>| {
+            let state = lock(&object.state);
+            state.waits || state.unchanged() < SETTLING
+        };
+        let all = lock(&self.all);
+        let (objects, waiting) = (count(all.len()), count(all.values().filter(waits).count()));
+        let state = lock(&object.state);
+        Pace { is_quiet: !state.waits, unchanged: state.unchanged(), objects, waiting }
+    }
+
+    /// Stops tracking an object that does not exist, unless something new is known of it. Returns whether it has.
+    pub(crate) fn remove(&self, key: &Key) -> bool {
+        let mut all = lock(&self.all);
+        let is_over = all.get(key).is_none_or(|object| lock(&object.state).cause.is_none());
+        if is_over {
+            all.remove(key);
+        }
+        is_over
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::*;
+
+    const HOUR: Duration = Duration::from_hours(1);
+
+    fn key(name: &str) -> Key {
+        Key { namespace: "test".to_owned(), name: name.to_owned() }
+    }
+
+    fn version(generation: i64, resource_version: &str) -> Revision {
+        Revision {
+            uid: "uid".to_owned(),
+            generation: Some(generation),
+            annotations: 0,
+            resource_version: resource_version.to_owned(),
+        }
+    }
+
+    /// After how many milliseconds the object is reconciled, and why.
+    async fn next(object: &Tracked) -> Option<(u128, Urgency, Cause)> {
+        let begun = Instant::now();
+        timeout(HOUR, object.is_due()).await.ok()?;
+        Some((begun.elapsed().as_millis(), object.urgency(), object.begin().0))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn at_a_start_trouble_goes_first_and_quiet_objects_one_after_another() {
+        let (objects, mut new) = Objects::new("EtcdCluster");
+        for (name, is_quiet) in [("a", true), ("b", true), ("c", false)] {
+            objects.apply(Change::Listed { key: key(name), version: version(1, "1"), is_quiet });
+        }
+        objects.apply(Change::Watched { kind: "EtcdCluster".to_owned() });
+        let [a, b, c] = [(); 3].map(|()| new.try_recv().unwrap().1);
+        assert_eq!(next(&c).await, Some((0, Urgency::Changed, Cause::Change)));
+        assert_eq!(next(&a).await, Some((0, Urgency::Routine, Cause::Check)));
+        assert_eq!(next(&b).await, Some((100, Urgency::Routine, Cause::Check)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_operators_own_report_causes_no_reconcile() {
+        let (objects, mut new) = Objects::new("EtcdCluster");
+        let seen = |generation, at| {
+            objects.apply(Change::Own { key: key("a"), version: Some(version(generation, at)) });
+        };
+        seen(1, "1");
+        let (_, object) = new.try_recv().unwrap();
+        assert_eq!(next(&object).await, Some((0, Urgency::Edited, Cause::Edit)));
+        // The event may come before the answer to the write.
+        seen(1, "2");
+        object.has_reported(Some("2".to_owned()));
+        assert_eq!(next(&object).await, None);
+        seen(1, "3");
+        assert_eq!(next(&object).await, Some((0, Urgency::Changed, Cause::Version)));
+        // A watch that begins again may have missed a deletion.
+        objects.apply(Change::Watched { kind: "EtcdCluster".to_owned() });
+        assert_eq!(next(&object).await, Some((0, Urgency::Routine, Cause::Check)));
+        seen(2, "4");
+        assert!(!objects.remove(&key("a")), "it was created again during the reconcile that found it gone");
+    }
+}
