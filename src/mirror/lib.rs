@@ -21,7 +21,7 @@
 //! - **Invariant (I6), applied once:** a transaction whose answer was lost is repeated unchanged, or withdrawn before
 //!   its changes are sent in smaller ones.
 //! - **Invariant (I7), only its own keys:** the mirror writes and deletes only mirrored keys and its own keys. It never
-//!   touches an ignored key, and a key that was in the target before only with permission.
+//!   touches an ignored key, and a key that was in the target when the first sync read its page only with permission.
 //!
 //! If the source was restored, or is a different cluster, nothing is copied without approval: the target may hold the
 //! only copy of the data.

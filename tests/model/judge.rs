@@ -87,6 +87,7 @@ fn own_keys_only(
                 scan.cursor.as_ref().is_some_and(|cursor| source < *cursor)
                     || Owned::new(scan).unwrap().has(key, 0)
                     || came_later(before, keyspace, scan, key, &source)
+                    || pair.unseen.contains(*key) && is_changed_since(&pair.source, &source, scan.revision)
             }
         };
         if !passed && !pair.policy.overwrite && !pair.policy.prune {
@@ -106,6 +107,12 @@ fn came_later(before: &Etcd, keyspace: &Keyspace, scan: &Scan, key: &[u8], sourc
     let added_later = |revision: i64| before.history[usize::try_from(revision).unwrap()].iter().any(is_later);
     let mut added = scan.written.iter().copied().chain(newest);
     added.any(|revision| modified(key).is_some_and(|made| revision < made) && added_later(revision))
+}
+
+/// Whether the source has changed this key after its page was read. The mirror then writes it as it does while it streams.
+fn is_changed_since(source: &Etcd, key: &[u8], revision: i64) -> bool {
+    let later = source.history.iter().skip(usize::try_from(revision).unwrap() + 1);
+    later.flatten().any(|change| change.key == key)
 }
 
 fn exact(pair: &Pair, keyspace: &Keyspace, new: &Checkpoint) -> Result<(), String> {

@@ -196,6 +196,9 @@ fn foreign_between(pair: &mut Pair) {
 fn make_foreign(pair: &mut Pair, key: &str) {
     if judge::untouched(pair, key.as_bytes()) {
         pair.foreign.insert(key.as_bytes().to_vec());
+        if pair.has_read(key.as_bytes()) {
+            pair.unseen.insert(key.as_bytes().to_vec());
+        }
         pair.note(format!("foreign {key}"));
         put_in_target(pair, key);
     }

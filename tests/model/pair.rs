@@ -72,6 +72,8 @@ pub(super) struct Agent {
     /// A transaction that it has already sent once.
     resent: Option<Transaction>,
     ranges: Vec<Span>,
+    /// The parts of the target that it has read.
+    read: Vec<Span>,
 }
 
 /// The whole simulation.
@@ -93,6 +95,8 @@ pub(super) struct Pair {
     pub(super) line: Option<u64>,
     /// Target keys that no mirror has written.
     pub(super) foreign: BTreeSet<Vec<u8>>,
+    /// Those of them that were created where a running agent had already read, and that no later read has returned.
+    pub(super) unseen: BTreeSet<Vec<u8>>,
     /// Whether the mirrors repair other clients' writes.
     pub(super) repair: bool,
     /// Mirrored target keys that another client has written: they may have any value until the end.
@@ -139,6 +143,7 @@ impl Pair {
             limits: Limits { page_keys: 4, ..Limits::default() },
             line: None,
             foreign: BTreeSet::new(),
+            unseen: BTreeSet::new(),
             repair: false,
             meddled: BTreeSet::new(),
             bug,
@@ -198,6 +203,7 @@ impl Pair {
             over: None,
             resent: None,
             ranges,
+            read: Vec::new(),
         });
         let agent = self.agents.len() - 1;
         self.enqueue(agent, commands);
@@ -213,6 +219,11 @@ impl Pair {
             }
         }
         self.note("crash");
+    }
+
+    /// Whether a running agent has read the target where this key would be.
+    pub(super) fn has_read(&self, key: &[u8]) -> bool {
+        self.agents.iter().flat_map(|agent| &agent.read).any(|span| span.contains(key))
     }
 
     /// Keys that running transactions would add.
@@ -454,6 +465,9 @@ impl Pair {
             }
             Command::ReadTarget(number, span, limit) => {
                 let mut page = self.target.range(span, *limit);
+                let last = page.entries.last().filter(|_| page.more).map(|entry| entry.key.clone());
+                self.agents[agent].read.push(Span { end: last.or_else(|| span.end.clone()), ..span.clone() });
+                self.unseen.retain(|key| page.entries.iter().all(|entry| entry.key != *key));
                 self.bug.leases_of(&mut page, &self.source, &self.config);
                 Event::TargetPage(*number, page)
             }
