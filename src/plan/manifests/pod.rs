@@ -304,7 +304,7 @@ fn arguments(desired: &Desired, member: &PodIdentity) -> Vec<String> {
         compaction: desired.compaction(),
         log_level: desired.log_level(),
         checked: member.checked,
-        // Whoever has set the interval of that check relies on it.
+        // A user who has set the interval of that check relies on it.
         compares_compactions: member.is_template
             || desired.spec.extra_args.keys().any(|flag| flag.ends_with("compact-hash-check-time")),
         extra: &desired.spec.extra_args,

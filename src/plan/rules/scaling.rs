@@ -1,6 +1,7 @@
 //! Which members join and which leave next. How they do so step by step is in [`super::membership`].
 
 use quorate_etcd::MemberId;
+use quorate_etcd::survey::Answer;
 use quorate_etcd::version::Minor;
 
 use super::replacement::{How, Running, is_asked_for, is_given_up, is_left_over, replaced_now, wanted};
@@ -95,6 +96,16 @@ pub(crate) fn learners_at_once(roster: &Roster) -> usize {
     let old =
         roster.members().filter_map(|member| member.answer).any(|answer| answer.version.starts_with("3.5."));
     if old || desired.release.lowest() == Minor::V3_5 { 1 } else { 2 }
+}
+
+/// The learner that gets its snapshot before this one. Two large snapshots at once share the leader's disk and network, so each
+/// learner must keep the writes of twice the time in memory.
+pub(crate) fn copies_before<'a>(roster: &'a Roster, name: &str) -> Option<&'a str> {
+    let is_large = roster.voters.iter().any(|voter| voter.answer.is_some_and(Answer::is_large));
+    let learner = roster.learners.iter().find(|learner| learner.name == name).filter(|_| is_large)?;
+    let is_new = learner.volume.is_some_and(|volume| !volume.started);
+    let mut earlier = roster.learners.iter().filter(|other| is_new && other.serial < learner.serial);
+    earlier.find(|other| !roster.has_caught_up(other)).map(|other| other.name.as_str())
 }
 
 /// Whether learners are promoted next, so that the PodDisruptionBudget must already count them.

@@ -18,7 +18,8 @@
 //! Every step depends only on this state, so a crash between two steps, or an edit of the spec, only leads to another
 //! row. A member that was added, but not started, is recognised by its peer URL; it is completed or removed, as the
 //! latest spec says. The changes 1 → 5 and 7 → 3 pass through 3 and 5. etcd 3.5 allows only one learner. There the
-//! second member's Pod waits, with a node and a bound volume, while the first one is promoted.
+//! second member's Pod waits, with a node and a bound volume, while the first one is promoted. With a large database, the second
+//! learner's Pod is created when the first learner has caught up.
 //!
 //! # Invariants (numbers as in `docs/architecture.md`)
 //!
@@ -53,7 +54,7 @@ use super::deletion::PodDeletion;
 use super::replacement::{How, Running, is_marked, replaced_now, wanted};
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
-use super::scaling::{Joiners, learners_at_once, leaving, ready_to_vote};
+use super::scaling::{Joiners, copies_before, learners_at_once, leaving, ready_to_vote};
 use super::{Ensure, MemberChange, Plan, Step, budget, owns, safety};
 use crate::desired::Desired;
 use crate::kind::ObjectKind;
@@ -225,6 +226,7 @@ fn joiner_state<'a>(roster: &Roster, name: &'a str) -> JoinerState<'a> {
     match (roster.lag(learner), learner.pod) {
         (Some(lag), _) => JoinerState::Lags(name, lag),
         (None, Some(_)) => JoinerState::Starting(name),
+        (None, None) if copies_before(roster, name).is_some() => JoinerState::Next(name),
         (None, None) => JoinerState::NoPod(name),
     }
 }
