@@ -7,7 +7,7 @@ RUN cargo build --locked --release --package quorate --package quorate-guard \
  && mkdir /out && cp target/*/release/quorate target/*/release/quorate-guard /out/
 
 FROM scratch
-ARG VERSION=v0.1.0
+ARG VERSION=v0.2.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Quorate" \
       org.opencontainers.image.description="Runs etcd clusters on Kubernetes" \

@@ -6562,13 +6562,13 @@ spec:
               app.kubernetes.io/component: operator
       containers:
         - name: operator
-          image: ghcr.io/quorate/quorate:v0.1.0
+          image: ghcr.io/quorate/quorate:v0.2.0
           imagePullPolicy: IfNotPresent
           args: [operator]
           env:
             # The guard comes from the operator's own image.
             - name: QUORATE_IMAGE
-              value: ghcr.io/quorate/quorate:v0.1.0
+              value: ghcr.io/quorate/quorate:v0.2.0
             - name: POD_NAME
               valueFrom:
                 fieldRef:

@@ -17,6 +17,8 @@ jobs:
         part:
           - thorough-tests
           - thorough-stories
+          - kubernetes-1.30
+          - kubernetes-1.33
           - kind
           - quiet-clusters
           - many-at-once

@@ -1,4 +1,4 @@
-# A tag such as v0.2.0 publishes the image, for two architectures, and the chart.
+# A tag such as v0.2.0 publishes the image and the command line, for two architectures, the chart, and a manifest for krew.
 name: release
 on:
   push:
@@ -27,9 +27,20 @@ jobs:
           docker build --build-arg VERSION="$GITHUB_REF_NAME" --build-arg REVISION="$GITHUB_SHA" \
             --tag "$IMAGE:$GITHUB_REF_NAME-${{ matrix.architecture }}" .
           docker push "$IMAGE:$GITHUB_REF_NAME-${{ matrix.architecture }}"
+      # The image's program is static, so it is the command line, too.
+      - run: |
+          docker cp "$(docker create "$IMAGE:$GITHUB_REF_NAME-${{ matrix.architecture }}"):/usr/local/bin/quorate" kubectl-quorate
+          tar --create --gzip --file "kubectl-quorate-linux-${{ matrix.architecture }}.tar.gz" kubectl-quorate LICENSE
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.architecture }}
+          path: kubectl-quorate-linux-*.tar.gz
 
   publish:
     needs: image
+    permissions:
+      contents: write
+      packages: write
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
@@ -40,3 +51,9 @@ jobs:
           echo "$TOKEN" | helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
           helm package deploy/chart --version "${GITHUB_REF_NAME#v}" --app-version "$GITHUB_REF_NAME"
           helm push "quorate-${GITHUB_REF_NAME#v}.tgz" "oci://ghcr.io/${GITHUB_REPOSITORY_OWNER}/charts"
+      - uses: actions/download-artifact@v4
+        with:
+          merge-multiple: true
+      - run: |
+          deploy/krew-manifest "$GITHUB_REPOSITORY" "$GITHUB_REF_NAME" kubectl-quorate-linux-*.tar.gz > quorate.yaml
+          GH_TOKEN="$TOKEN" gh release create "$GITHUB_REF_NAME" --notes-file CHANGELOG.md kubectl-quorate-linux-*.tar.gz quorate.yaml

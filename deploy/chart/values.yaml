@@ -1,58 +1,56 @@
-# Pods of the operator. One works, by a lease; the others wait for it to end.
+# Replicas of the operator. One holds the lease and works; the others are on standby.
 replicaCount: 2
 
-# The operator's image. Its guard is copied from it into every member.
+# Quorate's image, which also has the members' guard and the mirror agent.
 image:
   repository: ghcr.io/quorate/quorate
   # Empty: the chart's appVersion.
   tag: ""
-  # In place of the tag, such as sha256:4f2a….
+  # Used instead of the tag, such as sha256:4f2a….
   digest: ""
   # IfNotPresent, Always or Never.
   pullPolicy: IfNotPresent
   # For the operator's Pods, such as [{name: registry-credentials}].
   pullSecrets: []
 
-# Namespaces whose EtcdClusters this operator looks after; empty: all. With names it gets a Role in each of them, and
-# beyond them only the right to read storage classes and nodes. The namespaces must exist. A namespace has one operator: do not
-# name one that another operator looks after, and do not install beside an operator that looks after all.
+# Namespaces that this operator manages; empty: all. It gets a Role in each of them, and cluster-wide only the permission to read
+# storage classes and nodes. The namespaces must exist, and no other operator may manage them.
 watchNamespaces: []
 
 crds:
-  # Install the custom resource definitions, and the admission policy behind spec.deletionProtection. One release of a Kubernetes
-  # cluster does that, or none.
+  # Install the CRDs, and the admission policy for spec.deletionProtection. At most one release in a Kubernetes cluster may do that.
   enabled: true
-  # Leave them when the release is uninstalled. Deleting them deletes every EtcdCluster.
+  # Keep them when the release is uninstalled. Deleting them deletes every EtcdCluster.
   keep: true
 
-# Let the roles view, edit and admin of Kubernetes see and edit EtcdClusters. One release does that, or none.
+# Add Quorate's kinds to the roles view, edit and admin. At most one release may do that.
 aggregateRoles: true
 
-# A FlowSchema that gives the operator's lease the priority of Kubernetes' own leader elections.
+# Create a FlowSchema that gives the operator's lease the priority of Kubernetes' own leader elections.
 flowSchema: true
 
-# Make the namespace of the release, with the Pod Security level restricted. Where Helm makes it (--create-namespace),
-# it stays false.
+# Create the release's namespace, with the Pod Security level restricted. Leave it false with Helm's --create-namespace.
 createNamespace: false
 
-# User ID and group ID of the operator, of members and of mirrors' agents; a member's own is spec.podTemplate.runAsUser of the
-# EtcdCluster. "none" on OpenShift: each namespace has users of its own there. Choose before the first EtcdCluster: its data belong
-# to the user that has written them.
+# User and group ID of the operator, members and agents; spec.podTemplate.runAsUser overrides it for one cluster. "none" on OpenShift,
+# where admission assigns them. Choose before the first EtcdCluster, because its files belong to that user.
 runAsUser: 65532
-# Their group, and the group of the files on their volumes, where these differ from the user: an ID, or "none" to leave the field
-# out. Members and agents read their certificates by fsGroup, so leave it out only where admission sets it.
+# Their group, if it differs from the user: an ID, or "none" to omit the field.
 runAsGroup: ""
+# The group of the files on their volumes, likewise. Members and agents read their certificates by this group, so omit it only
+# where admission sets it.
 fsGroup: ""
 
-# The images of members, where spec.image of an EtcdCluster names nothing else.
+# etcd's image, unless spec.image of an EtcdCluster names another.
 etcd:
   repository: gcr.io/etcd-development/etcd
-  # What stands before the release in the tag: "" where the tag is 3.6.16.
+  # Text before the version in the tag: "" if the tag is 3.6.16.
   tagPrefix: v
-  # Names of Secrets with credentials of registries, such as [registry-credentials], for members and mirrors' agents; they must
-  # exist in the namespaces of these.
+  # Names of Secrets with registry credentials for members and agents, such as [registry-credentials]. They must exist in the
+  # namespaces of these.
   pullSecrets: []
 
+# Of the operator; docs/sizing.md says how much many clusters need.
 resources:
   requests:
     cpu: 50m
@@ -60,27 +58,27 @@ resources:
   limits:
     memory: 256Mi
 
-# A class of your own: GKE refuses system-cluster-critical outside of kube-system.
-# The members' own is spec.podTemplate.priorityClassName of the EtcdCluster.
+# Of the operator. Use a class of your own: GKE refuses system-cluster-critical outside of kube-system.
 priorityClassName: ""
+# Of the operator.
 nodeSelector: {}
+# Of the operator.
 tolerations: []
 
 networkPolicy:
-  # Let nothing in to the operator but requests of its metrics and probes, and let out what it sends, also where the
-  # namespace denies that: it talks to the apiserver, to the ports 2379 and 2381 of every member, and to the port 8080 of
-  # mirrors' agents. For the members: deploy/examples/members-networkpolicy.yaml.
+  # Create a NetworkPolicy for the operator: ingress only to its metrics and probes, and egress for its requests to the apiserver,
+  # to the members' ports 2379 and 2381, and to the agents' port 8080. For members, see deploy/examples/members-networkpolicy.yaml.
   enabled: false
-  # Who may ask, as peers of a NetworkPolicy; empty: everyone.
+  # Allowed sources of that ingress, as peers of a NetworkPolicy; empty: all.
   from: []
 
-# For the Prometheus Operator. Auto: where the kinds PodMonitor and PrometheusRule exist when the chart is rendered.
+# For the Prometheus Operator. Auto: if the kinds PodMonitor and PrometheusRule exist when the chart is rendered.
 monitoring:
-  # Auto, Enabled or Disabled: scrape operator and members.
+  # Auto, Enabled or Disabled: scrape the operator and the members.
   podMonitor: Auto
-  # Auto, Enabled or Disabled: the alerts of alerts.yaml.
+  # Auto, Enabled or Disabled: the alerts in alerts.yaml.
   alerts: Auto
-  # Auto, Enabled or Disabled: dashboards for Grafana, in a ConfigMap that its sidecar finds.
+  # Auto, Enabled or Disabled: Grafana dashboards, in a ConfigMap for its sidecar.
   dashboards: Auto
-  # Labels of all of them, by which many a Prometheus selects, such as {release: kube-prometheus-stack}.
+  # Labels of these objects, by which Prometheus selects them, such as {release: kube-prometheus-stack}.
   labels: {}

@@ -1,7 +1,7 @@
 # Certificates of your own, such as cert-manager's: three Secrets with tls.crt, tls.key and ca.crt each.
 #   server    for servers and clients; *.own-peers.default.svc, own.default.svc and localhost
 #   peer      for servers and clients; *.own-peers.default.svc and *.own-peers.default.svc.cluster.local;
-#             of an authority that signs nothing else
+#             of a CA that signs nothing else
 #   operator  for clients; common name root, if auth is on
 # Any kind of key will do that cert-manager makes, but for server and operator not the curve P-521.
 apiVersion: quorate.dev/v1alpha1

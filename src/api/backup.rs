@@ -97,8 +97,12 @@ pub struct EtcdBackupSpec {
     /// CPU and memory of the containers that make backups, as in a Pod. Default: requests of 50m CPU and 128Mi memory, limits of
     /// 1 CPU and 1Gi memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = rules::resources_are_quantities())]
-    #[x_kube(validation = rules::requests_fit_limits())]
+    #[x_kube(validation = rules::resource_is_a_quantity("cpu"))]
+    #[x_kube(validation = rules::request_fits_limit("cpu"))]
+    #[x_kube(validation = rules::resource_is_a_quantity("memory"))]
+    #[x_kube(validation = rules::request_fits_limit("memory"))]
+    #[x_kube(validation = rules::resource_is_a_quantity("ephemeral-storage"))]
+    #[x_kube(validation = rules::request_fits_limit("ephemeral-storage"))]
     pub resources: Option<ResourceRequirements>,
 }
 
@@ -180,40 +184,43 @@ pub struct EtcdBackupScheduleSpec {
     #[schemars(length(min = 1, max = 64))]
     #[x_kube(validation = is_a_time_zone())]
     pub time_zone: String,
-    /// Number of this schedule's newest proven backups that are kept, also from before a restore. Older ones are deleted after a new
-    /// one is proven, unless another keep field keeps them. Default: 48.
+    /// Number of this schedule's newest verified backups that are kept, also from before a restore. Older ones are deleted after a new
+    /// one is verified, unless another keep field keeps them. Default: 48.
     #[serde(default = "default_keep")]
     #[schemars(range(min = 1, max = 10000))]
     pub keep: i32,
-    /// All backups of so many days are kept, and with continuous all changes. Default: none.
+    /// Number of days for which all backups are kept, and with continuous all changes. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10000))]
     pub keep_days: Option<i32>,
-    /// The last backup of each of so many days (UTC) is kept, without the changes after it. Default: none.
+    /// Number of days (UTC) of which the last backup is kept, without the changes after it. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10000))]
     pub keep_daily: Option<i32>,
-    /// The last backup of each of so many weeks is kept, without the changes after it. Default: none.
+    /// Number of weeks of which the last backup is kept, without the changes after it. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10000))]
     pub keep_weekly: Option<i32>,
-    /// The last backup of each of so many months is kept, without the changes after it. Default: none.
+    /// Number of months of which the last backup is kept, without the changes after it. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10000))]
     pub keep_monthly: Option<i32>,
-    /// Whether every change between the backups is kept, too, a few seconds after it has happened. Then any revision since the
-    /// oldest backup can come back. Default: false.
+    /// Whether every change between the backups is kept, too, a few seconds after it has happened. Then any revision since the oldest backup can be restored. Default: false.
     #[serde(default)]
     pub continuous: bool,
-    /// Every so many days the newest backup is restored as a test, in a Pod of its own that no client can reach. Default: never.
+    /// Interval in days at which the newest backup is restored as a test, in a Pod of its own that no client can reach. Default: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 365))]
     pub drill_every_days: Option<i32>,
     /// CPU and memory of the containers that make backups, as in a Pod. Default: requests of 50m CPU and 128Mi memory, limits of
     /// 1 CPU and 1Gi memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = rules::resources_are_quantities())]
-    #[x_kube(validation = rules::requests_fit_limits())]
+    #[x_kube(validation = rules::resource_is_a_quantity("cpu"))]
+    #[x_kube(validation = rules::request_fits_limit("cpu"))]
+    #[x_kube(validation = rules::resource_is_a_quantity("memory"))]
+    #[x_kube(validation = rules::request_fits_limit("memory"))]
+    #[x_kube(validation = rules::resource_is_a_quantity("ephemeral-storage"))]
+    #[x_kube(validation = rules::request_fits_limit("ephemeral-storage"))]
     pub resources: Option<ResourceRequirements>,
     /// Whether no backups are made. Default: false.
     #[serde(default)]
@@ -227,13 +234,13 @@ pub struct BackupStatus {
     /// The generation that the operator has seen; -1 before the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The last proven backup.
+    /// The last verified backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<BackupMade>,
     /// When the next backup is due, or was. An hour later the schedule is Stalled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due: Option<String>,
-    /// With continuous: the revisions that could come back when the last backup was made, at most the last ten ranges. Between two
+    /// With continuous: the revisions that could be restored when the last backup was made, at most the last ten ranges. Between two
     /// ranges changes are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
@@ -247,7 +254,7 @@ pub struct BackupStatus {
     /// The current state in one sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// Conditions: Ready (the last backup was made and proven). Present only while true: Reconciling (a backup waits or is
+    /// Conditions: Ready (the last backup was made and verified). Present only while true: Reconciling (a backup waits or is
     /// being made), Paused, and Stalled (the user has to act). With continuous: ChangesKept. With drillEveryDays: BackupProven.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
@@ -342,7 +349,7 @@ pub struct StartFrom {
     /// Where the backup is kept. Default: none, which needs survivor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<BackupStore>,
-    /// Name of a member whose volume is copied in place of a backup, when the quorum is lost for good. It needs givesUp. kubectl
+    /// Name of a member whose volume is copied instead of a backup, when quorum is lost permanently. It needs givesUp. kubectl
     /// quorate recover finds the best member and sets both. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9][-a-z0-9]*-[0-9]+$"))]
@@ -356,16 +363,16 @@ pub struct StartFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub revision: Option<i64>,
-    /// The same by its time, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup.
+    /// Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     #[x_kube(validation = has_day_and_zone())]
     pub time: Option<String>,
-    /// Name of the cluster whose backups are meant. Default: this cluster, or else the only one in the store.
+    /// Name of the cluster whose backups are used. Default: this cluster, or else the only one in the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub cluster: Option<String>,
-    /// Cluster ID whose backups are meant, where several could be. Default: the one that follows from the other fields.
+    /// Cluster ID whose backups are used, if several match. Default: the one that follows from the other fields.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 16))]
     pub cluster_id: Option<String>,
@@ -379,8 +386,7 @@ pub struct StartFrom {
     /// false.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub or_empty: bool,
-    /// Cluster ID of an existing cluster whose present data are given up for the backup, as status.clusterID shows it. The cluster
-    /// must sleep first (state: Hibernated). The volumes with the present data are kept. The new cluster has another ID, so this
+    /// Cluster ID of an existing cluster whose data are replaced with the backup, as status.clusterID shows it. The cluster must be stopped first (state: Hibernated). The volumes with its current data are kept. The new cluster has another ID, so this
     /// happens once. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 16))]
@@ -393,7 +399,7 @@ pub struct StartFrom {
 #[x_kube(validation = is_one_place())]
 #[x_kube(validation = a_bucket_has_credentials())]
 pub struct BackupStore {
-    /// URL of a bucket, and of a folder in it: s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or az://CONTAINER/FOLDER. Default:
+    /// URL of a bucket, and of a directory in it: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Default:
     /// none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
@@ -401,15 +407,15 @@ pub struct BackupStore {
     pub url: Option<String>,
     /// Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's
     /// own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the
-    /// authorities of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to
+    /// CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to
     /// restore them takes AGE_IDENTITY. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_ref: Option<SecretRef>,
-    /// Name of a PersistentVolumeClaim in this namespace, in place of a bucket. Default: none.
+    /// Name of a PersistentVolumeClaim in this namespace, instead of a bucket. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub claim_name: Option<String>,
-    /// Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), in place of keys in a
+    /// Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), instead of keys in a
     /// Secret. Default: false.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub workload_identity: bool,
@@ -538,6 +544,6 @@ fn a_bucket_has_credentials() -> Rule {
 
 fn is_a_bucket() -> Rule {
     Rule::new("self.matches('^(s3|gs|az)://[^/]+(/.*)?$')").message(
-        "url must name a bucket, and may name a folder in it. Use one such as s3://backups/etcd, gs://… or az://….",
+        "url must name a bucket, and may name a directory in it. Use one such as s3://backups/etcd, gs://… or az://….",
     )
 }

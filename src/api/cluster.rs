@@ -146,8 +146,7 @@ use crate::{crd, rules};
 #[x_kube(validation = rules::version_stays_while_hibernated())]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdClusterSpec {
-    /// The backup from which the cluster starts, with all keys, users and leases. Default: none, and the cluster starts empty. Only
-    /// the first start reads it; an edit after that changes nothing.
+    /// The backup from which the cluster starts, with all keys, users and leases. Default: none, and the cluster starts empty. Without givesUp, only the bootstrap reads it. With givesUp, an edit replaces all data of a hibernated cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_from: Option<StartFrom>,
     /// Number of voting members: 1, 3, 5 or 7, of which 0, 1, 2 or 3 may fail without an outage. Default: 3. An edit
@@ -194,8 +193,12 @@ pub struct EtcdClusterSpec {
     /// memory than quotaBackend. Default: requests of 100m CPU and 256Mi memory, no limits. An edit takes
     /// effect while the members run, where Kubernetes can do that; otherwise they restart one at a time.
     #[serde(default = "default_resources")]
-    #[x_kube(validation = rules::resources_are_quantities())]
-    #[x_kube(validation = rules::requests_fit_limits())]
+    #[x_kube(validation = rules::resource_is_a_quantity("cpu"))]
+    #[x_kube(validation = rules::request_fits_limit("cpu"))]
+    #[x_kube(validation = rules::resource_is_a_quantity("memory"))]
+    #[x_kube(validation = rules::request_fits_limit("memory"))]
+    #[x_kube(validation = rules::resource_is_a_quantity("ephemeral-storage"))]
+    #[x_kube(validation = rules::request_fits_limit("ephemeral-storage"))]
     pub resources: ResourceRequirements,
     /// Rules for the nodes on which members run. An edit applies to new Pods. With disruption.surge, members whose node no
     /// longer fits are replaced.
@@ -312,7 +315,7 @@ pub struct StorageSpec {
     #[schemars(length(max = 16))]
     #[x_kube(validation = rules::is_size("storage.size"))]
     pub size: String,
-    /// Storage class of the volumes. Default: the default class of the Kubernetes cluster. The empty text "" means no
+    /// Storage class of the volumes. Default: the default class of the Kubernetes cluster. The empty string "" means no
     /// class, as in a PersistentVolumeClaim: members then use PersistentVolumes without a class, which you have to
     /// create. After an edit the members are replaced one at a time by ones with new volumes, while all are healthy. If
     /// the field is removed, the volumes stay as they are.
@@ -330,7 +333,7 @@ pub struct StorageSpec {
     pub access_mode: AccessMode,
 
     /// What a new EtcdCluster does if volumes with the data of an earlier one of this name exist: Ask (no member starts until
-    /// this field is set), Adopt (it goes on with their data; without such volumes it starts as usual) or Ignore (they are kept
+    /// this field is set), Adopt (it continues with their data; without such volumes it starts as usual) or Ignore (they are kept
     /// unused, and it starts empty or from startFrom). Default: Ask. Only the bootstrap reads it.
     #[serde(default, skip_serializing_if = "ExistingVolumes::is_default")]
     pub existing_volumes: ExistingVolumes,
@@ -447,8 +450,7 @@ pub struct PlacementSpec {
     /// members on one node; a member waits for a free node) or None (the scheduler decides). Default: Preferred.
     #[serde(default)]
     pub spread: Spread,
-    /// Whether a new member may run in a zone that already has more members than another zone: Preferred (only if the
-    /// other zones have no room) or Required (never; the member waits). With Required and three zones no zone has a
+    /// Whether a new member may run in a zone that already has more members than another zone: Preferred (only if the other zones have no capacity) or Required (never; the member waits). With Required and three zones no zone has a
     /// quorum. A member that already has a volume runs where the volume is. Default: Preferred.
     #[serde(default)]
     pub zones: Zones,
@@ -569,7 +571,7 @@ pub struct TlsSpec {
     pub rotation: RotationSpec,
     /// Names of Secrets in this namespace with your certificates, for mode Secrets. Each has the keys tls.crt, tls.key
     /// and ca.crt, like those of cert-manager. Members use a changed certificate without a restart, but read ca.crt
-    /// only when they start: before you change an authority, write the old and the new one into ca.crt and restart the
+    /// only when they start: before you change a CA, write the old and the new one into ca.crt and restart the
     /// members (kubectl quorate restart). An edit of the names server or peer restarts the members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secrets: Option<TlsSecrets>,
@@ -594,7 +596,7 @@ pub enum TlsMode {
 #[serde(rename_all = "camelCase")]
 pub struct RotationSpec {
     /// How long before its end a certificate is renewed, at least 10s. Applications have the same time to load a
-    /// renewed client certificate: the old one and its authority are accepted for at least as long. Default: 720h.
+    /// renewed client certificate: the old one and its CA are accepted for at least as long. Default: 720h.
     #[serde(default = "default_renew_before")]
     #[schemars(length(max = 16))]
     pub renew_before: String,
@@ -603,10 +605,10 @@ pub struct RotationSpec {
     #[serde(default = "default_leaf_life")]
     #[schemars(length(max = 16))]
     pub leaf_life: String,
-    /// Lifetime of the certificate authorities: at least four times renewBefore, and at least leafLife. The authorities
+    /// Lifetime of the certificate authorities: at least four times renewBefore, and at least leafLife. The CAs
     /// are replaced when three times renewBefore is left, or when the annotation quorate.dev/rotate-authority gets a
     /// new value. All certificates are renewed first; renewBefore later the members are restarted one at a time, so
-    /// that they stop trusting the old authorities. Default: 87600h.
+    /// that they stop trusting the old CAs. Default: 87600h.
     #[serde(default = "default_authority_life")]
     #[schemars(length(max = 16))]
     pub authority_life: String,
@@ -617,18 +619,18 @@ pub struct RotationSpec {
 #[serde(rename_all = "camelCase")]
 pub struct TlsSecrets {
     /// Secret with the certificate that members show to clients, for server and client authentication, with the names
-    /// *.<name>-peers.<namespace>.svc, <name>.<namespace>.svc and localhost. Its ca.crt has the authorities of the
+    /// *.<name>-peers.<namespace>.svc, <name>.<namespace>.svc and localhost. Its ca.crt has the CAs of the
     /// clients' certificates.
     #[schemars(length(min = 1, max = 253))]
     pub server: String,
     /// Secret with the certificate for connections between members, for server and client authentication, with the
     /// names *.<name>-peers.<namespace>.svc and *.<name>-peers.<namespace>.svc.cluster.local (or your cluster's
-    /// domain), because members look up the DNS name of a caller. Its ca.crt has the authorities of the members'
-    /// certificates. Every client with a certificate of these authorities can become a member, so use them for nothing
+    /// domain), because members look up the DNS name of a caller. Its ca.crt has the CAs of the members'
+    /// certificates. Every client with a certificate of these CAs can become a member, so use them for nothing
     /// else.
     #[schemars(length(min = 1, max = 253))]
     pub peer: String,
-    /// Secret with the operator's client certificate. Its ca.crt has the authorities of the members' server
+    /// Secret with the operator's client certificate. Its ca.crt has the CAs of the members' server
     /// certificates. With auth.enabled the common name must be root.
     #[schemars(length(min = 1, max = 253))]
     pub operator: String,
@@ -671,10 +673,10 @@ pub struct RepairSpec {
     #[serde(default = "default_max_per_hour")]
     #[schemars(range(min = 0, max = 100))]
     pub max_per_hour: i32,
-    /// How long the old data of a replaced member are kept, as a duration of at least 10s: its volume, or the folder
+    /// How long the old data of a replaced member are kept, as a duration of at least 10s: its volume, or the directory
     /// bak-N on the volume if the new member uses the same one, which needs room for three more databases and 256Mi. The
     /// volume's annotation quorate.dev/delete-after has
-    /// the time of deletion; remove it to keep the volume for good. Volumes are deleted only while all members are
+    /// the time of deletion; remove it to keep the volume permanently. Volumes are deleted only while all members are
     /// healthy. Default: 24h. An edit applies to the next replacement.
     #[serde(default = "default_keep_old_data")]
     #[schemars(length(max = 16))]
@@ -736,8 +738,7 @@ pub struct DisruptionSpec {
     /// false: the PodDisruptionBudget allows evictions while the other members have quorum, and that of the only member
     /// of a cluster of one. A member whose volume is bound to its node waits for that node. true: no
     /// member can be evicted. Instead, a member whose node is cordoned or no longer fits spec.placement is replaced by
-    /// a member on another node, which votes before the old one leaves; kubectl drain waits for that. This needs room
-    /// for one more member. Default: false. An edit takes effect at once.
+    /// a member on another node, which votes before the old one leaves; kubectl drain waits for that. This needs capacity for one more member. Default: false. An edit takes effect at once.
     #[serde(default)]
     pub surge: bool,
 
@@ -783,7 +784,7 @@ pub struct EtcdClusterStatus {
     /// Label selector of the members' Pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
-    /// etcd's cluster ID in hexadecimal digits, recorded at the end of the first start. It never changes.
+    /// etcd's cluster ID in hexadecimal digits, recorded at the end of the bootstrap. Only a restore or a recovery changes it.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
     /// Requested and actual etcd version.
@@ -813,13 +814,13 @@ pub struct EtcdClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub alarms: Vec<String>,
-    /// Settings of the first start, written before the first Pod exists. Each new attempt changes them.
+    /// Settings of the bootstrap, written before the first Pod exists. Each new attempt changes them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapStatus>,
-    /// The EtcdRestore for which the cluster last began anew. Its status says how that has ended.
+    /// The EtcdRestore that last replaced the cluster's data. Its status says how that has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreRecord>,
-    /// The backup from which the present cluster ID has started.
+    /// The backup from which the current cluster ID has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_from: Option<RestoredFrom>,
     /// Number in the name of the next new member. It only rises. Only a member that is replaced on its own volume
@@ -838,7 +839,7 @@ pub struct EtcdClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defragmentation: Option<DefragmentationStatus>,
     /// Version, image, extraArgs, resources and podTemplate of the last spec with which a member has served, as JSON. New Pods
-    /// get them while the present spec has failed its trial.
+    /// get them while the current spec has failed its trial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proven_settings: Option<String>,
     /// Whether etcd's access control was Enabled or Disabled when last checked. Absent if spec.auth was never used.
@@ -847,7 +848,7 @@ pub struct EtcdClusterStatus {
     /// The certificate authorities, in tls.mode OperatorManaged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority: Option<AuthorityStatus>,
-    /// Conditions of the cluster. Present unless the spec is invalid: Ready (it serves with quorum; absent while all members sleep),
+    /// Conditions of the cluster. Present unless the spec is invalid: Ready (it serves with quorum; absent while the cluster is hibernated),
     /// AllMembersHealthy, UpToDate (all members run the observed spec), QuorumSafe (one more member may fail) and, with TLS,
     /// CertificatesValid. Present
     /// only while true: Reconciling (work is in progress), Stalled (you have to act), Paused and ForeignVolumes
@@ -929,9 +930,9 @@ pub struct AwaitedBackup {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Default)]
 #[serde(rename_all = "camelCase")]
 pub struct AuthorityStatus {
-    /// When the current authorities expire.
+    /// When the current CAs expire.
     pub ends: String,
-    /// Stage of their replacement: Overlap (all certificates are from the new authorities, and the old ones are still
+    /// Stage of their replacement: Overlap (all certificates are from the new CAs, and the old ones are still
     /// trusted) or Retiring (members are restarted one at a time, to trust only the new ones). Absent while they are
     /// not being replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -941,10 +942,10 @@ pub struct AuthorityStatus {
     pub handled_request: Option<String>,
 }
 
-/// Settings of the first start.
+/// Settings of the bootstrap.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Default)]
 pub struct BootstrapStatus {
-    /// How often the first start has failed and was begun again.
+    /// How often the bootstrap has failed and was repeated.
     pub incarnation: i32,
     /// Numbers of the first members: 0 stands for the member <name>-0.
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]

@@ -434,8 +434,12 @@ pub struct AgentSpec {
     /// CPU and memory of the agent's container, as in a Pod. Default: requests of 50m CPU and 64Mi memory, a limit of
     /// 256Mi memory.
     #[serde(default = "default_agent_resources")]
-    #[x_kube(validation = rules::resources_are_quantities())]
-    #[x_kube(validation = rules::requests_fit_limits())]
+    #[x_kube(validation = rules::resource_is_a_quantity("cpu"))]
+    #[x_kube(validation = rules::request_fits_limit("cpu"))]
+    #[x_kube(validation = rules::resource_is_a_quantity("memory"))]
+    #[x_kube(validation = rules::request_fits_limit("memory"))]
+    #[x_kube(validation = rules::resource_is_a_quantity("ephemeral-storage"))]
+    #[x_kube(validation = rules::request_fits_limit("ephemeral-storage"))]
     pub resources: ResourceRequirements,
     /// Additional settings of the agent's Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]

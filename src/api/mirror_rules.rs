@@ -29,9 +29,10 @@ pub(crate) fn sites_are_two() -> Rule {
 }
 
 /// If a namespace is set, the operator checks it: a rule cannot read the object's own namespace.
+/// `namespace` is a reserved word of CEL, which Kubernetes before 1.32 accepts only escaped.
 pub(crate) fn sites_are_not_one_cluster() -> Rule {
     Rule::new(
-        "self.size() != 2 || !self.all(site, has(site.clusterRef) && !has(site.clusterRef.namespace)) || \
+        "self.size() != 2 || !self.all(site, has(site.clusterRef) && !has(site.clusterRef.__namespace__)) || \
          self.exists(one, self.exists(other, one.clusterRef.name != other.clusterRef.name))",
     )
     .message(
@@ -176,7 +177,7 @@ pub(crate) fn external_has_certificates() -> Rule {
          endpoint.startsWith('https://'))",
     )
     .message(
-        "external.endpoints of https need external.tlsSecretRef, because no authority is trusted by default. Use a \
+        "external.endpoints of https need external.tlsSecretRef, because no CA is trusted by default. Use a \
          Secret with ca.crt, and with tls.crt and tls.key if clients need a certificate.",
     )
 }

@@ -153,7 +153,7 @@ reasons! {
     ReconcileError,
     /// The cluster has formed.
     Bootstrapped,
-    /// The first start has failed and was begun again.
+    /// The bootstrap has failed and was begun again.
     BootstrapRestarted,
     /// A Pod was created. Not used.
     PodCreated,
@@ -267,7 +267,7 @@ reasons! {
     ClusterMissing,
     /// A backup waits, or is being made.
     BackupRunning,
-    /// A backup was made and proven.
+    /// A backup was made and verified.
     BackupDone,
     /// No backup could be made.
     BackupFailed,

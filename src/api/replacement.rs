@@ -117,9 +117,8 @@ pub struct EtcdMemberReplacementSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<ReplacementPlacement>,
     /// Time limit, as a duration of at least 10s, such as 1h. After it, a new member that does not vote yet is removed
-    /// again if the old one is still there. If the old member has already left, a volume that was to be kept is given
-    /// up for a new one, and the storage and placement requested here are dropped, so that a new member can join
-    /// wherever there is room. Default: 1h.
+    /// again if the old one is still there. If the old member has already left, a new volume is used instead of one that was to be reused, and the storage and placement requested here are dropped, so that a new member can join
+    /// wherever there is capacity. Default: 1h.
     #[serde(default = "default_time_limit")]
     #[schemars(length(max = 16))]
     #[x_kube(validation = rules::is_duration("timeLimit"))]

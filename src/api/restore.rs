@@ -1,4 +1,4 @@
-//! `EtcdRestore`: puts a backup in the place of a running cluster's data, once.
+//! `EtcdRestore`: puts a backup instead of a running cluster's data, once.
 //!
 //! The doc comments on fields become the descriptions that users read with `kubectl explain`.
 
@@ -20,7 +20,7 @@ use crate::backup::{BackupStore, has_day_and_zone, is_one_moment};
 use crate::crd;
 use crate::reference::ClusterRef;
 
-/// Which backup takes the place of which data. It cannot be changed: create another EtcdRestore.
+/// The backup to restore and the cluster to overwrite. It cannot be changed: create another EtcdRestore.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "quorate.dev",
@@ -30,7 +30,7 @@ use crate::reference::ClusterRef;
     shortname = "er",
     category = "etcd",
     namespaced,
-    doc = "Puts a backup in the place of an etcd cluster's data, once. All members stop for it, after the backup was checked.",
+    doc = "Replaces the data of an etcd cluster with a backup, once. All members stop for it, after the backup was checked.",
     status = "RestoreStatus",
     derive = "PartialEq",
     annotation("kustomize.toolkit.fluxcd.io/substitute", "disabled"),
@@ -49,7 +49,7 @@ pub struct EtcdRestoreSpec {
     pub cluster_ref: ClusterRef,
     /// The backup.
     pub from: RestoreFrom,
-    /// The cluster's present ID, from its status.clusterID, as your word that its data may go. Their volumes are kept. The restored
+    /// Current cluster ID, from status.clusterID; confirms that the cluster's data will be replaced. The old volumes are kept. The restored
     /// cluster has another ID, so the same EtcdRestore, created again, is rejected. Default: none, and then the backup is only checked.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(min = 1, max = 16))]
@@ -79,17 +79,17 @@ pub struct RestoreFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub revision: Option<i64>,
-    /// The same by its time, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup.
+    /// Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     #[x_kube(validation = has_day_and_zone())]
     pub time: Option<String>,
-    /// Name of the cluster whose backups are meant. Default: that of backupRef or scheduleRef; for a store
+    /// Name of the cluster whose backups are used. Default: that of backupRef or scheduleRef; for a store
     /// this cluster, or else the only one in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub cluster: Option<String>,
-    /// Cluster ID whose backups are meant, where several could be. Default: the one that follows from the other fields.
+    /// Cluster ID whose backups are used, if several match. Default: the one that follows from the other fields.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 16))]
     pub cluster_id: Option<String>,
@@ -142,7 +142,7 @@ pub enum RestorePhase {
     Checking,
     /// The members stop.
     Stopping,
-    /// The cluster begins anew from the backup.
+    /// The cluster restarts from the backup.
     Restoring,
     /// The cluster has the data of the backup.
     Complete,
@@ -191,7 +191,7 @@ pub struct RestoreRecord {
     pub name: String,
     /// UID of the EtcdRestore.
     pub uid: String,
-    /// Hash of the spec.startFrom of that time, whose backup is not taken in the place of the EtcdRestore's.
+    /// Hash of the spec.startFrom of that time, whose backup the EtcdRestore overrides.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overrules: Option<String>,
 }

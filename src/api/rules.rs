@@ -46,7 +46,7 @@ const OWNED_FLAGS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "the operator sets the identity, folders and addresses of every member, remove it",
+        "the operator sets the identity, directories and addresses of every member, remove it",
         &[
             "name",
             "data-dir",
@@ -132,6 +132,11 @@ fn quantity(amount: &str) -> String {
 
 fn is_a_size(amount: &str) -> String {
     format!("({} ? {amount}.matches('{SIZE}') : {amount} > 0)", is_text(amount))
+}
+
+/// Cheaper than [`is_a_size`] by the estimate of apiservers before 1.34, for rules with two sizes.
+fn is_a_quantity(amount: &str) -> String {
+    format!("({} ? isQuantity({amount}) : {amount} > 0)", is_text(amount))
 }
 
 /// A size as part of a message. Messages cannot turn numbers into text either.
@@ -269,8 +274,8 @@ pub(crate) fn quota_fits_the_volume() -> Rule {
     explained(
         format!(
             "!{} || !{} || {}.compareTo({}) < 0",
-            is_a_size(quota),
-            is_a_size(size),
+            is_a_quantity(quota),
+            is_a_quantity(size),
             quantity(quota),
             quantity(size)
         ),
@@ -288,8 +293,8 @@ pub(crate) fn quota_grows_upwards() -> Rule {
     explained(
         format!(
             "!has({most}) || !{} || !{} || {}.compareTo({}) < 0",
-            is_a_size(quota),
-            is_a_size(most),
+            is_a_quantity(quota),
+            is_a_quantity(most),
             quantity(quota),
             quantity(most)
         ),
@@ -311,11 +316,12 @@ pub(crate) fn quota_is_enough() -> Rule {
     )
 }
 
-pub(crate) fn resources_are_quantities() -> Rule {
+/// Each resource has rules of its own: before Kubernetes 1.34 the apiserver's cost estimate allows no loop over amounts.
+pub(crate) fn resource_is_a_quantity(name: &str) -> Rule {
     let good = |map: &str| {
-        let amount = format!("self.{map}[name]");
+        let amount = format!("self.{map}['{name}']");
         format!(
-            "(!has(self.{map}) || self.{map}.all(name, {} ? isQuantity({amount}) && \
+            "(!has(self.{map}) || !('{name}' in self.{map}) || ({} ? isQuantity({amount}) && \
              !quantity({amount}).isLessThan(quantity('0')) : {amount} >= 0))",
             is_text(&amount)
         )
@@ -326,16 +332,16 @@ pub(crate) fn resources_are_quantities() -> Rule {
     )
 }
 
-pub(crate) fn requests_fit_limits() -> Rule {
-    let (request, limit) = ("self.requests[name]", "self.limits[name]");
+pub(crate) fn request_fits_limit(name: &str) -> Rule {
+    let (request, limit) = (format!("self.requests['{name}']"), format!("self.limits['{name}']"));
     let is_none = |amount: &str| format!("({} && !isQuantity({amount}))", is_text(amount));
     Rule::new(format!(
-        "!has(self.requests) || !has(self.limits) || self.requests.all(name, !(name in self.limits) || {} || {} || \
-         {}.compareTo({}) <= 0)",
-        is_none(request),
-        is_none(limit),
-        quantity(request),
-        quantity(limit)
+        "!has(self.requests) || !has(self.limits) || !('{name}' in self.requests) || !('{name}' in self.limits) || {} || {} || \
+         {}.compareTo({}) <= 0",
+        is_none(&request),
+        is_none(&limit),
+        quantity(&request),
+        quantity(&limit)
     ))
     .message(
         "resources.requests may not be above resources.limits of the same name. Lower the request or raise the \

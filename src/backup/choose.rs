@@ -36,7 +36,7 @@ pub enum Target {
 /// What a user has said, and what is known of the cluster that gets the data.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
-    /// Name of the cluster whose backups are meant.
+    /// Name of the cluster whose backups are used.
     pub cluster: Option<String>,
     pub cluster_id: Option<String>,
     /// The snapshot to begin with.
@@ -80,11 +80,11 @@ pub enum Refusal {
         "{0} is dated in the future, so the newest backup is not known: check the clocks, and name one file"
     )]
     Future(String),
-    #[error("that moment is not kept: {0}")]
+    #[error("that point in time cannot be restored: {0}")]
     NotKept(Missing),
     /// The time is after the last one that is known, at which etcd had this revision.
     #[error(
-        "that moment is not kept: it is not known what etcd did after revision {revision}. Name that revision, an earlier time, or latest"
+        "that point in time cannot be restored: it is not known what etcd did after revision {revision}. Name that revision, an earlier time, or latest"
     )]
     AfterEnd { revision: i64, until: i64 },
     #[error(transparent)]

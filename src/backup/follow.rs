@@ -308,7 +308,7 @@ impl Pending {
 
 /// The time to live with which a lease was granted.
 async fn life(mut leases: LeaseClient, id: i64) -> Result<i64, Error> {
-    let late = |_| Error::WatchError("etcd does not tell the time to live of a lease".to_owned());
+    let late = |_| Error::WatchError("etcd does not report the time to live of a lease".to_owned());
     let granted = timeout(PATIENCE, leases.time_to_live(id, None)).await.map_err(late)??.granted_ttl();
     Ok(if granted > 0 { granted } else { ENDED_SECONDS })
 }

@@ -44,7 +44,7 @@ pub enum RebuildError {
     Renamed(String, String),
     /// A file with changes continues another history.
     #[error(
-        "{0} has another revision {1} than the files before it, because etcd's data were set back. Name that revision, an earlier one, or a later backup"
+        "{0} has another revision {1} than the files before it, because etcd's data were rolled back. Name that revision, an earlier one, or a later backup"
     )]
     Forked(String, i64),
     /// A file with changes lacks the next revision.

@@ -35,7 +35,7 @@ pub enum Missing {
     #[error("changes before it are missing")]
     Gap,
     /// Later revisions have earlier times.
-    #[error("the clock was set back, so that time came twice. Name a revision")]
+    #[error("the clock jumped back, so that time occurred twice. Name a revision")]
     Twice,
 }
 

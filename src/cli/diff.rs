@@ -1,31 +1,69 @@
-//! `diff`: shows which keys have changed since a snapshot, or since a moment.
+//! `diff`: shows which keys have changed since a snapshot or a point in time.
 
 use quorate_backup::restore::KeyState;
+use serde_json::{Value, json};
 
+use crate::output::Output;
 use crate::restore_keys::{Counts, Sides, readable};
 use crate::style::grouped;
 use crate::{Exit, terminal};
 
-/// Shows every key that differs.
-pub(crate) async fn execute(sides: Sides) -> anyhow::Result<Exit> {
-    let Some(from) = &sides.from else { return sides.in_a_pod("diff", Vec::new()).await };
+/// Arguments of `diff`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    sides: Sides,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// Shows every key that differs. JSON is written page by page, too, so that memory does not grow with the number of keys.
+pub(crate) async fn execute(Arguments { sides, output }: Arguments) -> anyhow::Result<Exit> {
+    let Some(from) = &sides.from else { return sides.in_a_pod("diff", output.arguments()).await };
     let mut keys = sides.compare(from).await?;
-    while let Some(states) = keys.next().await? {
-        terminal::print(&states.iter().filter_map(line).collect::<String>())?;
+    let (revision, mut separator) = (keys.snapshot.contents.revision, "");
+    if output.is_json() {
+        terminal::print(&format!(r#"{{"revision":{revision},"keys":["#))?;
     }
-    terminal::print(&sum(&keys.counts, keys.snapshot.contents.revision))?;
-    let Counts { deleted, changed, new, expired, .. } = keys.counts;
+    while let Some(states) = keys.next().await? {
+        let page: String = if output.is_json() {
+            let separated =
+                |item: Value| [std::mem::replace(&mut separator, ","), "\n", &item.to_string()].concat();
+            states.iter().filter_map(item).map(separated).collect()
+        } else {
+            states.iter().filter_map(line).collect()
+        };
+        terminal::print(&page)?;
+    }
+    let Counts { deleted, changed, new, expired, same } = keys.counts;
+    let counts =
+        json!({"deleted": deleted, "changed": changed, "new": new, "expired": expired, "unchanged": same});
+    terminal::print(&if output.is_json() {
+        format!("\n],\"counts\":{counts}}}\n")
+    } else {
+        sum(&keys.counts, revision)
+    })?;
     Ok(if deleted + changed + new + expired == 0 { Exit::Done } else { Exit::Degraded })
 }
 
+/// The sign and the name of a key's change, and the key.
+fn change(state: &KeyState) -> Option<(char, &'static str, &[u8])> {
+    match state {
+        KeyState::Deleted(one) => Some(('-', "deleted", &one.key)),
+        KeyState::Changed(one) => Some(('~', "changed", &one.key)),
+        KeyState::New(key) => Some(('+', "new", key)),
+        KeyState::Same | KeyState::Expired => None,
+    }
+}
+
 fn line(state: &KeyState) -> Option<String> {
-    let (sign, key) = match state {
-        KeyState::Deleted(one) => ('-', &one.key),
-        KeyState::Changed(one) => ('~', &one.key),
-        KeyState::New(key) => ('+', key),
-        KeyState::Same | KeyState::Expired => return None,
-    };
-    Some(format!("{sign} {}\n", readable(key)))
+    change(state).map(|(sign, _, key)| format!("{sign} {}\n", readable(key)))
+}
+
+/// JSON has no strings that are not UTF-8, so such a key is an array of its bytes.
+fn item(state: &KeyState) -> Option<Value> {
+    let (_, change, key) = change(state)?;
+    Some(json!({"change": change, "key": str::from_utf8(key).map_or_else(|_| json!(key), Value::from)}))
 }
 
 fn sum(counts: &Counts, revision: i64) -> String {
@@ -37,7 +75,7 @@ fn sum(counts: &Counts, revision: i64) -> String {
         String::new()
     };
     format!(
-        "Since revision {revision}: {deleted} deleted (-), {changed} changed (~), {new} new (+), {same} as they were.{with_leases}\n"
+        "Since revision {revision}: {deleted} deleted (-), {changed} changed (~), {new} new (+), {same} unchanged.{with_leases}\n"
     )
 }
 
@@ -46,6 +84,13 @@ mod tests {
     use quorate_backup::restore::Wanted;
 
     use super::*;
+
+    #[test]
+    fn json_has_every_key_exactly() {
+        let key = |key: &[u8]| item(&KeyState::New(key.to_vec())).unwrap()["key"].clone();
+        assert_eq!([key(b"/a\n"), key(b"/\xff")], [json!("/a\n"), json!([47, 255])]);
+        assert_eq!(item(&KeyState::Same), None);
+    }
 
     #[test]
     fn keys_stand_with_what_has_become_of_them() {
@@ -60,7 +105,7 @@ mod tests {
         let counts = Counts { same: 1200, deleted: 2, changed: 1, new: 1, expired: 1 };
         assert_eq!(
             states.iter().filter_map(line).collect::<String>() + &sum(&counts, 7),
-            "~ /a/1\n- /a/2\n+ /a/3\n- /a/4\\n\nSince revision 7: 2 deleted (-), 1 changed (~), 1 new (+), 1,200 as they were. 1 more had leases, and are gone.\n"
+            "~ /a/1\n- /a/2\n+ /a/3\n- /a/4\\n\nSince revision 7: 2 deleted (-), 1 changed (~), 1 new (+), 1,200 unchanged. 1 more had leases, and are gone.\n"
         );
     }
 }

@@ -21,6 +21,7 @@ use quorate_plan::names::{RESYNC, VERIFY};
 use serde_json::{Value, json};
 
 use crate::connect::Host;
+use crate::output::Output;
 use crate::problem::{Problem, Request};
 use crate::{Exit, connect, terminal};
 
@@ -33,7 +34,12 @@ const EDITS: usize = 3;
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Verb {
     /// Show the state of a mirror, and what to do about problems.
-    Status(MirrorName),
+    Status {
+        #[command(flatten)]
+        named: MirrorName,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Write nothing to the target until `resume`.
     Pause(EditArguments),
     /// Continue a paused or stopped mirror.
@@ -99,7 +105,7 @@ fn duration(text: &str) -> Result<Duration, String> {
 /// Runs the command.
 pub(crate) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
     match verb {
-        Verb::Status(named) => show(&named).await,
+        Verb::Status { named, output } => show(&named, output).await,
         Verb::Pause(change) => patch(&change, &json!({"spec": {"state": "Paused"}})).await,
         Verb::Resume(change) => patch(&change, &json!({"spec": {"state": "Running"}})).await,
         Verb::Verify(change) => verify(&change).await,
@@ -115,10 +121,14 @@ fn annotation(name: &str, value: &str) -> Value {
     json!({"metadata": {"annotations": {name: value}}})
 }
 
-async fn show(named: &MirrorName) -> anyhow::Result<Exit> {
+async fn show(named: &MirrorName, output: Output) -> anyhow::Result<Exit> {
     let host = named.connection.open().await?;
     let object = get(&host, &named.name).await?;
-    terminal::print(&details(&object))?;
+    if output.is_json() {
+        output.json(&json!(object))?;
+    } else {
+        terminal::print(&details(&object))?;
+    }
     Ok(verdict(&object))
 }
 

@@ -1,10 +1,11 @@
-//! `explain`: prints the section of the operations manual about a reason, without a network.
+//! `explain`: prints the runbook's entry for a reason, an alert or a word of a status, as plain text.
 
 use crate::problem::Problem;
 use crate::{Exit, terminal};
 
-/// The reasons. `docs/operations.md` gets them from this file, so that an edit of the documents compiles nothing.
-const MANUAL: &str = include_str!("reasons.md");
+/// `docs/operations.md` is generated from this file, so that an edit of other documents compiles nothing.
+const RUNBOOK: &str = include_str!("reasons.md");
+const MANUAL: &str = "https://github.com/quorate/quorate/blob/main/docs/";
 
 /// Words with which `quorate mirror` ends, and the reasons that an EtcdMirror has for the same causes.
 const OTHER_NAMES: [(&str, &str); 10] = [
@@ -23,73 +24,111 @@ const OTHER_NAMES: [(&str, &str); 10] = [
 /// Arguments of `explain`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
-    /// A reason such as QuorumLost; default: list all reasons.
-    #[arg(value_name = "REASON")]
-    reason: Option<String>,
+    /// A reason, alert, condition, state or phase, such as QuorumLost; default: list all.
+    #[arg(value_name = "WORD")]
+    word: Option<String>,
 }
 
-/// Prints the section, or the list of reasons.
 pub(crate) fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
-    let Some(reason) = &arguments.reason else {
-        terminal::print(&list(MANUAL))?;
-        return Ok(Exit::Done);
+    let text = match &arguments.word {
+        None => list(RUNBOOK),
+        Some(word) => explain(RUNBOOK, word).ok_or_else(|| Problem::Usage(unknown(RUNBOOK, word)))?,
     };
-    let Some(section) = find(MANUAL, reason) else {
-        return Err(Problem::Usage(unknown(MANUAL, reason)).into());
-    };
-    terminal::print(&format!("{}\n\n{}\n", section.heading, section.text))?;
+    terminal::print(&text)?;
     Ok(Exit::Done)
 }
 
-/// A section of the manual under a heading of the third level.
-#[derive(Debug, PartialEq)]
-struct Section<'a> {
-    heading: &'a str,
-    text: &'a str,
+/// Everything that can be explained.
+pub(crate) fn words() -> Vec<String> {
+    entries(RUNBOOK).map(|(word, _)| word.to_owned()).collect()
 }
 
-impl Section<'_> {
-    /// A heading may have several reasons, if they share a section.
-    fn reasons(&self) -> impl Iterator<Item = &str> {
-        self.heading.split([',', '/', ' ']).map(|word| word.trim_matches('`')).filter(|word| !word.is_empty())
-    }
+/// Each word with its Markdown: reasons and alerts are headings, and other words are items "- **Word**: text".
+fn entries(runbook: &str) -> impl Iterator<Item = (&str, &str)> {
+    let sections = runbook.split("\n##").filter_map(|part| part.strip_prefix('#')?.split_once('\n'));
+    let items = runbook.lines().filter_map(|line| line.strip_prefix("- **")?.split_once("**: "));
+    sections.chain(items).map(|(word, text)| (word.trim_start_matches('#').trim(), text.trim()))
 }
 
-fn sections(manual: &str) -> impl Iterator<Item = Section<'_>> {
-    manual.split("\n### ").skip(1).map(|part| {
-        let (heading, rest) = part.split_once('\n').unwrap_or((part, ""));
-        // The section ends at the next heading of the first or second level.
-        let end = ["\n# ", "\n## "].iter().filter_map(|mark| rest.find(mark)).min().unwrap_or(rest.len());
-        let text = rest.get(..end).unwrap_or(rest);
-        Section { heading: heading.trim(), text: text.trim() }
-    })
+/// A word may have several entries, such as the state STALLED and the condition Stalled.
+fn explain(runbook: &str, word: &str) -> Option<String> {
+    let other = OTHER_NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
+    let word = other.map_or(word, |(_, known)| *known);
+    let found = entries(runbook).filter(|(known, _)| known.eq_ignore_ascii_case(word));
+    let texts: Vec<String> = found.map(|(word, text)| format!("{word}\n\n{}\n", plain(text))).collect();
+    (!texts.is_empty()).then(|| texts.join("\n"))
 }
 
-fn find<'a>(manual: &'a str, reason: &str) -> Option<Section<'a>> {
-    let other = OTHER_NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(reason));
-    let reason = other.map_or(reason, |(_, known)| *known);
-    sections(manual).find(|section| section.reasons().any(|known| known.eq_ignore_ascii_case(reason)))
-}
-
-fn list(manual: &str) -> String {
-    let width = sections(manual).map(|section| section.heading.chars().count()).max().unwrap_or(0);
-    let line = |section: Section<'_>| {
-        let first = section.text.lines().next().unwrap_or_default();
-        format!("{:width$}  {first}\n", section.heading).replace("  \n", "\n")
+fn list(runbook: &str) -> String {
+    let width = entries(runbook).map(|(word, _)| word.len()).max().unwrap_or(0);
+    let line = |(word, text): (&str, &str)| {
+        format!("{word:width$}  {}\n", plain(text.lines().next().unwrap_or_default()))
     };
-    sections(manual).map(line).collect()
+    entries(runbook).map(line).collect()
 }
 
-fn unknown(manual: &str, reason: &str) -> String {
-    let all: Vec<&str> = sections(manual).map(|section| section.heading).collect();
-    let part = reason.to_lowercase();
-    let similar: Vec<&str> =
-        all.iter().copied().filter(|heading| heading.to_lowercase().contains(&part)).collect();
-    if similar.is_empty() {
-        format!("there is no reason {reason}; the reasons are: {}", all.join(", "))
+fn unknown(runbook: &str, word: &str) -> String {
+    let lower = word.to_lowercase();
+    let likeness = |known: &str| {
+        let known = known.to_lowercase();
+        strsim::normalized_damerau_levenshtein(&known, &lower) + f64::from(known.contains(&lower))
+    };
+    let mut near: Vec<(f64, &str)> = entries(runbook)
+        .map(|(known, _)| (likeness(known), known))
+        .filter(|(likeness, _)| *likeness > 0.6)
+        .collect();
+    near.sort_by(|one, other| other.0.total_cmp(&one.0));
+    let near: Vec<&str> = near.into_iter().take(5).map(|(_, known)| known).collect();
+    if near.is_empty() {
+        format!("{word} is not known; `kubectl quorate explain` lists all words")
     } else {
-        format!("there is no reason {reason}; similar reasons are: {}", similar.join(", "))
+        format!("{word} is not known; similar: {}", near.join(", "))
     }
+}
+
+/// Converts the runbook's Markdown. Commands are indented, and each row of a table becomes a line for each of its columns.
+fn plain(markdown: &str) -> String {
+    let (mut lines, mut is_code, mut columns) = (Vec::new(), false, Vec::new());
+    for line in markdown.lines() {
+        if line.starts_with("```") {
+            is_code = !is_code;
+        } else if is_code {
+            lines.push(format!("    {line}"));
+        } else if let Some(row) = line.strip_prefix('|') {
+            let cells = row.trim_end_matches('|').split('|').map(|cell| inline(cell.trim()));
+            if columns.is_empty() {
+                columns = cells.collect();
+            } else if !row.starts_with('-') {
+                let marks = std::iter::once('-').chain(std::iter::repeat(' '));
+                lines.extend(
+                    marks
+                        .zip(&columns)
+                        .zip(cells)
+                        .map(|((mark, column), cell)| format!("{mark} {column}: {cell}")),
+                );
+            }
+        } else {
+            columns.clear();
+            lines.push(inline(line));
+        }
+    }
+    lines.join("\n")
+}
+
+/// Removes emphasis and the marks of code and links. A link to another page is followed by its address.
+fn inline(line: &str) -> String {
+    let line = line.replace("**", "").replace('`', "");
+    let mut parts = line.split('[');
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (label, rest) = part.split_once(']').unwrap_or((part, ""));
+        text += &match rest.strip_prefix('(').and_then(|rest| rest.split_once(')')) {
+            Some((target, rest)) if target.starts_with('#') => format!("{label}{rest}"),
+            Some((target, rest)) => format!("{label} ({MANUAL}{target}){rest}"),
+            None => format!("{label}{rest}"),
+        };
+    }
+    text
 }
 
 #[cfg(test)]
@@ -99,56 +138,73 @@ mod tests {
     use super::*;
 
     const SAMPLE: &str = "\
-# Operations
-
 ## Conditions
 
 ### QuorumLost
+
 Too few voters answer.
+**Action:** read [DataLost], [this](#x) and [the guide](restore.md#y).
 
-Look at the nodes.
+| cause | remedy |
+|---|---|
+| a `node` | start it |
 
-### DataLost, RolledBack
-The guard refused to start.
+```console
+kubectl get pods -o jsonpath={.items[0]}
+```
 
-## Other things
-### Healthy
-All is well.
+## Alerts
+
+#### EtcdDown
+
+It is down.
+
+## States
+
+- **ASLEEP**: No member runs.
 ";
 
     #[test]
-    fn a_section_ends_where_the_next_heading_begins() {
-        let section = find(SAMPLE, "quorumlost").unwrap();
-        assert_eq!(section.text, "Too few voters answer.\n\nLook at the nodes.");
-        assert_eq!(find(SAMPLE, "RolledBack").unwrap().text, "The guard refused to start.");
+    fn an_entry_is_plain_text_and_ends_at_the_next_heading() {
+        expect![[r#""#]].assert_eq(&explain(SAMPLE, "quorumlost").unwrap());
+        assert_eq!(explain(SAMPLE, "Lost"), None);
     }
 
     #[test]
-    fn an_unknown_reason_lists_the_known_ones() {
-        assert_eq!(find(SAMPLE, "Lost"), None);
-        expect!["there is no reason Gone; the reasons are: QuorumLost, DataLost, RolledBack, Healthy"]
-            .assert_eq(&unknown(SAMPLE, "Gone"));
+    fn the_nearest_words_are_suggested() {
+        assert_eq!(unknown(SAMPLE, "quorum"), "quorum is not known; similar: QuorumLost");
+        assert_eq!(unknown(SAMPLE, "QourumLots"), "QourumLots is not known; similar: QuorumLost");
+        assert_eq!(unknown(SAMPLE, "Gone"), "Gone is not known; `kubectl quorate explain` lists all words");
     }
 
     #[test]
-    fn a_part_of_a_name_lists_only_the_reasons_that_have_it() {
-        assert_eq!(unknown(SAMPLE, "quorum"), "there is no reason quorum; similar reasons are: QuorumLost");
-    }
-
-    #[test]
-    fn the_last_word_of_a_mirror_leads_to_its_section() {
+    fn the_last_word_of_a_mirror_leads_to_its_entry() {
         for (name, reason) in OTHER_NAMES {
-            assert_eq!(find(MANUAL, name).map(|section| section.heading), Some(reason));
+            assert_eq!(explain(RUNBOOK, name).unwrap().lines().next(), Some(reason));
         }
     }
 
     #[test]
-    fn without_a_reason_all_are_listed() {
-        expect![[r#"
-            QuorumLost            Too few voters answer.
-            DataLost, RolledBack  The guard refused to start.
-            Healthy               All is well.
-        "#]]
-        .assert_eq(&list(SAMPLE));
+    fn every_state_and_condition_is_explained_without_markdown() {
+        let quoted = |source: &'static str, mark: &'static str| {
+            source.lines().filter(move |line| line.contains(mark)).filter_map(|line| line.split('"').nth(1))
+        };
+        let states =
+            quoted(include_str!("status/summary.rs"), "Self::").filter(|word| *word == word.to_uppercase());
+        let words: Vec<&str> =
+            states.chain(quoted(include_str!("../api/condition.rs"), "pub const")).collect();
+        assert!(words.contains(&"ASLEEP") && words.contains(&"BackupProven"), "{words:?}");
+        for word in words.into_iter().map(str::to_owned).chain(super::words()) {
+            let text = explain(RUNBOOK, &word).unwrap_or_else(|| panic!("{word} has no entry in reasons.md"));
+            assert!(
+                ["**", "`", "](", "|"].iter().all(|mark| !text.replace(" | sed", "").contains(mark)),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn without_a_word_all_are_listed() {
+        expect![[r#""#]].assert_eq(&list(SAMPLE));
     }
 }

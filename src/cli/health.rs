@@ -10,7 +10,9 @@ use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Comparison, Hashes, compare};
 use quorate_etcd::quorum::{margin, quorum};
 use quorate_etcd::survey::{Answer, QuorumAnswer, Survey};
+use serde_json::{Value, json};
 
+use crate::output::Output;
 use crate::reach::Endpoints;
 use crate::status::fleet::Fleet;
 use crate::{Exit, connect, status, terminal};
@@ -26,6 +28,8 @@ pub(crate) struct Arguments {
     all_namespaces: bool,
     #[command(flatten)]
     endpoints: Endpoints,
+    #[command(flatten)]
+    output: Output,
     #[command(flatten)]
     connection: connect::Options,
 }
@@ -45,12 +49,20 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         None => status::list(&host, (!arguments.all_namespaces).then_some(host.namespace.as_str())).await?,
     };
     let clusters = objects.iter().map(status::understand).collect::<anyhow::Result<Vec<_>>>()?;
-    let Fleet { listed, count } = Fleet::of(&clusters, terminal::is_terminal());
+    let Fleet { listed, count } =
+        Fleet::of(&clusters, terminal::is_terminal() && !arguments.output.is_json());
+    let mut items = Vec::new();
     for cluster in listed {
         let (word, phrase) = status::verdict(cluster);
-        let name = format!("{}/{}", cluster.namespace().unwrap_or_default(), cluster.name_any());
-        terminal::print(&format!("{name}  {word}  {phrase}\n"))?;
+        let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+        if arguments.output.is_json() {
+            let reason = cluster.status.as_ref().and_then(|status| status.reason.as_ref());
+            items.push(json!({"namespace": namespace, "name": name, "state": word, "reason": reason, "message": phrase}));
+        } else {
+            terminal::print(&format!("{namespace}/{name}  {word}  {phrase}\n"))?;
+        }
     }
+    arguments.output.json(&json!({"clusters": items}))?;
     count.inspect(|count| terminal::print_error(count));
     Ok(status::worst(&clusters))
 }
@@ -59,16 +71,35 @@ async fn of_endpoints(arguments: &Arguments) -> anyhow::Result<Exit> {
     let (addresses, identity) = arguments.endpoints.open()?;
     let survey = survey(addresses.clone(), identity.as_ref()).await;
     for (url, answer) in &survey {
-        terminal::print(&line(url, answer))?;
+        arguments.output.text(&line(url, answer))?;
     }
     let revision = survey.values().flatten().map(|answer| answer.revision).min().unwrap_or_default();
     let found = hashes(addresses, identity.as_ref(), revision).await;
     let of =
         |url: &String| Some((survey.get(url)?.as_ref().ok()?.member_id, *found.get(url)?.as_ref().ok()?));
     let compared: Hashes = survey.keys().filter_map(of).collect();
-    let (words, exit) = summarize(&survey, &compared);
-    terminal::print(&format!("{words}\n"))?;
+    let (state, message, exit) = summarize(&survey, &compared);
+    arguments.output.text(&format!("{state}  {message}\n"))?;
+    let members: Vec<Value> = survey.iter().map(|(url, answer)| member(url, answer)).collect();
+    arguments.output.json(&json!({"state": state, "message": message, "members": members}))?;
     Ok(exit)
+}
+
+fn member(url: &str, answer: &Result<Answer, String>) -> Value {
+    match answer {
+        Err(error) => json!({"endpoint": url, "healthy": false, "error": error}),
+        Ok(answer) => json!({
+            "endpoint": url,
+            "healthy": answer.quorum.is_some() || answer.learner,
+            "memberID": answer.member_id.to_string(),
+            "leader": answer.leader == Some(answer.member_id),
+            "learner": answer.learner,
+            "version": answer.version,
+            "raftTerm": answer.raft_term,
+            "revision": answer.revision,
+            "dbSize": answer.db_size_bytes,
+        }),
+    }
 }
 
 fn line(url: &str, answer: &Result<Answer, String>) -> String {
@@ -94,14 +125,14 @@ fn line(url: &str, answer: &Result<Answer, String>) -> String {
 }
 
 /// Judges the cluster by the answers of all members.
-fn summarize(survey: &Survey, compared: &Hashes) -> (String, Exit) {
+fn summarize(survey: &Survey, compared: &Hashes) -> (&'static str, String, Exit) {
     let answers = || survey.values().flatten();
     let clusters: BTreeSet<_> = answers().map(|answer| answer.cluster_id).collect();
     if clusters.len() > 1 {
-        return ("UNAVAILABLE  the endpoints belong to different clusters".to_owned(), Exit::Unavailable);
+        return ("UNAVAILABLE", "the endpoints belong to different clusters".to_owned(), Exit::Unavailable);
     }
     let Some(known) = answers().find_map(|answer| answer.quorum.as_ref()) else {
-        return ("UNAVAILABLE  no member can read with quorum".to_owned(), Exit::Unavailable);
+        return ("UNAVAILABLE", "no member can read with quorum".to_owned(), Exit::Unavailable);
     };
     let voters: BTreeSet<MemberId> =
         known.members.iter().filter(|member| !member.learner).map(|member| member.id).collect();
@@ -111,15 +142,15 @@ fn summarize(survey: &Survey, compared: &Hashes) -> (String, Exit) {
     if healthy < voters.len() {
         wrong.insert(0, format!("{} voters are down or not among the endpoints", voters.len() - healthy));
     }
-    let bears = margin(voters.len(), healthy).map_or_else(
+    let tolerance = margin(voters.len(), healthy).map_or_else(
         || format!("too few answer, quorum is {}", quorum(voters.len())),
         |more| format!("can lose {more}"),
     );
-    let sum = format!("{healthy} of {} voters healthy, {bears}", voters.len());
+    let sum = format!("{healthy} of {} voters healthy, {tolerance}", voters.len());
     if wrong.is_empty() {
-        (format!("HEALTHY  {sum}"), Exit::Done)
+        ("HEALTHY", sum, Exit::Done)
     } else {
-        (format!("DEGRADED  {sum}; {}", wrong.join("; ")), Exit::Degraded)
+        ("DEGRADED", format!("{sum}; {}", wrong.join("; ")), Exit::Degraded)
     }
 }
 
@@ -154,10 +185,10 @@ mod tests {
     #[test]
     fn silent_members_give_no_all_clear() {
         let silent = Survey::from([("http://a:1".to_owned(), Err("connection refused".to_owned()))]);
-        let (words, exit) = summarize(&silent, &Hashes::new());
+        let (state, message, exit) = summarize(&silent, &Hashes::new());
         assert_eq!(
-            (words.as_str(), exit),
-            ("UNAVAILABLE  no member can read with quorum", Exit::Unavailable)
+            (state, message.as_str(), exit),
+            ("UNAVAILABLE", "no member can read with quorum", Exit::Unavailable)
         );
     }
 }

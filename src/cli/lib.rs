@@ -1,19 +1,21 @@
 //! The command line: the only code that reads arguments and environment variables.
 //!
-//! All other folders take their settings as values, so that tests can run them without a process. **Invariant:**
-//! nothing here makes decisions about an etcd cluster; what the commands show comes from its status.
+//! All other crates take their settings as values, so that tests can run them without a process.
 
 mod backup;
+mod completion;
 mod connect;
 mod crds;
 mod ctl;
 mod diff;
 mod etcdmirror;
+mod examples;
 mod explain;
 mod health;
 mod logging;
 mod mirror;
 mod operator;
+mod output;
 mod problem;
 mod reach;
 mod recover;
@@ -24,6 +26,7 @@ mod restore_keys;
 mod status;
 mod style;
 mod terminal;
+mod version;
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -63,24 +66,29 @@ enum Command {
     /// Restart members one at a time, while all are healthy.
     #[command(after_help = EXIT_CODES)]
     Restart(restart::Arguments),
-    /// Save a snapshot of an etcd in a file and prove it, or check such a file.
+    /// Save, list, check and fetch snapshots, in a directory or a bucket.
     #[command(after_help = EXIT_CODES)]
     Backup(backup::Arguments),
-    /// List the backups of an EtcdCluster, and draw which moments can come back.
+    /// List the backups of an EtcdCluster, and show its point-in-time recovery windows.
     #[command(after_help = EXIT_CODES)]
-    Backups(backup::schedule::ClusterName),
-    /// Show which keys were deleted, changed or added since a snapshot, or since a moment.
+    Backups {
+        #[command(flatten)]
+        cluster: backup::schedule::ClusterName,
+        #[command(flatten)]
+        output: output::Output,
+    },
+    /// Show which keys were deleted, changed or added since a backup or a point in time.
     #[command(
         after_help = "Exit codes: 0 no key differs, 1 some differ, 2 failed, 3 wrong usage, 4 forbidden, 5 timed out."
     )]
-    Diff(restore_keys::Sides),
-    /// Put a backup in the place of an EtcdCluster's data, also when its quorum is lost.
+    Diff(diff::Arguments),
+    /// Replace an EtcdCluster's data with a backup; works without quorum.
     #[command(after_help = EXIT_CODES)]
     Restore(restore::Arguments),
-    /// Go on from the data of one member, when an EtcdCluster's quorum is lost for good.
+    /// Rebuild an EtcdCluster from one member's volume, after it has permanently lost quorum.
     #[command(after_help = EXIT_CODES)]
     Recover(recover::Arguments),
-    /// Bring keys back from a snapshot, such as a prefix that was deleted.
+    /// Restore keys from a backup, such as a prefix that was deleted.
     #[command(after_help = EXIT_CODES)]
     RestoreKeys(restore_keys::Arguments),
     /// Print the custom resource definitions, for `kubectl apply --server-side -f -`.
@@ -88,8 +96,13 @@ enum Command {
     /// Copy a keyspace of one etcd exactly to another, on any host; or manage an EtcdMirror.
     #[command(after_help = mirror::EXIT_CODES)]
     Mirror(Box<mirror::Arguments>),
-    /// Explain a reason that a condition, an event or `status` shows.
+    /// Explain a reason, an alert, or a word that `status` shows.
     Explain(explain::Arguments),
+    /// Show the versions of this program and of the operator.
+    #[command(after_help = EXIT_CODES)]
+    Version(version::Arguments),
+    /// Print a completion script for a shell.
+    Completion(completion::Arguments),
     /// Run the operator (inside Kubernetes).
     Operator(operator::Arguments),
 }
@@ -129,16 +142,22 @@ impl From<Exit> for ExitCode {
 
 /// Runs the program with the arguments of this process; the first one is the program's name.
 pub fn main(arguments: Vec<OsString>) -> ExitCode {
-    let arguments = match parse(arguments) {
-        Ok(arguments) => arguments,
-        Err(error) => {
-            // If this message cannot be printed either, there is no other way to report the error.
-            let printed = error.print();
-            drop(printed);
-            return usage(&error).into();
+    let result = if is_called(&arguments, completion::FOR_KUBECTL) {
+        let words: Vec<String> =
+            arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+        block_on(completion::answer_kubectl(&words))
+    } else {
+        match parse(arguments) {
+            Ok(arguments) => block_on(run(arguments)),
+            Err(error) => {
+                // If this message cannot be printed either, there is no other way to report the error.
+                let printed = error.print();
+                drop(printed);
+                Ok(usage(&error))
+            }
         }
     };
-    match run(arguments) {
+    match result {
         Ok(exit) => exit.into(),
         // The program that reads our output has ended, as with `| head`. That is no failure, and there is nothing to
         // print.
@@ -179,12 +198,18 @@ fn verb_first(mut arguments: Vec<OsString>) -> Vec<OsString> {
     arguments
 }
 
+fn is_called(arguments: &[OsString], name: &str) -> bool {
+    arguments.first().and_then(|program| Path::new(program).file_name()).is_some_and(|called| called == name)
+}
+
+fn command() -> clap::Command {
+    Arguments::command()
+}
+
 fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
-    let arguments = verb_first(arguments);
-    let called = arguments.first().and_then(|program| Path::new(program).file_name());
-    let shown =
-        if called.is_some_and(|name| name == "kubectl-quorate") { "kubectl quorate" } else { "quorate" };
-    let matches = Arguments::command().bin_name(shown).try_get_matches_from(arguments)?;
+    let shown = if is_called(&arguments, "kubectl-quorate") { "kubectl quorate" } else { "quorate" };
+    let matches =
+        examples::add(command(), shown, "").bin_name(shown).try_get_matches_from(verb_first(arguments))?;
     Arguments::from_arg_matches(&matches)
 }
 
@@ -193,31 +218,35 @@ fn usage(error: &clap::Error) -> Exit {
     if error.use_stderr() { Exit::Usage } else { Exit::Done }
 }
 
-fn run(arguments: Arguments) -> anyhow::Result<Exit> {
+fn block_on(work: impl Future<Output = anyhow::Result<Exit>>) -> anyhow::Result<Exit> {
     // If the program had two TLS providers, rustls would panic at the first handshake. This selects one.
     if rustls::crypto::ring::default_provider().install_default().is_err() {
         return Err(Problem::Other("a TLS provider was installed before ring".into()).into());
     }
     let runtime = tokio::runtime::Runtime::new().context("could not start the asynchronous runtime")?;
-    runtime.block_on(async {
-        match arguments.command {
-            Command::Status(arguments) => status::execute(arguments).await,
-            Command::Ctl(arguments) => ctl::execute(arguments).await,
-            Command::Health(arguments) => health::execute(arguments).await,
-            Command::Replace(arguments) => replace::execute(arguments).await,
-            Command::Restart(arguments) => restart::execute(arguments).await,
-            Command::Backup(arguments) => backup::execute(arguments).await,
-            Command::Backups(cluster) => cluster.list().await,
-            Command::Diff(sides) => diff::execute(sides).await,
-            Command::Restore(arguments) => restore::execute(arguments).await,
-            Command::Recover(arguments) => recover::execute(arguments).await,
-            Command::RestoreKeys(arguments) => restore_keys::execute(arguments).await,
-            Command::Crds(arguments) => crds::execute(&arguments),
-            Command::Mirror(arguments) => mirror::execute(*arguments).await,
-            Command::Explain(arguments) => explain::execute(&arguments),
-            Command::Operator(arguments) => operator::execute(arguments).await,
-        }
-    })
+    runtime.block_on(work)
+}
+
+async fn run(arguments: Arguments) -> anyhow::Result<Exit> {
+    match arguments.command {
+        Command::Status(arguments) => status::execute(arguments).await,
+        Command::Ctl(arguments) => ctl::execute(arguments).await,
+        Command::Health(arguments) => health::execute(arguments).await,
+        Command::Replace(arguments) => replace::execute(arguments).await,
+        Command::Restart(arguments) => restart::execute(arguments).await,
+        Command::Backup(arguments) => backup::execute(arguments).await,
+        Command::Backups { cluster, output } => cluster.list(output).await,
+        Command::Diff(arguments) => diff::execute(arguments).await,
+        Command::Restore(arguments) => restore::execute(arguments).await,
+        Command::Recover(arguments) => recover::execute(arguments).await,
+        Command::RestoreKeys(arguments) => restore_keys::execute(arguments).await,
+        Command::Crds(arguments) => crds::execute(&arguments),
+        Command::Mirror(arguments) => mirror::execute(*arguments).await,
+        Command::Explain(arguments) => explain::execute(&arguments),
+        Command::Version(arguments) => version::execute(arguments).await,
+        Command::Completion(arguments) => completion::execute(&arguments),
+        Command::Operator(arguments) => operator::execute(arguments).await,
+    }
 }
 
 #[cfg(test)]

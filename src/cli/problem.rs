@@ -40,7 +40,7 @@ pub(crate) enum Problem {
     #[error(
         "Quorate is not installed in this Kubernetes cluster: it does not know the resource \
              etcdclusters.quorate.dev. Install the definitions with \
-             `kubectl quorate crds | kubectl apply --server-side -f -`, then the operator. They need Kubernetes 1.34 or newer"
+             `kubectl quorate crds | kubectl apply --server-side -f -`, then the operator. They need Kubernetes 1.30 or newer"
     )]
     NotInstalled,
     /// Any other error of the API server.
@@ -215,7 +215,7 @@ mod tests {
             answer(404, "Failed to parse error data", "404 page not found"),
             Exit::Unavailable,
             &expect![
-                "Error: Quorate is not installed in this Kubernetes cluster: it does not know the resource etcdclusters.quorate.dev. Install the definitions with `kubectl quorate crds | kubectl apply --server-side -f -`, then the operator. They need Kubernetes 1.34 or newer."
+                "Error: Quorate is not installed in this Kubernetes cluster: it does not know the resource etcdclusters.quorate.dev. Install the definitions with `kubectl quorate crds | kubectl apply --server-side -f -`, then the operator. They need Kubernetes 1.30 or newer."
             ],
         );
     }

@@ -29,14 +29,13 @@ const LONGEST: u64 = 1 << 20;
 /// Members of any etcd.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Endpoints {
-    /// Client URLs of any etcd, such as https://10.0.0.1:2379,https://10.0.0.2:2379, in place of an EtcdCluster.
+    /// Client URLs of any etcd, such as https://10.0.0.1:2379,https://10.0.0.2:2379, instead of an EtcdCluster.
     #[arg(long = "endpoints", id = "endpoints", value_name = "URLS", value_delimiter = ',')]
     pub(crate) urls: Vec<String>,
-    /// File with the authorities of the members' certificates, for --endpoints with https.
+    /// File with the CAs of the members' certificates, for --endpoints with https.
     #[arg(long, value_name = "FILE", requires = "endpoints")]
     cacert: Option<PathBuf>,
-    /// File with a client certificate, if members need one. If auth is on, its common name must be a user with the
-    /// rights for the command.
+    /// File with a client certificate, if members need one. If auth is on, its common name must be a user with the permissions for the command.
     #[arg(long, value_name = "FILE", requires_all = ["cacert", "key"])]
     cert: Option<PathBuf>,
     /// File with the key of the client certificate.

@@ -49,7 +49,7 @@ pub(crate) struct Sides {
     when: When,
     #[command(flatten)]
     for_cluster: ForCluster,
-    /// Only keys that begin so, such as /app/. An empty one means all.
+    /// Only keys with this prefix, such as /app/. An empty one means all.
     #[arg(long, value_name = "PREFIX")]
     prefix: String,
     #[command(flatten)]
@@ -178,15 +178,13 @@ pub(crate) fn readable(key: &[u8]) -> String {
 /// `first` has the first keys that were deleted, and that were changed.
 fn report(counts: &Counts, first: [&[String]; 2], revision: i64, overwrite: bool) -> String {
     let Counts { same, deleted, changed, new, expired } = *counts;
-    let mut text = format!("Since revision {revision}: {same} keys are as they were.\n");
+    let mut text = format!("Since revision {revision}: {same} keys are unchanged.\n");
     if same + deleted + changed + new + expired == 0 {
         text.push_str("No key has this prefix, then or now.\n");
     }
-    let stay = "have another value, and keep it (--overwrite gives them the old one):";
-    let kinds = [
-        (deleted, "are gone, and come back:"),
-        (changed, if overwrite { "have another value, and get the old one:" } else { stay }),
-    ];
+    let stay = "changed, left alone (--overwrite reverts them):";
+    let kinds =
+        [(deleted, "deleted, to restore:"), (changed, if overwrite { "changed, to revert:" } else { stay })];
     for ((count, what), keys) in kinds.into_iter().zip(first).filter(|((count, _), _)| *count > 0) {
         text.push_str(&format!("{count} {what}\n  {}\n", keys.join("\n  ")));
         if count > keys.len() {
@@ -194,10 +192,10 @@ fn report(counts: &Counts, first: [&[String]; 2], revision: i64, overwrite: bool
         }
     }
     if new > 0 {
-        text.push_str(&format!("{new} are newer, and stay.\n"));
+        text.push_str(&format!("{new} new, left alone.\n"));
     }
     if expired > 0 {
-        text.push_str(&format!("{expired} had leases, whose owners are gone: they do not come back.\n"));
+        text.push_str(&format!("{expired} deleted with their leases, not restored.\n"));
     }
     text
 }

@@ -42,7 +42,7 @@ pub enum AuthError {
 pub async fn is_enabled(address: &Address, identity: &ClientIdentity) -> Result<bool, AuthError> {
     let asked = async {
         let client = connect(address, Some(identity)).await?;
-        is_on(&client).await.map_err(refused("tell whether auth is on"))
+        is_on(&client).await.map_err(refused("report whether auth is on"))
     };
     tokio::time::timeout(DEADLINE, asked).await.map_err(|_| AuthError::Deadline)?
 }

@@ -346,7 +346,7 @@ impl<'a> Supervisor<'a> {
     fn clean(&mut self) -> Result<(), Refusal> {
         let data = self.config.data();
         let unusable = |error| {
-            Refusal::new(Cause::VolumeUnwritable, format!("could not look at {}: {error}", data.display()))
+            Refusal::new(Cause::VolumeUnwritable, format!("could not inspect {}: {error}", data.display()))
         };
         if fs::exists(&data).map_err(unusable)? {
             discard(DATA).iter().try_for_each(|step| perform(step, self.config))?;

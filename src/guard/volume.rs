@@ -73,7 +73,7 @@ pub struct Volume {
 
 /// The volume could not be inspected.
 #[derive(Debug, thiserror::Error)]
-#[error("could not look at {path}")]
+#[error("could not inspect {path}")]
 pub struct VolumeError {
     path: PathBuf,
     #[source]

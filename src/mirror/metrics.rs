@@ -19,46 +19,61 @@ pub const METRICS: [Metric; 21] = [
     ("lag_seconds", "gauge", "Age of the newest state of the source that the target has.", |report| {
         Some(report.lag_seconds)
     }),
-    ("exact", "gauge", "1 while the target is what the source was at one revision.", |report| {
+    ("exact", "gauge", "1 while the target equals the source at one revision.", |report| {
         view(report, |view| i64::from(view.exact))
     }),
     (
         "history_margin_ratio",
         "gauge",
-        "Part of the source's history that is left behind the checkpoint; 0: a scan is needed.",
+        "Fraction of the source's history that remains before the checkpoint; at 0 a scan is needed.",
         crate::run::Report::history_margin,
     ),
-    ("source_up", "gauge", "1 while the source answers.", |report| {
-        up(report, report.source_problem.as_ref())
-    }),
+    (
+        "source_up",
+        "gauge",
+        "1 while the source answers. Absent while no site is asked, like target_up and target_writable.",
+        |report| up(report, report.source_problem.as_ref()),
+    ),
     ("target_up", "gauge", "1 while the target answers.", |report| {
         up(report, report.target_problem.as_ref())
     }),
-    ("target_writable", "gauge", "0 while the target refuses what is to be written.", |report| {
-        up(report, report.target_refusal.as_ref())
-    }),
-    ("stopped", "gauge", "1 while it has stopped by itself.", |report| Some(one(report.stopped.is_some()))),
+    (
+        "target_writable",
+        "gauge",
+        "0 while the target refuses writes, because it is full or a permission is missing.",
+        |report| up(report, report.target_refusal.as_ref()),
+    ),
+    (
+        "stopped",
+        "gauge",
+        "1 while the mirror has stopped by itself, its file is unusable, or a switchover has left writers fenced.",
+        |report| Some(one(report.stopped.is_some())),
+    ),
     ("transactions_total", "counter", "Transactions to the target.", |report| {
         stat(report, |stats| stats.transactions)
     }),
-    ("operations_total", "counter", "Changes in them.", |report| stat(report, |stats| stats.operations)),
-    ("bytes_total", "counter", "Bytes of them.", |report| stat(report, |stats| stats.bytes)),
+    ("operations_total", "counter", "Changes written to the target.", |report| {
+        stat(report, |stats| stats.operations)
+    }),
+    ("bytes_total", "counter", "Bytes written to the target.", |report| stat(report, |stats| stats.bytes)),
     ("ignored_events_total", "counter", "Changes of ignored keys.", |report| {
         stat(report, |stats| stats.ignored)
     }),
-    ("stale_events_total", "counter", "Changes that came again.", |report| stat(report, |stats| stats.stale)),
+    ("stale_events_total", "counter", "Changes that were received twice.", |report| {
+        stat(report, |stats| stats.stale)
+    }),
     ("split_revisions_total", "counter", "Transactions that held a part of a revision.", |report| {
         stat(report, |stats| stats.split)
     }),
     ("resyncs_total", "counter", "Scans after the first sync.", |report| stat(report, |stats| stats.scans)),
     ("watches_total", "counter", "Watches that were opened.", |report| stat(report, |stats| stats.watches)),
-    ("foreign_writes_total", "counter", "Others' changes of mirrored keys in the target.", |report| {
+    ("foreign_writes_total", "counter", "Other clients' changes of mirrored keys in the target.", |report| {
         stat(report, |stats| stats.foreign)
     }),
     ("kept_leases", "gauge", "Leases of the target that are kept alive.", |report| {
         view(report, |view| i64::try_from(view.leases).unwrap_or(i64::MAX))
     }),
-    ("compared_keys", "gauge", "Keys that were alike in this scan.", |report| {
+    ("compared_keys", "gauge", "Keys that were equal in the current scan.", |report| {
         view(report, |view| i64::try_from(view.counts.equal).unwrap_or(i64::MAX))
     }),
 ];

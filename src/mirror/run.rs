@@ -46,7 +46,7 @@ const SOURCE: LogMessages = ("source", "no answer", "answers");
 const TARGET: LogMessages = ("target", "no answer", "answers");
 const WRITES: LogMessages = ("target", "takes no writes", "takes writes");
 /// Said if the source answers everything else.
-const UNANSWERED: &str = "the source does not tell how far a watch is; `etcd grpc-proxy` and balancers that spread requests \
+const UNANSWERED: &str = "the source does not report the progress of a watch; `etcd grpc-proxy` and balancers that spread requests \
                           cannot be mirrored from: name the members themselves";
 /// Answers that wait for the machine, which has at most six requests at a time.
 const ANSWERS: usize = 16;
@@ -193,7 +193,7 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
         let same = stop.reads_all() && before == Some(discriminant(&stop));
         wait = if same { (wait * 2).min(LONGEST_PAUSE) } else { RETRY_AFTER_STOP };
         before = Some(discriminant(&stop));
-        tracing::warn!(reason = stop.reason(), "stopped, looks again in {} s: {stop}", wait.as_secs());
+        tracing::warn!(reason = stop.reason(), "stopped, checks again in {} s: {stop}", wait.as_secs());
         let waited = async {
             tokio::time::sleep(wait).await;
             if stop.reads_all() { changed(&request, &keyspace, &settings.epoch, read_at).await } else { None }

@@ -13,7 +13,7 @@ use crate::text::shown;
 /// Why it stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// The target has caught up, and the mirror was told to end then.
+    /// The target has caught up, and the mirror was asked to stop then.
     Done,
     /// Differences were counted, and nothing else was requested.
     Counted {
@@ -230,7 +230,7 @@ impl Stop {
             ),
             Self::Circle(origin) => write!(
                 to,
-                "mirrors copy in a circle: {origin}, where keys below {:?} come back below {:?}. Old values would \
+                "mirrors form a replication loop: {origin}, where keys below {:?} come back below {:?}. Old values would \
                  overwrite newer ones without end, so nothing is copied. Give each direction prefixes of its own; to \
                  swap the roles of two etcds, promote the target instead. If one of these mirrors was deleted, remove \
                  its claim: quorate mirror release --id with its name, and --target with the etcd that it copied into",
@@ -307,8 +307,7 @@ impl Stop {
             Self::Agent(Problem { message, .. }) => write!(to, "{message}"),
             Self::Apart(version) => write!(
                 to,
-                "the user may not read the keys between the mapped prefixes, and the source, {version}, does not tell \
-                 whether several watches are level. Grant it READ on the whole range, run one mirror for each prefix, \
+                "the user may not read the keys between the mapped prefixes, and the source, {version}, does not report whether several watches have caught up. Grant it READ on the whole range, run one mirror for each prefix, \
                  or upgrade the source to {WITHOUT_QUIRKS}"
             ),
         }

@@ -76,7 +76,7 @@ async fn installed<K: Kind>(scope: &Scope, context: &Context) {
     while let Err(error) = read(&plural, objects.list(&one)).await
         && (error.is_missing() || error.is_forbidden())
     {
-        tracing::warn!(error = %chain(&error), "apply the CRDs and roles of this release, on Kubernetes 1.34 or newer; other kinds work without");
+        tracing::warn!(error = %chain(&error), "apply the CRDs and roles of this release, on Kubernetes 1.30 or newer; other kinds work without");
         tokio::time::sleep(Duration::from_secs(10)).await;
     }
 }

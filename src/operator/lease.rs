@@ -108,9 +108,9 @@ impl Candidate {
         match timeout(REQUEST_DEADLINE, give_up).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::warn!(error = %quorate_client::error::chain(&error), "cannot give up the lease");
+                tracing::warn!(error = %quorate_client::error::chain(&error), "cannot release the lease");
             }
-            Err(_) => tracing::warn!("cannot give up the lease in time"),
+            Err(_) => tracing::warn!("cannot release the lease in time"),
         }
     }
 

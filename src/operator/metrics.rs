@@ -1,7 +1,7 @@
 //! Metrics for Prometheus. Their labels are namespaces, names and a few fixed values; never keys or UIDs.
 //!
 //! Every object has one [`Sample`] of its kind. A new one replaces the previous one, so no series of former conditions or
-//! deleted objects remain. `docs/metrics.md` lists all metrics (a test compares them).
+//! deleted objects remain. `docs/metrics.md` is generated from the help texts.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -114,16 +114,24 @@ impl Metrics {
     pub fn new() -> Self {
         let mut registry = Registry::with_prefix("quorate");
         let reconciles = Family::default();
-        registry.register("reconcile", "Reconciles that ended", reconciles.clone());
+        registry.register("reconcile", "Finished reconciles. The result is success, or what failed: get, deadline, observe, apply, conflict, panic. Each refused write for an EtcdCluster also counts as apply", reconciles.clone());
         let duration = Histogram::new([0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0]);
-        registry.register("reconcile_duration_seconds", "How long reconciles took", duration.clone());
+        registry.register(
+            "reconcile_duration_seconds",
+            "Duration of reconciles, including waits for the apiserver and for members",
+            duration.clone(),
+        );
         let leader = Gauge::default();
         registry.register("leader", "1 while this replica holds the lease", leader.clone());
         let (queue_length, queue_oldest) = (Gauge::default(), Gauge::default());
-        registry.register("queue_length", "Objects that wait for a reconcile", queue_length.clone());
+        registry.register(
+            "queue_length",
+            "Objects of all kinds that wait for a reconcile; each counts once",
+            queue_length.clone(),
+        );
         registry.register(
             "queue_oldest_seconds",
-            "How long the oldest of them has waited",
+            "How long the oldest object in the queue has waited",
             queue_oldest.clone(),
         );
         let build: Family<Vec<(&'static str, &'static str)>, Gauge> = Family::default();

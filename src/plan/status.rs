@@ -418,7 +418,7 @@ fn ready(facts: &Facts) -> Statement {
                 READY,
                 false,
                 Reason::Bootstrapping,
-                format!("The first start of {} members is under way.", facts.names.len().max(1)),
+                format!("The bootstrap of {} members is under way.", facts.names.len().max(1)),
             ),
         };
     }
@@ -533,7 +533,7 @@ fn lost_quorum(facts: &Facts) -> String {
     let backup = if starved || facts.refused().is_some() {
         ""
     } else {
-        " If too few members can come back, go on from the data that are left: `kubectl quorate recover` shows the plan and changes nothing."
+        " If too few members can return, rebuild the cluster from the remaining data: `kubectl quorate recover` shows the plan and changes nothing."
     };
     format!(
         "{count}{cause}. Missing Pods are recreated on their volumes; no member is added, removed or started empty. {}{backup}",
@@ -699,10 +699,10 @@ fn shared_place(inputs: Inputs, healthy: &[&str], voters: usize) -> Option<Strin
     let moves =
         desired.spec.repair.mode != RepairMode::Manual && desired.spec.placement.spread != Spread::None;
     let next = if moves {
-        format!("One of them is replaced when another {what} has room.")
+        format!("One of them is replaced when another {what} has capacity.")
     } else {
         format!(
-            "When another {what} has room, replace one of them: kubectl quorate replace {} {last}.",
+            "When another {what} has capacity, replace one of them: kubectl quorate replace {} {last}.",
             desired.name
         )
     };

@@ -29,12 +29,14 @@ mod large;
 mod lifetime;
 mod limits;
 mod lost_quorum;
+mod manual;
 mod many;
 mod mirror;
 mod nodes;
+mod picture;
 mod platform;
 mod quiet;
-mod readme;
+
 mod recovery;
 mod replace;
 mod rollout;

@@ -369,6 +369,6 @@ fn every_flag_that_the_operator_sets_is_refused_in_extra_args() {
 fn the_refusal_of_a_flag_says_what_to_do_instead() {
     let arguments = json!({"data-dir": "/x", "quota-backend-bytes": "1", "heartbeat-interval": "200"});
     let found = refusals(&cluster(&json!({"extraArgs": arguments})), None);
-    expect!["extraArgs may not set these flags. quota-backend-bytes: use spec.quotaBackend. data-dir: the operator sets the identity, folders and addresses of every member, remove it."]
+    expect!["extraArgs may not set these flags. quota-backend-bytes: use spec.quotaBackend. data-dir: the operator sets the identity, directories and addresses of every member, remove it."]
         .assert_eq(&found.join("\n"));
 }

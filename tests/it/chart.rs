@@ -361,3 +361,21 @@ fn pod_monitors_select_existing_labels_and_ports() {
     let port = agent.pointer("/spec/containers/0/ports/0/name").unwrap();
     assert_eq!(mirror["podMetricsEndpoints"][0]["port"], *port);
 }
+
+#[test]
+#[ignore = "needs sha256sum"]
+fn the_krew_manifest_names_each_archive_with_its_digest() {
+    let directory = tempfile::tempdir().unwrap();
+    let archive = directory.path().join("kubectl-quorate-linux-arm64.tar.gz");
+    std::fs::write(&archive, "hello").unwrap();
+    let mut script = std::process::Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/krew-manifest"));
+    let output = script.args(["a/b", "v0.2.0"]).arg(archive).output().unwrap();
+    let manifest = quorate_standins::schema::yaml(&String::from_utf8(output.stdout).unwrap());
+    let expected = serde_json::json!([{
+        "selector": {"matchLabels": {"os": "linux", "arch": "arm64"}},
+        "uri": "https://github.com/a/b/releases/download/v0.2.0/kubectl-quorate-linux-arm64.tar.gz",
+        "sha256": "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824",
+        "bin": "kubectl-quorate",
+    }]);
+    assert_eq!(manifest["spec"]["platforms"], expected);
+}

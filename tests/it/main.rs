@@ -23,6 +23,7 @@ mod metrics;
 mod mirror;
 mod mirror_plan;
 mod moments;
+mod reference;
 mod released;
 mod released_store;
 mod restores;

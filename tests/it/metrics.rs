@@ -1,7 +1,6 @@
 //! The text that Prometheus scrapes: names and labels, and that deleted objects leave no series.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 
 use expect_test::expect;
 use quorate_mirror::metrics::METRICS;
@@ -170,46 +169,42 @@ fn a_deleted_cluster_leaves_no_series_and_the_others_stay() {
     assert_eq!(of_clusters(&metrics), "");
 }
 
-/// The two parts of docs/metrics.md: the operator's metrics and the agent's.
-fn document() -> [String; 2] {
-    let document = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/metrics.md")).unwrap();
-    let (operator, agent) = document.split_once("## Of a mirror's agent").unwrap();
-    [operator, agent].map(str::to_owned)
-}
-
 #[test]
-fn the_document_lists_every_metric_of_an_agent_with_its_type() {
-    let [_, document] = document();
-    let rows = document.lines().filter_map(|line| line.strip_prefix("| `quorate_mirror_"));
-    let listed: Vec<(String, String)> = rows
-        .map(|row| {
-            let cells: Vec<&str> = row.split(" | ").collect();
-            (cells[0].trim_matches('`').to_owned(), cells[1].to_owned())
+fn the_reference_is_current() {
+    let text = all().text().unwrap();
+    let comments =
+        |mark: &'static str| text.lines().filter_map(move |line| line.strip_prefix(mark)?.split_once(' '));
+    let operator: BTreeMap<&str, String> = comments("# HELP ")
+        .zip(comments("# TYPE "))
+        .map(|((name, help), (_, kind))| {
+            let labels = Vec::from_iter(labels(&text, name)).join(", ");
+            (
+                name,
+                format!(
+                    "| `{name}{}` | {kind} | {labels} | {help} |\n",
+                    if kind == "counter" { "_total" } else { "" }
+                ),
+            )
         })
         .collect();
-    let told: Vec<_> =
-        METRICS.iter().map(|(name, kind, ..)| ((*name).to_owned(), (*kind).to_owned())).collect();
-    assert_eq!(listed, told, "left: the second table of docs/metrics.md, right: the agent's metrics");
-}
-
-#[test]
-fn the_document_lists_every_metric_with_its_type_and_labels() {
-    let [document, _] = document();
-    let rows = document.lines().filter_map(|line| line.strip_prefix("| `quorate_")).map(|row| {
-        let cells: Vec<&str> = row.split(" | ").collect();
-        let labels = cells[2].split(", ").map(|label| label.trim_matches('`').to_owned());
-        let labels: BTreeSet<String> = labels.filter(|label| label != "none").collect();
-        (format!("quorate_{}", cells[0].trim_matches('`')), (cells[1].to_owned(), labels))
-    });
-    let listed: BTreeMap<String, (String, BTreeSet<String>)> = rows.collect();
-    let text = all().text().unwrap();
-    let mut told = BTreeMap::new();
-    for line in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
-        let (name, kind) = line.split_once(' ').unwrap();
-        let full = if kind == "counter" { format!("{name}_total") } else { name.to_owned() };
-        told.insert(full, (kind.to_owned(), labels(&text, name)));
-    }
-    assert_eq!(listed, told, "left: the table of docs/metrics.md, right: the operator's metrics");
+    let agent: Vec<String> = METRICS
+        .iter()
+        .map(|(name, kind, help, _)| format!("| `quorate_mirror_{name}` | {kind} | {help} |\n"))
+        .collect();
+    let page = format!(
+        "The operator serves `/metrics` on port 8080. Only the leader exports the metrics of clusters, mirrors and backups; the other replica has\n\
+         `quorate_leader 0`. Labels never contain keys or UIDs, and deleted objects leave no series. [monitoring.md](monitoring.md) covers scraping.\n\n\
+         | metric | type | labels | meaning |\n|---|---|---|---|\n{}\n\
+         ## Mirror agents\n\n\
+         `quorate mirror` and the agent of an EtcdMirror (port 8080) export these. The chart's PodMonitor adds the EtcdMirror's `namespace` and `name`.\n\n\
+         | metric | type | meaning |\n|---|---|---|\n{}\n\
+         ## Continuous backups\n\n\
+         `quorate backup follow --listen`, and the Pod of a continuous schedule (port 8080), export the time of the last stored state as\n\
+         `quorate_backup_changes_kept_timestamp_seconds`.\n",
+        operator.into_values().collect::<String>(),
+        agent.concat()
+    );
+    crate::reference::check("metrics.md", "Metrics", "the metrics' help texts", &page);
 }
 
 /// The labels of a metric's series, without a histogram's own label `le`.

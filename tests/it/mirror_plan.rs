@@ -642,7 +642,7 @@ fn a_missing_secret_or_cluster_is_reported_and_a_running_agent_is_left_alone() {
         decide(&desired, &observed).findings.into_iter().map(|finding| finding.message).collect();
     expect![[r#"
         The EtcdCluster team/main of the site south does not exist. The operator checks again every few seconds. Create it, or correct spec.sites.
-        The Secret north-client of the site north has no ca.crt with the authorities of the servers. The operator checks again every few seconds. Add what is missing."#]].assert_eq(&said.join("\n"));
+        The Secret north-client of the site north has no ca.crt with the CAs of the servers. The operator checks again every few seconds. Add what is missing."#]].assert_eq(&said.join("\n"));
 }
 
 #[test]
@@ -762,9 +762,9 @@ fn a_mirror_that_would_close_a_circle_has_no_agent() {
         &desired,
         &observed,
         &expect![[r#"
-        Stalled | south -> north | MirrorLoop: Together with team/back this EtcdMirror would copy in a circle: its changes would return to its own source.
-        not Ready MirrorLoop: Together with team/back this EtcdMirror would copy in a circle: its changes would return to its own source. Nothing is copied. To switch between two sites, use one EtcdMirror and change spec.active; else use other prefixes for each direction in spec.mappings.
-        Stalled MirrorLoop: Together with team/back this EtcdMirror would copy in a circle: its changes would return to its own source. Nothing is copied. To switch between two sites, use one EtcdMirror and change spec.active; else use other prefixes for each direction in spec.mappings.
+        Stalled | south -> north | MirrorLoop: Together with team/back this EtcdMirror would form a replication loop: its changes would return to its own source.
+        not Ready MirrorLoop: Together with team/back this EtcdMirror would form a replication loop: its changes would return to its own source. Nothing is copied. To switch between two sites, use one EtcdMirror and change spec.active; else use other prefixes for each direction in spec.mappings.
+        Stalled MirrorLoop: Together with team/back this EtcdMirror would form a replication loop: its changes would return to its own source. Nothing is copied. To switch between two sites, use one EtcdMirror and change spec.active; else use other prefixes for each direction in spec.mappings.
     "#]],
     );
     assert!(

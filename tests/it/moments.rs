@@ -295,7 +295,7 @@ async fn what_is_kept_is_right_whatever_happens_to_the_followers() {
             back += 1;
             assert!(fetched_keys(folder.path()) == *theirs, "revision {revision}");
         } else {
-            assert!(code == Some(2) && said.contains("that moment is not kept"), "{said}");
+            assert!(code == Some(2) && said.contains("that point in time cannot be restored"), "{said}");
         }
     }
     assert!(back > 10, "{back} of {}", seen.len());
@@ -307,7 +307,7 @@ async fn what_is_kept_is_right_whatever_happens_to_the_followers() {
     assert!(code == Some(2) && said.contains("it was damaged or cut"), "{said}");
     std::fs::remove_file(&piece).unwrap();
     let (code, said) = fetch(last);
-    assert!(code == Some(2) && said.contains("that moment is not kept"), "{said}");
+    assert!(code == Some(2) && said.contains("that point in time cannot be restored"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

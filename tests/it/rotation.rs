@@ -307,7 +307,7 @@ fn an_invalid_secret_of_the_authorities_is_reported_with_the_reason() {
     let foreign = secrets.authority["client-ca.crt"].clone();
     assert_eq!(
         why("peer-ca-cross.crt", Some(&foreign)),
-        "peer-ca-cross.crt is not signed by the cluster's authority"
+        "peer-ca-cross.crt is not signed by the cluster's CA"
     );
 }
 

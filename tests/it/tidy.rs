@@ -104,15 +104,6 @@ fn no_document_is_compiled_in() {
     none(&complaints);
 }
 
-#[test]
-fn the_manual_has_the_reasons_that_explain_prints() {
-    let manual = read("docs/operations.md");
-    let (before, rest) = manual.split_once(" -->\n\n").unwrap();
-    let after = &rest[rest.find("<!-- End of the generated part.").unwrap()..];
-    let wanted = format!("{before} -->\n\n{}\n{after}", read("src/cli/reasons.md"));
-    expect_test::expect_file![root().join("docs/operations.md")].assert_eq(&wanted);
-}
-
 /// So a clock that jumps changes only what an agent reports, not what it does: every timer is an `Instant`, and no time
 /// is stored in etcd. (No test can change the clock of a single process: there is no namespace for the time of day.)
 #[test]
@@ -309,12 +300,13 @@ fn check_quorate(words: &[&str]) -> Result<(), String> {
 }
 
 fn check_kubectl(words: &[&str]) -> Result<(), String> {
-    const KNOWN: [&str; 18] = [
+    const KNOWN: [&str; 19] = [
         "annotate",
         "apply",
         "create",
         "delete",
         "describe",
+        "diff",
         "edit",
         "exec",
         "explain",

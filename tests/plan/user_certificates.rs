@@ -195,7 +195,7 @@ fn one_certificate_for_everything_is_refused_if_it_is_an_authority() {
     assert_eq!(
         problem_messages(&THREE, [&authority; 4], now()),
         [
-            "own-server: tls.crt is an authority (CA:TRUE), which the operator does not accept for a server. Use a certificate that it has signed, or one with CA:FALSE"
+            "own-server: tls.crt is a CA certificate (CA:TRUE), which the operator does not accept for a server. Use a certificate that it has signed, or one with CA:FALSE"
         ]
     );
     assert_eq!(problem_messages(&THREE, [&one(IsCa::ExplicitNoCa); 4], now()), Vec::<String>::new());
@@ -222,9 +222,9 @@ fn a_certificate_that_would_be_refused_is_reported_with_the_missing_usage_or_aut
         assert_eq!(
             problem_messages(&THREE, [&untrusted, &untrusted, &untrusted, &good], now()),
             [
-                "own-server: tls.crt is not signed by an authority in the ca.crt of own-operator",
-                "own-peer: tls.crt is not signed by an authority in the ca.crt of own-peer",
-                "own-operator: tls.crt is not signed by an authority in the ca.crt of own-server",
+                "own-server: tls.crt is not signed by a CA in the ca.crt of own-operator",
+                "own-peer: tls.crt is not signed by a CA in the ca.crt of own-peer",
+                "own-operator: tls.crt is not signed by a CA in the ca.crt of own-server",
             ]
         );
     }
@@ -233,7 +233,7 @@ fn a_certificate_that_would_be_refused_is_reported_with_the_missing_usage_or_aut
         problem_messages(&["main-0"], [&good, &server_only, &good, &untrusted], now()),
         [
             "Members will refuse the certificate in own-peer: tls.crt lacks the usage clientAuth (extendedKeyUsage).",
-            "Members will refuse the certificate in own-client: tls.crt is not signed by an authority in the ca.crt of own-server.",
+            "Members will refuse the certificate in own-client: tls.crt is not signed by a CA in the ca.crt of own-server.",
         ]
     );
 }

@@ -232,7 +232,7 @@ fn complaint(world: &World) -> Option<String> {
     (!is_reported).then(|| format!("the status does not say that {what} was refused: {why}"))
 }
 
-/// Before a cluster begins anew from a backup, that is tried in a Pod of its own.
+/// Before a cluster restarts from a backup, that is tried in a Pod of its own.
 fn is_trial_refused(world: &World) -> bool {
     let trial = ("Pod", names::trial(CLUSTER));
     world.refused.values().any(|(object, _)| *object == trial)

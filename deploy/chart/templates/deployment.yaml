@@ -14,6 +14,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/component: operator
+    app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 spec:
   replicas: {{ .Values.replicaCount }}
   selector:

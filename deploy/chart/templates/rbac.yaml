@@ -57,7 +57,7 @@
   - apiGroups: [batch]
     resources: [jobs, cronjobs]
     verbs: [get, list, watch, create, patch]
-  # By name only: never listed. None is deleted: OwnerReferencesPermissionEnforcement asks for that verb when the members' volumes
+  # Any Secret by its name; none can be listed. None is deleted: OwnerReferencesPermissionEnforcement asks for that verb when the members' volumes
   # become owners of the CA.
   - apiGroups: [""]
     resources: [secrets]

@@ -133,7 +133,7 @@ async fn ask(
     Ok(if is_comparable {
         MemberResult::Other(theirs.hash)
     } else {
-        MemberResult::Unclear("its history was compacted in that moment".to_owned())
+        MemberResult::Unclear("its history was compacted meanwhile".to_owned())
     })
 }
 

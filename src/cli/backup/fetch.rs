@@ -261,7 +261,7 @@ impl Fetch {
             Some("Leases and their keys are left out.".to_owned())
         } else {
             (leased > 0).then(|| format!(
-                "Keys with leases: {}. Such locks and elections come back for one time to live, unless --drop-leases or dropLeases is set.",
+                "Keys with leases: {}. Such locks and elections are held again for one time to live, unless --drop-leases or dropLeases is set.",
                 count(leased)
             ))
         };

@@ -152,7 +152,7 @@ impl Following {
         let before = windows.max_by_key(|window| (window.last, window.at)).filter(|_| !gap);
         if let Some(before) = before.filter(|before| before.last > head) {
             let what = format!(
-                "{member} is at revision {head}, but {} is kept already: its data were set back. Use another directory",
+                "{member} is at revision {head}, but {} is kept already: its data were rolled back. Use another directory",
                 before.last
             );
             return Err(Problem::Other(what).into());

@@ -5,12 +5,15 @@ use quorate_api::quantity::format_bytes;
 use quorate_backup::catalog::Catalog;
 use quorate_backup::encryption::OpenError;
 use quorate_backup::rebuild::RebuildError;
+use quorate_backup::recovery_chain::Window;
 use quorate_backup::store::{Kept, StoreError};
 use quorate_backup::timeline::{Backup, Timeline};
+use serde_json::{Value, json};
 
 use super::location::Location;
 use super::time::utc;
 use super::{describe, timeline};
+use crate::output::Output;
 use crate::style::{Cell, Ink, Style, grouped, printable, table};
 use crate::terminal::Color;
 use crate::{Exit, terminal};
@@ -25,8 +28,11 @@ impl Location {
     }
 
     /// Shows what is kept, the newest first.
-    pub(super) async fn list(&self) -> anyhow::Result<Exit> {
+    pub(super) async fn list(&self, output: Output) -> anyhow::Result<Exit> {
         let catalog = self.catalog().await?;
+        if output.is_json() {
+            return output.json(&listing(&catalog)).map(|()| Exit::Done);
+        }
         let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups);
         let mut rows: Vec<_> = backups.map(row).chain(catalog.foreign.iter().map(foreign_row)).collect();
         rows.sort_by_key(|(made, _)| std::cmp::Reverse(*made));
@@ -94,6 +100,33 @@ fn is_unread(error: &anyhow::Error) -> bool {
         _ => error.downcast_ref(),
     };
     of_store.is_some_and(|error| !matches!(error, StoreError::Sealed { source: OpenError::Damaged, .. }))
+}
+
+/// The same as the table and the bars, for scripts.
+fn listing(catalog: &Catalog) -> Value {
+    let time = |at: i64| Timestamp::from_millisecond(at).ok().map(|at| at.to_string());
+    let timeline = |timeline: &Timeline| {
+        let backups = timeline.backups.iter().rev().map(|backup| {
+            let manifest = backup.manifest.as_ref();
+            json!({
+                "file": backup.file,
+                "time": time(backup.made),
+                "revision": backup.revision(),
+                "keys": manifest.map(|manifest| manifest.keys),
+                "bytes": backup.bytes,
+                "proven": backup.proven,
+                "encrypted": manifest.and_then(|manifest| manifest.encrypted),
+            })
+        });
+        let windows = timeline.stretches().into_iter().map(|stretch| {
+            let Window { first, last, since, at } = stretch.window;
+            json!({"firstRevision": first, "lastRevision": last, "from": time(since), "to": time(at)})
+        });
+        json!({"cluster": timeline.cluster, "clusterID": timeline.id, "backups": backups.collect::<Value>(), "windows": windows.collect::<Value>()})
+    };
+    let others: Value =
+        catalog.foreign.iter().map(|file| json!({"file": file.name, "bytes": file.bytes})).collect();
+    json!({"timelines": catalog.timelines.iter().map(timeline).collect::<Value>(), "otherFiles": others})
 }
 
 fn row(backup: &Backup) -> (i64, Vec<Cell>) {

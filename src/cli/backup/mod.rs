@@ -22,6 +22,7 @@ use quorate_backup::inspect::Snapshot;
 use schedule::ClusterName;
 
 use crate::Exit;
+use crate::output::Output;
 use crate::problem::Problem;
 use crate::reach::Target;
 use crate::restore::upload::{Receive, receive};
@@ -48,7 +49,7 @@ enum Command {
     /// Check that a snapshot is whole, and show what it holds; or all snapshots in a directory or bucket.
     #[command(after_help = crate::EXIT_CODES)]
     Check(Where),
-    /// Keep every change since the last snapshot, too, until this command is stopped. Then any revision can come back.
+    /// Keep every change since the last snapshot, too, until this command is stopped. Then any revision can be restored.
     #[command(after_help = crate::EXIT_CODES)]
     Follow(Box<follow::Follow>),
     /// Write the newest snapshot of a directory or bucket into a file, or the state at a time or revision, and check it.
@@ -56,7 +57,12 @@ enum Command {
     Fetch(Box<fetch::Fetch>),
     /// List the snapshots in a directory or bucket.
     #[command(after_help = crate::EXIT_CODES)]
-    List(Where),
+    List {
+        #[command(flatten)]
+        place: Where,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Take the file that `restore --from` sends.
     #[command(hide = true)]
     Receive(Receive),
@@ -86,12 +92,12 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Follow(arguments) => follow::execute(*arguments).await,
         Command::Fetch(arguments) => fetch::execute(*arguments).await,
         Command::Receive(arguments) => receive(arguments).await,
-        Command::List(place) => {
+        Command::List { place, output } => {
             let place = place.open()?;
             if place.name.is_some() {
                 return Err(Problem::Usage("name a directory or bucket to list".to_owned()).into());
             }
-            place.list().await
+            place.list(output).await
         }
     }
 }

@@ -41,7 +41,7 @@ const REPORTED_ERROR: usize = 500;
 #[command(override_usage = "quorate backup save [OPTIONS] [NAME] <FILE>")]
 pub(super) struct Save {
     /// Name of the EtcdCluster, which is left out with --endpoints; and the new file, or a directory, in which the file is
-    /// named after the cluster and the time. A file that exists is replaced by a proven snapshot. A bucket is a directory, too: s3://BUCKET/PREFIX, gs://… or az://….
+    /// named after the cluster and the time. A file that exists is replaced by a verified snapshot. A bucket is a directory, too: s3://BUCKET/PREFIX, gs://… or az://….
     #[arg(value_names = ["NAME", "FILE"], num_args = 1..=2, required = true)]
     what: Vec<PathBuf>,
     #[command(flatten)]
@@ -61,19 +61,19 @@ pub(super) struct Save {
 /// Which snapshots stay in a directory. Without any of these flags, all do.
 #[derive(clap::Args, Debug)]
 struct Keep {
-    /// Keep the newest so many snapshots of this cluster, and delete those that no --keep flag keeps.
+    /// Keep the newest COUNT snapshots of this cluster, and delete those that no --keep flag keeps.
     #[arg(long = "keep", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     count: Option<u16>,
-    /// Keep all snapshots of so many days.
+    /// Keep all snapshots of the last DAYS days.
     #[arg(long = "keep-days", value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..))]
     days: Option<u16>,
-    /// Keep the last snapshot of each of so many days.
+    /// Keep the last snapshot of each of COUNT days.
     #[arg(long = "keep-daily", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     daily: Option<u16>,
-    /// Keep the last snapshot of each of so many weeks.
+    /// Keep the last snapshot of each of COUNT weeks.
     #[arg(long = "keep-weekly", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     weekly: Option<u16>,
-    /// Keep the last snapshot of each of so many months.
+    /// Keep the last snapshot of each of COUNT months.
     #[arg(long = "keep-monthly", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     monthly: Option<u16>,
 }
@@ -326,7 +326,7 @@ async fn source(members: &Members) -> anyhow::Result<(String, Client, bool)> {
     Ok((member, client, has_quorum))
 }
 
-/// A snapshot that is not proven replaces no file, which may be better.
+/// A snapshot that is not verified replaces no file, which may be better.
 async fn keep(place: &Location, part: NamedTempFile, about: &Manifest) -> anyhow::Result<()> {
     let progress = Progress::new("written");
     match place.store.keep(part, &about.file, about.proven, |done, all| progress.report(done, all)).await {

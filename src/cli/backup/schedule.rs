@@ -9,18 +9,19 @@ use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{Api, DeleteParams, LogParams};
-use quorate_api::EtcdBackupSchedule;
 use quorate_api::backup::BackupMade;
 use quorate_api::cluster::ClusterState;
+use quorate_api::{EtcdBackup, EtcdBackupSchedule};
 use quorate_backup::manifest::Manifest;
 use quorate_operator::backup::manifests::{CONTAINER, LONGEST_SECONDS, endpoints, pod_for_command};
 use quorate_operator::backup::observed::stuck;
 use quorate_operator::backup::task::{Asks as _, Task};
 use quorate_plan::manifests::backup_store::access;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::connect::{Host, Options};
+use crate::output::Output;
 use crate::problem::{Problem, Request, sentences};
 use crate::{Exit, status, terminal};
 
@@ -65,23 +66,41 @@ enum Role {
 
 impl ClusterName {
     /// Shows what is kept. The EtcdCluster may be gone.
-    pub(crate) async fn list(self) -> anyhow::Result<Exit> {
+    pub(crate) async fn list(self, output: Output) -> anyhow::Result<Exit> {
         let host = self.connection.open().await?;
         let all = status::backups::schedules(&host, &self.name).await?;
         // A missing permission to list them hides no schedule.
         let single = status::backups::single_backups(&host, &self.name).await.unwrap_or_default();
-        let mut exit = Exit::Done;
+        let (mut exit, mut listed) = (Exit::Done, String::new());
         if single.is_empty() || !all.is_empty() {
             let task = self.choice.among(&all, &host, &self.name)?.task();
-            exit = Schedule { host, task }.run(&["backup", "list"], Vec::new(), Role::Command).await?;
+            let keep = |line: &str| {
+                listed.push_str(line);
+                Ok(())
+            };
+            exit = Schedule { host, task }
+                .run(&["backup", "list"], output.arguments(), Role::Command, keep)
+                .await?;
         }
+        if output.is_json() && matches!(exit, Exit::Done | Exit::Program(0)) {
+            let mut all: Map<String, Value> = if listed.is_empty() {
+                Map::new()
+            } else {
+                serde_json::from_str(&listed)
+                    .with_context(|| format!("the Pod has printed no JSON: {listed}"))?
+            };
+            let last = |backup: &EtcdBackup| json!({"name": backup.name_any(), "last": backup.status.as_ref().map(|status| &status.last)});
+            all.insert("etcdBackups".to_owned(), single.iter().rev().map(last).collect());
+            return output.json(&all.into()).map(|()| exit);
+        }
+        output.text(&listed)?;
         for backup in single.iter().rev() {
             let Some(BackupMade { file, time, revision, keys, size, .. }) =
                 backup.status.as_ref().and_then(|status| status.last.as_ref())
             else {
                 continue;
             };
-            terminal::print(&format!(
+            output.text(&format!(
                 "EtcdBackup {}: {file} of {time}, revision {revision}, {keys} keys, {size}.\n",
                 backup.name_any()
             ))?;
@@ -92,7 +111,9 @@ impl ClusterName {
     pub(super) async fn save(self) -> anyhow::Result<Exit> {
         let schedule = self.choice.find(&self.connection, &self.name).await?;
         let flags = vec![format!("--name={}", self.name), "--report=/dev/termination-log".to_owned()];
-        schedule.run(&["backup", "save"], schedule.with_endpoints(flags).await?, Role::Backup).await
+        schedule
+            .run(&["backup", "save"], schedule.with_endpoints(flags).await?, Role::Backup, terminal::print)
+            .await
     }
 }
 
@@ -129,7 +150,7 @@ impl ScheduleChoice {
 impl Schedule {
     /// Runs a command that also talks to the members.
     pub(crate) async fn run_with_etcd(&self, verb: &[&str], flags: Vec<String>) -> anyhow::Result<Exit> {
-        self.run(verb, self.with_endpoints(flags).await?, Role::Command).await
+        self.run(verb, self.with_endpoints(flags).await?, Role::Command, terminal::print).await
     }
 
     async fn with_endpoints(&self, mut flags: Vec<String>) -> anyhow::Result<Vec<String>> {
@@ -146,7 +167,13 @@ impl Schedule {
     }
 
     /// Runs `quorate VERB STORE FLAGS`, prints its output and returns its exit code.
-    async fn run(&self, verb: &[&str], flags: Vec<String>, role: Role) -> anyhow::Result<Exit> {
+    async fn run(
+        &self,
+        verb: &[&str],
+        flags: Vec<String>,
+        role: Role,
+        print: impl FnMut(&str) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Exit> {
         let Self { host, task } = self;
         let verb = verb.iter().map(|word| (*word).to_owned());
         let arguments: Vec<String> =
@@ -169,7 +196,7 @@ impl Schedule {
         }
         let (pods, name) = (self.pods(), host.create_pod(&pod).await?);
         let exit = tokio::select! {
-            exit = timeout(Duration::from_secs(LONGEST_SECONDS.into()), self.show(&name)) => {
+            exit = timeout(Duration::from_secs(LONGEST_SECONDS.into()), self.show(&name, print)) => {
                 exit.unwrap_or_else(|_| Err(Problem::Late(format!("the Pod {name} does not end")).into()))
             }
             _ = tokio::signal::ctrl_c() => Err(Problem::Other("the command was interrupted".to_owned()).into()),
@@ -204,7 +231,11 @@ impl Schedule {
     }
 
     /// Returns the Pod's exit code and termination message.
-    async fn show(&self, name: &str) -> anyhow::Result<(Exit, String)> {
+    async fn show(
+        &self,
+        name: &str,
+        mut print: impl FnMut(&str) -> anyhow::Result<()>,
+    ) -> anyhow::Result<(Exit, String)> {
         self.wait(name, "start", |pod| (pod.status.as_ref()?.phase.as_deref()? != "Pending").then_some(()))
             .await?;
         let (pods, all) = (self.pods(), LogParams { follow: true, ..LogParams::default() });
@@ -212,7 +243,7 @@ impl Schedule {
             self.host.call(self.request("get", "pods/log", Some(name)), pods.log_stream(name, &all)).await?;
         let mut lines = log.lines();
         while let Some(line) = lines.try_next().await.context("the output of the Pod was cut")? {
-            terminal::print(&format!("{line}\n"))?;
+            print(&format!("{line}\n"))?;
         }
         let end =
             |pod: &Pod| pod.status.as_ref()?.container_statuses.as_ref()?.first()?.state.clone()?.terminated;

@@ -9,7 +9,7 @@ use crate::style::{Ink, Style};
 /// Width of the bar.
 const CELLS: i64 = 38;
 
-pub(super) const KEPT: &str = "Revisions that can come back, and their times (UTC)";
+pub(super) const KEPT: &str = "Revisions that can be restored, and their times (UTC)";
 
 /// The revisions, and the first and last whole second that can be restored.
 pub(super) fn describe_window(&Window { first, last, since, at }: &Window) -> String {

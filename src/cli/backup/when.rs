@@ -26,10 +26,10 @@ pub(crate) struct When {
     /// File name of a backup, as `backups` shows it. With --at or --revision, the backup to which the changes are applied.
     #[arg(long, value_name = "FILE", value_parser = file_name)]
     pub(crate) file: Option<String>,
-    /// Name of the cluster whose backups are meant, if the store has those of several.
+    /// Name of the cluster whose backups are used, if the store has those of several.
     #[arg(long = "cluster", value_name = "NAME")]
     pub(crate) of_cluster: Option<String>,
-    /// Cluster ID whose backups are meant, if several could be.
+    /// Cluster ID whose backups are used, if several match.
     #[arg(long, value_name = "ID")]
     pub(crate) cluster_id: Option<String>,
 }

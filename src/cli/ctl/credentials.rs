@@ -71,7 +71,7 @@ impl CertificateFiles {
             .prefix("quorate-ctl-")
             .permissions(private)
             .tempdir()
-            .context("could not make a private folder for the client certificate")?;
+            .context("could not make a private directory for the client certificate")?;
         for (key, _) in FILES {
             write_private(&folder.path().join(key), &field(secret, name, key)?)
                 .with_context(|| format!("could not store {key} for etcdctl"))?;

@@ -94,7 +94,7 @@ pub(super) struct Source {
     /// that the domain's SRV records name.
     #[arg(long, env = "QUORATE_MIRROR_SOURCE", value_name = "URLS", value_delimiter = ',', required = true)]
     source: Vec<String>,
-    /// PEM file with the authority of the source's certificates.
+    /// PEM file with the CA of the source's certificates.
     #[arg(long, env = "QUORATE_MIRROR_SOURCE_CA", value_name = "FILE")]
     source_ca: Option<PathBuf>,
     /// PEM file with the client certificate for the source.
@@ -122,7 +122,7 @@ pub(super) struct Target {
     /// that the domain's SRV records name.
     #[arg(long, env = "QUORATE_MIRROR_TARGET", value_name = "URLS", value_delimiter = ',', required = true)]
     target: Vec<String>,
-    /// PEM file with the authority of the target's certificates.
+    /// PEM file with the CA of the target's certificates.
     #[arg(long, env = "QUORATE_MIRROR_TARGET_CA", value_name = "FILE")]
     target_ca: Option<PathBuf>,
     /// PEM file with the client certificate for the target.
@@ -358,7 +358,7 @@ fn checked(flag: &str, access: Access) -> Result<Access, Problem> {
     let unproven = access.endpoints.iter().find(|_| plain.is_none() && access.authority.is_none());
     if let Some(endpoint) = unproven {
         return Err(Problem::Usage(format!(
-            "{flag} {endpoint} has no authority to check its certificate by; give its PEM file with {flag}-ca"
+            "{flag} {endpoint} has no CA to verify its certificate with; give its PEM file with {flag}-ca"
         )));
     }
     Ok(access)

@@ -13,13 +13,13 @@ use crate::{Exit, etcdmirror, terminal};
 
 /// Exit codes, for the help text.
 pub(crate) const EXIT_CODES: &str = "\
-Exit codes: 0 done, or told to stop; 1 differences found by --verify or --dry-run; 2 failed; 3 wrong usage; \
+Exit codes: 0 done, or stopped by a signal; 1 differences found by --verify or --dry-run; 2 failed; 3 wrong usage; \
 10 the target has keys of its own; 11 the source is another cluster or was restored; 12 a scan would delete too many \
 keys; 13 another agent has taken over; 14 the target was promoted, or the sites do not agree; 15 another mirror has \
-claimed the range, or the mirrors would copy in a circle; 16 the checkpoint is missing or invalid, or another client \
+claimed the range, or the mirrors would form a replication loop; 16 the checkpoint is missing or invalid, or another client \
 has changed it; 17 the target refuses a key or value, or there are too many leases; 18 one side refuses the user, its \
 password, its permissions or a certificate, speaks another protocol, or lets nothing through (only with --once and \
---dry-run: any other mirror goes on trying).";
+--dry-run: any other mirror keeps trying).";
 
 /// Runs a mirror, or one of the other commands.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {

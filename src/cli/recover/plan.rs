@@ -166,7 +166,7 @@ pub(super) fn plan<'a>(
     let source = source.ok_or_else(|| match chosen {
         Some(chosen) => format!("{chosen} is no voter of {name} with data: leave --survivor out"),
         None => format!(
-            "no usable data of {name} were found. Go on from a backup with `kubectl quorate restore {name}`, or try a volume that was not read with --survivor"
+            "no usable data of {name} were found. Restore a backup with `kubectl quorate restore {name}`, or try a volume that was not read with --survivor"
         ),
     })?;
     Ok(RecoveryPlan { source, lost: names(all, |member| !member.is_alive()), all })
@@ -177,7 +177,7 @@ fn names(all: &[Voter], wanted: impl Fn(&Voter) -> bool) -> Vec<&str> {
 }
 
 impl RecoveryPlan<'_> {
-    /// The plan for the user. `backup` is the last proven one.
+    /// The plan for the user. `backup` is the last verified one.
     pub(super) fn words(&self, name: &str, backup: Option<&BackupMade>) -> String {
         let MemberStatus { name: source, unhealthy_since, .. } = &self.source.status;
         let taken = match self.source.data() {
@@ -209,7 +209,7 @@ impl RecoveryPlan<'_> {
             let failed = unhealthy_since.as_deref().and_then(moment);
             let is_newer = failed.is_some() && moment(time) > failed;
             let age =
-                if is_newer { "is NEWER than the source's last healthy moment" } else { "is the last one" };
+                if is_newer { "is NEWER than the source's last healthy state" } else { "is the last one" };
             words += &format!("Backup    {file} of {time} {age}: see `kubectl quorate restore {name}`\n");
         }
         let unsure =

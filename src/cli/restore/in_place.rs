@@ -16,6 +16,7 @@ use quorate_operator::mirror::observed::using;
 use serde_json::{Value, json};
 
 use crate::connect::{Host, Options};
+use crate::output::Output;
 use crate::problem::{Problem, Request};
 use crate::{Exit, problem, restart, status, terminal};
 
@@ -31,31 +32,37 @@ pub(crate) struct InPlace {
     /// The flags that lead another command to the same namespace.
     pub(crate) place: String,
     pub(crate) host: Host,
+    pub(crate) output: Output,
     /// The cluster as the command has found it.
     pub(crate) found: EtcdCluster,
 }
 
 impl InPlace {
-    pub(crate) async fn open(name: &str, wait: Duration, connection: &Options) -> anyhow::Result<Self> {
+    pub(crate) async fn open(
+        name: &str,
+        wait: Duration,
+        connection: &Options,
+        output: Output,
+    ) -> anyhow::Result<Self> {
         let host = connection.open().await?;
         let found = status::understand(&status::get(&host, name).await?)?;
         if found.spec.paused {
             return Err(Problem::Other(format!("{name} is paused: set spec.paused to false first")).into());
         }
-        Ok(Self { name: name.to_owned(), wait, place: connection.arguments(&host), host, found })
+        Ok(Self { name: name.to_owned(), wait, place: connection.arguments(&host), host, output, found })
     }
 
-    /// The ID of the present data.
+    /// The ID of the current data.
     pub(crate) fn present(&self) -> anyhow::Result<&str> {
         let name = &self.name;
         self.found.cluster_id().with_context(|| {
-            format!("{name} has no cluster ID yet, so it has no data to give up: see `kubectl quorate status {name}`")
+            format!("{name} has no cluster ID yet, so it has no data to replace: see `kubectl quorate status {name}`")
         })
     }
 
     /// Finishes what an earlier run has begun.
     pub(crate) async fn go_on(&self, given: &str, from: &StartFrom) -> anyhow::Result<Exit> {
-        terminal::print(&format!("{given} was given up already, for {}.\n", backup(from)))?;
+        self.output.text(&format!("{given} was replaced already, for {}.\n", backup(from)))?;
         self.finish(from).await
     }
 
@@ -71,7 +78,7 @@ impl InPlace {
             return if names.is_empty() {
                 format!("none{limit}")
             } else {
-                format!("{names}{limit}: look at their status afterwards, since the cluster ID changes")
+                format!("{names}{limit}: check their status afterwards, since the cluster ID changes")
             };
         }
         "not known, because EtcdMirrors cannot be listed".to_owned()
@@ -87,9 +94,9 @@ impl InPlace {
             Ok(cluster) => {
                 let (name, new, backup) =
                     (cluster.name_any(), cluster.cluster_id().unwrap_or_default(), backup(from));
-                terminal::print(&format!(
-                    "{name} serves, restored from {backup}. Its cluster ID is {new}.\n"
-                ))?;
+                self.output
+                    .text(&format!("{name} serves, restored from {backup}. Its cluster ID is {new}.\n"))?;
+                self.output.json(&json!({"changed": true, "clusterID": new}))?;
                 Ok(Exit::Done)
             }
             Err(error) => {
@@ -144,7 +151,7 @@ impl InPlace {
     pub(crate) async fn cluster(&self) -> anyhow::Result<EtcdCluster> {
         let name = &self.name;
         let cluster = status::understand(&status::get(&self.host, name).await?)?;
-        anyhow::ensure!(cluster.uid() == self.found.uid(), "{name} was deleted and created anew meanwhile");
+        anyhow::ensure!(cluster.uid() == self.found.uid(), "{name} was deleted and recreated meanwhile");
         Ok(cluster)
     }
 
@@ -192,7 +199,7 @@ pub(crate) fn consequences(cluster: &EtcdCluster, mirrors: &str) -> String {
     let revision = revision.map(|revision| format!(", last seen at revision {revision}")).unwrap_or_default();
     let kept = if cluster.spec.storage.on_delete == OnDelete::Delete { " for seven days" } else { "" };
     format!(
-        "Given up  the data of {name}: cluster ID {present}{revision}\n\
+        "Replaces  the data of {name}: cluster ID {present}{revision}\n\
          Volumes   those with the present data are kept{kept}\n\
          Clients   get no answer until the data are restored, because all members stop\n\
          Mirrors   {mirrors}\n"
@@ -226,7 +233,7 @@ fn edit(state: &str, from: &StartFrom) -> Value {
 
 fn sleeps(cluster: &EtcdCluster, runs: bool) -> anyhow::Result<bool> {
     let is_kept = cluster.spec.state == ClusterState::Hibernated;
-    anyhow::ensure!(is_kept, "spec.state was set back meanwhile, perhaps by a GitOps tool");
+    anyhow::ensure!(is_kept, "spec.state was reverted meanwhile, perhaps by a GitOps tool");
     Ok(!runs && current(cluster).is_some())
 }
 
@@ -260,8 +267,8 @@ fn recovery_advice(name: &str, cluster: Option<&EtcdCluster>, from: &StartFrom, 
     };
     let patch = r#"{"spec":{"state":"Running","startFrom":null}}"#;
     format!(
-        "{state}{limit} wakes the cluster as it was:\n  kubectl patch etcdclusters.quorate.dev {name} {place} --type=merge -p '{patch}'\n\
-         To go on with the restore instead, repeat your command."
+        "{state}{limit} restarts the cluster with its former data:\n  kubectl patch etcdclusters.quorate.dev {name} {place} --type=merge -p '{patch}'\n\
+         To continue the restore instead, repeat your command."
     )
 }
 

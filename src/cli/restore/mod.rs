@@ -1,6 +1,6 @@
-//! `restore`: puts a backup in the place of a cluster's data, by an EtcdRestore. One without `givesUp` makes the plan.
+//! `restore`: puts a backup instead of a cluster's data, by an EtcdRestore. One without `givesUp` makes the plan.
 //!
-//! **Invariant:** nothing changes before the user has named the ID of the present data. The EtcdRestore is named after that ID, so the
+//! **Invariant:** nothing changes before the user has named the ID of the current data. The EtcdRestore is named after that ID, so the
 //! same command goes on after an interruption.
 
 pub(crate) mod in_place;
@@ -17,10 +17,12 @@ use quorate_api::EtcdRestore;
 use quorate_api::condition::READY;
 use quorate_api::reference::ClusterRef;
 use quorate_api::restore::{CheckedBackup, EtcdRestoreSpec, RestoreFrom, RestorePhase, RestoreStatus};
+use serde_json::json;
 use source::Source;
 
 use crate::backup::when::When;
 use crate::connect::{Options, positive};
+use crate::output::Output;
 use crate::problem::{Problem, Request, sentences};
 use crate::terminal::quoted;
 use crate::{Exit, terminal};
@@ -41,13 +43,15 @@ pub(crate) struct Arguments {
     /// Also take a database without a checksum, such as a copy of member/snap/db.
     #[arg(long)]
     member_file: bool,
-    /// The cluster's present ID, as your word that its data may go. Without this, the command only checks the backup and shows
+    /// Current cluster ID; confirms that its data will be replaced. Without this, the command only checks the backup and shows
     /// the plan.
     #[arg(long, value_name = "CLUSTER_ID")]
     gives_up: Option<String>,
     /// How long to wait for the check, and until the restored cluster serves.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive)]
     wait: Duration,
+    #[command(flatten)]
+    output: Output,
     #[command(flatten)]
     connection: Options,
 }
@@ -61,7 +65,8 @@ struct Restore {
 /// Checks the backup and shows the plan. With `--gives-up` it returns when the restored cluster serves.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     arguments.when.echo();
-    let target = InPlace::open(&arguments.name, arguments.wait, &arguments.connection).await?;
+    let target =
+        InPlace::open(&arguments.name, arguments.wait, &arguments.connection, arguments.output).await?;
     let restore = Restore { arguments, target };
     match &restore.arguments.gives_up {
         None => restore.plan().await,
@@ -78,22 +83,24 @@ impl Restore {
         // If this command is killed, the object goes with the cluster.
         check.metadata.owner_references = self.target.found.owner_ref(&()).map(|owner| vec![owner]);
         let check = self.create(&check).await?.name_any();
-        terminal::print("First etcd tries the backup, in a Pod of its own.\n")?;
+        self.target.output.text("First etcd tries the backup, in a Pod of its own.\n")?;
         let status = self.follow(&check).await;
         if let Err(problem) = self.delete(&check).await {
             terminal::print_error(&sentences(&problem.into()));
         }
         let backup = passed(status?)?;
-        terminal::print(&format!(
+        self.target.output.text(&format!(
             "\n{}{}\n",
             restores(&backup),
             consequences(&self.target.found, &self.target.mirrors().await)
         ))?;
         let flags = [source::flags(&from), pin(&from, &backup)].concat().join(" ");
         let place = &self.target.place;
-        terminal::print(&format!(
-            "Nothing was changed. To go on:\n  kubectl quorate restore {name} {flags} --gives-up={present} {place}\n"
-        ))?;
+        let command = format!("kubectl quorate restore {name} {flags} --gives-up={present} {place}");
+        self.target.output.text(&format!("Nothing was changed. To restore, run:\n  {command}\n"))?;
+        self.target
+            .output
+            .json(&json!({"changed": false, "clusterID": present, "backup": backup, "command": command}))?;
         Ok(Exit::Done)
     }
 
@@ -136,11 +143,13 @@ impl Restore {
                 self.create(&wanted).await?;
             }
             Some(found) if found.spec == wanted.spec => {
-                terminal::print(&format!("{given} was given up already, by the EtcdRestore {object}.\n"))?;
+                self.target
+                    .output
+                    .text(&format!("{given} was replaced already, by the EtcdRestore {object}.\n"))?;
             }
             Some(_) if is_present => {
                 let what = format!(
-                    "the EtcdRestore {object} restores another state: wait for its end, or delete it to take it back"
+                    "the EtcdRestore {object} restores another state: wait for its end, or delete it to cancel it"
                 );
                 return Err(Problem::Usage(what).into());
             }
@@ -149,15 +158,16 @@ impl Restore {
         }
         let place = &self.target.place;
         let status = self.follow(&object).await.with_context(|| format!(
-            "the restore goes on without this command. Repeat that to wait for it, or take it back with `kubectl delete etcdrestores.quorate.dev {object} {place}`"
+            "the restore continues without this command. Repeat the command to wait for it, or cancel it with `kubectl delete etcdrestores.quorate.dev {object} {place}`"
         ))?;
         let (backup, cluster) = (passed(status)?, self.target.cluster().await?);
         let (id, mirrors) = (cluster.cluster_id().unwrap_or_default(), self.target.mirrors().await);
-        terminal::print(&format!(
+        self.target.output.text(&format!(
             "\n{}Mirrors   {mirrors}\n\n{name} serves, restored from {}. Its cluster ID is {id}.\n",
             restores(&backup),
             named(&backup)
         ))?;
+        self.target.output.json(&json!({"changed": true, "clusterID": id, "backup": backup}))?;
         Ok(Exit::Done)
     }
 
@@ -281,8 +291,6 @@ fn pin(from: &RestoreFrom, backup: &CheckedBackup) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

@@ -23,7 +23,7 @@ pub(super) struct Source {
     /// Name of an EtcdBackup.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["schedule", "from", "claim"])]
     backup: Option<String>,
-    /// The URL of a bucket, or a file on this machine, which is copied to a new volume: a snapshot of any tool, also packed.
+    /// The URL of a bucket, or a file on this machine, which is copied to a new volume: a snapshot of any tool, also compressed.
     #[arg(long, value_name = "URL|FILE", conflicts_with_all = ["schedule", "claim"], group = "store")]
     from: Option<String>,
     /// Name of a PersistentVolumeClaim with backups.

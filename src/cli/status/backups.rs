@@ -18,7 +18,7 @@ pub(crate) async fn schedules(host: &Host, cluster: &str) -> Result<Vec<EtcdBack
     Ok(all)
 }
 
-/// The EtcdBackups of a cluster that have a proven backup, the newest last.
+/// The EtcdBackups of a cluster that have a verified backup, the newest last.
 pub(crate) async fn single_backups(host: &Host, cluster: &str) -> Result<Vec<EtcdBackup>, Problem> {
     let time = |backup: &EtcdBackup| Some(backup.status.as_ref()?.last.as_ref()?.time.clone());
     let mut all = list::<EtcdBackup>(host).await?;

@@ -157,7 +157,7 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
         None if is(status, condition::PAUSED, "True") => verdict(State::Paused, PAUSED_EARLY),
         // The operator records what it will create before it reports any condition.
         None if status.observed_generation.is_some_and(|generation| generation >= 0) => {
-            verdict(State::Starting, "first start")
+            verdict(State::Starting, "bootstrap")
         }
         None => verdict(State::Pending, "the operator has not looked at it yet"),
         // A cluster that has never formed has no data to lose, whatever the obstacle is.
@@ -165,7 +165,7 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
             verdict(State::Paused, PAUSED_EARLY)
         }
         Some(_) if status.cluster_id.is_none() => {
-            verdict(State::Starting, &format!("first start, {}", progress(cluster, status)))
+            verdict(State::Starting, &format!("bootstrap, {}", progress(cluster, status)))
         }
         Some(ready) if ready.reason == Reason::Recovering.to_string() => {
             verdict(State::Starting, &format!("starting again, {}", progress(cluster, status)))

@@ -161,7 +161,7 @@ impl Agent {
             }
             (Ok(false), Ok(pair)) => welcome(&old, &pair, &to).await,
             (Err(problem), _) | (Ok(false), Err(problem)) => {
-                tracing::warn!("the switch to {to} was not taken back: {}", problem.message);
+                tracing::warn!("the switch to {to} was not cancelled: {}", problem.message);
                 is_fenced(&old).await.then(|| kept_out(&old.active, &problem.message))
             }
         };
@@ -485,7 +485,7 @@ impl Agent {
         match self.mirror(request).await {
             Ended::Stopped(Stop::Done) => Ok(()),
             Ended::Stopped(stop) => Err(refused(stop.to_string())),
-            Ended::Told => Err(refused("the mirror was told to end".to_owned())),
+            Ended::Told => Err(refused("the mirror was asked to stop".to_owned())),
         }
     }
 

@@ -30,7 +30,7 @@ const LOST_EVENTS: Quirk = Quirk {
 /// With auth on. The mirror knows it by the refusal, and has an empty version then.
 const CLOSED_STATUS: Quirk = Quirk {
     patches: [42..46, 28..32, 0..12],
-    does: "tells its status to root only",
+    does: "reports its status to root only",
     answer: "the checkpoint moves only with changes, a compaction may cost a scan, and a source that was restored is \
              found by its revision only",
 };

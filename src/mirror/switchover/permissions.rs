@@ -108,7 +108,7 @@ pub async fn holds(side: &Writers) -> Result<(), FenceError> {
         let (record, is_closed) =
             tokio::join!(stored(&client, &side.root, &side.id), closed(&client, side, &fenced));
         if record?.is_none() {
-            return Err(FenceError::Failed(format!("the fence of {} was taken back meanwhile", side.site)));
+            return Err(FenceError::Failed(format!("the fence of {} was lifted meanwhile", side.site)));
         }
         is_closed
     })
@@ -156,7 +156,7 @@ pub(crate) async fn confirm(side: &Writers, removed: &Removed) -> Result<(), Fen
                 for taken in &record.taken {
                     set(&mut auth, taken, Some(taken.kind)).await.map_err(failed(&side.root))?;
                 }
-                Err(FenceError::Failed(format!("the fence of {} was taken back meanwhile", side.site)))
+                Err(FenceError::Failed(format!("the fence of {} was lifted meanwhile", side.site)))
             }
         }
     })

@@ -38,20 +38,24 @@ impl Sample for RestoreSample {
 impl Sample for ScheduleSample {
     const KIND: &'static str = "EtcdBackupSchedule";
     const GAUGES: &'static [ObjectGauge<Self>] = &[
-        ("backup_ready", "1 while the last backup of a schedule was made and proven.", |sample| {
-            truth(sample.ready)
-        }),
-        ("backup_timestamp_seconds", "When the last proven backup of a schedule was made.", |sample| {
-            one(sample.made.map(Amount::Whole))
-        }),
+        (
+            "backup_ready",
+            "1 while a schedule's last backup was made and verified, and until its first has ended.",
+            |sample| truth(sample.ready),
+        ),
+        (
+            "backup_timestamp_seconds",
+            "Time of a schedule's last verified backup. Absent before the first.",
+            |sample| one(sample.made.map(Amount::Whole)),
+        ),
         (
             "backup_due_timestamp_seconds",
-            "When the backup after the last proven one is due, or was. Absent while a schedule is paused or its cluster is stopped.",
+            "When the backup after the last verified one is due. Absent while the schedule is paused or its cluster is stopped.",
             |sample| one(sample.due.map(Amount::Whole)),
         ),
         (
             "backup_changes_kept",
-            "1 while a continuous schedule has all changes in its store, but for the last 90 seconds at most.",
+            "1 while a continuous schedule has stored all changes, except for the last 90 seconds at most.",
             |sample| one(sample.changes_kept.map(|kept| Amount::Whole(kept.into()))),
         ),
         (

@@ -220,7 +220,7 @@ impl Observed {
         if let Some(Run { created: Some(created), end: None, waits: Some(waits) }) = newest {
             return is_late(*created).then(|| format!("its Pod waits: {waits}"));
         }
-        let without_pod = || "its Job has no Pod. kubectl describe job tells why".to_owned();
+        let without_pod = || "its Job has no Pod. kubectl describe job shows why".to_owned();
         if newest.is_none() && last.is_none() && self.begun().is_some_and(|begun| begun + START < now) {
             return Some(without_pod());
         }

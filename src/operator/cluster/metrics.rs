@@ -37,23 +37,33 @@ pub struct ClusterSample {
 impl Sample for ClusterSample {
     const KIND: &'static str = "EtcdCluster";
     const GAUGES: &'static [ObjectGauge<Self>] = &[
-        ("cluster_ready", "1 while the cluster is Ready.", |sample| truth(sample.ready)),
-        ("cluster_members", "Recorded members (known) and healthy members.", |sample| {
-            let of = |state: &str, count| (vec![("state", state.to_owned())], Amount::Whole(count));
-            vec![of("known", sample.known), of("healthy", sample.healthy)]
+        ("cluster_ready", "1 while the cluster serves with quorum, and etcd has no alarm.", |sample| {
+            truth(sample.ready)
         }),
+        (
+            "cluster_members",
+            "Recorded members (known), and those that answered a linearizable read (healthy).",
+            |sample| {
+                let of = |state: &str, count| (vec![("state", state.to_owned())], Amount::Whole(count));
+                vec![of("known", sample.known), of("healthy", sample.healthy)]
+            },
+        ),
         ("cluster_quorum_margin", "How many more voters may fail; -1: quorum is lost.", |sample| {
             one(Some(Amount::Whole(sample.margin)))
         }),
         ("cluster_condition", "1 for each current condition.", |sample| conditions(&sample.conditions)),
-        ("cluster_db_bytes", "Size of the largest database of a member, and the quota of each.", |sample| {
-            let known = [("size", sample.db_size_bytes), ("quota", sample.db_quota_bytes)];
-            let known = known.into_iter().filter_map(|(type_, bytes)| Some((type_, bytes?)));
-            known.map(|(type_, bytes)| (vec![("type", type_.to_owned())], Amount::Whole(bytes))).collect()
-        }),
+        (
+            "cluster_db_bytes",
+            "Largest database of a member (size), and each member's limit (quota).",
+            |sample| {
+                let known = [("size", sample.db_size_bytes), ("quota", sample.db_quota_bytes)];
+                let known = known.into_iter().filter_map(|(type_, bytes)| Some((type_, bytes?)));
+                known.map(|(type_, bytes)| (vec![("type", type_.to_owned())], Amount::Whole(bytes))).collect()
+            },
+        ),
         (
             "cluster_cert_expiry_timestamp_seconds",
-            "When the first certificate expires, by its use.",
+            "Earliest expiry of a certificate, by use: member, operator or client. Absent during a renewal, and for spec.tls.secrets.",
             |sample| {
                 let ends = sample.certificate_ends.iter();
                 ends.map(|(usage, end)| (vec![("use", (*usage).to_owned())], Amount::Whole(*end))).collect()

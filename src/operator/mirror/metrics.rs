@@ -35,13 +35,17 @@ impl Sample for MirrorSample {
     const KIND: &'static str = "EtcdMirror";
     const GAUGES: &'static [ObjectGauge<Self>] = &[
         ("mirror_up", "1 while the mirror's agent copies.", |sample| truth(sample.up)),
-        ("mirror_state", "1 for the wanted state of the mirror.", |sample| {
-            vec![(vec![("state", sample.state.to_owned())], Amount::Whole(1))]
-        }),
+        (
+            "mirror_state",
+            "1 for the desired state: Running, Paused, Stopped or Switching. Alerts about copying fire only while Running.",
+            |sample| vec![(vec![("state", sample.state.to_owned())], Amount::Whole(1))],
+        ),
         ("mirror_ready", "1 while the mirror is Ready.", |sample| truth(sample.ready)),
-        ("mirror_lag_revisions", "Revisions by which the target is behind.", |sample| {
-            one(sample.lag_revisions.map(Amount::Whole))
-        }),
+        (
+            "mirror_lag_revisions",
+            "Revisions by which the target is behind. Absent while unknown or not copying, like the lag in seconds and the history margin.",
+            |sample| one(sample.lag_revisions.map(Amount::Whole)),
+        ),
         ("mirror_lag_seconds", "Age of the newest state of the source that the target holds.", |sample| {
             one(sample.lag_seconds.map(Amount::Part))
         }),
@@ -50,12 +54,14 @@ impl Sample for MirrorSample {
         }),
         (
             "mirror_history_margin_ratio",
-            "Part of the source's history that is left behind the checkpoint.",
+            "Fraction of the source's history that remains before the checkpoint; at 0 a scan is needed.",
             |sample| one(sample.history_margin.map(Amount::Part)),
         ),
-        ("mirror_mismatched_keys", "Keys that differed when both sides were last compared.", |sample| {
-            one(sample.mismatched_keys.map(Amount::Whole))
-        }),
+        (
+            "mirror_mismatched_keys",
+            "Keys that differed at the last comparison of both sites. Absent before the first.",
+            |sample| one(sample.mismatched_keys.map(Amount::Whole)),
+        ),
         ("mirror_condition", "1 for each current condition.", |sample| conditions(&sample.conditions)),
     ];
 }

@@ -8,7 +8,7 @@
 //! **Invariants:**
 //! - At most one agent runs for an EtcdMirror (strategy Recreate). If two overlap all the same, it is not Kubernetes
 //!   but the engine's fence in etcd that prevents damage.
-//! - No agent runs for an EtcdMirror that would copy in a circle, or into the range of another one, as far as the
+//! - No agent runs for an EtcdMirror that would form a replication loop, or into the range of another one, as far as the
 //!   operator can see.
 //! - `<mirror>-active` names the site that is active by etcd's records, and never the one that is only requested.
 //! - A Secret in another namespace is read only after its EtcdCluster has consented.

@@ -91,7 +91,7 @@ fn replication_loop(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Co
             return Some(Conflict {
                 reason: Reason::MirrorLoop,
                 message: format!(
-                    "Together with {} this EtcdMirror would copy in a circle: its changes would return to its own \
+                    "Together with {} this EtcdMirror would form a replication loop: its changes would return to its own \
                      source. Nothing is copied. To switch between two sites, use one EtcdMirror and change spec.active; \
                      else use other prefixes for each direction in spec.mappings.",
                     names.join(", ")

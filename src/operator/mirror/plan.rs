@@ -303,7 +303,7 @@ fn missing(secret: &str, site: &str) -> MirrorFinding {
 fn check_tls(secret: &str, site: &str, fields: &Fields) -> Result<(), MirrorFinding> {
     let problem = match (fields.has("ca.crt"), fields.has("tls.crt"), fields.has("tls.key")) {
         (true, true, true) | (true, false, false) => return Ok(()),
-        (false, _, _) => "has no ca.crt with the authorities of the servers",
+        (false, _, _) => "has no ca.crt with the CAs of the servers",
         (true, true, false) => "has a tls.crt without its tls.key",
         (true, false, true) => "has a tls.key without its tls.crt",
     };

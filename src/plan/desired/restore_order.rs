@@ -12,7 +12,7 @@
 //! - An order counts only for the data that it gives up, and for the first start that `status.restore` has on record for it.
 //! - A pass over the cluster follows an order only after it has seen that its EtcdRestore runs. So one that a delayed pass has
 //!   written, or an old copy of the EtcdCluster has brought back, does nothing.
-//! - To lose an order is to remove `spec.startFrom`: the cluster goes on with its former data, or with the backup if a member has
+//! - To lose an order is to remove `spec.startFrom`: the cluster continues with its former data, or with the backup if a member has
 //!   begun to restore it (`rules/records.rs`). A `spec.startFrom` of earlier days does not take the order's place.
 
 use kube::ResourceExt;
@@ -42,9 +42,9 @@ pub struct RestoreOrder {
 pub enum RestoreStage {
     /// All members stop.
     Stop,
-    /// It begins anew from the backup.
+    /// It restarts from the backup.
     Start,
-    /// It goes on with its former data, for this reason.
+    /// It continues with its former data, for this reason.
     Failed(String),
 }
 

@@ -241,7 +241,7 @@ phase: status.phase.clone().unwrap_or_default(),
                 .find_map(condition)
                 .map(|condition| condition.message.unwrap_or_default())
                 // The kubelet has not seen the change yet.
-                .or_else(|| (status.observed_generation? < pod.metadata.generation?).then(String::new)),
+                .or_else(|| is_behind_its_spec(pod, etcd)?.then(String::new)),
             restart_requested: pod.annotations().contains_key(names::RESTART),
             image: etcd_of(pod).and_then(|etcd| etcd.image.clone()),
             guard_image: guard_image(pod),
@@ -540,4 +540,14 @@ fn last_end(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
 
 fn last_message(container: &ContainerStatus) -> Option<String> {
     last_end(container)?.message.clone()
+}
+
+/// Whether the kubelet has not seen the Pod's latest spec. Kubernetes 1.33 resizes Pods, but reports no generation for them.
+fn is_behind_its_spec(pod: &Pod, etcd: Option<&ContainerStatus>) -> Option<bool> {
+    if let Some(observed) = pod.status.as_ref()?.observed_generation {
+        return Some(observed < pod.metadata.generation?);
+    }
+    let (has, wanted) =
+        (etcd?.resources.as_ref()?.requests.as_ref()?, etcd_of(pod)?.resources.as_ref()?.requests.as_ref()?);
+    Some(["cpu", "memory"].iter().any(|name| has.get(*name) != wanted.get(*name)))
 }

@@ -85,7 +85,7 @@ impl Record {
         }
     }
 
-    /// Whether the cluster begins anew from a backup, in the place of data that a user has given up.
+    /// Whether the cluster restarts from a backup, in the place of data that a user has given up.
     pub fn gives_data_up(&self) -> bool {
         let begins = self.bootstrap.as_ref().filter(|_| self.cluster_id.is_none());
         begins.is_some_and(|bootstrap| bootstrap.incarnation >= INCARNATIONS)

@@ -263,7 +263,7 @@ impl fmt::Display for State<'_> {
             ),
             Self::NoRoom { size, .. } => write!(
                 formatter,
-                "The volumes have no room for the copy that a defragmentation makes: raise spec.storage.size to {size}."
+                "The volumes lack the space for the copy that a defragmentation makes: raise spec.storage.size to {size}."
             ),
         }
     }

@@ -48,7 +48,7 @@ impl fmt::Display for PodDeletion<'_> {
             }
             Self::NoRoomToDefragment => write!(
                 formatter,
-                "its etcd defragments at every start, and the volume has no room for that; in the new Pod it does not"
+                "its etcd defragments at every start, and the volume lacks the space for that; in the new Pod it does not"
             ),
             Self::Adopted => write!(formatter, "its volume is adopted, and the new Pod starts on its data"),
             Self::Leaves => {
@@ -66,7 +66,7 @@ impl fmt::Display for PodDeletion<'_> {
                 write!(formatter, "its member was removed, and a new one starts on its volume")
             }
             Self::MemberLeft => write!(formatter, "its member has left the cluster"),
-            Self::FailedBootstrap => write!(formatter, "it belongs to a first start that has failed"),
+            Self::FailedBootstrap => write!(formatter, "it belongs to a bootstrap that has failed"),
             Self::Hibernation => write!(formatter, "spec.state is Hibernated"),
             Self::Restore(restore) => write!(formatter, "the members stop for the EtcdRestore {restore}"),
         }
@@ -87,7 +87,7 @@ impl fmt::Display for VolumeDeletion {
             Self::WrongClass => "it was never bound, and the spec has another storage class now",
             Self::Expired => "its member has left the cluster, and the time for which it was kept has passed",
             Self::NeverVoted => "its member never voted",
-            Self::FailedBootstrap => "it belongs to a first start that has failed, and never had a member",
+            Self::FailedBootstrap => "it belongs to a bootstrap that has failed, and never had a member",
         })
     }
 }

@@ -169,7 +169,8 @@ impl IntoFinding for Question<'_> {
 
 impl fmt::Display for Question<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
-        const CHOOSE: &str = "set spec.storage.existingVolumes to Adopt to go on with them, or to Ignore to start without them";
+        const CHOOSE: &str =
+            "set spec.storage.existingVolumes to Adopt to use their data, or to Ignore to start without them";
         const IGNORE: &str = "set spec.storage.existingVolumes to Ignore to start without them";
         match self {
             Self::Volumes { desired, volumes, uids } => {

@@ -34,7 +34,7 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
         .or_else(|| formed(inputs))
 }
 
-/// A user has taken the backup back before a member has started from it. So the cluster goes on with its former data: an empty one
+/// A user has taken the backup back before a member has started from it. So the cluster continues with its former data: an empty one
 /// in their place was never asked for. A Pod that can fetch the backup counts as a start: its kubelet restores it without the operator.
 fn cancelled_restore(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
@@ -153,7 +153,7 @@ fn adopted(inputs: Inputs) -> Option<Plan> {
     Some(store(Record { bootstrap: Some(bootstrap), cluster_id, members, grown_quota, ..Record::default() }))
 }
 
-/// Repeats a first start that has failed before the cluster was recorded. The new members are created beside the old
+/// Repeats a bootstrap that has failed before the cluster was recorded. The new members are created beside the old
 /// ones. No write was acknowledged, because no Pod had the label by which clients reach it.
 fn repeated_bootstrap(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
@@ -275,7 +275,7 @@ impl fmt::Display for Start<'_> {
                     .map_or_else(|| "spec.startFrom".to_owned(), |name| format!("the EtcdRestore {name}"));
                 write!(
                     formatter,
-                    "The cluster begins anew from the backup of {source}. Its former data are kept on the volumes {}.",
+                    "The cluster restarts from the backup of {source}. Its former data are kept on the volumes {}.",
                     volumes.join(", ")
                 )
             }
@@ -294,11 +294,11 @@ impl fmt::Display for Start<'_> {
             ),
             Self::Repeated(why) => write!(
                 formatter,
-                "The first start has failed ({why}). It is repeated with new members. No data are lost, because no client was served yet."
+                "The bootstrap has failed ({why}). It is repeated with new members. No data are lost, because no client was served yet."
             ),
             Self::FailedTooOften(why) => write!(
                 formatter,
-                "The first start has failed {INCARNATIONS} times. The last cause: {why}. It is not repeated. Remove the cause, then delete and recreate the EtcdCluster."
+                "The bootstrap has failed {INCARNATIONS} times. The last cause: {why}. It is not repeated. Remove the cause, then delete and recreate the EtcdCluster."
             ),
         }
     }

@@ -1,4 +1,4 @@
-//! A cluster that sleeps begins anew from a backup, if `spec.startFrom.givesUp` names the ID of its present data.
+//! A cluster that sleeps restarts from a backup, if `spec.startFrom.givesUp` names the ID of its present data.
 //!
 //! | members' Pods | the backup, in a Pod of its own | next |
 //! |---|---|---|
@@ -124,7 +124,7 @@ impl IntoFinding for Restoring<'_> {
 
 impl fmt::Display for Restoring<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
-        const STOPPED: &str = "No member runs, because the cluster begins anew from a backup.";
+        const STOPPED: &str = "No member runs, because the cluster restarts from a backup.";
         match self {
             Self::StillRunning => write!(
                 formatter,

@@ -155,7 +155,7 @@ impl fmt::Display for Retired<'_> {
         match self {
             Self::KeptUntil(name, at) => write!(
                 formatter,
-                "{name} was replaced. Its volume is kept with its data until {at}. To keep it for good, remove its annotation {}.",
+                "{name} was replaced. Its volume is kept with its data until {at}. To keep it permanently, remove its annotation {}.",
                 names::DELETE_AFTER
             ),
             Self::Kept(name) => write!(

@@ -242,7 +242,7 @@ impl fmt::Display for TlsProblem<'_> {
             ),
             Self::UnknownAuthority { namespace, members } => write!(
                 formatter,
-                "The certificates in spec.tls.secrets are signed by a new authority, which is unknown to {}: etcd reads ca.crt only when it starts. Restart the members together; their data stay: kubectl -n {namespace} delete pod {}.",
+                "The certificates in spec.tls.secrets are signed by a new CA, which is unknown to {}: etcd reads ca.crt only when it starts. Restart the members together; their data stay: kubectl -n {namespace} delete pod {}.",
                 members.join(", "),
                 members.join(" ")
             ),

@@ -327,7 +327,7 @@ pub fn leaf(
         leaf.trust(authority).into_iter().any(|(name, pem)| field(secret, name).as_ref() != Ok(&pem));
     match ends {
         Err(why) => LeafState::Renew(why),
-        Ok(_) if trust_differs => LeafState::Renew("the trusted authorities have changed".to_owned()),
+        Ok(_) if trust_differs => LeafState::Renew("the trusted CAs have changed".to_owned()),
         Ok(ends) => match ends.into_iter().min() {
             // A certificate that expires together with its authority would not be valid for longer after a renewal.
             Some(end) if end > now + renew_before || end >= authority.ends => LeafState::Good(end),
@@ -453,7 +453,7 @@ fn check_signature(certificate: &str, signer: &str) -> Result<(), String> {
         with_certificate(certificate, |certificate| {
             certificate
                 .verify_signature(Some(signer.public_key()))
-                .map_err(|_| "is not signed by the cluster's authority".to_owned())
+                .map_err(|_| "is not signed by the cluster's CA".to_owned())
         })
     })
 }

@@ -60,7 +60,7 @@ impl RotationStep {
             ),
             Self::Retire => (
                 Reason::AuthorityRotating,
-                "all certificates are signed by the new authorities; members are restarted one at a time, to trust only these".to_owned(),
+                "all certificates are signed by the new CAs; members are restarted one at a time, to trust only these".to_owned(),
             ),
             Self::Forget => {
                 (Reason::AuthorityRotated, "every member trusts only the new certificate authorities".to_owned())

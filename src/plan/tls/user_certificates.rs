@@ -354,7 +354,7 @@ fn refusal(
     check_authorities(&authorities, leaf).ok()?;
     let (_, certificate) = X509Certificate::from_der(leaf).ok()?;
     if one.use_ == Use::Server && certificate.is_ca() {
-        return Some("tls.crt is an authority (CA:TRUE), which the operator does not accept for a server. Use a certificate that it has signed, or one with CA:FALSE".to_owned());
+        return Some("tls.crt is a CA certificate (CA:TRUE), which the operator does not accept for a server. Use a certificate that it has signed, or one with CA:FALSE".to_owned());
     }
     if let Some(usage) = missing_usage(one.use_, &certificate) {
         return Some(format!("tls.crt lacks the usage {usage} (extendedKeyUsage)"));
@@ -385,7 +385,7 @@ fn refusal(
         Use::Peer | Use::Operator | Use::Client if !is_unknown || authorities.contains(leaf) => None,
         Use::Server if !is_unknown => Some(format!("the operator refuses tls.crt ({error})")),
         Use::Server | Use::Peer | Use::Operator | Use::Client => {
-            Some(format!("tls.crt is not signed by an authority in the ca.crt of {verifier}"))
+            Some(format!("tls.crt is not signed by a CA in the ca.crt of {verifier}"))
         }
     }
 }

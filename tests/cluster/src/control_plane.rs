@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use crate::kubernetes::Kubernetes;
 use crate::process::{find, kill, run, start, tail, wait};
 use crate::state::Cluster;
 
@@ -81,13 +82,17 @@ pub(crate) fn apiserver(cluster: &Cluster) -> Result<()> {
         ("authorization-mode", "Node,RBAC".to_owned()),
         ("enable-admission-plugins", plugins),
         ("allow-privileged", "true".to_owned()),
-        // 1.34 has MutatingAdmissionPolicies only with these two; a story needs them (tests/e2e/openshift.yaml).
-        ("feature-gates", "MutatingAdmissionPolicy=true".to_owned()),
-        ("runtime-config", "admissionregistration.k8s.io/v1beta1=true".to_owned()),
         ("audit-policy-file", policy.display().to_string()),
         ("audit-log-path", cluster.path("log/audit.log").display().to_string()),
     ] {
         command.arg(format!("--{flag}={value}"));
+    }
+    if cluster.kind.kubernetes >= Kubernetes::Downloaded {
+        // 1.34 has MutatingAdmissionPolicies only with these two; a story needs them (tests/e2e/openshift.yaml).
+        command.args([
+            "--feature-gates=MutatingAdmissionPolicy=true",
+            "--runtime-config=admissionregistration.k8s.io/v1beta1=true",
+        ]);
     }
     start(&cluster.name, &cluster.log("apiserver"), &mut command)?;
     wait("the apiserver is ready", DEADLINE, || Ok(kubectl(cluster, &["get", "--raw", "/readyz"]).ok()))

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 
-use crate::full::{MATRIX, commit};
+use crate::full::MATRIX;
 use crate::session::Job;
 use crate::stories::Plan;
 use crate::tally::Tally;
@@ -49,7 +49,6 @@ pub(crate) fn matrix(options: &Matrix) -> Result<()> {
     let variables = [
         ("QUORATE_FAULTS", options.only.clone()),
         ("QUORATE_FAULTS_AGAIN", u8::from(options.again).to_string()),
-        ("QUORATE_COMMIT", commit(MATRIX)?),
     ];
     one_story("faults", "faults::matrix::the_fault_matrix", options.keep, LONGEST, &variables)
 }

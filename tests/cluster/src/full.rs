@@ -30,7 +30,6 @@ struct Outcome {
     failed: u64,
     seconds: u64,
     numbers: Vec<String>,
-    commit: String,
 }
 
 /// Runs all parts that have not passed yet, or those of one name.
@@ -46,7 +45,7 @@ pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
     } else {
         setup::for_building()?;
     }
-    let (commit, stop, begun) = (commit(DOCUMENT)?, stop_flag()?, Instant::now());
+    let (stop, begun) = (stop_flag()?, Instant::now());
     let mut whole = Tally::new();
     for part in &parts {
         let name = part.name;
@@ -64,7 +63,7 @@ pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
         tally.ended(result);
         let (passed, failed) = tally.sums();
         let seconds = begun.elapsed().as_secs();
-        let outcome = Outcome { passed, failed, seconds, numbers: tally.measured, commit: commit.clone() };
+        let outcome = Outcome { passed, failed, seconds, numbers: tally.measured };
         whole.failures.extend(tally.failures);
         record(name, part.shows, &outcome)?;
         whole.count(name, outcome.time(), outcome.counts());
@@ -107,16 +106,6 @@ fn content() -> Result<String> {
     Ok(short(hash))
 }
 
-/// The commit, with a `+` if the checkout differs from it in any file but this page.
-pub(crate) fn commit(page: &str) -> Result<String> {
-    let checkout = checkout()?;
-    let git = |words: &[&str]| finish(command(&[&["git"], words].concat()).current_dir(&checkout));
-    let commit = git(&["rev-parse", "--short=10", "HEAD"])?;
-    let exception = format!(":(exclude){page}");
-    let changes = git(&["status", "--porcelain", "--", ".", &exception])?;
-    Ok(format!("{}{}", commit.trim(), if changes.trim().is_empty() { "" } else { "+" }))
-}
-
 fn remembered(memory: &Path) -> Option<Outcome> {
     serde_json::from_str(&fs::read_to_string(memory).ok()?).ok()
 }
@@ -147,23 +136,22 @@ fn document(before: &str, name: &str, row: &str) -> String {
 }
 
 const HEAD: &str = "\
-# The long form
+# Results of the long tests
 
-Written by `cargo verify --full`, a row as soon as its part has ended; do not edit. A `+` behind a commit: the checkout differed
-from it. All on 2 cores.
+Written by `cargo verify --full`, a row as soon as its part has ended; do not edit. All on 2 cores.
 
-| part | what it showed | numbers | seconds | commit |
-|---|---|---|---|---|
+| part | what it showed | numbers | seconds |
+|---|---|---|---|
 ";
 
 fn row(name: &str, shows: &str, outcome: &Outcome) -> String {
-    let Outcome { passed, failed, seconds, numbers, commit } = outcome;
+    let Outcome { passed, failed, seconds, numbers } = outcome;
     let mut told = format!("{passed} passed, {failed} failed");
     for number in numbers {
         write!(told, "; {}", number.replace('|', "\\|")).unwrap_or_default();
     }
     let shows = if *failed == 0 { shows.to_owned() } else { format!("**failed**: {shows}") };
-    format!("| {name} | {shows} | {told} | {seconds} | {commit} |")
+    format!("| {name} | {shows} | {told} | {seconds} |")
 }
 
 fn write(path: &Path, text: &str) -> Result<()> {
@@ -181,18 +169,9 @@ mod tests {
 
     #[test]
     fn a_new_row_replaces_the_old_one_and_keeps_the_others() {
-        let outcome = |failed| Outcome {
-            passed: 3,
-            failed,
-            seconds: 40,
-            numbers: vec!["a | b".to_owned()],
-            commit: "0123456789+".to_owned(),
-        };
+        let outcome = |failed| Outcome { passed: 3, failed, seconds: 40, numbers: vec!["a | b".to_owned()] };
         let first = document("", "many-at-once", &row("many-at-once", "shown", &outcome(0)));
-        assert!(
-            first.ends_with("| many-at-once | shown | 3 passed, 0 failed; a \\| b | 40 | 0123456789+ |\n"),
-            "{first}"
-        );
+        assert!(first.ends_with("| many-at-once | shown | 3 passed, 0 failed; a \\| b | 40 |\n"), "{first}");
         let second = document(&first, FIRST, &row(FIRST, "all", &outcome(1)));
         let rows: Vec<&str> = second.lines().skip_while(|line| !line.starts_with("|---")).skip(1).collect();
         assert_eq!(rows.len(), 2);

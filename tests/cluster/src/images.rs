@@ -17,7 +17,7 @@ use crate::workspace::Built;
 /// The image of the container that holds a Pod's network namespace.
 pub(crate) const PAUSE: &str = "local/pause:1";
 const BUSYBOX: &str = "/bin/busybox";
-const QUORATE: &str = "ghcr.io/quorate/quorate:v0.1.0";
+const QUORATE: &str = "ghcr.io/quorate/quorate:v0.2.0";
 
 /// The contents of an image.
 #[derive(Default)]

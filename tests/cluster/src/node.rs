@@ -13,6 +13,7 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use crate::images::PAUSE;
+use crate::kubernetes::Kubernetes;
 use crate::process::{find, finish, start, tail, wait};
 use crate::state::Cluster;
 
@@ -235,7 +236,9 @@ fn kubelet(cluster: &Cluster, node: u8) -> Value {
         "nodeStatusReportFrequency": "5m",
         "syncFrequency": "10s",
     });
-    if let (false, Some(fields)) = (cluster.kind.default_back_off, configuration.as_object_mut()) {
+    // The kubelet of 1.30 has no such setting.
+    let is_shortened = !cluster.kind.default_back_off && cluster.kind.kubernetes > Kubernetes::Oldest;
+    if let Some(fields) = configuration.as_object_mut().filter(|_| is_shortened) {
         fields.insert("featureGates".to_owned(), json!({"KubeletCrashLoopBackOffMax": true}));
         fields.insert("crashLoopBackOff".to_owned(), json!({"maxContainerRestartPeriod": "1s"}));
     }

@@ -40,6 +40,42 @@ pub(crate) const KUBERNETES: &[Package] = &[
     },
 ];
 
+pub(crate) const KUBERNETES_1_30: &[Package] = &[
+    Package {
+        file: "kubernetes-client-1.30.3-haa56f51_0.conda",
+        digest: "88b0ac855600f255ae60a4c58a11ceee2258e520e3f9d2a90dead86ffe89f1a5",
+        programs: &["bin/kubectl"],
+    },
+    Package {
+        file: "kubernetes-node-1.30.3-haa56f51_0.conda",
+        digest: "f68ae0e802d5db2bdbdb46b512a7b64fcf3eac339c10330ce77e48ec2581595e",
+        programs: &["bin/kubelet", "bin/kube-proxy"],
+    },
+    Package {
+        file: "kubernetes-server-1.30.3-haa56f51_0.conda",
+        digest: "f56586392571c56af013cdf364167ae8dc7d7ab93acc06bab90d5133f62a60f6",
+        programs: &["bin/kube-apiserver", "bin/kube-controller-manager", "bin/kube-scheduler"],
+    },
+];
+
+pub(crate) const KUBERNETES_1_33: &[Package] = &[
+    Package {
+        file: "kubernetes-client-1.33.4-hc050d84_0.conda",
+        digest: "70e226ee1a834aa3d9d7010cdeebc5f51f52b0c370fb34e62a8ff1c8b4af32a1",
+        programs: &["bin/kubectl"],
+    },
+    Package {
+        file: "kubernetes-node-1.33.4-hc050d84_0.conda",
+        digest: "9b18045f00f969cfd1691a7744bdd536e531c80b01178b73fadfc3fc181cb8aa",
+        programs: &["bin/kubelet", "bin/kube-proxy"],
+    },
+    Package {
+        file: "kubernetes-server-1.33.4-hc050d84_0.conda",
+        digest: "a961963d4f91b4763933e3ca79fe67572a9a3a3826b1dfea4e159d0aca2f4cb9",
+        programs: &["bin/kube-apiserver", "bin/kube-controller-manager", "bin/kube-scheduler"],
+    },
+];
+
 pub(crate) const HELM: &[Package] = &[Package {
     file: "kubernetes-helm-4.2.0-h519d9b9_0.conda",
     digest: "3ffe57d53a8e727ac8c896efad0c2cd334bda2aa9d79332a0b63beccbbff693b",

@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
+use crate::kubernetes::Kubernetes;
 use crate::programs::{self, Extent};
+use crate::selection::Selection;
 use crate::session::{self, Job};
-use crate::stories::Plan;
+use crate::state::Kind;
+use crate::stories::{Plan, Stage};
 use crate::tally::Tally;
-use crate::{kind, setup, thorough, workspace};
+use crate::{kind, setup, thorough, tiers, workspace};
 
 /// These stories have no short form.
 pub(crate) const BUCKETS: &str = "buckets::";
@@ -34,6 +37,20 @@ pub(crate) const PARTS: &[Part] = &[
         run: Run::ThoroughStories,
         variables: &[],
         minutes: 90,
+    },
+    Part {
+        name: "kubernetes-1.30",
+        shows: "the stories of `cargo verify` on Kubernetes 1.30",
+        run: Run::MainStories(Kubernetes::Oldest),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "kubernetes-1.33",
+        shows: "the stories of `cargo verify` on Kubernetes 1.33",
+        run: Run::MainStories(Kubernetes::Resizing),
+        variables: &[],
+        minutes: 30,
     },
     Part {
         name: "kind",
@@ -161,6 +178,8 @@ pub(crate) struct Part {
 enum Run {
     ThoroughTests,
     ThoroughStories,
+    /// The stories of `cargo verify`, on another Kubernetes.
+    MainStories(Kubernetes),
     /// The stories of this filter, one at a time, on a separate cluster.
     Stories(&'static str),
     /// The same as `cargo cluster kind-image` and `kind-stories`.
@@ -198,6 +217,16 @@ impl Part {
             Run::ThoroughStories => {
                 let root = setup::for_a_cluster()?;
                 session::checks(&root, &Job::Stories(thorough::stories(keep, deadline)?), stop, tally)
+            }
+            Run::MainStories(kubernetes) => {
+                let (root, plan) = (setup::for_a_cluster()?, Plan::build(keep, deadline)?);
+                let cluster = Stage::cluster("full", Kind { kubernetes, ..Kind::default() }, Extent::Verify)?;
+                let stages = vec![Stage::new(
+                    self.name,
+                    cluster,
+                    Selection::list(&plan.program)?.only(tiers::STORIES)?,
+                )?];
+                session::checks(&root, &Job::Stories(Plan { stages, ..plan }), stop, tally)
             }
             Run::Stories(filter) => {
                 let root = setup::for_a_cluster()?;

@@ -187,6 +187,8 @@ pub(crate) fn ensure(kubernetes: Option<Kubernetes>, extent: Extent) -> Result<P
     for module in MODULES.iter().filter(|module| module.extents.contains(&extent)) {
         let programs = match (module.name, kubernetes) {
             ("kubernetes", None) => continue,
+            ("kubernetes", Some(Kubernetes::Oldest)) => download(packages::KUBERNETES_1_30)?,
+            ("kubernetes", Some(Kubernetes::Resizing)) => download(packages::KUBERNETES_1_33)?,
             ("kubernetes", Some(Kubernetes::Downloaded)) => download(packages::KUBERNETES)?,
             ("helm", _) => helm(&cache, module, &go)?,
             _ => build(&cache, module, &go)?,

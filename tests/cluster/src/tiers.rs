@@ -44,7 +44,8 @@ pub(crate) const TESTS: &[Tests] = &[
 pub(crate) const STORIES: &[&str] = &[
     // Create
     "sizes::three_members_of_3_6",
-    "readme::",
+    "manual::readme",
+    "manual::tutorial",
     "bad_input::the_apiserver_refuses",
     // Scale
     "scaling::from_3_to_5_to_3_members",

@@ -241,8 +241,7 @@ fn in_words(fault: Fault, column: &Column, told: &Told) -> String {
         let gap = verdict.longest_gap.length().as_secs_f64();
         format!("gap {gap:.1} s; lost {} of {}", verdict.violations.len(), verdict.acknowledged)
     });
-    let commit = std::env::var("QUORATE_COMMIT").unwrap_or_default();
-    format!("{came}; {:.1} s; {clients}; {commit}", told.took.as_secs_f64()).trim_end_matches("; ").to_owned()
+    format!("{came}; {:.1} s; {clients}", told.took.as_secs_f64()).trim_end_matches("; ").to_owned()
 }
 
 #[test]

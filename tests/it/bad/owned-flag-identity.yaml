@@ -1,4 +1,4 @@
-# expect: initial-cluster: the operator sets the identity, folders and addresses of every member, remove it.
+# expect: initial-cluster: the operator sets the identity, directories and addresses of every member, remove it.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:

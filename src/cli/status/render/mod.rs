@@ -378,10 +378,10 @@ fn nothing_wrong(cluster: &EtcdCluster, summary: &Summary) -> &'static str {
         }
         State::Deleting => "Nothing: it is being deleted.",
         State::Degraded => {
-            "Nothing yet: the operator has not said what it will do. Look again in a few seconds."
+            "Nothing yet: the operator has not said what it will do. Check again in a few seconds."
         }
         State::Stalled | State::Unavailable | State::Starting | State::Pending | State::Scaling => {
-            "Look again in a few seconds."
+            "Check again in a few seconds."
         }
         State::Healthy | State::Undecided | State::Paused | State::Asleep => "Nothing to do.",
     }

@@ -192,7 +192,7 @@ fn bootstrapping() {
         &samples::bootstrapping(),
         Exit::Unavailable,
         &expect![[r#"
-            main (default)  3.6.16  40d  ● STARTING - first start, 0 of 3 members healthy
+            main (default)  3.6.16  40d  ● STARTING - bootstrap, 0 of 3 members healthy
             Quorum    □ □ □  0/3 voters healthy, quorum 2, 2 short
 
             MEMBER  ROLE  HEALTH         NODE      VERSION  DB
@@ -298,9 +298,9 @@ fn only_the_intent_is_recorded() {
         &samples::recorded(),
         Exit::Unavailable,
         &expect![[r#"
-        main (default)  3.6.16  40d  ● STARTING - first start
+        main (default)  3.6.16  40d  ● STARTING - bootstrap
 
-        What now  Look again in a few seconds.
+        What now  Check again in a few seconds.
     "#]],
     );
 }

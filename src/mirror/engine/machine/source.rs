@@ -151,7 +151,7 @@ impl Machine {
         let several = self.keyspace.spans(Side::Source).len() > 1;
         let version = self.sample.as_ref().map(|sample| sample.version.as_str()).unwrap_or_default();
         if several && !progress_is_exact(version) {
-            let release = if version.is_empty() { "which tells its status to root only" } else { version };
+            let release = if version.is_empty() { "which reports its status to root only" } else { version };
             return self.stop(Stop::Apart(format!("etcd {release}")));
         }
         if several && !self.ranges {

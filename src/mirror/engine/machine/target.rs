@@ -26,7 +26,7 @@ impl Machine {
                     let why = match (leases, gone, proves) {
                         (true, ..) => "leases of the target were lost, or not known",
                         (false, true, _) => "history of the source was gone",
-                        (false, false, true) => "the source is too old to tell that nothing is missing",
+                        (false, false, true) => "the source is too old to confirm that nothing is missing",
                         (false, false, false) => "others wrote to the target",
                     };
                     let (config, began) = (self.settings.config.clone(), self.counter() + 1);

@@ -110,7 +110,7 @@ fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdC
         return Err(format!("The EtcdRestore {} is restoring {name}. Wait for its end", other.name));
     }
     let present = cluster.cluster_id().ok_or_else(|| {
-        format!("{name} has no cluster ID yet, so it has no data to give up. A new cluster takes its backup from spec.startFrom")
+        format!("{name} has no cluster ID yet, so it has no data to replace. A new cluster takes its backup from spec.startFrom")
     })?;
     if present != given && !given.is_empty() {
         return Err(format!(
@@ -258,7 +258,7 @@ fn carry_out(
         Next::Order(RestoreOrder { name: restore.name_any(), uid: uid.clone(), stage, from })
     };
     let restoring =
-        |cluster| progress(cluster, Phase::Restoring, format!("{name} begins anew from the backup."));
+        |cluster| progress(cluster, Phase::Restoring, format!("{name} restarts from the backup."));
     let has_begun = |cluster: &&EtcdCluster| {
         let record = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
         cluster.cluster_id() != Some(given.as_str()) && record.is_some_and(|record| record.uid == uid)
@@ -266,8 +266,8 @@ fn carry_out(
     if let Some(cluster) = observed.cluster.as_ref().filter(has_begun) {
         let serves = cluster.status.as_ref().is_some_and(|status| is_true(&status.conditions, READY));
         let mirrors = match observed.mirrors.as_str() {
-            "" => "If mirrors use it, look at their status.".to_owned(),
-            known => format!("Look at the status of the EtcdMirrors that use it: {known}."),
+            "" => "If mirrors use it, check their status.".to_owned(),
+            known => format!("Check the status of the EtcdMirrors that use it: {known}."),
         };
         return Ok(match cluster.cluster_id() {
             Some(new) if serves || cluster.spec.state == ClusterState::Hibernated => Next::Report(
@@ -284,10 +284,10 @@ fn carry_out(
     let is_late = backup.checked.parse::<Timestamp>().is_ok_and(|at| now.duration_since(at) > STOPPING);
     match (stage, runs) {
         (Some(RestoreStage::Failed(why)), _) => {
-            Err(format!("{}. {name} goes on with its former data", unusable(why)))
+            Err(format!("{}. {name} continues with its former data", unusable(why)))
         }
         (_, true) if is_late => Err(format!(
-            "The Pods {members} are still there ten minutes after the check. {name} goes on with its former data. Look at these Pods and their nodes"
+            "The Pods {members} are still there ten minutes after the check. {name} continues with its former data. Check these Pods and their nodes"
         )),
         // A delayed pass may have started a member again.
         (None, _) | (Some(RestoreStage::Start), true) => Ok(order(RestoreStage::Stop)),

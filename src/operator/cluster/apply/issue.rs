@@ -26,7 +26,7 @@ pub enum IssueError {
         source: rcgen::Error,
     },
     /// The certificate authority cannot be read.
-    #[error("the authority {0}")]
+    #[error("the CA {0}")]
     Signer(String),
 }
 

@@ -122,8 +122,7 @@ impl fmt::Display for MemberReport<'_> {
                 )
             }
             MemberProblem::BackupMissing { why, has_former_data } => {
-                let or_back =
-                    if has_former_data { ", or remove it to go on with the former data" } else { "" };
+                let or_back = if has_former_data { ", or remove it to keep the former data" } else { "" };
                 write!(
                     formatter,
                     "{name} cannot fetch the backup of spec.startFrom: {why}. The kubelet keeps trying. Correct spec.startFrom or its Secret{or_back}."
@@ -199,7 +198,7 @@ pub(super) enum Exit {
 impl Exit {
     fn advice(self) -> &'static str {
         match self {
-            Self::BadFlags => "Correct spec.extraArgs; then its Pod is made anew",
+            Self::BadFlags => "Correct spec.extraArgs; then its Pod is recreated",
             Self::DiskFull => "The kubelet keeps restarting etcd until there is space",
             Self::OutOfMemory => {
                 "It has run out of memory: raise the memory in spec.resources. The kubelet keeps restarting it"
@@ -272,7 +271,7 @@ impl fmt::Display for ClusterProblem<'_> {
         match self {
             Self::QuorumCannotReturn { desired, lost, voters } => write!(
                 formatter,
-                "Quorum cannot return: {} of {voters} members have lost their data ({}). To go on from the data that are left: kubectl quorate recover {} -n {}.",
+                "Quorum cannot return: {} of {voters} members have lost their data ({}). To rebuild it from the remaining data: kubectl quorate recover {} -n {}.",
                 lost.len(),
                 lost.join(", "),
                 desired.name,
@@ -376,12 +375,12 @@ impl fmt::Display for AlarmReport<'_> {
             ),
             AlarmState::QuotaAtLimit => write!(
                 formatter,
-                "{member} has raised the alarm NOSPACE: the database has reached its quota of {}, the most that spec.maintenance.growQuotaTo allows, and etcd refuses writes. Raise that, or free space: `kubectl quorate explain NoSpaceAlarm` has the commands. The operator disarms the alarm when all databases have room.",
+                "{member} has raised the alarm NOSPACE: the database has reached its quota of {}, the most that spec.maintenance.growQuotaTo allows, and etcd refuses writes. Raise that, or free space: `kubectl quorate explain NoSpaceAlarm` has the commands. The operator disarms the alarm when all databases are below the quota.",
                 format_bytes(desired.quota_bytes)
             ),
             AlarmState::QuotaReached => write!(
                 formatter,
-                "{member} has raised the alarm NOSPACE: the database has reached spec.quotaBackend, and etcd refuses writes. Raise spec.quotaBackend, or free space: `kubectl quorate explain NoSpaceAlarm` has the commands. The operator disarms the alarm when all databases have room."
+                "{member} has raised the alarm NOSPACE: the database has reached spec.quotaBackend, and etcd refuses writes. Raise spec.quotaBackend, or free space: `kubectl quorate explain NoSpaceAlarm` has the commands. The operator disarms the alarm when all databases are below the quota."
             ),
             AlarmState::CorruptUnnamed => write!(
                 formatter,
@@ -483,7 +482,7 @@ impl fmt::Display for RollOut<'_> {
                 let trial = names::trial(cluster);
                 write!(
                     formatter,
-                    "etcd does not start with this spec: {}. It was tried in the Pod {trial}, and no member was restarted for it. {remedy}, or take the edit back.",
+                    "etcd does not start with this spec: {}. It was tried in the Pod {trial}, and no member was restarted for it. {remedy}, or revert the edit.",
                     why.trim_end_matches('.')
                 )
             }
@@ -511,7 +510,7 @@ impl fmt::Display for RollOut<'_> {
                     if why.is_empty() { String::new() } else { format!(" ({})", why.trim_end_matches('.')) };
                 write!(
                     formatter,
-                    "{name} does not have the resources of the spec yet{why}. If its node has no room for them, request less, or let the member look for another node: kubectl quorate restart {cluster} {name}."
+                    "{name} does not have the resources of the spec yet{why}. If its node lacks the capacity, request less, or let the member look for another node: kubectl quorate restart {cluster} {name}."
                 )
             }
             Self::Restarts { edited, members, names } => {
@@ -562,7 +561,7 @@ impl fmt::Display for TrialRemedy {
         match self {
             Self::Capacity => write!(
                 formatter,
-                "That Pod needs room beside the members. Make room on a node, request less in spec.resources, edit spec.resources alone first (members get them while they run)"
+                "That Pod needs capacity beside the members. Free a node, request less in spec.resources, edit spec.resources alone first (members get them while they run)"
             ),
             Self::Image(field) => write!(formatter, "Correct {field}"),
             Self::Placement => write!(formatter, "Correct spec.placement"),

@@ -29,7 +29,7 @@ impl fmt::Display for AllVolumesLost<'_> {
         let Self { cluster, volumes: missing } = self;
         write!(
             formatter,
-            "All {missing} volumes of the cluster are gone, and its data with them. Nothing is started empty. Delete this EtcdCluster, and make it anew with a backup in spec.startFrom. `kubectl quorate backups {cluster}` lists them."
+            "All {missing} volumes of the cluster are gone, and its data with them. Nothing is started empty. Delete this EtcdCluster, and recreate it with a backup in spec.startFrom. `kubectl quorate backups {cluster}` lists them."
         )
     }
 }

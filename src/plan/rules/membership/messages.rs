@@ -55,7 +55,7 @@ impl fmt::Display for ChangeCause<'_> {
                 write!(formatter, "the leadership moves to {successor}, because {leader} is defragmented")
             }
             Self::SpaceFreed(name) => {
-                write!(formatter, "the alarm of {name} is disarmed: all databases have room again")
+                write!(formatter, "the alarm of {name} is disarmed: all databases are below the quota again")
             }
             Self::AlarmOfRemoved(id) => write!(formatter, "the alarm of the removed member {id} is disarmed"),
             Self::Downgrade(minor) => {

@@ -359,7 +359,7 @@ fn labels_are_off(leaving: &[&Member]) -> bool {
 
 /// Finds an alarm that is over, because etcd keeps each until it is disarmed. One of a removed member: NOSPACE at once,
 /// CORRUPT when the data of all remaining voters are known to be equal; members that join do not matter, because etcd
-/// refuses writes until then. And NOSPACE of a current member when all databases have room again.
+/// refuses writes until then. And NOSPACE of a current member when all databases are below the quota again.
 fn outlived_alarm<'a>(roster: &'a Roster) -> Option<(Call, ChangeCause<'a>)> {
     let observed = roster.inputs.observed;
     let quorum = observed.known_answers().find_map(|(_, answer)| answer.quorum.as_ref())?;

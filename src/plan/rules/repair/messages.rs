@@ -142,11 +142,11 @@ impl Obstacle<'_> {
             ),
             Self::RequestsTooMuch => write!(
                 formatter,
-                "{name} is down ({why}) and finds no node with room for spec.resources, which no healthy member has yet. A new member may find none either. Request less, add a node, or replace it yourself: kubectl quorate replace {cluster} {name}."
+                "{name} is down ({why}) and finds no node with capacity for spec.resources, which no healthy member has yet. A new member may find none either. Request less, add a node, or replace it yourself: kubectl quorate replace {cluster} {name}."
             ),
             Self::MayVote(doubt) => write!(
                 formatter,
-                "{name} seems to be down ({why}), but {doubt}. So it is not replaced: it may still vote. The connections to a dead node end within three minutes. Check its node and network. If the node is gone for good: kubectl quorate replace {cluster} {name}."
+                "{name} seems to be down ({why}), but {doubt}. So it is not replaced: it may still vote. The connections to a dead node end within three minutes. Check its node and network. If the node is gone permanently: kubectl quorate replace {cluster} {name}."
             ),
             Self::AnotherDown { voters } => write!(
                 formatter,

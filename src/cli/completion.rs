@@ -1,0 +1,147 @@
+//! Completion: a script for shells, and the answers to kubectl, which runs `kubectl_complete-quorate` with the words so far.
+
+use clap::{Command, Parser};
+use kube::ResourceExt as _;
+
+use crate::connect::Options;
+use crate::{Exit, PLACE, explain, status, terminal};
+
+/// The name under which kubectl looks for the completion of its plugin.
+pub(crate) const FOR_KUBECTL: &str = "kubectl_complete-quorate";
+
+/// Arguments of `completion`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Arguments {
+    /// The shell. For `kubectl quorate`, link this program to kubectl_complete-quorate in your PATH instead.
+    shell: clap_complete::Shell,
+}
+
+pub(crate) fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
+    let mut script = Vec::new();
+    clap_complete::generate(arguments.shell, &mut crate::command(), "quorate", &mut script);
+    terminal::print(&String::from_utf8_lossy(&script))?;
+    Ok(Exit::Done)
+}
+
+/// What may stand at the place of the last word.
+#[derive(Debug, PartialEq, Eq)]
+enum Candidates {
+    Words(Vec<String>),
+    Clusters,
+}
+
+/// Prints the candidates for the last word, one in a line. Without any, the shell completes file names.
+pub(crate) async fn answer_kubectl(words: &[String]) -> anyhow::Result<Exit> {
+    let (last, before) = words.split_last().map_or(("", words), |(last, before)| (last, before));
+    let all = match candidates(before, last) {
+        Candidates::Words(words) => words,
+        Candidates::Clusters => clusters(before).await.unwrap_or_default(),
+    };
+    let fitting: Vec<String> = all.into_iter().filter(|word| word.starts_with(last)).collect();
+    // Cobra's directive: 4 keeps file names out.
+    terminal::print(&if fitting.is_empty() { ":0\n".to_owned() } else { fitting.join("\n") + "\n:4\n" })?;
+    Ok(Exit::Done)
+}
+
+fn candidates(before: &[String], last: &str) -> Candidates {
+    let mut root = crate::command();
+    root.build();
+    let (mut command, mut positionals, mut words) = (&root, 0, before.iter());
+    while let Some(word) = words.next() {
+        let flag = command.get_arguments().find(|flag| names(flag).any(|name| name == *word));
+        if let Some(inner) = command.find_subcommand(word).filter(|_| positionals == 0) {
+            command = inner;
+        } else if PLACE.contains(&word.as_str()) || flag.is_some_and(|flag| flag.get_action().takes_values())
+        {
+            if words.next().is_none() {
+                return Candidates::Words(flag.map(values).unwrap_or_default());
+            }
+        } else if !word.starts_with('-') {
+            positionals += 1;
+        }
+    }
+    let positional = command.get_positionals().nth(positionals);
+    let is_named = |name: &str| {
+        positional
+            .and_then(clap::Arg::get_value_names)
+            .is_some_and(|names| names.first().is_some_and(|first| first == name))
+    };
+    if last.starts_with('-') {
+        Candidates::Words(
+            command.get_arguments().filter(|flag| !flag.is_hide_set()).flat_map(names).collect(),
+        )
+    } else if command.has_subcommands() {
+        let visible = command.get_subcommands().filter(|inner| !inner.is_hide_set());
+        Candidates::Words(visible.map(Command::get_name).map(str::to_owned).collect())
+    } else if command.get_name() == "explain" {
+        Candidates::Words(explain::words())
+    } else if (is_named("NAME") || is_named("CLUSTER")) && !before.iter().any(|word| word == "mirror") {
+        Candidates::Clusters
+    } else {
+        Candidates::Words(positional.map(values).unwrap_or_default())
+    }
+}
+
+fn names(flag: &clap::Arg) -> impl Iterator<Item = String> {
+    flag.get_long()
+        .map(|long| format!("--{long}"))
+        .into_iter()
+        .chain(flag.get_short().map(|short| format!("-{short}")))
+}
+
+fn values(argument: &clap::Arg) -> Vec<String> {
+    argument.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect()
+}
+
+/// The EtcdClusters of the namespace that the words name.
+async fn clusters(words: &[String]) -> anyhow::Result<Vec<String>> {
+    #[derive(Parser)]
+    struct Place {
+        #[command(flatten)]
+        connection: Options,
+    }
+    let is_flag = |word: &str| PLACE.contains(&word.split('=').next().unwrap_or(word));
+    let previous = std::iter::once("").chain(words.iter().map(String::as_str));
+    let flags =
+        words.iter().zip(previous).filter(|(word, previous)| is_flag(word) || PLACE.contains(previous));
+    let arguments = ["quorate", "--timeout=2s"].into_iter().chain(flags.map(|(word, _)| word.as_str()));
+    let host = Place::try_parse_from(arguments)?.connection.open().await?;
+    Ok(status::list(&host, Some(&host.namespace))
+        .await?
+        .iter()
+        .map(kube::api::DynamicObject::name_any)
+        .collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The candidates for the last word of a line.
+    fn of(line: &str) -> String {
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        let (last, before) = words.split_last().unwrap();
+        match candidates(before, last) {
+            Candidates::Words(all) => {
+                all.into_iter().filter(|word| word.starts_with(last)).collect::<Vec<_>>().join(" ")
+            }
+            Candidates::Clusters => "clusters".to_owned(),
+        }
+    }
+
+    #[test]
+    fn commands_flags_values_and_names_are_completed() {
+        for (line, expected) in [
+            ("rest", "restart restore restore-keys"),
+            ("-n prod backup f", "follow fetch"),
+            ("backup rec", ""),
+            ("restore main --gi", "--gives-up"),
+            ("health -o ", "text json"),
+            ("status -n prod --ascii ", "clusters"),
+            ("status main ", ""),
+            ("explain QuorumL", "QuorumLost"),
+        ] {
+            assert_eq!(of(line), expected, "{line}");
+        }
+    }
+}

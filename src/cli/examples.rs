@@ -1,0 +1,103 @@
+//! The examples in `--help`. A test parses each of them.
+
+use clap::Command;
+
+/// By command, without the name of the program.
+const EXAMPLES: &[(&str, &[&str])] = &[
+    ("status", &["main", "-A --watch"]),
+    ("ctl", &["main -- get /app/ --prefix", "main --root --member all -- endpoint status"]),
+    (
+        "health",
+        &["-A -o json", "--endpoints https://10.0.0.1:2379 --cacert ca.crt --cert tls.crt --key tls.key"],
+    ),
+    ("replace", &["main main-2 --storage-class fast --wait", "main --on-node worker-1 --dry-run"]),
+    ("restart", &["main --wait", "main main-1"]),
+    ("backup now", &["main"]),
+    ("backup save", &["main main.db", "main s3://backups/etcd --keep 48"]),
+    ("backup check", &["main.db", "s3://backups/etcd"]),
+    ("backup follow", &["--endpoints http://10.0.0.1:2379 /backups"]),
+    ("backup fetch", &["/backups then.db --at 2026-12-24T14:03:00Z"]),
+    ("backup list", &["s3://backups/etcd -o json"]),
+    ("backups", &["main"]),
+    ("diff", &["main --at 14:03 --prefix /app/"]),
+    ("restore", &["main --at latest", "main --from main.db", "main --revision 48211 --gives-up 7c3a1f0e"]),
+    ("recover", &["main", "main --survivor main-0 --lost main-1,main-2 --gives-up 7c3a1f0e"]),
+    ("restore-keys", &["main --at 14:03 --prefix /app/ --yes"]),
+    (
+        "mirror",
+        &[
+            "--source http://10.0.0.1:2379 --target http://10.1.0.1:2379 --prefix /app/",
+            "--config mirror.yaml",
+        ],
+    ),
+    ("mirror status", &["dc"]),
+    ("mirror pause", &["dc"]),
+    ("mirror resume", &["dc"]),
+    ("mirror verify", &["dc"]),
+    ("mirror resync", &["dc --approve 3f9a0c1be27d"]),
+    ("mirror switch", &["dc --writers-stopped --wait"]),
+    ("mirror promote", &["--target http://10.1.0.1:2379"]),
+    ("mirror checkpoint", &["--target http://10.1.0.1:2379"]),
+    ("mirror lost", &["--target http://10.1.0.1:2379"]),
+    ("mirror release", &["--target http://10.1.0.1:2379 --id default"]),
+    ("explain", &["QuorumLost", "EtcdBackupFailing"]),
+    ("version", &["--client"]),
+    ("completion", &["bash"]),
+];
+
+/// Puts the examples before the exit codes of each subcommand. `path` is empty for the program itself.
+pub(crate) fn add(command: Command, program: &str, path: &str) -> Command {
+    let command = command.mut_subcommands(|inner| {
+        let path = format!("{path} {}", inner.get_name());
+        add(inner, program, path.trim_start())
+    });
+    let Some((_, examples)) = EXAMPLES.iter().find(|(name, _)| *name == path) else { return command };
+    let lines: Vec<String> = examples.iter().map(|example| format!("  {program} {path} {example}")).collect();
+    let rest = command.get_after_help().map(|text| format!("\n\n{text}")).unwrap_or_default();
+    command.after_help(format!("Examples:\n{}{rest}", lines.join("\n")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_example_is_accepted() {
+        for (path, examples) in EXAMPLES {
+            for line in examples.iter().map(|example| format!("quorate {path} {example}")) {
+                crate::parse(line.split(' ').map(Into::into).collect())
+                    .unwrap_or_else(|error| panic!("{line}: {error}"));
+            }
+        }
+    }
+
+    fn reference(command: &mut Command, page: &mut String) {
+        for inner in
+            command.get_subcommands_mut().filter(|inner| !inner.is_hide_set() && inner.get_name() != "help")
+        {
+            let help = inner.render_help().to_string();
+            let name = inner.get_bin_name().unwrap();
+            let needs_none = ["quorate backup", "quorate crds", "quorate operator"].contains(&name);
+            assert!(needs_none || help.contains("Examples:"), "{name} has no example");
+            let lines: Vec<&str> = help.lines().map(str::trim_end).collect();
+            page.push_str(&format!("\n## {name}\n\n```text\n{}\n```\n", lines.join("\n")));
+            reference(inner, page);
+        }
+    }
+
+    #[test]
+    fn the_reference_is_current() {
+        fn without_environment(command: Command) -> Command {
+            command
+                .term_width(140)
+                .mut_args(|flag| flag.hide_env_values(true))
+                .mut_subcommands(without_environment)
+        }
+        let mut command = without_environment(add(crate::command(), "quorate", ""));
+        command.build();
+        let mut page = "# Command line reference\n\n<!-- Generated from --help by `UPDATE_EXPECT=1 cargo test --lib reference`. -->\n\n\
+            `kubectl quorate` and `quorate` are the same program ([installation](install.md#the-command-line)).\n".to_owned();
+        reference(&mut command, &mut page);
+        expect_test::expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/cli.md")].assert_eq(&page);
+    }
+}

@@ -1,0 +1,44 @@
+//! The flag `-o json` of commands whose result a script may read.
+
+use serde_json::Value;
+
+use crate::terminal;
+
+#[derive(clap::Args, Clone, Copy, Debug, Default)]
+pub(crate) struct Output {
+    /// Output format. With json, standard output has one JSON object, and progress goes to standard error.
+    #[arg(short = 'o', long = "output", value_name = "FORMAT", default_value = "text")]
+    format: Format,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Format {
+    #[default]
+    Text,
+    Json,
+}
+
+impl Output {
+    pub(crate) fn is_json(self) -> bool {
+        self.format == Format::Json
+    }
+
+    /// Prints text for people: to standard error if standard output is reserved for JSON.
+    pub(crate) fn text(self, text: &str) -> anyhow::Result<()> {
+        if self.is_json() {
+            terminal::print_error(text.trim_end());
+            return Ok(());
+        }
+        terminal::print(text)
+    }
+
+    /// Prints the result for scripts, if it was requested.
+    pub(crate) fn json(self, result: &Value) -> anyhow::Result<()> {
+        if self.is_json() { terminal::print(&format!("{result:#}\n")) } else { Ok(()) }
+    }
+
+    /// The flag for a command that runs in a Pod. It is left out for text, which the image of an earlier release prints, too.
+    pub(crate) fn arguments(self) -> Vec<String> {
+        self.is_json().then(|| "--output=json".to_owned()).into_iter().collect()
+    }
+}

@@ -1,0 +1,69 @@
+//! `version`: the versions of this program and of the installed operators.
+
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::ResourceExt as _;
+use kube::api::{Api, ListParams};
+use serde_json::{Value, json};
+
+use crate::connect::Options;
+use crate::output::Output;
+use crate::problem::{Problem, Request};
+use crate::style::printable;
+use crate::{Exit, terminal};
+
+const OPERATORS: &str = "app.kubernetes.io/name=quorate,app.kubernetes.io/component=operator";
+const USUAL_NAMESPACE: &str = "quorate-system";
+
+/// Arguments of `version`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Arguments {
+    /// Show only the version of this program, without connecting to Kubernetes.
+    #[arg(long)]
+    client: bool,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    connection: Options,
+}
+
+pub(crate) async fn execute(Arguments { client, output, connection }: Arguments) -> anyhow::Result<Exit> {
+    let own = concat!("v", env!("CARGO_PKG_VERSION"));
+    output.text(&format!("Client    {own}\n"))?;
+    let found = if client { Vec::new() } else { operators(&connection).await? };
+    let mut items = Vec::new();
+    for operator in &found {
+        let pod = operator.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+        let image = pod.and_then(|pod| pod.containers.first()?.image.as_deref()).unwrap_or_default();
+        // The first release has no such label.
+        let version = operator.labels().get("app.kubernetes.io/version").map_or("unknown", String::as_str);
+        let namespace = operator.namespace().unwrap_or_default();
+        let ready = operator.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or_default();
+        output.text(&format!(
+            "Operator  {version} in {namespace}, image {}, {ready} ready\n",
+            printable(image)
+        ))?;
+        items.push(
+            json!({"version": version, "namespace": namespace, "image": image, "readyReplicas": ready}),
+        );
+    }
+    output.json(&json!({"client": own, "operators": Value::from(items)}))?;
+    if !client && found.is_empty() {
+        terminal::print_error("No operator was found in this Kubernetes cluster.");
+        return Ok(Exit::Unavailable);
+    }
+    Ok(Exit::Done)
+}
+
+/// Those of all namespaces. A user who may not list these gets those of the usual one.
+async fn operators(connection: &Options) -> anyhow::Result<Vec<Deployment>> {
+    let (host, selector) = (connection.open().await?, ListParams::default().labels(OPERATORS));
+    let request = |namespace| Request { verb: "list", resource: "deployments.apps", name: None, namespace };
+    let found = match host.call(request(None), Api::all(host.client.clone()).list(&selector)).await {
+        Err(Problem::Forbidden(_)) => {
+            let usual = Api::namespaced(host.client.clone(), USUAL_NAMESPACE);
+            host.call(request(Some(USUAL_NAMESPACE)), usual.list(&selector)).await
+        }
+        found => found,
+    };
+    Ok(found?.items)
+}

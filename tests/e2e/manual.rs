@@ -1,0 +1,200 @@
+//! The README, the tutorial and the guides run as they stand. The `sh` blocks of a page are one script, and its `yaml` blocks are
+//! sent to the apiserver as a dry run; one that begins with `spec:` as an edit of the EtcdCluster main.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::json;
+
+use crate::faults::harm::{Damage, damage};
+use crate::support::{Story, kubectl, story};
+
+/// Pages with commands that need a registry, Helm, systemd or cargo, or that only quote commands. They have no `sh` block but those
+/// of development.md.
+const NOT_RUN: [&str; 6] = [
+    "backups-on-hosts.md",
+    "development.md",
+    "install.md",
+    "mirrors-on-hosts.md",
+    "operations.md",
+    "upgrade.md",
+];
+
+fn read(page: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap()
+}
+
+/// The language and the text of each block.
+fn blocks(markdown: &str) -> impl Iterator<Item = (&str, &str)> {
+    markdown.split("\n```").skip(1).step_by(2).map(|block| block.split_once('\n').unwrap())
+}
+
+fn script(page: &str) -> String {
+    let command = |(language, text): (&str, &str)| match language {
+        "sh" => Some(text.to_owned()),
+        "yaml" if text.starts_with("spec:") => Some(format!(
+            "kubectl patch ec main --dry-run=server --warnings-as-errors --type=merge --patch-file=/dev/stdin <<'END'\n{text}\nEND"
+        )),
+        "yaml" => Some(format!("kubectl apply --dry-run=server -f - <<'END'\n{text}\nEND")),
+        "text" => None,
+        // These run this test.
+        "console" if text.lines().all(|line| line.starts_with("cargo ")) => None,
+        _ => panic!("{page} has a block that is not run:\n{text}"),
+    };
+    let commands: Vec<String> = blocks(&read(page)).filter_map(command).collect();
+    assert!(!commands.is_empty(), "{page} has no commands");
+    commands.join("\n")
+}
+
+/// Runs a script with the story's namespace as the current one, and with the plugin in the PATH.
+async fn shell(story: &Story, script: &str) {
+    let directory = tempfile::tempdir().unwrap();
+    let config = directory.path().join("kubeconfig").display().to_string();
+    fs::write(&config, kubectl(&["config", "view", "--raw", "--flatten"])).unwrap();
+    kubectl(&[
+        "--kubeconfig",
+        &config,
+        "config",
+        "set-context",
+        "--current",
+        "--namespace",
+        &story.namespace,
+    ]);
+    for name in ["kubectl-quorate", "kubectl_complete-quorate"] {
+        symlink(env!("CARGO_BIN_EXE_quorate"), directory.path().join(name)).unwrap();
+    }
+    let mut shell = Command::new("timeout");
+    shell
+        .args(["600", "sh", "-exc", &format!("exec 2>&1\n{script}")])
+        .current_dir(env!("CARGO_MANIFEST_DIR"));
+    shell.env("PATH", format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap()));
+    shell.env("KUBECONFIG", config).env("TMPDIR", directory.path());
+    let output = tokio::task::spawn_blocking(move || shell.output()).await.unwrap().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{printed}");
+    println!("{printed}");
+}
+
+async fn create(story: &Story) {
+    shell(story, "kubectl apply -f deploy/examples/cluster.yaml").await;
+    story.healthy().await;
+}
+
+/// Runs pages one after the other, on the cluster of the tutorial.
+async fn guides(name: &str, pages: &[&str]) {
+    story(name, async |story| {
+        create(story).await;
+        for page in pages {
+            shell(story, &script(page)).await;
+        }
+    })
+    .await;
+}
+
+#[test]
+fn every_page_with_commands_is_run() {
+    let docs = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).unwrap();
+    for name in docs
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .filter(|name| name.ends_with(".md"))
+    {
+        let page = format!("docs/{name}");
+        let has_commands = blocks(&read(&page)).any(|(language, _)| !["", "text"].contains(&language));
+        let is_run = include_str!("manual.rs").contains(&format!("\"{page}\""));
+        assert!(!has_commands || is_run || NOT_RUN.contains(&name.as_str()), "no story runs {page}");
+    }
+}
+
+#[tokio::test]
+async fn readme() {
+    story("readme", async |story| shell(story, &script("README.md")).await).await;
+}
+
+#[tokio::test]
+async fn tutorial() {
+    story("tutorial", async |story| shell(story, &script("docs/tutorial.md")).await).await;
+}
+
+#[tokio::test]
+async fn using_a_cluster() {
+    guides(
+        "using",
+        &[
+            "docs/applications.md",
+            "docs/monitoring.md",
+            "docs/troubleshooting.md",
+            "docs/gitops.md",
+            "docs/tls.md",
+        ],
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn changing_a_cluster() {
+    guides("changing", &["docs/placement.md", "docs/changes.md"]).await;
+}
+
+#[tokio::test]
+async fn scaling_and_deleting() {
+    guides("scaling", &["docs/deletion.md", "docs/scaling.md"]).await;
+}
+
+#[tokio::test]
+async fn backups_and_restores() {
+    guides("restores", &["docs/backup.md", "docs/restore.md"]).await;
+}
+
+#[tokio::test]
+async fn mirrors() {
+    guides("mirrors", &["docs/mirrors.md", "docs/switchover.md"]).await;
+}
+
+#[tokio::test]
+async fn lost_quorum() {
+    story("lost", async |story| {
+        create(story).await;
+        story.write("key-", 10).await;
+        // Otherwise the first member would be repaired before the second one is wiped.
+        story.patch(json!({"paused": true})).await;
+        for member in ["main-1", "main-2"] {
+            damage(story, member, &Damage::Wiped, false).await;
+        }
+        story.patch(json!({"paused": false})).await;
+        for member in ["main-1", "main-2"] {
+            story.member_health(member, "DataLost").await;
+        }
+        shell(story, &script("docs/lost-quorum.md")).await;
+        let first = story.healthy().await.members.remove(0).name;
+        assert_eq!(story.count(&first, "key-").await, 10);
+    })
+    .await;
+}
+
+/// What the manual promises of `-o json`, `version` and completion.
+#[tokio::test]
+async fn output_for_scripts() {
+    story("scripts", async |story| {
+        create(story).await;
+        story.write("key-", 3).await;
+        shell(story, "kubectl apply -f deploy/examples/backup.yaml\nkubectl wait ebs/main --for=condition=Ready --timeout=2m").await;
+        story.write("new-", 1).await;
+        let json = |line: &str| -> serde_json::Value {
+            let words: Vec<&str> = line.split(' ').chain(["-o", "json", "-n", &story.namespace]).collect();
+            let (_, printed, errors) = crate::support::quorate(&words);
+            serde_json::from_str(&printed).unwrap_or_else(|error| panic!("{line}: {error}\n{printed}{errors}"))
+        };
+        assert_eq!(json("health")["clusters"][0]["state"], "HEALTHY");
+        assert_eq!(json("backups main")["timelines"][0]["backups"][0]["keys"], 3);
+        let diff = json("diff main --prefix=");
+        assert_eq!((&diff["keys"][0]["change"], &diff["counts"]["unchanged"]), (&json!("new"), &json!(3)));
+        assert_eq!(json("recover main")["hasQuorum"], true);
+        assert!(json("restore main")["command"].as_str().unwrap().contains("--gives-up="));
+        let version = json("version");
+        assert_eq!(version["operators"][0]["version"], version["client"]);
+        shell(story, "kubectl __complete quorate status m | grep -x main").await;
+    })
+    .await;
+}
