@@ -23,7 +23,8 @@ crds:
   # Keep them when the release is uninstalled. Deleting them deletes every EtcdCluster.
   keep: true
 
-# Add Quorate's kinds to the roles view, edit and admin. At most one release may do that.
+# Add Quorate's kinds to the roles view, edit and admin, and install the admission policy even without the CRDs. At most one release
+# may do that.
 aggregateRoles: true
 
 # Create a FlowSchema that gives the operator's lease the priority of Kubernetes' own leader elections.

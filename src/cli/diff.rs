@@ -20,7 +20,7 @@ pub(crate) struct Arguments {
 /// Shows every key that differs. JSON is written page by page, too, so that memory does not grow with the number of keys.
 pub(crate) async fn execute(Arguments { sides, output }: Arguments) -> anyhow::Result<Exit> {
     let Some(from) = &sides.from else { return sides.in_a_pod("diff", output.arguments()).await };
-    let mut keys = sides.compare(from).await?;
+    let mut keys = sides.compare(from, output).await?;
     let (revision, mut separator) = (keys.snapshot.contents.revision, "");
     if output.is_json() {
         terminal::print(&format!(r#"{{"revision":{revision},"keys":["#))?;

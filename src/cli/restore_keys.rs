@@ -13,6 +13,7 @@ use quorate_client::connect::connect;
 use crate::backup::location::StoreOptions;
 use crate::backup::schedule::ScheduleChoice;
 use crate::backup::when::{ForCluster, When};
+use crate::output::Output;
 use crate::problem::Problem;
 use crate::reach::{Members, Target};
 use crate::{Exit, terminal};
@@ -107,7 +108,7 @@ impl Sides {
     }
 
     /// Begins to compare them.
-    pub(crate) async fn compare(&self, from: &Path) -> anyhow::Result<KeyComparison> {
+    pub(crate) async fn compare(&self, from: &Path, output: Output) -> anyhow::Result<KeyComparison> {
         let Self { name, when, for_cluster, prefix, access, target, .. } = self;
         // In a Pod, the command that has made it has said so.
         if for_cluster.for_cluster.is_none() {
@@ -115,7 +116,7 @@ impl Sides {
         }
         let request = when.request(for_cluster);
         let request = Request { for_cluster: request.for_cluster.or_else(|| name.clone()), ..request };
-        let snapshot = access.open(from)?.snapshot(&request).await?;
+        let snapshot = access.open(from)?.snapshot(&request, output).await?;
         let comparison =
             Comparison::of(&snapshot, prefix.as_bytes()).context("could not sort the snapshot's keys")?;
         let members = target.open(name.as_deref()).await?;
@@ -134,7 +135,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             .in_a_pod("restore-keys", flags.into_iter().flatten().map(str::to_owned).collect())
             .await;
     };
-    let mut keys = sides.compare(from).await?;
+    let mut keys = sides.compare(from, Output::default()).await?;
     let (mut deleted, mut changed, mut count, mut overtaken) = (Vec::new(), Vec::new(), 0, 0);
     while let Some(states) = keys.next().await? {
         let mut wanted = Vec::new();

@@ -35,7 +35,7 @@ async fn consent(story: &Story, lost: &[String]) -> String {
     let command: Vec<&str> = plan.lines().last().unwrap().split_whitespace().skip(2).collect();
     assert!(command.contains(&"--patience=60s"), "{plan}");
     // The second run finds its work done.
-    for words in ["main serves, restored from the volume main-", "was replaced already"] {
+    for words in ["main serves, restored from the volume main-", "was started already"] {
         let (code, said, wrong) = quorate(&command);
         assert!(code == Some(0) && said.contains(words), "{said}{wrong}");
     }

@@ -18,6 +18,7 @@ use quorate_backup::timeline::Stretch;
 use super::location::Location;
 use super::time::utc;
 use super::timeline::{KEPT, describe_window};
+use crate::output::Output;
 use crate::problem::Problem;
 use crate::terminal;
 use crate::terminal::Progress;
@@ -101,12 +102,13 @@ impl Location {
         }
     }
 
-    /// The snapshot of the state that is meant. Its file has no name any more.
-    pub(crate) async fn snapshot(&self, request: &Request) -> anyhow::Result<Snapshot> {
+    /// The snapshot of the state that is meant. Its file has no name any more. Beside JSON nothing is printed, because a Pod's
+    /// log does not keep standard error apart.
+    pub(crate) async fn snapshot(&self, request: &Request, output: Output) -> anyhow::Result<Snapshot> {
         let (_, choice) = self.choose(request).await?;
-        if choice.revision.is_some() {
+        if choice.revision.is_some() && !output.is_json() {
             terminal::print(&format!("{}.\n", self.describe(&choice, request)))?;
-        } else if self.name.is_none() && request.file.is_none() {
+        } else if self.name.is_none() && request.file.is_none() && !output.is_json() {
             terminal::print(&format!(
                 "{} is the newest.{}\n",
                 self.describe(&choice, request),

@@ -62,7 +62,7 @@ impl InPlace {
 
     /// Finishes what an earlier run has begun.
     pub(crate) async fn go_on(&self, given: &str, from: &StartFrom) -> anyhow::Result<Exit> {
-        self.output.text(&format!("{given} was replaced already, for {}.\n", backup(from)))?;
+        self.output.text(&format!("The restore of {given} was started already, from {}.\n", backup(from)))?;
         self.finish(from).await
     }
 

@@ -143,9 +143,9 @@ impl Restore {
                 self.create(&wanted).await?;
             }
             Some(found) if found.spec == wanted.spec => {
-                self.target
-                    .output
-                    .text(&format!("{given} was replaced already, by the EtcdRestore {object}.\n"))?;
+                self.target.output.text(&format!(
+                    "The restore of {given} was started already, by the EtcdRestore {object}.\n"
+                ))?;
             }
             Some(_) if is_present => {
                 let what = format!(
