@@ -247,7 +247,7 @@ fn deletes_pod(world: &mut World, request: &Request, truth: &Truth) {
         world.violate("I-8 leader", &format!("deletes the Pod of the leader {name}"));
     } else if votes
         && !silent
-        && !((asked_for(world, &name, status.member) || has_cause(world, truth, &process) || world.stale)
+        && !((asked_for(world, &name, status.member) || has_cause(world, truth, &process))
             && truth.alive.len() == truth.voters.len())
     {
         world.violate("I-2 restraint", &format!("deletes the Pod of {name}, which serves"));
