@@ -10,6 +10,7 @@ use kube::ResourceExt;
 use quorate_api::cluster::{EtcdCluster, EtcdClusterStatus};
 use quorate_api::condition::{READY, STALLED};
 use quorate_api::reason::Reason;
+use quorate_etcd::membership::Call;
 use quorate_plan::desired::Desired;
 use quorate_plan::desired::quota::fitting;
 use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
@@ -18,7 +19,7 @@ use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::replacement::Replacement;
 use quorate_plan::rules::replacement_status::without_cluster;
-use quorate_plan::rules::{Plan, StatusUpdate, restore};
+use quorate_plan::rules::{Plan, StatusUpdate, Step, restore};
 use quorate_plan::{names, status};
 use serde_json::{Value, json};
 
@@ -137,7 +138,7 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     }
     let desired = fitting(desired, &observed);
     let mut plan = (context.planner)(&desired, &observed);
-    let decides = context.view.reads == Reads::Anew && plan.step.is_some();
+    let decides = context.view.reads == Reads::Anew && plan.step.as_ref().is_some_and(|step| !is_nudge(step));
     if decides && context.view.object.as_ref().is_some_and(|object| object.monitor.must_ask_again()) {
         context.memory.forget_questions(&desired.uid);
         return Ok(Pass::Again);
@@ -169,6 +170,11 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
         }
     }
     Ok(Pass::Again)
+}
+
+/// An empty log entry does no harm if the silent member is alive after all, so the status need not wait for its whole deadline.
+fn is_nudge(step: &Step) -> bool {
+    matches!(step, Step::Change(change) if matches!(change.calls.as_slice(), [Call::Nudge(_)]))
 }
 
 /// Whether other members serve than the status says.

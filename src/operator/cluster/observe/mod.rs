@@ -179,7 +179,8 @@ pub async fn observe(
 async fn refused_peer(context: &Context, inputs: Inputs<'_>) -> Option<Translated> {
     let Inputs { desired, observed } = inputs;
     let lonely = |(name, pod): &(&String, &MemberPod)| {
-        let since = pod.running_since.filter(|_| pod.running && !pod.has_fallen_silent());
+        // A refused member is not ready. One on a node that has just died is, and its log would only time out.
+        let since = pod.running_since.filter(|_| pod.running && !pod.ready && !pod.has_fallen_silent());
         let long = since.is_some_and(|since| observed.now.duration_since(since) >= LONELY);
         long && !observed.serves(name)
     };
