@@ -166,7 +166,7 @@ impl Apiserver {
             ("service-account-signing-key-file", key),
             ("service-account-issuer", "https://busy.invalid".to_owned()),
             ("token-auth-file", file("tokens", format!("{token},bench,bench,system:masters\n").as_bytes())),
-            // A compaction reads the whole database, whoever runs the cluster.
+            // etcd's compaction reads the whole database, with or without an operator.
             ("etcd-compaction-interval", "0".to_owned()),
             ("authorization-mode", "RBAC".to_owned()),
             ("cert-dir", files.path().display().to_string()),

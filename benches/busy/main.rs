@@ -11,6 +11,8 @@
 )]
 
 mod clients;
+#[path = "../shared/rows.rs"]
+mod rows;
 #[expect(dead_code, unused_imports, reason = "it takes no medians")]
 #[path = "../shared/mod.rs"]
 mod shared;
@@ -32,7 +34,7 @@ use quorate_etcd::address::{Address, ClientIdentity};
 use serde_json::{Value, json};
 
 use self::clients::{Apiserver, Requests, Seen};
-use self::shared::{Bench, until};
+use self::shared::{Bench, results, until};
 
 const NAMESPACE: &str = "busy";
 const VALUE: usize = 32 << 10;
@@ -115,7 +117,7 @@ async fn main() {
                 let row = bench.measure(operation, &seen).await;
                 println!("{row}");
                 if small.is_empty() {
-                    write_row(operation, &row, &load);
+                    write_row(&row, &load);
                 }
             }
         }
@@ -130,22 +132,14 @@ async fn main() {
 }
 
 /// Replaces the row of one operation, and keeps the others.
-fn write_row(measured: Operation, row: &str, load: &str) {
-    let before = std::fs::read_to_string("docs/benchmarks.md").unwrap();
-    let (section, _) = before.split_once("<!-- busy -->").unwrap().1.split_once("<!-- /busy -->").unwrap();
-    let rows = Operation::ALL.into_iter().filter_map(|operation| {
-        let kept = section.lines().find(|line| line.starts_with(&format!("| {} |", operation.name())));
-        if operation == measured { Some(row) } else { kept }
-    });
+fn write_row(row: &str, load: &str) {
     let requests = "failed of all | over 1 s | longest, s";
     let head = format!(
         "| operation | s | apiserver: {requests} | writers: {requests} | leases lost | elections | hand-overs |"
     );
-    let rows = rows.collect::<Vec<_>>().join("\n");
-    shared::write_section(
-        "busy",
-        &format!("{head}\n|{}\n{rows}\n\n{}", "---|".repeat(11), shared::measured(load)),
-    );
+    let key =
+        |row: &str| Operation::ALL.iter().position(|one| row.starts_with(&format!("| {} |", one.name())));
+    rows::write_row("busy", &head, row, load, key);
 }
 
 /// Writes this many values, and deletes a tenth more, for the defragmentation.

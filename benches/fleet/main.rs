@@ -18,6 +18,8 @@ mod memory;
 #[expect(dead_code, reason = "it shows no minimum")]
 #[path = "../shared/results.rs"]
 mod results;
+#[path = "../shared/rows.rs"]
+mod rows;
 
 use std::collections::HashMap;
 use std::os::unix::process::CommandExt;
@@ -92,12 +94,7 @@ fn write_row(row: &str, load: &str) {
         let label = cells.next()?.strip_prefix("| ")?.to_owned();
         Some((cells.next()?.parse::<u32>().ok()?, label))
     };
-    let before = std::fs::read_to_string("docs/benchmarks.md").unwrap();
-    let (section, _) = before.split_once("<!-- fleet -->").unwrap().1.split_once("<!-- /fleet -->").unwrap();
-    let rows: std::collections::BTreeMap<_, _> =
-        section.lines().chain([row]).filter_map(|row| Some((key(row)?, row))).collect();
-    let (rule, rows) = ("---|".repeat(12), rows.into_values().collect::<Vec<_>>().join("\n"));
-    results::write_section("fleet", &format!("{HEAD}\n|{rule}\n{rows}\n\n{}", results::measured(load)));
+    rows::write_row("fleet", HEAD, row, load, key);
 }
 
 /// The seconds until the condition holds; `None` if it does not within the time.

@@ -1,6 +1,6 @@
 //! Shared by the benches: the cluster that they use, waiting, and their section of docs/benchmarks.md.
 
-mod results;
+pub(crate) mod results;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,6 +1,6 @@
 //! Statistics, and the results in docs/benchmarks.md.
 
-const RESULTS: &str = "docs/benchmarks.md";
+pub(crate) const RESULTS: &str = "docs/benchmarks.md";
 
 /// Median, minimum and maximum of some measurements.
 pub(crate) struct Spread {

@@ -48,10 +48,7 @@ pub async fn hash_keys(
 }
 
 async fn check_member(client: &mut Client, member: Option<MemberId>) -> Result<(), Silence> {
-    let Some(member) = member else { return Ok(()) };
-    let status = client.status().await.map_err(|error| error_message(&error))?;
-    let is_it = status.header().is_some_and(|header| header.member_id() == member.0);
-    if is_it { Ok(()) } else { Err("its address leads to another member".to_owned()) }
+    crate::survey::check_member(&client.status().await.map_err(|error| error_message(&error))?, member)
 }
 
 async fn read(client: &mut Client, revision: i64) -> Result<u32, etcd_client::Error> {

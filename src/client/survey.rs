@@ -131,9 +131,7 @@ async fn ask_hash(
 ) -> Result<KeyHash, Silence> {
     let mut client = connect(address, identity).await.map_err(|error| chain(&error))?;
     let status = client.status().await.map_err(|error| error_message(&error))?;
-    if member.is_some_and(|member| status.header().is_none_or(|header| header.member_id() != member.0)) {
-        return Err("its address leads to another member".to_owned());
-    }
+    check_member(&status, member)?;
     let is_current = status.header().is_some_and(|header| header.revision() == revision);
     let asked = if is_current { 0 } else { revision };
     let answer = client.hash_kv(asked).await.map_err(|error| error_message(&error))?;
@@ -141,6 +139,19 @@ async fn ask_hash(
         return Err("the revision changed just before the member computed its hash".to_owned());
     }
     Ok(KeyHash { hash: answer.hash(), compact_revision: answer.compact_version() })
+}
+
+/// Fails if the answer is from another member than the expected one.
+pub(crate) fn check_member(
+    status: &etcd_client::StatusResponse,
+    member: Option<MemberId>,
+) -> Result<(), Silence> {
+    let is_another = |member: MemberId| status.header().is_none_or(|header| header.member_id() != member.0);
+    if member.is_some_and(is_another) {
+        Err("its address leads to another member".to_owned())
+    } else {
+        Ok(())
+    }
 }
 
 /// Asks every member for its peer connections. etcd tells them in its metrics only.
