@@ -19,6 +19,7 @@ jobs:
           - thorough-stories
           - kubernetes-1.30
           - kubernetes-1.33
+          - addons
           - kind
           - quiet-clusters
           - many-at-once

@@ -12,6 +12,7 @@
 mod operator;
 mod support;
 
+mod addons;
 mod alone;
 mod alone_chart;
 mod backup;

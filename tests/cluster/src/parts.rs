@@ -17,6 +17,8 @@ use crate::{kind, setup, thorough, tiers, workspace};
 
 /// These stories have no short form.
 pub(crate) const BUCKETS: &str = "buckets::";
+/// These need programs that take long to build.
+pub(crate) const ADDONS: &str = "addons::";
 
 /// The group of the parts that run every test once, with the usual numbers.
 pub(crate) const THOROUGH: &str = "thorough";
@@ -32,7 +34,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "thorough-stories",
-        shows: "all stories but those of buckets, on Kubernetes 1.34 with IPv6 and on 1.36; the operator uses each of \
+        shows: "all stories but those of buckets and addons, on Kubernetes 1.34 with IPv6 and on 1.36; the operator uses each of \
                 its permissions; the demo",
         run: Run::ThoroughStories,
         variables: &[],
@@ -49,6 +51,13 @@ pub(crate) const PARTS: &[Part] = &[
         name: "kubernetes-1.33",
         shows: "the stories of `cargo verify` on Kubernetes 1.33",
         run: Run::MainStories(Kubernetes::Resizing),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "addons",
+        shows: "Flux's controllers create, upgrade, restore and prune a cluster from commits; cert-manager's renew its certificates",
+        run: Run::Stories(ADDONS),
         variables: &[],
         minutes: 30,
     },
@@ -232,6 +241,9 @@ impl Part {
                 let root = setup::for_a_cluster()?;
                 let mut plan = Plan::one_at_a_time("full", filter, keep, deadline)?;
                 plan.variables.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+                if filter == ADDONS {
+                    plan.variables.push(("QUORATE_ADDONS".to_owned(), programs::addons()?.display().to_string()));
+                }
                 session::checks(&root, &Job::Stories(plan), stop, tally)
             }
             Run::Kind => {

@@ -152,6 +152,22 @@ const MODULES: &[Module] = &[
 const UNPACK: Module =
     Module { name: "unpack", apart: false, packages: &["."], flags: SMALL, c: false, extents: &[] };
 
+const ADDONS: Module = Module {
+    name: "addons",
+    apart: false,
+    packages: &["github.com/fluxcd/source-controller", "github.com/fluxcd/kustomize-controller", "./cert-manager", "./git-server"],
+    flags: SMALL,
+    c: false,
+    extents: &[],
+};
+
+/// The Go module of each addon that has CRDs, and their directory in it.
+const CRDS: [(&str, &str); 3] = [
+    ("github.com/fluxcd/source-controller", "config/crd/bases"),
+    ("github.com/fluxcd/kustomize-controller", "config/crd/bases"),
+    ("github.com/cert-manager/cert-manager", "deploy/crds"),
+];
+
 const fn etcd(name: &'static str, extents: &'static [Extent]) -> Module {
     Module {
         name,
@@ -219,6 +235,23 @@ pub(crate) fn for_tests() -> Result<PathBuf> {
     symlink(programs, &unfinished)?;
     fs::rename(unfinished, &link).with_context(|| format!("cannot replace {}", link.display()))?;
     Ok(link)
+}
+
+/// Builds Flux's and cert-manager's controllers. Returns their directory, which has the CRDs of each in `crds/PROGRAM`.
+pub(crate) fn addons() -> Result<PathBuf> {
+    let source = source(&ADDONS)?;
+    once(place(&cache()?, &ADDONS, &go()?)?, |directory| {
+        go_build(&ADDONS, &source, directory)?;
+        for (module, crds) in CRDS {
+            let from = finish(Command::new("go").current_dir(&source).env("GOWORK", "off").args(["list", "-m", "-f", "{{.Dir}}", module]))?;
+            let to = directory.join("crds").join(module.rsplit('/').next().unwrap_or(module));
+            fs::create_dir_all(&to)?;
+            for file in fs::read_dir(Path::new(from.trim()).join(crds))?.flatten() {
+                fs::copy(file.path(), to.join(file.file_name()))?;
+            }
+        }
+        Ok(())
+    })
 }
 
 /// The version of Kubernetes whose programs are there sooner: 1.34 or, where it cannot be downloaded, 1.36.
@@ -328,14 +361,23 @@ fn go_build(module: &Module, source: &Path, folder: &Path) -> Result<()> {
 /// A hash of everything that affects the built programs.
 fn key(source: &Path, module: &Module, go: &str) -> Result<String> {
     let mut hash = Sha256::new();
-    let mut files: Vec<PathBuf> = fs::read_dir(source)?.flatten().map(|entry| entry.path()).collect();
+    add_files(&mut hash, source)?;
+hash.update(format!("{:?} {:?} {} {go}", module.packages, module.flags, module.c));
+    Ok(short(hash))
+}
+
+fn add_files(hash: &mut Sha256, directory: &Path) -> Result<()> {
+    let mut files: Vec<PathBuf> = fs::read_dir(directory)?.flatten().map(|entry| entry.path()).collect();
     files.sort();
     for file in files {
         hash.update(file.file_name().map(|name| name.as_encoded_bytes().to_vec()).unwrap_or_default());
-        hash.update(fs::read(&file)?);
+        if file.is_dir() {
+            add_files(hash, &file)?;
+        } else {
+            hash.update(fs::read(&file)?);
+        }
     }
-    hash.update(format!("{:?} {:?} {} {go}", module.packages, module.flags, module.c));
-    Ok(short(hash))
+    Ok(())
 }
 
 /// The first half of a hash, as a name.
