@@ -48,6 +48,9 @@ pub async fn hash_keys(
 }
 
 async fn check_member(client: &mut Client, member: Option<MemberId>) -> Result<(), Silence> {
+    if member.is_none() {
+        return Ok(());
+    }
     crate::survey::check_member(&client.status().await.map_err(|error| error_message(&error))?, member)
 }
 

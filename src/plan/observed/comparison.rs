@@ -106,9 +106,13 @@ impl Comparisons {
         self.asked.map(|asked| asked.id)
     }
 
-    /// Whether the asked process has ended, so that its answer will never come.
-    pub fn is_in_vain(&mut self, voters: &Voters) -> bool {
-        self.asked.take_if(|asked| voters.starts.get(&asked.id) != Some(&asked.start)).is_some()
+    /// Whether the request is to be dropped: the asked process has ended, so that its answer will never come. Keys are read from all
+    /// voters, so that ends as soon as any of them restarts, joins or leaves.
+    pub fn is_in_vain(&mut self, voters: &Voters, reads_keys: bool) -> bool {
+        let is_outdated = reads_keys && self.about.0 != voters.starts;
+        self.asked
+            .take_if(|asked| is_outdated || voters.starts.get(&asked.id) != Some(&asked.start))
+            .is_some()
     }
 
     /// The member to ask now, and the revision. It counts as asked from now on.
@@ -282,13 +286,13 @@ mod tests {
     fn one_that_is_late_may_still_read() {
         let (mut comparisons, mut voters) = (Comparisons::default(), voters());
         assert!(comparisons.next(&voters, at(0)).is_some());
-        assert!(!comparisons.is_in_vain(&voters));
+        assert!(!comparisons.is_in_vain(&voters, false));
         comparisons.answered(&voters, None, at(600));
         assert_eq!(watch(&mut comparisons, &voters, 600..4200, |_| EQUAL), []);
         assert_eq!(comparisons.next(&voters, at(4200)), Some((MemberId(2), 9)));
         // Its process has ended, so no answer is expected.
         voters.starts.insert(MemberId(2), Some(at(4300)));
-        assert!(comparisons.is_in_vain(&voters) && comparisons.reader().is_none());
+        assert!(comparisons.is_in_vain(&voters, false) && comparisons.reader().is_none());
         assert!(!watch(&mut comparisons, &voters, 4301..4330, |_| EQUAL).is_empty());
     }
 
@@ -323,5 +327,16 @@ mod tests {
         assert_eq!(comparisons.known(&voters), None);
         assert!(!watch(&mut comparisons, &voters, 1..12, |_| EQUAL).is_empty());
         assert!(comparisons.known(&voters).is_some());
+    }
+
+    #[test]
+    fn keys_are_not_read_on_for_other_voters() {
+        let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+        assert_eq!(comparisons.next(&voters, at(0)), Some((MemberId(2), 9)));
+        assert!(!comparisons.is_in_vain(&voters, true));
+        voters.starts.insert(MemberId(4), Some(at(1)));
+        assert!(!comparisons.is_in_vain(&voters, false), "etcd computes its own hash to the end");
+        assert!(comparisons.is_in_vain(&voters, true));
+        assert!(comparisons.next(&voters, at(1)).is_some());
     }
 }

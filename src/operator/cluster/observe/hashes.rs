@@ -18,12 +18,15 @@ use quorate_plan::observed::Observed;
 use quorate_plan::observed::comparison::{Comparisons, HashParameters, Starts, Voters};
 use quorate_plan::observed::member_volume::Intent;
 use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
 
 use crate::context::Context;
 
 /// Time that an observation waits for hashes. Small databases are all compared within it, and the rest of the
 /// observation does not become outdated.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// The same while keys are read. That takes seconds or minutes, and every step of a repair would otherwise take a second longer.
+const GLANCE: Duration = Duration::from_millis(1);
 
 /// So many clusters are compared as soon as an operator starts.
 const AT_ONCE: u32 = 10;
@@ -69,10 +72,10 @@ pub(crate) async fn verify(
     if context.now() < *at {
         return context.memory.keep_hash_rounds(&desired.uid, verification);
     }
-    if comparisons.is_in_vain(&voters) {
+    if comparisons.is_in_vain(&voters, *reads_keys) {
         *question = JoinSet::new();
     }
-    let mut end = std::pin::pin!(tokio::time::sleep(PATIENCE));
+    let end = Instant::now() + PATIENCE;
     loop {
         if let Some((id, revision)) = comparisons.next(&voters, context.now()) {
             *reads_keys =
@@ -83,12 +86,8 @@ pub(crate) async fn verify(
                 ask(context, observed, id, revision, question);
             }
         }
-        let answer = tokio::select! {
-            biased;
-            answer = question.join_next() => answer,
-            () = &mut end => None,
-        };
-        let Some(answer) = answer else { break };
+        let end = if *reads_keys { end.min(Instant::now() + GLANCE) } else { end };
+        let Ok(Some(answer)) = timeout_at(end, question.join_next()).await else { break };
         let hash = answer.ok().and_then(|answer| {
             answer
                 .inspect_err(|silence| {
