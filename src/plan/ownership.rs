@@ -20,6 +20,8 @@ pub enum Holder {
 /// The owner of the object, as seen by the EtcdCluster with that name and UID.
 pub fn holder(cluster: &str, uid: &str, object: &ObjectMeta) -> Holder {
     let label = |key: &str| object.labels.as_ref()?.get(key).map(String::as_str);
+    // Some platforms rewrite `managed-by` in every object.
+    let is_marked = label(names::MANAGED_BY) == Some(names::MANAGER) || label(names::CLUSTER_UID).is_some();
     let owners = object.owner_references.iter().flatten();
     match owners.clone().find(|owner| owner.controller == Some(true)) {
         Some(owner) if owner.uid == uid => Holder::Cluster,
@@ -29,11 +31,7 @@ pub fn holder(cluster: &str, uid: &str, object: &ObjectMeta) -> Holder {
             Holder::Earlier
         }
         // The operator restores an owner reference that a user has removed.
-        None if label(names::CLUSTER) == Some(cluster)
-            && label(names::MANAGED_BY) == Some(names::MANAGER) =>
-        {
-            Holder::Cluster
-        }
+        None if label(names::CLUSTER) == Some(cluster) && is_marked => Holder::Cluster,
         Some(_) | None => Holder::Other(description(object)),
     }
 }
@@ -88,6 +86,9 @@ mod tests {
         let ours = json!({"quorate.dev/cluster": "shop", "app.kubernetes.io/managed-by": "quorate"});
         assert_eq!(of(json!({"ownerReferences": owner("EtcdCluster", "u1")})), Holder::Cluster);
         assert_eq!(of(json!({"labels": ours})), Holder::Cluster);
+        let rewritten =
+            json!({"quorate.dev/cluster": "shop", names::CLUSTER_UID: "u0", names::MANAGED_BY: "platform"});
+        assert_eq!(of(json!({"labels": rewritten})), Holder::Cluster);
         assert_eq!(
             of(json!({"labels": ours, "ownerReferences": owner("EtcdCluster", "u0")})),
             Holder::Earlier

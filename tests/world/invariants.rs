@@ -51,6 +51,8 @@ pub(crate) struct Witness {
     specs: BTreeMap<String, Value>,
     /// Whether a user has ever asked for all members to stop.
     pub(crate) slept: bool,
+    /// The UID of the EtcdCluster whose data the current one is to go on with.
+    pub(crate) reapplied: Option<String>,
     /// Names of members that were removed.
     former: BTreeSet<String>,
     /// What clients had written to the cluster whose data were given up, and its ID.
@@ -787,6 +789,7 @@ pub(crate) fn note_silence(world: &mut World) -> Option<Truth> {
 /// A new EtcdCluster of the same name begins; the writes to the earlier one do not matter to it.
 pub(crate) fn new_object(world: &mut World) {
     world.acknowledged.clear();
+    world.witness.reapplied = None;
     world.witness.former.clear();
     world.witness.present.clear();
 }

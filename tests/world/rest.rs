@@ -42,7 +42,7 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
         }
         take_back(world);
         name_backup_again(world);
-        start_empty(world);
+        choose_volumes(world);
         // If the cluster is beyond repair, removed members start and end again and again, and the operator
         // keeps reporting it.
         let calm = wrote == 0 || invariants::is_beyond_repair(world);
@@ -83,14 +83,20 @@ fn name_backup_again(world: &mut World) {
     }
 }
 
-/// A user who is asked about the volumes and Pods of an earlier EtcdCluster chooses to start without them.
-fn start_empty(world: &mut World) {
+/// A user who is asked about the volumes and Pods of earlier EtcdClusters names the one that was applied again, or else chooses to
+/// start without them.
+fn choose_volumes(world: &mut World) {
     let is_asked = world.cluster().is_some_and(|cluster| {
         cluster["status"]["reason"] == "ForeignVolume"
             && cluster["status"]["clusterID"].is_null()
             && cluster["status"]["observedGeneration"] == cluster["metadata"]["generation"]
     });
     if !is_asked {
+        return;
+    }
+    if let Some(uid) = world.witness.reapplied.clone() {
+        let cluster = ("EtcdCluster", super::NAMESPACE.to_owned(), CLUSTER.to_owned());
+        world.api.change(&cluster, |cluster| cluster["metadata"]["annotations"][names::ADOPT] = json!(uid));
         return;
     }
     storage(world, "existingVolumes", "Ignore");
@@ -161,7 +167,7 @@ async fn endure(shared: &Shared, operator: &mut Operator) {
         operator.passes(None).await;
         let world = &mut *lock(shared);
         name_backup_again(world);
-        start_empty(world);
+        choose_volumes(world);
         quiet = if world.wrote == 0 { quiet + 1 } else { 0 };
         // While a taken name holds the cluster up, an earlier write may no longer be needed. One that is needed is repeated.
         if second == PATIENCE / 2 && !world.foreign_objects.is_empty() {

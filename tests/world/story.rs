@@ -742,6 +742,7 @@ fn reapply(world: &mut World) {
     else {
         return;
     };
+    world.witness.reapplied = world.cluster().map(|cluster| identity(cluster).1);
     orphan(world);
     let now = world.clock();
     world.api.create(&key("EtcdCluster", CLUSTER), json!({"spec": spec, "metadata": {}}), &now);
