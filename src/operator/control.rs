@@ -16,7 +16,7 @@ use crate::context::{Context, Reads, View};
 use crate::failure::{ReconcileError, pause_after};
 use crate::metrics::ReconcileLabels;
 use crate::pace::{OLDEST, Pace};
-use crate::queue::{Place, Queue, Urgency};
+use crate::queue::{Queue, Urgency};
 use crate::read::read;
 use crate::reconcile::{Action, Kind, reconcile};
 use crate::requests::Requests;
@@ -27,8 +27,6 @@ use crate::write::publish_mistake;
 
 /// Concurrent reconciles of all kinds. Each spends most of its time waiting for members.
 const PLACES: usize = 64;
-/// Further places, for edited objects only. While a zone fails, all others are held for seconds by clusters with a silent member.
-const PLACES_FOR_EDITS: usize = 8;
 
 /// What the controllers of all kinds share.
 pub(crate) struct Shared {
@@ -36,7 +34,7 @@ pub(crate) struct Shared {
     /// The same with the client for watches.
     watching: Arc<Context>,
     pub(crate) queue: Arc<Queue>,
-    edits: Arc<Queue>,
+
     requests: Arc<Requests>,
 }
 
@@ -48,7 +46,7 @@ impl Shared {
             context,
             watching: Arc::new(watching),
             queue: Queue::new(PLACES),
-            edits: Queue::new(PLACES_FOR_EDITS),
+
             requests: Arc::default(),
         })
     }
@@ -114,7 +112,8 @@ impl Task {
         let spread = rand::random_range(0.75..1.25);
         loop {
             self.object.is_due().await;
-            let place = self.place().await;
+            let object = self.object.clone();
+            let place = self.shared.queue.enter(move || object.urgency()).await;
             let is_edited = self.object.urgency() == Urgency::Edited;
             let ((cause, uid), pace) = (self.object.begin(), self.objects.pace(&self.object));
             let age = read_anew.filter(|_| K::IS_CACHED).map(|at| at.elapsed().div_f64(spread));
@@ -149,16 +148,6 @@ impl Task {
                     failures = failures.saturating_add(1);
                 }
             }
-        }
-    }
-
-    async fn place(&self) -> Place {
-        let object = self.object.clone();
-        let is_edited = object.urgency() == Urgency::Edited;
-        tokio::select! {
-            biased;
-            place = self.shared.queue.enter(move || object.urgency()) => place,
-            place = self.shared.edits.enter(|| Urgency::Edited), if is_edited => place,
         }
     }
 

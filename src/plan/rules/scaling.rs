@@ -98,14 +98,14 @@ pub(crate) fn learners_at_once(roster: &Roster) -> usize {
     if old || desired.release.lowest() == Minor::V3_5 { 1 } else { 2 }
 }
 
-/// The learner that gets its snapshot before this one. Two large snapshots at once share the leader's disk and network, so each
-/// learner must keep the writes of twice the time in memory.
-pub(crate) fn copies_before<'a>(roster: &'a Roster, name: &str) -> Option<&'a str> {
+/// Whether another learner gets its snapshot before this one. Two large snapshots at once share the leader's disk and network, so
+/// each learner must keep the writes of twice the time in memory.
+pub(crate) fn waits_for_its_turn(roster: &Roster, name: &str) -> bool {
     let is_large = roster.voters.iter().any(|voter| voter.answer.is_some_and(Answer::is_large));
-    let learner = roster.learners.iter().find(|learner| learner.name == name).filter(|_| is_large)?;
-    let is_new = learner.volume.is_some_and(|volume| !volume.started);
-    let mut earlier = roster.learners.iter().filter(|other| is_new && other.serial < learner.serial);
-    earlier.find(|other| !roster.has_caught_up(other)).map(|other| other.name.as_str())
+    let Some(learner) = roster.learners.iter().find(|learner| learner.name == name) else { return false };
+    is_large
+        && learner.volume.is_some_and(|volume| !volume.started)
+        && roster.learners.iter().any(|other| other.serial < learner.serial && !roster.has_caught_up(other))
 }
 
 /// Whether learners are promoted next, so that the PodDisruptionBudget must already count them.

@@ -15,7 +15,7 @@ use quorate_etcd::{ClusterId, MemberId};
 use self::messages::{AllVolumesLost, MemberState};
 use super::deletion::{PodDeletion, VolumeDeletion};
 use super::roster::{Member, Roster};
-use super::scaling::{Joiners, copies_before, learners_at_once, leaving};
+use super::scaling::{Joiners, learners_at_once, leaving, waits_for_its_turn};
 use super::{
     Ensure, Plan, Step, budget, defragmentation, is_ours, last_good, owns, quota_growth, rebalance,
     replacement, safety,
@@ -203,7 +203,7 @@ fn member(member: &Instance, plan: &mut Plan) {
     match member.pod {
         // A member that is down and leaves next is not started again.
         None if member.leaves => {}
-        None if member.roster.is_some_and(|roster| copies_before(roster, member.name).is_some()) => {}
+        None if member.roster.is_some_and(|roster| waits_for_its_turn(roster, member.name)) => {}
         None => create(member, volume, plan),
         Some(pod) => existing(member, pod, volume, plan),
     }

@@ -54,7 +54,7 @@ use super::deletion::PodDeletion;
 use super::replacement::{How, Running, is_marked, replaced_now, wanted};
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
-use super::scaling::{Joiners, copies_before, learners_at_once, leaving, ready_to_vote};
+use super::scaling::{Joiners, learners_at_once, leaving, ready_to_vote, waits_for_its_turn};
 use super::{Ensure, MemberChange, Plan, Step, budget, owns, safety};
 use crate::desired::Desired;
 use crate::kind::ObjectKind;
@@ -226,7 +226,7 @@ fn joiner_state<'a>(roster: &Roster, name: &'a str) -> JoinerState<'a> {
     match (roster.lag(learner), learner.pod) {
         (Some(lag), _) => JoinerState::Lags(name, lag),
         (None, Some(_)) => JoinerState::Starting(name),
-        (None, None) if copies_before(roster, name).is_some() => JoinerState::Next(name),
+        (None, None) if waits_for_its_turn(roster, name) => JoinerState::Next(name),
         (None, None) => JoinerState::NoPod(name),
     }
 }
