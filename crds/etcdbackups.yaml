@@ -96,16 +96,28 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: "resources.requests and resources.limits must be amounts that are not negative. Use amounts such as cpu: 500m or memory: 1Gi."
-                  rule: "(!has(self.requests) || self.requests.all(name, string(self.requests[name]) == self.requests[name] ? isQuantity(self.requests[name]) && !quantity(self.requests[name]).isLessThan(quantity('0')) : self.requests[name] >= 0)) && (!has(self.limits) || self.limits.all(name, string(self.limits[name]) == self.limits[name] ? isQuantity(self.limits[name]) && !quantity(self.limits[name]).isLessThan(quantity('0')) : self.limits[name] >= 0))"
+                  rule: "(!has(self.requests) || !('cpu' in self.requests) || (string(self.requests['cpu']) == self.requests['cpu'] ? isQuantity(self.requests['cpu']) && !quantity(self.requests['cpu']).isLessThan(quantity('0')) : self.requests['cpu'] >= 0)) && (!has(self.limits) || !('cpu' in self.limits) || (string(self.limits['cpu']) == self.limits['cpu'] ? isQuantity(self.limits['cpu']) && !quantity(self.limits['cpu']).isLessThan(quantity('0')) : self.limits['cpu'] >= 0))"
                 - message: >-
                     resources.requests may not be above resources.limits of the same name. Lower
                     the request or raise the limit.
-                  rule: "!has(self.requests) || !has(self.limits) || self.requests.all(name, !(name in self.limits) || (string(self.requests[name]) == self.requests[name] && !isQuantity(self.requests[name])) || (string(self.limits[name]) == self.limits[name] && !isQuantity(self.limits[name])) || (string(self.requests[name]) == self.requests[name] ? quantity(self.requests[name]) : quantity('0').add(self.requests[name])).compareTo((string(self.limits[name]) == self.limits[name] ? quantity(self.limits[name]) : quantity('0').add(self.limits[name]))) <= 0)"
+                  rule: "!has(self.requests) || !has(self.limits) || !('cpu' in self.requests) || !('cpu' in self.limits) || (string(self.requests['cpu']) == self.requests['cpu'] && !isQuantity(self.requests['cpu'])) || (string(self.limits['cpu']) == self.limits['cpu'] && !isQuantity(self.limits['cpu'])) || (string(self.requests['cpu']) == self.requests['cpu'] ? quantity(self.requests['cpu']) : quantity('0').add(self.requests['cpu'])).compareTo((string(self.limits['cpu']) == self.limits['cpu'] ? quantity(self.limits['cpu']) : quantity('0').add(self.limits['cpu']))) <= 0"
+                - message: "resources.requests and resources.limits must be amounts that are not negative. Use amounts such as cpu: 500m or memory: 1Gi."
+                  rule: "(!has(self.requests) || !('memory' in self.requests) || (string(self.requests['memory']) == self.requests['memory'] ? isQuantity(self.requests['memory']) && !quantity(self.requests['memory']).isLessThan(quantity('0')) : self.requests['memory'] >= 0)) && (!has(self.limits) || !('memory' in self.limits) || (string(self.limits['memory']) == self.limits['memory'] ? isQuantity(self.limits['memory']) && !quantity(self.limits['memory']).isLessThan(quantity('0')) : self.limits['memory'] >= 0))"
+                - message: >-
+                    resources.requests may not be above resources.limits of the same name. Lower
+                    the request or raise the limit.
+                  rule: "!has(self.requests) || !has(self.limits) || !('memory' in self.requests) || !('memory' in self.limits) || (string(self.requests['memory']) == self.requests['memory'] && !isQuantity(self.requests['memory'])) || (string(self.limits['memory']) == self.limits['memory'] && !isQuantity(self.limits['memory'])) || (string(self.requests['memory']) == self.requests['memory'] ? quantity(self.requests['memory']) : quantity('0').add(self.requests['memory'])).compareTo((string(self.limits['memory']) == self.limits['memory'] ? quantity(self.limits['memory']) : quantity('0').add(self.limits['memory']))) <= 0"
+                - message: "resources.requests and resources.limits must be amounts that are not negative. Use amounts such as cpu: 500m or memory: 1Gi."
+                  rule: "(!has(self.requests) || !('ephemeral-storage' in self.requests) || (string(self.requests['ephemeral-storage']) == self.requests['ephemeral-storage'] ? isQuantity(self.requests['ephemeral-storage']) && !quantity(self.requests['ephemeral-storage']).isLessThan(quantity('0')) : self.requests['ephemeral-storage'] >= 0)) && (!has(self.limits) || !('ephemeral-storage' in self.limits) || (string(self.limits['ephemeral-storage']) == self.limits['ephemeral-storage'] ? isQuantity(self.limits['ephemeral-storage']) && !quantity(self.limits['ephemeral-storage']).isLessThan(quantity('0')) : self.limits['ephemeral-storage'] >= 0))"
+                - message: >-
+                    resources.requests may not be above resources.limits of the same name. Lower
+                    the request or raise the limit.
+                  rule: "!has(self.requests) || !has(self.limits) || !('ephemeral-storage' in self.requests) || !('ephemeral-storage' in self.limits) || (string(self.requests['ephemeral-storage']) == self.requests['ephemeral-storage'] && !isQuantity(self.requests['ephemeral-storage'])) || (string(self.limits['ephemeral-storage']) == self.limits['ephemeral-storage'] && !isQuantity(self.limits['ephemeral-storage'])) || (string(self.requests['ephemeral-storage']) == self.requests['ephemeral-storage'] ? quantity(self.requests['ephemeral-storage']) : quantity('0').add(self.requests['ephemeral-storage'])).compareTo((string(self.limits['ephemeral-storage']) == self.limits['ephemeral-storage'] ? quantity(self.limits['ephemeral-storage']) : quantity('0').add(self.limits['ephemeral-storage']))) <= 0"
               store:
                 description: Where the backup is kept.
                 properties:
                   claimName:
-                    description: "Name of a PersistentVolumeClaim in this namespace, in place of a bucket. Default: none."
+                    description: "Name of a PersistentVolumeClaim in this namespace, instead of a bucket. Default: none."
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -203,7 +215,7 @@ spec:
                         x-kubernetes-list-type: atomic
                     type: object
                   secretRef:
-                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the authorities of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                     nullable: true
                     properties:
                       name:
@@ -215,17 +227,17 @@ spec:
                     - name
                     type: object
                   url:
-                    description: "URL of a bucket, and of a folder in it: s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or az://CONTAINER/FOLDER. Default: none."
+                    description: "URL of a bucket, and of a directory in it: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Default: none."
                     maxLength: 1024
                     nullable: true
                     type: string
                     x-kubernetes-validations:
                     - message: >-
-                        url must name a bucket, and may name a folder in it. Use one such as
+                        url must name a bucket, and may name a directory in it. Use one such as
                         s3://backups/etcd, gs://… or az://….
                       rule: self.matches('^(s3|gs|az)://[^/]+(/.*)?$')
                   workloadIdentity:
-                    description: "Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), in place of keys in a Secret. Default: false."
+                    description: "Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), instead of keys in a Secret. Default: false."
                     type: boolean
                 type: object
                 x-kubernetes-validations:
@@ -244,7 +256,7 @@ spec:
             nullable: true
             properties:
               conditions:
-                description: "Conditions: Ready (the last backup was made and proven). Present only while true: Reconciling (a backup waits or is being made), Paused, and Stalled (the user has to act). With continuous: ChangesKept. With drillEveryDays: BackupProven."
+                description: "Conditions: Ready (the last backup was made and verified). Present only while true: Reconciling (a backup waits or is being made), Paused, and Stalled (the user has to act). With continuous: ChangesKept. With drillEveryDays: BackupProven."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -318,7 +330,7 @@ spec:
                 nullable: true
                 type: string
               last:
-                description: The last proven backup.
+                description: The last verified backup.
                 nullable: true
                 properties:
                   encrypted:
@@ -371,7 +383,7 @@ spec:
                 nullable: true
                 type: string
               windows:
-                description: "With continuous: the revisions that could come back when the last backup was made, at most the last ten ranges. Between two ranges changes are missing."
+                description: "With continuous: the revisions that could be restored when the last backup was made, at most the last ten ranges. Between two ranges changes are missing."
                 items:
                   description: Revisions without a gap.
                   properties:

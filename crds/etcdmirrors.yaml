@@ -245,11 +245,23 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: "resources.requests and resources.limits must be amounts that are not negative. Use amounts such as cpu: 500m or memory: 1Gi."
-                      rule: "(!has(self.requests) || self.requests.all(name, string(self.requests[name]) == self.requests[name] ? isQuantity(self.requests[name]) && !quantity(self.requests[name]).isLessThan(quantity('0')) : self.requests[name] >= 0)) && (!has(self.limits) || self.limits.all(name, string(self.limits[name]) == self.limits[name] ? isQuantity(self.limits[name]) && !quantity(self.limits[name]).isLessThan(quantity('0')) : self.limits[name] >= 0))"
+                      rule: "(!has(self.requests) || !('cpu' in self.requests) || (string(self.requests['cpu']) == self.requests['cpu'] ? isQuantity(self.requests['cpu']) && !quantity(self.requests['cpu']).isLessThan(quantity('0')) : self.requests['cpu'] >= 0)) && (!has(self.limits) || !('cpu' in self.limits) || (string(self.limits['cpu']) == self.limits['cpu'] ? isQuantity(self.limits['cpu']) && !quantity(self.limits['cpu']).isLessThan(quantity('0')) : self.limits['cpu'] >= 0))"
                     - message: >-
                         resources.requests may not be above resources.limits of the same name. Lower
                         the request or raise the limit.
-                      rule: "!has(self.requests) || !has(self.limits) || self.requests.all(name, !(name in self.limits) || (string(self.requests[name]) == self.requests[name] && !isQuantity(self.requests[name])) || (string(self.limits[name]) == self.limits[name] && !isQuantity(self.limits[name])) || (string(self.requests[name]) == self.requests[name] ? quantity(self.requests[name]) : quantity('0').add(self.requests[name])).compareTo((string(self.limits[name]) == self.limits[name] ? quantity(self.limits[name]) : quantity('0').add(self.limits[name]))) <= 0)"
+                      rule: "!has(self.requests) || !has(self.limits) || !('cpu' in self.requests) || !('cpu' in self.limits) || (string(self.requests['cpu']) == self.requests['cpu'] && !isQuantity(self.requests['cpu'])) || (string(self.limits['cpu']) == self.limits['cpu'] && !isQuantity(self.limits['cpu'])) || (string(self.requests['cpu']) == self.requests['cpu'] ? quantity(self.requests['cpu']) : quantity('0').add(self.requests['cpu'])).compareTo((string(self.limits['cpu']) == self.limits['cpu'] ? quantity(self.limits['cpu']) : quantity('0').add(self.limits['cpu']))) <= 0"
+                    - message: "resources.requests and resources.limits must be amounts that are not negative. Use amounts such as cpu: 500m or memory: 1Gi."
+                      rule: "(!has(self.requests) || !('memory' in self.requests) || (string(self.requests['memory']) == self.requests['memory'] ? isQuantity(self.requests['memory']) && !quantity(self.requests['memory']).isLessThan(quantity('0')) : self.requests['memory'] >= 0)) && (!has(self.limits) || !('memory' in self.limits) || (string(self.limits['memory']) == self.limits['memory'] ? isQuantity(self.limits['memory']) && !quantity(self.limits['memory']).isLessThan(quantity('0')) : self.limits['memory'] >= 0))"
+                    - message: >-
+                        resources.requests may not be above resources.limits of the same name. Lower
+                        the request or raise the limit.
+                      rule: "!has(self.requests) || !has(self.limits) || !('memory' in self.requests) || !('memory' in self.limits) || (string(self.requests['memory']) == self.requests['memory'] && !isQuantity(self.requests['memory'])) || (string(self.limits['memory']) == self.limits['memory'] && !isQuantity(self.limits['memory'])) || (string(self.requests['memory']) == self.requests['memory'] ? quantity(self.requests['memory']) : quantity('0').add(self.requests['memory'])).compareTo((string(self.limits['memory']) == self.limits['memory'] ? quantity(self.limits['memory']) : quantity('0').add(self.limits['memory']))) <= 0"
+                    - message: "resources.requests and resources.limits must be amounts that are not negative. Use amounts such as cpu: 500m or memory: 1Gi."
+                      rule: "(!has(self.requests) || !('ephemeral-storage' in self.requests) || (string(self.requests['ephemeral-storage']) == self.requests['ephemeral-storage'] ? isQuantity(self.requests['ephemeral-storage']) && !quantity(self.requests['ephemeral-storage']).isLessThan(quantity('0')) : self.requests['ephemeral-storage'] >= 0)) && (!has(self.limits) || !('ephemeral-storage' in self.limits) || (string(self.limits['ephemeral-storage']) == self.limits['ephemeral-storage'] ? isQuantity(self.limits['ephemeral-storage']) && !quantity(self.limits['ephemeral-storage']).isLessThan(quantity('0')) : self.limits['ephemeral-storage'] >= 0))"
+                    - message: >-
+                        resources.requests may not be above resources.limits of the same name. Lower
+                        the request or raise the limit.
+                      rule: "!has(self.requests) || !has(self.limits) || !('ephemeral-storage' in self.requests) || !('ephemeral-storage' in self.limits) || (string(self.requests['ephemeral-storage']) == self.requests['ephemeral-storage'] && !isQuantity(self.requests['ephemeral-storage'])) || (string(self.limits['ephemeral-storage']) == self.limits['ephemeral-storage'] && !isQuantity(self.limits['ephemeral-storage'])) || (string(self.requests['ephemeral-storage']) == self.requests['ephemeral-storage'] ? quantity(self.requests['ephemeral-storage']) : quantity('0').add(self.requests['ephemeral-storage'])).compareTo((string(self.limits['ephemeral-storage']) == self.limits['ephemeral-storage'] ? quantity(self.limits['ephemeral-storage']) : quantity('0').add(self.limits['ephemeral-storage']))) <= 0"
                 type: object
               fence:
                 description: "How writers of the old site are kept out while the sites are switched. Without it a switch is refused, unless you confirm for this one switch that the writers are stopped: kubectl quorate mirror switch --writers-stopped."
@@ -530,9 +542,9 @@ spec:
                       type: object
                       x-kubernetes-validations:
                       - message: >-
-                          external.endpoints of https need external.tlsSecretRef, because no authority is
-                          trusted by default. Use a Secret with ca.crt, and with tls.crt and tls.key if
-                          clients need a certificate.
+                          external.endpoints of https need external.tlsSecretRef, because no CA is
+                          trusted by default. Use a Secret with ca.crt, and with tls.crt and tls.key if clients
+                          need a certificate.
                         rule: >-
                           has(self.tlsSecretRef) || self.endpoints.size() == 0 ||
                           !self.endpoints.all(endpoint, endpoint.startsWith('https://'))
@@ -566,7 +578,7 @@ spec:
                 - message: "sites name the same EtcdCluster twice: a cluster cannot follow itself. Use another clusterRef or external for one of them."
                   rule: >-
                     self.size() != 2 || !self.all(site, has(site.clusterRef) &&
-                    !has(site.clusterRef.namespace)) || self.exists(one, self.exists(other, one.clusterRef.name !=
+                    !has(site.clusterRef.__namespace__)) || self.exists(one, self.exists(other, one.clusterRef.name !=
                     other.clusterRef.name))
                 - message: >-
                     sites have an endpoint in common, so they are the same cluster, which cannot

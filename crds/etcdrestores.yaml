@@ -47,11 +47,11 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          Puts a backup in the place of an etcd cluster's data, once. All members stop
-          for it, after the backup was checked.
+          Replaces the data of an etcd cluster with a backup, once. All members stop for
+          it, after the backup was checked.
         properties:
           spec:
-            description: "Which backup takes the place of which data. It cannot be changed: create another EtcdRestore."
+            description: "The backup to restore and the cluster to overwrite. It cannot be changed: create another EtcdRestore."
             properties:
               clusterRef:
                 description: The EtcdCluster, in this namespace.
@@ -81,13 +81,13 @@ spec:
                     - name
                     type: object
                   cluster:
-                    description: "Name of the cluster whose backups are meant. Default: that of backupRef or scheduleRef; for a store this cluster, or else the only one in it."
+                    description: "Name of the cluster whose backups are used. Default: that of backupRef or scheduleRef; for a store this cluster, or else the only one in it."
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   clusterID:
-                    description: "Cluster ID whose backups are meant, where several could be. Default: the one that follows from the other fields."
+                    description: "Cluster ID whose backups are used, if several match. Default: the one that follows from the other fields."
                     maxLength: 16
                     minLength: 1
                     nullable: true
@@ -129,7 +129,7 @@ spec:
                     nullable: true
                     properties:
                       claimName:
-                        description: "Name of a PersistentVolumeClaim in this namespace, in place of a bucket. Default: none."
+                        description: "Name of a PersistentVolumeClaim in this namespace, instead of a bucket. Default: none."
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -227,7 +227,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the authorities of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
@@ -239,17 +239,17 @@ spec:
                         - name
                         type: object
                       url:
-                        description: "URL of a bucket, and of a folder in it: s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or az://CONTAINER/FOLDER. Default: none."
+                        description: "URL of a bucket, and of a directory in it: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Default: none."
                         maxLength: 1024
                         nullable: true
                         type: string
                         x-kubernetes-validations:
                         - message: >-
-                            url must name a bucket, and may name a folder in it. Use one such as
+                            url must name a bucket, and may name a directory in it. Use one such as
                             s3://backups/etcd, gs://… or az://….
                           rule: self.matches('^(s3|gs|az)://[^/]+(/.*)?$')
                       workloadIdentity:
-                        description: "Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), in place of keys in a Secret. Default: false."
+                        description: "Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), instead of keys in a Secret. Default: false."
                         type: boolean
                     type: object
                     x-kubernetes-validations:
@@ -258,7 +258,7 @@ spec:
                     - message: a bucket needs credentials. Set secretRef or workloadIdentity together with url.
                       rule: "!has(self.url) || has(self.secretRef) || (has(self.workloadIdentity) && self.workloadIdentity)"
                   time:
-                    description: "The same by its time, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup."
+                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup."
                     maxLength: 64
                     minLength: 1
                     nullable: true
@@ -277,7 +277,7 @@ spec:
                 - message: from names one state. Use either revision or time.
                   rule: "!has(self.revision) || !has(self.time)"
               givesUp:
-                description: "The cluster's present ID, from its status.clusterID, as your word that its data may go. Their volumes are kept. The restored cluster has another ID, so the same EtcdRestore, created again, is rejected. Default: none, and then the backup is only checked."
+                description: "Current cluster ID, from status.clusterID; confirms that the cluster's data will be replaced. The old volumes are kept. The restored cluster has another ID, so the same EtcdRestore, created again, is rejected. Default: none, and then the backup is only checked."
                 maxLength: 16
                 minLength: 1
                 type: string
@@ -320,7 +320,7 @@ spec:
                     description: Where it is kept.
                     properties:
                       claimName:
-                        description: "Name of a PersistentVolumeClaim in this namespace, in place of a bucket. Default: none."
+                        description: "Name of a PersistentVolumeClaim in this namespace, instead of a bucket. Default: none."
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -418,7 +418,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the authorities of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
@@ -430,17 +430,17 @@ spec:
                         - name
                         type: object
                       url:
-                        description: "URL of a bucket, and of a folder in it: s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or az://CONTAINER/FOLDER. Default: none."
+                        description: "URL of a bucket, and of a directory in it: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Default: none."
                         maxLength: 1024
                         nullable: true
                         type: string
                         x-kubernetes-validations:
                         - message: >-
-                            url must name a bucket, and may name a folder in it. Use one such as
+                            url must name a bucket, and may name a directory in it. Use one such as
                             s3://backups/etcd, gs://… or az://….
                           rule: self.matches('^(s3|gs|az)://[^/]+(/.*)?$')
                       workloadIdentity:
-                        description: "Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), in place of keys in a Secret. Default: false."
+                        description: "Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), instead of keys in a Secret. Default: false."
                         type: boolean
                     type: object
                     x-kubernetes-validations:

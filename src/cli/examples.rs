@@ -19,10 +19,10 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("backup fetch", &["/backups then.db --at 2026-12-24T14:03:00Z"]),
     ("backup list", &["s3://backups/etcd -o json"]),
     ("backups", &["main"]),
-    ("diff", &["main --at 14:03 --prefix /app/"]),
+    ("diff", &["main --at=-10m --prefix /app/"]),
     ("restore", &["main --at latest", "main --from main.db", "main --revision 48211 --gives-up 7c3a1f0e"]),
     ("recover", &["main", "main --survivor main-0 --lost main-1,main-2 --gives-up 7c3a1f0e"]),
-    ("restore-keys", &["main --at 14:03 --prefix /app/ --yes"]),
+    ("restore-keys", &["main --at=-10m --prefix /app/ --yes"]),
     (
         "mirror",
         &[

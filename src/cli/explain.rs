@@ -166,7 +166,17 @@ It is down.
 
     #[test]
     fn an_entry_is_plain_text_and_ends_at_the_next_heading() {
-        expect![[r#""#]].assert_eq(&explain(SAMPLE, "quorumlost").unwrap());
+        expect![[r#"
+            QuorumLost
+
+            Too few voters answer.
+            Action: read DataLost, this and the guide (https://github.com/quorate/quorate/blob/main/docs/restore.md#y).
+
+            - cause: a node
+              remedy: start it
+
+                kubectl get pods -o jsonpath={.items[0]}
+        "#]].assert_eq(&explain(SAMPLE, "quorumlost").unwrap());
         assert_eq!(explain(SAMPLE, "Lost"), None);
     }
 
@@ -205,6 +215,12 @@ It is down.
 
     #[test]
     fn without_a_word_all_are_listed() {
-        expect![[r#""#]].assert_eq(&list(SAMPLE));
+        expect![[r#"
+            Conditions  
+            QuorumLost  Too few voters answer.
+            EtcdDown    It is down.
+            ASLEEP      No member runs.
+        "#]]
+        .assert_eq(&list(SAMPLE));
     }
 }

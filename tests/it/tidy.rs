@@ -283,7 +283,9 @@ fn check_cargo(words: &[&str]) -> Result<(), String> {
 /// Asks the program itself for its subcommands and flags.
 fn check_quorate(words: &[&str]) -> Result<(), String> {
     let subcommand = words.first().copied().unwrap_or_default();
-    let verbs = if subcommand == "backup" { 2 } else { 1 };
+    let has_verb =
+        ["backup", "mirror"].contains(&subcommand) && words.get(1).is_some_and(|word| !word.starts_with('-'));
+    let verbs = if has_verb { 2 } else { 1 };
     let asked = words.iter().take(verbs).chain(&["--help"]);
     let output = Command::new(env!("CARGO_BIN_EXE_quorate")).args(asked).output();
     let output = output.map_err(|error| error.to_string())?;

@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 
-use crate::full::MATRIX;
 use crate::session::Job;
 use crate::stories::Plan;
 use crate::tally::Tally;

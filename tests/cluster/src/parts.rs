@@ -242,7 +242,8 @@ impl Part {
                 let mut plan = Plan::one_at_a_time("full", filter, keep, deadline)?;
                 plan.variables.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
                 if filter == ADDONS {
-                    plan.variables.push(("QUORATE_ADDONS".to_owned(), programs::addons()?.display().to_string()));
+                    plan.variables
+                        .push(("QUORATE_ADDONS".to_owned(), programs::addons()?.display().to_string()));
                 }
                 session::checks(&root, &Job::Stories(plan), stop, tally)
             }

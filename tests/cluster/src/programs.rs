@@ -155,7 +155,12 @@ const UNPACK: Module =
 const ADDONS: Module = Module {
     name: "addons",
     apart: false,
-    packages: &["github.com/fluxcd/source-controller", "github.com/fluxcd/kustomize-controller", "./cert-manager", "./git-server"],
+    packages: &[
+        "github.com/fluxcd/source-controller",
+        "github.com/fluxcd/kustomize-controller",
+        "./cert-manager",
+        "./git-server",
+    ],
     flags: SMALL,
     c: false,
     extents: &[],
@@ -243,7 +248,12 @@ pub(crate) fn addons() -> Result<PathBuf> {
     once(place(&cache()?, &ADDONS, &go()?)?, |directory| {
         go_build(&ADDONS, &source, directory)?;
         for (module, crds) in CRDS {
-            let from = finish(Command::new("go").current_dir(&source).env("GOWORK", "off").args(["list", "-m", "-f", "{{.Dir}}", module]))?;
+            let from = finish(
+                Command::new("go")
+                    .current_dir(&source)
+                    .env("GOWORK", "off")
+                    .args(["list", "-m", "-f", "{{.Dir}}", module]),
+            )?;
             let to = directory.join("crds").join(module.rsplit('/').next().unwrap_or(module));
             fs::create_dir_all(&to)?;
             for file in fs::read_dir(Path::new(from.trim()).join(crds))?.flatten() {
@@ -362,7 +372,7 @@ fn go_build(module: &Module, source: &Path, folder: &Path) -> Result<()> {
 fn key(source: &Path, module: &Module, go: &str) -> Result<String> {
     let mut hash = Sha256::new();
     add_files(&mut hash, source)?;
-hash.update(format!("{:?} {:?} {} {go}", module.packages, module.flags, module.c));
+    hash.update(format!("{:?} {:?} {} {go}", module.packages, module.flags, module.c));
     Ok(short(hash))
 }
 

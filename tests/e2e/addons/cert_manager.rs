@@ -17,7 +17,12 @@ async fn a_cluster_outlives_its_first_certificates() {
         let short = format!("duration: {}s\n  renewBefore: 2m", LIFETIME.as_secs());
         let example = read("deploy/examples/cert-manager.yaml");
         apply(story, &read("deploy/examples/cluster-own-certificates.yaml"));
-        apply(story, &example.replace(".default.", &format!(".{}.", story.namespace)).replace("duration: 2160h", &short));
+        apply(
+            story,
+            &example
+                .replace(".default.", &format!(".{}.", story.namespace))
+                .replace("duration: 2160h", &short),
+        );
         healthy(story).await;
 
         let get = |what: &str, fields: &str| {
@@ -41,12 +46,15 @@ async fn a_cluster_outlives_its_first_certificates() {
         let (code, keys, errors) = crate::support::quorate(&ctl);
         assert_eq!((code, keys.matches("key-").count()), (Some(0), written), "{errors}");
         let revisions = get("certificates", ".status.revision");
-        measured(&format!("cert-manager: {written} writes and no restart; revisions of the certificates: {revisions}"));
+        measured(&format!(
+            "cert-manager: {written} writes and no restart; revisions of the certificates: {revisions}"
+        ));
     })
     .await;
 }
 
 async fn healthy(story: &Story) {
-    let is_healthy = async || story.cluster_named("own").await.status?.summary.filter(|summary| summary == "Healthy");
+    let is_healthy =
+        async || story.cluster_named("own").await.status?.summary.filter(|summary| summary == "Healthy");
     eventually("own is Healthy", is_healthy).await;
 }

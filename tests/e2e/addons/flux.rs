@@ -85,7 +85,12 @@ impl<'a> Flux<'a> {
         let (directory, [git, artifacts]) = (TempDir::new().unwrap(), own_addresses());
         let controller = |program: &str| {
             let mut command = install(program);
-            command.args(["--watch-all-namespaces=false", "--metrics-addr=0", "--health-addr=0", "--log-level=error"]);
+            command.args([
+                "--watch-all-namespaces=false",
+                "--metrics-addr=0",
+                "--health-addr=0",
+                "--log-level=error",
+            ]);
             command.env("RUNTIME_NAMESPACE", &story.namespace);
             command
         };
@@ -94,7 +99,9 @@ impl<'a> Flux<'a> {
         let mut source = controller("source-controller");
         source.args([format!("--storage-addr={artifacts}"), format!("--storage-adv-addr={artifacts}")]);
         let processes = [
-            Running::start(Command::new(addons().join("git-server")).arg(git.to_string()).arg(directory.path())),
+            Running::start(
+                Command::new(addons().join("git-server")).arg(git.to_string()).arg(directory.path()),
+            ),
             Running::start(source.arg("--storage-path").arg(storage)),
             Running::start(&mut controller("kustomize-controller")),
         ];
@@ -116,7 +123,11 @@ impl<'a> Flux<'a> {
     fn git(&self, arguments: &[&str]) -> String {
         let mut git = Command::new("git");
         git.current_dir(self.directory.path().join("repository")).env("GIT_CONFIG_GLOBAL", "/dev/null");
-        let output = git.args(["-c", "user.name=test", "-c", "user.email=test@example.com"]).args(arguments).output().unwrap();
+        let output = git
+            .args(["-c", "user.name=test", "-c", "user.email=test@example.com"])
+            .args(arguments)
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
@@ -132,7 +143,8 @@ impl<'a> Flux<'a> {
         let is_reported = async || {
             let object = kubectl(&["get", "-n", &self.story.namespace, "kustomization/etcd", "-o", "json"]);
             let status = serde_json::from_str::<Value>(&object).unwrap()["status"].take();
-            let ready = status["conditions"].as_array()?.iter().find(|condition| condition["type"] == "Ready")?;
+            let ready =
+                status["conditions"].as_array()?.iter().find(|condition| condition["type"] == "Ready")?;
             let message = ready["message"].as_str()?;
             if ready["status"] != "Unknown" && last != message {
                 println!("{name}: {message}");
@@ -140,7 +152,12 @@ impl<'a> Flux<'a> {
             }
             let is_ready = ready["status"] == "True" && status["lastAppliedRevision"] == revision;
             let Err(words) = expected else {
-                assert!(status["lastAttemptedRevision"] != revision || !message.contains("status: 'Failed'") || text.is_none(), "{message}");
+                assert!(
+                    status["lastAttemptedRevision"] != revision
+                        || !message.contains("status: 'Failed'")
+                        || text.is_none(),
+                    "{message}"
+                );
                 return is_ready.then_some(());
             };
             assert!(!is_ready, "Flux calls the commit of {name} ready");

@@ -11,7 +11,9 @@ use std::process::Command;
 use crate::support::{Story, kubectl};
 
 fn addons() -> PathBuf {
-    std::env::var_os("QUORATE_ADDONS").expect("`cargo verify --full --part addons` sets QUORATE_ADDONS").into()
+    std::env::var_os("QUORATE_ADDONS")
+        .expect("`cargo verify --full --part addons` sets QUORATE_ADDONS")
+        .into()
 }
 
 /// Installs the CRDs of a program, and returns the command that starts it.

@@ -229,7 +229,7 @@ spec:
                     type: integer
                   surge:
                     default: false
-                    description: "false: the PodDisruptionBudget allows evictions while the other members have quorum, and that of the only member of a cluster of one. A member whose volume is bound to its node waits for that node. true: no member can be evicted. Instead, a member whose node is cordoned or no longer fits spec.placement is replaced by a member on another node, which votes before the old one leaves; kubectl drain waits for that. This needs room for one more member. Default: false. An edit takes effect at once."
+                    description: "false: the PodDisruptionBudget allows evictions while the other members have quorum, and that of the only member of a cluster of one. A member whose volume is bound to its node waits for that node. true: no member can be evicted. Instead, a member whose node is cordoned or no longer fits spec.placement is replaced by a member on another node, which votes before the old one leaves; kubectl drain waits for that. This needs capacity for one more member. Default: false. An edit takes effect at once."
                     type: boolean
                 type: object
               extraArgs:
@@ -242,7 +242,7 @@ spec:
                 x-kubernetes-validations:
                 - message: "extraArgs must be names of etcd's flags in small letters, with their values. Leave out the leading dashes, as in heartbeat-interval: \"200\"."
                   rule: self.all(flag, flag.matches('^[a-z][a-z0-9-]*$'))
-                - messageExpression: "'extraArgs may not set these flags.' + ('quota-backend-bytes' in self ? ' quota-backend-bytes: use spec.quotaBackend.' : '') + ('auto-compaction-mode' in self ? ' auto-compaction-mode: use spec.compaction.' : '') + ('auto-compaction-retention' in self ? ' auto-compaction-retention: use spec.compaction.' : '') + ('log-level' in self ? ' log-level: use spec.logLevel.' : '') + ('cert-file' in self ? ' cert-file: the operator mounts the certificates, use spec.tls.' : '') + ('key-file' in self ? ' key-file: the operator mounts the certificates, use spec.tls.' : '') + ('trusted-ca-file' in self ? ' trusted-ca-file: the operator mounts the certificates, use spec.tls.' : '') + ('client-cert-auth' in self ? ' client-cert-auth: the operator mounts the certificates, use spec.tls.' : '') + ('client-cert-file' in self ? ' client-cert-file: the operator mounts the certificates, use spec.tls.' : '') + ('client-key-file' in self ? ' client-key-file: the operator mounts the certificates, use spec.tls.' : '') + ('client-crl-file' in self ? ' client-crl-file: the operator mounts the certificates, use spec.tls.' : '') + ('client-cert-allowed-hostname' in self ? ' client-cert-allowed-hostname: the operator mounts the certificates, use spec.tls.' : '') + ('peer-cert-file' in self ? ' peer-cert-file: the operator mounts the certificates, use spec.tls.' : '') + ('peer-key-file' in self ? ' peer-key-file: the operator mounts the certificates, use spec.tls.' : '') + ('peer-trusted-ca-file' in self ? ' peer-trusted-ca-file: the operator mounts the certificates, use spec.tls.' : '') + ('peer-client-cert-auth' in self ? ' peer-client-cert-auth: the operator mounts the certificates, use spec.tls.' : '') + ('peer-client-cert-file' in self ? ' peer-client-cert-file: the operator mounts the certificates, use spec.tls.' : '') + ('peer-client-key-file' in self ? ' peer-client-key-file: the operator mounts the certificates, use spec.tls.' : '') + ('peer-crl-file' in self ? ' peer-crl-file: the operator mounts the certificates, use spec.tls.' : '') + ('peer-cert-allowed-cn' in self ? ' peer-cert-allowed-cn: the operator mounts the certificates, use spec.tls.' : '') + ('peer-cert-allowed-hostname' in self ? ' peer-cert-allowed-hostname: the operator mounts the certificates, use spec.tls.' : '') + ('tls-min-version' in self ? ' tls-min-version: the operator mounts the certificates, use spec.tls.' : '') + ('self-signed-cert-validity' in self ? ' self-signed-cert-validity: the operator mounts the certificates, use spec.tls.' : '') + ('name' in self ? ' name: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('data-dir' in self ? ' data-dir: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('wal-dir' in self ? ' wal-dir: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('listen-client-urls' in self ? ' listen-client-urls: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('listen-client-http-urls' in self ? ' listen-client-http-urls: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('listen-peer-urls' in self ? ' listen-peer-urls: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('listen-metrics-urls' in self ? ' listen-metrics-urls: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('advertise-client-urls' in self ? ' advertise-client-urls: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('initial-advertise-peer-urls' in self ? ' initial-advertise-peer-urls: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('initial-cluster' in self ? ' initial-cluster: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('initial-cluster-state' in self ? ' initial-cluster-state: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('initial-cluster-token' in self ? ' initial-cluster-token: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery' in self ? ' discovery: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-cacert' in self ? ' discovery-cacert: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-cert' in self ? ' discovery-cert: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-dial-timeout' in self ? ' discovery-dial-timeout: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-endpoints' in self ? ' discovery-endpoints: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-fallback' in self ? ' discovery-fallback: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-insecure-skip-tls-verify' in self ? ' discovery-insecure-skip-tls-verify: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-insecure-transport' in self ? ' discovery-insecure-transport: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-keepalive-time' in self ? ' discovery-keepalive-time: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-keepalive-timeout' in self ? ' discovery-keepalive-timeout: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-key' in self ? ' discovery-key: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-password' in self ? ' discovery-password: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-proxy' in self ? ' discovery-proxy: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-request-timeout' in self ? ' discovery-request-timeout: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-srv' in self ? ' discovery-srv: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-srv-name' in self ? ' discovery-srv-name: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-token' in self ? ' discovery-token: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('discovery-user' in self ? ' discovery-user: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('proxy' in self ? ' proxy: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('config-file' in self ? ' config-file: the operator sets the identity, folders and addresses of every member, remove it.' : '') + ('log-format' in self ? ' log-format: the guard reads the log and the kubelet keeps it, remove it.' : '') + ('log-outputs' in self ? ' log-outputs: the guard reads the log and the kubelet keeps it, remove it.' : '') + ('logger' in self ? ' logger: the guard reads the log and the kubelet keeps it, remove it.' : '') + ('enable-log-rotation' in self ? ' enable-log-rotation: the guard reads the log and the kubelet keeps it, remove it.' : '') + ('log-rotation-config-json' in self ? ' log-rotation-config-json: the guard reads the log and the kubelet keeps it, remove it.' : '') + ('feature-gates' in self ? ' feature-gates: the operator sets it to detect damaged data and to change members safely, remove it.' : '') + ('experimental-initial-corrupt-check' in self ? ' experimental-initial-corrupt-check: the operator sets it to detect damaged data and to change members safely, remove it.' : '') + ('experimental-compact-hash-check-enabled' in self ? ' experimental-compact-hash-check-enabled: the operator sets it to detect damaged data and to change members safely, remove it.' : '') + ('max-learners' in self ? ' max-learners: the operator sets it to detect damaged data and to change members safely, remove it.' : '') + ('strict-reconfig-check' in self ? ' strict-reconfig-check: the operator sets it to detect damaged data and to change members safely, remove it.' : '') + ('force-new-cluster' in self ? ' force-new-cluster: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('unsafe-no-fsync' in self ? ' unsafe-no-fsync: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('auto-tls' in self ? ' auto-tls: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('peer-auto-tls' in self ? ' peer-auto-tls: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('peer-skip-client-san-verification' in self ? ' peer-skip-client-san-verification: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('experimental-peer-skip-client-san-verification' in self ? ' experimental-peer-skip-client-san-verification: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('enable-pprof' in self ? ' enable-pprof: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('enable-v2' in self ? ' enable-v2: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('experimental-enable-v2v3' in self ? ' experimental-enable-v2v3: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('v2-deprecation' in self ? ' v2-deprecation: it can lose acknowledged writes or allow unauthorized access, remove it.' : '')"
+                - messageExpression: "'extraArgs may not set these flags.' + ('quota-backend-bytes' in self ? ' quota-backend-bytes: use spec.quotaBackend.' : '') + ('auto-compaction-mode' in self ? ' auto-compaction-mode: use spec.compaction.' : '') + ('auto-compaction-retention' in self ? ' auto-compaction-retention: use spec.compaction.' : '') + ('log-level' in self ? ' log-level: use spec.logLevel.' : '') + ('cert-file' in self ? ' cert-file: the operator mounts the certificates, use spec.tls.' : '') + ('key-file' in self ? ' key-file: the operator mounts the certificates, use spec.tls.' : '') + ('trusted-ca-file' in self ? ' trusted-ca-file: the operator mounts the certificates, use spec.tls.' : '') + ('client-cert-auth' in self ? ' client-cert-auth: the operator mounts the certificates, use spec.tls.' : '') + ('client-cert-file' in self ? ' client-cert-file: the operator mounts the certificates, use spec.tls.' : '') + ('client-key-file' in self ? ' client-key-file: the operator mounts the certificates, use spec.tls.' : '') + ('client-crl-file' in self ? ' client-crl-file: the operator mounts the certificates, use spec.tls.' : '') + ('client-cert-allowed-hostname' in self ? ' client-cert-allowed-hostname: the operator mounts the certificates, use spec.tls.' : '') + ('peer-cert-file' in self ? ' peer-cert-file: the operator mounts the certificates, use spec.tls.' : '') + ('peer-key-file' in self ? ' peer-key-file: the operator mounts the certificates, use spec.tls.' : '') + ('peer-trusted-ca-file' in self ? ' peer-trusted-ca-file: the operator mounts the certificates, use spec.tls.' : '') + ('peer-client-cert-auth' in self ? ' peer-client-cert-auth: the operator mounts the certificates, use spec.tls.' : '') + ('peer-client-cert-file' in self ? ' peer-client-cert-file: the operator mounts the certificates, use spec.tls.' : '') + ('peer-client-key-file' in self ? ' peer-client-key-file: the operator mounts the certificates, use spec.tls.' : '') + ('peer-crl-file' in self ? ' peer-crl-file: the operator mounts the certificates, use spec.tls.' : '') + ('peer-cert-allowed-cn' in self ? ' peer-cert-allowed-cn: the operator mounts the certificates, use spec.tls.' : '') + ('peer-cert-allowed-hostname' in self ? ' peer-cert-allowed-hostname: the operator mounts the certificates, use spec.tls.' : '') + ('tls-min-version' in self ? ' tls-min-version: the operator mounts the certificates, use spec.tls.' : '') + ('self-signed-cert-validity' in self ? ' self-signed-cert-validity: the operator mounts the certificates, use spec.tls.' : '') + ('name' in self ? ' name: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('data-dir' in self ? ' data-dir: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('wal-dir' in self ? ' wal-dir: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('listen-client-urls' in self ? ' listen-client-urls: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('listen-client-http-urls' in self ? ' listen-client-http-urls: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('listen-peer-urls' in self ? ' listen-peer-urls: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('listen-metrics-urls' in self ? ' listen-metrics-urls: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('advertise-client-urls' in self ? ' advertise-client-urls: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('initial-advertise-peer-urls' in self ? ' initial-advertise-peer-urls: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('initial-cluster' in self ? ' initial-cluster: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('initial-cluster-state' in self ? ' initial-cluster-state: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('initial-cluster-token' in self ? ' initial-cluster-token: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery' in self ? ' discovery: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-cacert' in self ? ' discovery-cacert: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-cert' in self ? ' discovery-cert: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-dial-timeout' in self ? ' discovery-dial-timeout: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-endpoints' in self ? ' discovery-endpoints: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-fallback' in self ? ' discovery-fallback: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-insecure-skip-tls-verify' in self ? ' discovery-insecure-skip-tls-verify: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-insecure-transport' in self ? ' discovery-insecure-transport: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-keepalive-time' in self ? ' discovery-keepalive-time: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-keepalive-timeout' in self ? ' discovery-keepalive-timeout: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-key' in self ? ' discovery-key: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-password' in self ? ' discovery-password: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-proxy' in self ? ' discovery-proxy: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-request-timeout' in self ? ' discovery-request-timeout: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-srv' in self ? ' discovery-srv: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-srv-name' in self ? ' discovery-srv-name: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-token' in self ? ' discovery-token: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('discovery-user' in self ? ' discovery-user: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('proxy' in self ? ' proxy: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('config-file' in self ? ' config-file: the operator sets the identity, directories and addresses of every member, remove it.' : '') + ('log-format' in self ? ' log-format: the guard reads the log and the kubelet keeps it, remove it.' : '') + ('log-outputs' in self ? ' log-outputs: the guard reads the log and the kubelet keeps it, remove it.' : '') + ('logger' in self ? ' logger: the guard reads the log and the kubelet keeps it, remove it.' : '') + ('enable-log-rotation' in self ? ' enable-log-rotation: the guard reads the log and the kubelet keeps it, remove it.' : '') + ('log-rotation-config-json' in self ? ' log-rotation-config-json: the guard reads the log and the kubelet keeps it, remove it.' : '') + ('feature-gates' in self ? ' feature-gates: the operator sets it to detect damaged data and to change members safely, remove it.' : '') + ('experimental-initial-corrupt-check' in self ? ' experimental-initial-corrupt-check: the operator sets it to detect damaged data and to change members safely, remove it.' : '') + ('experimental-compact-hash-check-enabled' in self ? ' experimental-compact-hash-check-enabled: the operator sets it to detect damaged data and to change members safely, remove it.' : '') + ('max-learners' in self ? ' max-learners: the operator sets it to detect damaged data and to change members safely, remove it.' : '') + ('strict-reconfig-check' in self ? ' strict-reconfig-check: the operator sets it to detect damaged data and to change members safely, remove it.' : '') + ('force-new-cluster' in self ? ' force-new-cluster: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('unsafe-no-fsync' in self ? ' unsafe-no-fsync: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('auto-tls' in self ? ' auto-tls: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('peer-auto-tls' in self ? ' peer-auto-tls: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('peer-skip-client-san-verification' in self ? ' peer-skip-client-san-verification: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('experimental-peer-skip-client-san-verification' in self ? ' experimental-peer-skip-client-san-verification: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('enable-pprof' in self ? ' enable-pprof: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('enable-v2' in self ? ' enable-v2: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('experimental-enable-v2v3' in self ? ' experimental-enable-v2v3: it can lose acknowledged writes or allow unauthorized access, remove it.' : '') + ('v2-deprecation' in self ? ' v2-deprecation: it can lose acknowledged writes or allow unauthorized access, remove it.' : '')"
                   rule: >-
                     self.all(flag, !(flag in ['quota-backend-bytes', 'auto-compaction-mode',
                     'auto-compaction-retention', 'log-level', 'cert-file', 'key-file', 'trusted-ca-file',
@@ -925,7 +925,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   zones:
                     default: Preferred
-                    description: "Whether a new member may run in a zone that already has more members than another zone: Preferred (only if the other zones have no room) or Required (never; the member waits). With Required and three zones no zone has a quorum. A member that already has a volume runs where the volume is. Default: Preferred."
+                    description: "Whether a new member may run in a zone that already has more members than another zone: Preferred (only if the other zones have no capacity) or Required (never; the member waits). With Required and three zones no zone has a quorum. A member that already has a volume runs where the volume is. Default: Preferred."
                     enum:
                     - Preferred
                     - Required
@@ -2622,7 +2622,7 @@ spec:
                 properties:
                   keepOldData:
                     default: 24h
-                    description: "How long the old data of a replaced member are kept, as a duration of at least 10s: its volume, or the folder bak-N on the volume if the new member uses the same one, which needs room for three more databases and 256Mi. The volume's annotation quorate.dev/delete-after has the time of deletion; remove it to keep the volume for good. Volumes are deleted only while all members are healthy. Default: 24h. An edit applies to the next replacement."
+                    description: "How long the old data of a replaced member are kept, as a duration of at least 10s: its volume, or the directory bak-N on the volume if the new member uses the same one, which needs room for three more databases and 256Mi. The volume's annotation quorate.dev/delete-after has the time of deletion; remove it to keep the volume permanently. Volumes are deleted only while all members are healthy. Default: 24h. An edit applies to the next replacement."
                     maxLength: 16
                     type: string
                     x-kubernetes-validations:
@@ -2691,23 +2691,35 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: "resources.requests and resources.limits must be amounts that are not negative. Use amounts such as cpu: 500m or memory: 1Gi."
-                  rule: "(!has(self.requests) || self.requests.all(name, string(self.requests[name]) == self.requests[name] ? isQuantity(self.requests[name]) && !quantity(self.requests[name]).isLessThan(quantity('0')) : self.requests[name] >= 0)) && (!has(self.limits) || self.limits.all(name, string(self.limits[name]) == self.limits[name] ? isQuantity(self.limits[name]) && !quantity(self.limits[name]).isLessThan(quantity('0')) : self.limits[name] >= 0))"
+                  rule: "(!has(self.requests) || !('cpu' in self.requests) || (string(self.requests['cpu']) == self.requests['cpu'] ? isQuantity(self.requests['cpu']) && !quantity(self.requests['cpu']).isLessThan(quantity('0')) : self.requests['cpu'] >= 0)) && (!has(self.limits) || !('cpu' in self.limits) || (string(self.limits['cpu']) == self.limits['cpu'] ? isQuantity(self.limits['cpu']) && !quantity(self.limits['cpu']).isLessThan(quantity('0')) : self.limits['cpu'] >= 0))"
                 - message: >-
                     resources.requests may not be above resources.limits of the same name. Lower
                     the request or raise the limit.
-                  rule: "!has(self.requests) || !has(self.limits) || self.requests.all(name, !(name in self.limits) || (string(self.requests[name]) == self.requests[name] && !isQuantity(self.requests[name])) || (string(self.limits[name]) == self.limits[name] && !isQuantity(self.limits[name])) || (string(self.requests[name]) == self.requests[name] ? quantity(self.requests[name]) : quantity('0').add(self.requests[name])).compareTo((string(self.limits[name]) == self.limits[name] ? quantity(self.limits[name]) : quantity('0').add(self.limits[name]))) <= 0)"
+                  rule: "!has(self.requests) || !has(self.limits) || !('cpu' in self.requests) || !('cpu' in self.limits) || (string(self.requests['cpu']) == self.requests['cpu'] && !isQuantity(self.requests['cpu'])) || (string(self.limits['cpu']) == self.limits['cpu'] && !isQuantity(self.limits['cpu'])) || (string(self.requests['cpu']) == self.requests['cpu'] ? quantity(self.requests['cpu']) : quantity('0').add(self.requests['cpu'])).compareTo((string(self.limits['cpu']) == self.limits['cpu'] ? quantity(self.limits['cpu']) : quantity('0').add(self.limits['cpu']))) <= 0"
+                - message: "resources.requests and resources.limits must be amounts that are not negative. Use amounts such as cpu: 500m or memory: 1Gi."
+                  rule: "(!has(self.requests) || !('memory' in self.requests) || (string(self.requests['memory']) == self.requests['memory'] ? isQuantity(self.requests['memory']) && !quantity(self.requests['memory']).isLessThan(quantity('0')) : self.requests['memory'] >= 0)) && (!has(self.limits) || !('memory' in self.limits) || (string(self.limits['memory']) == self.limits['memory'] ? isQuantity(self.limits['memory']) && !quantity(self.limits['memory']).isLessThan(quantity('0')) : self.limits['memory'] >= 0))"
+                - message: >-
+                    resources.requests may not be above resources.limits of the same name. Lower
+                    the request or raise the limit.
+                  rule: "!has(self.requests) || !has(self.limits) || !('memory' in self.requests) || !('memory' in self.limits) || (string(self.requests['memory']) == self.requests['memory'] && !isQuantity(self.requests['memory'])) || (string(self.limits['memory']) == self.limits['memory'] && !isQuantity(self.limits['memory'])) || (string(self.requests['memory']) == self.requests['memory'] ? quantity(self.requests['memory']) : quantity('0').add(self.requests['memory'])).compareTo((string(self.limits['memory']) == self.limits['memory'] ? quantity(self.limits['memory']) : quantity('0').add(self.limits['memory']))) <= 0"
+                - message: "resources.requests and resources.limits must be amounts that are not negative. Use amounts such as cpu: 500m or memory: 1Gi."
+                  rule: "(!has(self.requests) || !('ephemeral-storage' in self.requests) || (string(self.requests['ephemeral-storage']) == self.requests['ephemeral-storage'] ? isQuantity(self.requests['ephemeral-storage']) && !quantity(self.requests['ephemeral-storage']).isLessThan(quantity('0')) : self.requests['ephemeral-storage'] >= 0)) && (!has(self.limits) || !('ephemeral-storage' in self.limits) || (string(self.limits['ephemeral-storage']) == self.limits['ephemeral-storage'] ? isQuantity(self.limits['ephemeral-storage']) && !quantity(self.limits['ephemeral-storage']).isLessThan(quantity('0')) : self.limits['ephemeral-storage'] >= 0))"
+                - message: >-
+                    resources.requests may not be above resources.limits of the same name. Lower
+                    the request or raise the limit.
+                  rule: "!has(self.requests) || !has(self.limits) || !('ephemeral-storage' in self.requests) || !('ephemeral-storage' in self.limits) || (string(self.requests['ephemeral-storage']) == self.requests['ephemeral-storage'] && !isQuantity(self.requests['ephemeral-storage'])) || (string(self.limits['ephemeral-storage']) == self.limits['ephemeral-storage'] && !isQuantity(self.limits['ephemeral-storage'])) || (string(self.requests['ephemeral-storage']) == self.requests['ephemeral-storage'] ? quantity(self.requests['ephemeral-storage']) : quantity('0').add(self.requests['ephemeral-storage'])).compareTo((string(self.limits['ephemeral-storage']) == self.limits['ephemeral-storage'] ? quantity(self.limits['ephemeral-storage']) : quantity('0').add(self.limits['ephemeral-storage']))) <= 0"
               startFrom:
-                description: "The backup from which the cluster starts, with all keys, users and leases. Default: none, and the cluster starts empty. Only the first start reads it; an edit after that changes nothing."
+                description: "The backup from which the cluster starts, with all keys, users and leases. Default: none, and the cluster starts empty. Without givesUp, only the bootstrap reads it. With givesUp, an edit replaces all data of a hibernated cluster."
                 nullable: true
                 properties:
                   cluster:
-                    description: "Name of the cluster whose backups are meant. Default: this cluster, or else the only one in the store."
+                    description: "Name of the cluster whose backups are used. Default: this cluster, or else the only one in the store."
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   clusterID:
-                    description: "Cluster ID whose backups are meant, where several could be. Default: the one that follows from the other fields."
+                    description: "Cluster ID whose backups are used, if several match. Default: the one that follows from the other fields."
                     maxLength: 16
                     minLength: 1
                     nullable: true
@@ -2723,7 +2735,7 @@ spec:
                     pattern: ^[^/]+$
                     type: string
                   givesUp:
-                    description: "Cluster ID of an existing cluster whose present data are given up for the backup, as status.clusterID shows it. The cluster must sleep first (state: Hibernated). The volumes with the present data are kept. The new cluster has another ID, so this happens once. Default: none."
+                    description: "Cluster ID of an existing cluster whose data are replaced with the backup, as status.clusterID shows it. The cluster must be stopped first (state: Hibernated). The volumes with its current data are kept. The new cluster has another ID, so this happens once. Default: none."
                     maxLength: 16
                     minLength: 1
                     nullable: true
@@ -2745,7 +2757,7 @@ spec:
                     nullable: true
                     properties:
                       claimName:
-                        description: "Name of a PersistentVolumeClaim in this namespace, in place of a bucket. Default: none."
+                        description: "Name of a PersistentVolumeClaim in this namespace, instead of a bucket. Default: none."
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -2843,7 +2855,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the authorities of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
@@ -2855,17 +2867,17 @@ spec:
                         - name
                         type: object
                       url:
-                        description: "URL of a bucket, and of a folder in it: s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or az://CONTAINER/FOLDER. Default: none."
+                        description: "URL of a bucket, and of a directory in it: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Default: none."
                         maxLength: 1024
                         nullable: true
                         type: string
                         x-kubernetes-validations:
                         - message: >-
-                            url must name a bucket, and may name a folder in it. Use one such as
+                            url must name a bucket, and may name a directory in it. Use one such as
                             s3://backups/etcd, gs://… or az://….
                           rule: self.matches('^(s3|gs|az)://[^/]+(/.*)?$')
                       workloadIdentity:
-                        description: "Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), in place of keys in a Secret. Default: false."
+                        description: "Whether the Pods use the identity of their service account for the bucket (AWS, Google or Azure), instead of keys in a Secret. Default: false."
                         type: boolean
                     type: object
                     x-kubernetes-validations:
@@ -2874,14 +2886,14 @@ spec:
                     - message: a bucket needs credentials. Set secretRef or workloadIdentity together with url.
                       rule: "!has(self.url) || has(self.secretRef) || (has(self.workloadIdentity) && self.workloadIdentity)"
                   survivor:
-                    description: "Name of a member whose volume is copied in place of a backup, when the quorum is lost for good. It needs givesUp. kubectl quorate recover finds the best member and sets both. Default: none."
+                    description: "Name of a member whose volume is copied instead of a backup, when quorum is lost permanently. It needs givesUp. kubectl quorate recover finds the best member and sets both. Default: none."
                     maxLength: 63
                     minLength: 1
                     nullable: true
                     pattern: ^[a-z0-9][-a-z0-9]*-[0-9]+$
                     type: string
                   time:
-                    description: "The same by its time, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup."
+                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup."
                     maxLength: 64
                     minLength: 1
                     nullable: true
@@ -2931,7 +2943,7 @@ spec:
                     - ReadWriteOncePod
                     type: string
                   existingVolumes:
-                    description: "What a new EtcdCluster does if volumes with the data of an earlier one of this name exist: Ask (no member starts until this field is set), Adopt (it goes on with their data; without such volumes it starts as usual) or Ignore (they are kept unused, and it starts empty or from startFrom). Default: Ask. Only the bootstrap reads it."
+                    description: "What a new EtcdCluster does if volumes with the data of an earlier one of this name exist: Ask (no member starts until this field is set), Adopt (it continues with their data; without such volumes it starts as usual) or Ignore (they are kept unused, and it starts empty or from startFrom). Default: Ask. Only the bootstrap reads it."
                     enum:
                     - Ask
                     - Adopt
@@ -2985,7 +2997,7 @@ spec:
                     - messageExpression: "'storage.size ' + (string(self) == self ? self : '(in bytes)') + ' is not a size. Use a whole number with Ki, Mi, Gi or Ti, such as 8Gi.'"
                       rule: "(string(self) == self ? self.matches('^([1-9][0-9]{0,14}|[1-9][0-9]{0,9}(Ki|Mi)|[1-9][0-9]{0,5}(Gi|Ti))$') : self > 0)"
                   storageClassName:
-                    description: "Storage class of the volumes. Default: the default class of the Kubernetes cluster. The empty text \"\" means no class, as in a PersistentVolumeClaim: members then use PersistentVolumes without a class, which you have to create. After an edit the members are replaced one at a time by ones with new volumes, while all are healthy. If the field is removed, the volumes stay as they are."
+                    description: "Storage class of the volumes. Default: the default class of the Kubernetes cluster. The empty string \"\" means no class, as in a PersistentVolumeClaim: members then use PersistentVolumes without a class, which you have to create. After an edit the members are replaced one at a time by ones with new volumes, while all are healthy. If the field is removed, the volumes stay as they are."
                     maxLength: 253
                     nullable: true
                     type: string
@@ -3024,7 +3036,7 @@ spec:
                     properties:
                       authorityLife:
                         default: 87600h
-                        description: "Lifetime of the certificate authorities: at least four times renewBefore, and at least leafLife. The authorities are replaced when three times renewBefore is left, or when the annotation quorate.dev/rotate-authority gets a new value. All certificates are renewed first; renewBefore later the members are restarted one at a time, so that they stop trusting the old authorities. Default: 87600h."
+                        description: "Lifetime of the certificate authorities: at least four times renewBefore, and at least leafLife. The CAs are replaced when three times renewBefore is left, or when the annotation quorate.dev/rotate-authority gets a new value. All certificates are renewed first; renewBefore later the members are restarted one at a time, so that they stop trusting the old CAs. Default: 87600h."
                         maxLength: 16
                         type: string
                       leafLife:
@@ -3034,7 +3046,7 @@ spec:
                         type: string
                       renewBefore:
                         default: 720h
-                        description: "How long before its end a certificate is renewed, at least 10s. Applications have the same time to load a renewed client certificate: the old one and its authority are accepted for at least as long. Default: 720h."
+                        description: "How long before its end a certificate is renewed, at least 10s. Applications have the same time to load a renewed client certificate: the old one and its CA are accepted for at least as long. Default: 720h."
                         maxLength: 16
                         type: string
                     type: object
@@ -3048,7 +3060,7 @@ spec:
                     - messageExpression: "'tls.rotation leaves no time to renew: renewBefore ' + self.renewBefore + ', leafLife ' + self.leafLife + ', authorityLife ' + self.authorityLife + '. Use a renewBefore of at least 10s, a leafLife of at least twice that, and an authorityLife of at least four times that and not below leafLife.'"
                       rule: "!self.renewBefore.matches('^([0-9]{1,6}(h|m|s))+$') || !self.leafLife.matches('^([0-9]{1,6}(h|m|s))+$') || !self.authorityLife.matches('^([0-9]{1,6}(h|m|s))+$') || (duration(self.renewBefore) >= duration('10s') && duration(self.leafLife) >= duration(self.renewBefore) + duration(self.renewBefore) && duration(self.authorityLife) >= duration(self.renewBefore) + duration(self.renewBefore) + duration(self.renewBefore) + duration(self.renewBefore) && duration(self.authorityLife) >= duration(self.leafLife))"
                   secrets:
-                    description: "Names of Secrets in this namespace with your certificates, for mode Secrets. Each has the keys tls.crt, tls.key and ca.crt, like those of cert-manager. Members use a changed certificate without a restart, but read ca.crt only when they start: before you change an authority, write the old and the new one into ca.crt and restart the members (kubectl quorate restart). An edit of the names server or peer restarts the members."
+                    description: "Names of Secrets in this namespace with your certificates, for mode Secrets. Each has the keys tls.crt, tls.key and ca.crt, like those of cert-manager. Members use a changed certificate without a restart, but read ca.crt only when they start: before you change a CA, write the old and the new one into ca.crt and restart the members (kubectl quorate restart). An edit of the names server or peer restarts the members."
                     nullable: true
                     properties:
                       client:
@@ -3059,9 +3071,8 @@ spec:
                         type: string
                       operator:
                         description: >-
-                          Secret with the operator's client certificate. Its ca.crt has the authorities
-                          of the members' server certificates. With auth.enabled the common name must be
-                          root.
+                          Secret with the operator's client certificate. Its ca.crt has the CAs of the
+                          members' server certificates. With auth.enabled the common name must be root.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -3070,9 +3081,9 @@ spec:
                           Secret with the certificate for connections between members, for server and
                           client authentication, with the names *.<name>-peers.<namespace>.svc and
                           *.<name>-peers.<namespace>.svc.cluster.local (or your cluster's domain), because members
-                          look up the DNS name of a caller. Its ca.crt has the authorities of the members'
-                          certificates. Every client with a certificate of these authorities can become a
-                          member, so use them for nothing else.
+                          look up the DNS name of a caller. Its ca.crt has the CAs of the members'
+                          certificates. Every client with a certificate of these CAs can become a member, so use them
+                          for nothing else.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -3080,7 +3091,7 @@ spec:
                         description: >-
                           Secret with the certificate that members show to clients, for server and client
                           authentication, with the names *.<name>-peers.<namespace>.svc,
-                          <name>.<namespace>.svc and localhost. Its ca.crt has the authorities of the clients' certificates.
+                          <name>.<namespace>.svc and localhost. Its ca.crt has the CAs of the clients' certificates.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -3112,9 +3123,9 @@ spec:
             type: object
             x-kubernetes-validations:
             - messageExpression: "'quotaBackend ' + (string(self.quotaBackend) == self.quotaBackend ? self.quotaBackend : '(in bytes)') + ' must be smaller than storage.size ' + (string(self.storage.size) == self.storage.size ? self.storage.size : '(in bytes)') + ': the log and snapshots need space too. Lower quotaBackend or raise storage.size.'"
-              rule: "!(string(self.quotaBackend) == self.quotaBackend ? self.quotaBackend.matches('^([1-9][0-9]{0,14}|[1-9][0-9]{0,9}(Ki|Mi)|[1-9][0-9]{0,5}(Gi|Ti))$') : self.quotaBackend > 0) || !(string(self.storage.size) == self.storage.size ? self.storage.size.matches('^([1-9][0-9]{0,14}|[1-9][0-9]{0,9}(Ki|Mi)|[1-9][0-9]{0,5}(Gi|Ti))$') : self.storage.size > 0) || (string(self.quotaBackend) == self.quotaBackend ? quantity(self.quotaBackend) : quantity('0').add(self.quotaBackend)).compareTo((string(self.storage.size) == self.storage.size ? quantity(self.storage.size) : quantity('0').add(self.storage.size))) < 0"
+              rule: "!(string(self.quotaBackend) == self.quotaBackend ? isQuantity(self.quotaBackend) : self.quotaBackend > 0) || !(string(self.storage.size) == self.storage.size ? isQuantity(self.storage.size) : self.storage.size > 0) || (string(self.quotaBackend) == self.quotaBackend ? quantity(self.quotaBackend) : quantity('0').add(self.quotaBackend)).compareTo((string(self.storage.size) == self.storage.size ? quantity(self.storage.size) : quantity('0').add(self.storage.size))) < 0"
             - messageExpression: "'maintenance.growQuotaTo ' + (string(self.maintenance.growQuotaTo) == self.maintenance.growQuotaTo ? self.maintenance.growQuotaTo : '(in bytes)') + ' must be larger than quotaBackend ' + (string(self.quotaBackend) == self.quotaBackend ? self.quotaBackend : '(in bytes)') + '. Use a larger size, or leave it out.'"
-              rule: "!has(self.maintenance.growQuotaTo) || !(string(self.quotaBackend) == self.quotaBackend ? self.quotaBackend.matches('^([1-9][0-9]{0,14}|[1-9][0-9]{0,9}(Ki|Mi)|[1-9][0-9]{0,5}(Gi|Ti))$') : self.quotaBackend > 0) || !(string(self.maintenance.growQuotaTo) == self.maintenance.growQuotaTo ? self.maintenance.growQuotaTo.matches('^([1-9][0-9]{0,14}|[1-9][0-9]{0,9}(Ki|Mi)|[1-9][0-9]{0,5}(Gi|Ti))$') : self.maintenance.growQuotaTo > 0) || (string(self.quotaBackend) == self.quotaBackend ? quantity(self.quotaBackend) : quantity('0').add(self.quotaBackend)).compareTo((string(self.maintenance.growQuotaTo) == self.maintenance.growQuotaTo ? quantity(self.maintenance.growQuotaTo) : quantity('0').add(self.maintenance.growQuotaTo))) < 0"
+              rule: "!has(self.maintenance.growQuotaTo) || !(string(self.quotaBackend) == self.quotaBackend ? isQuantity(self.quotaBackend) : self.quotaBackend > 0) || !(string(self.maintenance.growQuotaTo) == self.maintenance.growQuotaTo ? isQuantity(self.maintenance.growQuotaTo) : self.maintenance.growQuotaTo > 0) || (string(self.quotaBackend) == self.quotaBackend ? quantity(self.quotaBackend) : quantity('0').add(self.quotaBackend)).compareTo((string(self.maintenance.growQuotaTo) == self.maintenance.growQuotaTo ? quantity(self.maintenance.growQuotaTo) : quantity('0').add(self.maintenance.growQuotaTo))) < 0"
             - message: >-
                 auth.enabled needs certificates, because their common names are etcd's users,
                 but tls.mode is Disabled. Set auth.enabled to false, or create a new EtcdCluster
@@ -3151,7 +3162,7 @@ spec:
                 nullable: true
                 properties:
                   ends:
-                    description: When the current authorities expire.
+                    description: When the current CAs expire.
                     type: string
                   handledRequest:
                     description: >-
@@ -3160,7 +3171,7 @@ spec:
                     nullable: true
                     type: string
                   rotation:
-                    description: "Stage of their replacement: Overlap (all certificates are from the new authorities, and the old ones are still trusted) or Retiring (members are restarted one at a time, to trust only the new ones). Absent while they are not being replaced."
+                    description: "Stage of their replacement: Overlap (all certificates are from the new CAs, and the old ones are still trusted) or Retiring (members are restarted one at a time, to trust only the new ones). Absent while they are not being replaced."
                     nullable: true
                     type: string
                 required:
@@ -3168,7 +3179,7 @@ spec:
                 type: object
               bootstrap:
                 description: >-
-                  Settings of the first start, written before the first Pod exists. Each new
+                  Settings of the bootstrap, written before the first Pod exists. Each new
                   attempt changes them.
                 nullable: true
                 properties:
@@ -3185,7 +3196,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   incarnation:
-                    description: How often the first start has failed and was begun again.
+                    description: How often the bootstrap has failed and was repeated.
                     format: int32
                     type: integer
                   serials:
@@ -3205,12 +3216,12 @@ spec:
                 type: object
               clusterID:
                 description: >-
-                  etcd's cluster ID in hexadecimal digits, recorded at the end of the first
-                  start. It never changes.
+                  etcd's cluster ID in hexadecimal digits, recorded at the end of the bootstrap.
+                  Only a restore or a recovery changes it.
                 nullable: true
                 type: string
               conditions:
-                description: "Conditions of the cluster. Present unless the spec is invalid: Ready (it serves with quorum; absent while all members sleep), AllMembersHealthy, UpToDate (all members run the observed spec), QuorumSafe (one more member may fail) and, with TLS, CertificatesValid. Present only while true: Reconciling (work is in progress), Stalled (you have to act), Paused and ForeignVolumes (volumes of an earlier EtcdCluster of this name exist)."
+                description: "Conditions of the cluster. Present unless the spec is invalid: Ready (it serves with quorum; absent while the cluster is hibernated), AllMembersHealthy, UpToDate (all members run the observed spec), QuorumSafe (one more member may fail) and, with TLS, CertificatesValid. Present only while true: Reconciling (work is in progress), Stalled (you have to act), Paused and ForeignVolumes (volumes of an earlier EtcdCluster of this name exist)."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -3385,7 +3396,7 @@ spec:
               provenSettings:
                 description: >-
                   Version, image, extraArgs, resources and podTemplate of the last spec with
-                  which a member has served, as JSON. New Pods get them while the present spec has
+                  which a member has served, as JSON. New Pods get them while the current spec has
                   failed its trial.
                 nullable: true
                 type: string
@@ -3416,7 +3427,7 @@ spec:
                 type: integer
               restore:
                 description: >-
-                  The EtcdRestore for which the cluster last began anew. Its status says how that
+                  The EtcdRestore that last replaced the cluster's data. Its status says how that
                   has ended.
                 nullable: true
                 properties:
@@ -3424,9 +3435,7 @@ spec:
                     description: Name of the EtcdRestore.
                     type: string
                   overrules:
-                    description: >-
-                      Hash of the spec.startFrom of that time, whose backup is not taken in the place
-                      of the EtcdRestore's.
+                    description: Hash of the spec.startFrom of that time, whose backup the EtcdRestore overrides.
                     nullable: true
                     type: string
                   uid:
@@ -3437,7 +3446,7 @@ spec:
                 - uid
                 type: object
               restoredFrom:
-                description: The backup from which the present cluster ID has started.
+                description: The backup from which the current cluster ID has started.
                 nullable: true
                 properties:
                   clusterID:

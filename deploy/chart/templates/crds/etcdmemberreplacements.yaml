@@ -136,7 +136,7 @@ spec:
                 type: string
               timeLimit:
                 default: 1h
-                description: "Time limit, as a duration of at least 10s, such as 1h. After it, a new member that does not vote yet is removed again if the old one is still there. If the old member has already left, a volume that was to be kept is given up for a new one, and the storage and placement requested here are dropped, so that a new member can join wherever there is room. Default: 1h."
+                description: "Time limit, as a duration of at least 10s, such as 1h. After it, a new member that does not vote yet is removed again if the old one is still there. If the old member has already left, a new volume is used instead of one that was to be reused, and the storage and placement requested here are dropped, so that a new member can join wherever there is capacity. Default: 1h."
                 maxLength: 16
                 type: string
                 x-kubernetes-validations:
