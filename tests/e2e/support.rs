@@ -177,6 +177,11 @@ fn at_once(said: &str) {
 /// Applies `deploy/install.yaml` once for all stories and waits for both replicas.
 fn install() {
     static INSTALLED: OnceLock<()> = OnceLock::new();
+    // kubectl's default may be a cluster that matters.
+    assert!(
+        std::env::var_os("KUBECONFIG").is_some(),
+        "KUBECONFIG must name a test cluster; `cargo verify` starts one"
+    );
     INSTALLED.get_or_init(|| {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/install.yaml");
         kubectl(&["apply", "--server-side", "--force-conflicts", "-f", file]);
