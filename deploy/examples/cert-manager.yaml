@@ -50,6 +50,7 @@ spec:
   dnsNames: ["*.own-peers.default.svc", own.default.svc, localhost]
   usages: [digital signature, key encipherment, server auth, client auth]
   duration: 2160h
+  renewBefore: 1080h
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
@@ -60,6 +61,7 @@ spec:
   dnsNames: ["*.own-peers.default.svc", "*.own-peers.default.svc.cluster.local"]
   usages: [digital signature, key encipherment, server auth, client auth]
   duration: 2160h
+  renewBefore: 1080h
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
@@ -70,6 +72,7 @@ spec:
   commonName: root
   usages: [digital signature, key encipherment, client auth]
   duration: 2160h
+  renewBefore: 1080h
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
@@ -80,3 +83,4 @@ spec:
   commonName: own-client
   usages: [digital signature, key encipherment, client auth]
   duration: 2160h
+  renewBefore: 1080h

@@ -34,11 +34,11 @@ spec:
   dependsOn:
     - name: quorate
   interval: 10m
-  # Your own repository, with a folder of EtcdClusters.
+  # Your own repository, with a directory of EtcdClusters.
   sourceRef:
     kind: GitRepository
     name: quorate
-  path: ./deploy/examples
+  path: ./clusters
   targetNamespace: etcd
   # A removed EtcdCluster waits for a person.
   prune: false

@@ -8,7 +8,7 @@ const RUNBOOK: &str = include_str!("reasons.md");
 const MANUAL: &str = "https://github.com/quorate/quorate/blob/main/docs/";
 
 /// Words with which `quorate mirror` ends, and the reasons that an EtcdMirror has for the same causes.
-const OTHER_NAMES: [(&str, &str); 10] = [
+const OTHER_NAMES: &[(&str, &str)] = &[
     ("RangeClaimed", "ClaimOverlaps"),
     ("Fenced", "AnotherAgent"),
     ("Promoted", "ActiveMismatch"),
@@ -19,6 +19,7 @@ const OTHER_NAMES: [(&str, &str); 10] = [
     ("ResyncApprovalRequired", "PruneRefused"),
     ("EmptyKey", "MappingInvalid"),
     ("RoleTooNarrow", "PermissionDenied"),
+    ("Denied", "PermissionDenied"),
 ];
 
 /// Arguments of `explain`.
@@ -45,7 +46,7 @@ pub(crate) fn words() -> Vec<String> {
 
 /// Each word with its Markdown: reasons and alerts are headings, and other words are items "- **Word**: text".
 fn entries(runbook: &str) -> impl Iterator<Item = (&str, &str)> {
-    let sections = runbook.split("\n##").filter_map(|part| part.strip_prefix('#')?.split_once('\n'));
+    let sections = runbook.split("\n##").skip(1).filter_map(|part| part.strip_prefix('#')?.split_once('\n'));
     let items = runbook.lines().filter_map(|line| line.strip_prefix("- **")?.split_once("**: "));
     sections.chain(items).map(|(word, text)| (word.trim_start_matches('#').trim(), text.trim()))
 }
@@ -190,7 +191,7 @@ It is down.
     #[test]
     fn the_last_word_of_a_mirror_leads_to_its_entry() {
         for (name, reason) in OTHER_NAMES {
-            assert_eq!(explain(RUNBOOK, name).unwrap().lines().next(), Some(reason));
+            assert_eq!(explain(RUNBOOK, name).unwrap().lines().next(), Some(*reason));
         }
     }
 
@@ -216,7 +217,6 @@ It is down.
     #[test]
     fn without_a_word_all_are_listed() {
         expect![[r#"
-            Conditions  
             QuorumLost  Too few voters answer.
             EtcdDown    It is down.
             ASLEEP      No member runs.

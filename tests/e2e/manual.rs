@@ -11,16 +11,12 @@ use serde_json::json;
 use crate::faults::harm::{Damage, damage};
 use crate::support::{Story, kubectl, story};
 
-/// Pages with commands that need a registry, Helm, systemd or cargo, or that only quote commands. They have no `sh` block but those
-/// of development.md.
-const NOT_RUN: [&str; 6] = [
-    "backups-on-hosts.md",
-    "development.md",
-    "install.md",
-    "mirrors-on-hosts.md",
-    "operations.md",
-    "upgrade.md",
-];
+/// `tests/it/hosts.rs` runs the first two. The others quote commands for particular situations.
+const NOT_RUN: [&str; 4] = ["backups-on-hosts.md", "mirrors-on-hosts.md", "development.md", "operations.md"];
+
+/// Commands in `console` blocks: they need a registry, change this machine, or install or remove the operator of all stories.
+const SKIPPED: [&str; 5] =
+    ["cargo ", "docker ", "ln -s ", "helm upgrade ", "kubectl delete -f deploy/install.yaml"];
 
 fn read(page: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap()
@@ -37,10 +33,16 @@ fn script(page: &str) -> String {
         "yaml" if text.starts_with("spec:") => Some(format!(
             "kubectl patch ec main --dry-run=server --warnings-as-errors --type=merge --patch-file=/dev/stdin <<'END'\n{text}\nEND"
         )),
+        "yaml" if text.starts_with("image:") => {
+            Some(format!("helm template deploy/chart -f - > /dev/null <<'END'\n{text}\nEND"))
+        }
         "yaml" => Some(format!("kubectl apply --dry-run=server -f - <<'END'\n{text}\nEND")),
         "text" => None,
-        // These run this test.
-        "console" if text.lines().all(|line| line.starts_with("cargo ")) => None,
+
+        "console" => {
+            let is_run = |line: &&str| !SKIPPED.iter().any(|command| line.starts_with(command));
+            Some(text.lines().filter(is_run).collect::<Vec<_>>().join("\n"))
+        }
         _ => panic!("{page} has a block that is not run:\n{text}"),
     };
     let commands: Vec<String> = blocks(&read(page)).filter_map(command).collect();
@@ -110,6 +112,14 @@ fn every_page_with_commands_is_run() {
 #[tokio::test]
 async fn readme() {
     story("readme", async |story| shell(story, &script("README.md")).await).await;
+}
+
+#[tokio::test]
+async fn installing() {
+    story("installing", async |story| {
+        shell(story, &["docs/install.md", "docs/upgrade.md"].map(script).join("\n")).await
+    })
+    .await;
 }
 
 #[tokio::test]

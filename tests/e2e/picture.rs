@@ -24,8 +24,8 @@ async fn the_status_shows_a_repair() {
         story.write("key-", 100).await;
         damage(story, &member.name, &Damage::Wiped, false).await;
         let wiped = Instant::now();
-        let repairs = async || Some(status(story)).filter(|text| text.contains("DEGRADED") && text.contains("DataLost"));
-        let during = (eventually("the status names the loss", repairs).await, wiped.elapsed());
+        let repairs = async || Some(status(story)).filter(|text| text.contains("DEGRADED") && text.contains("is replaced"));
+        let during = (eventually("the status names the repair", repairs).await, wiped.elapsed());
         let is_new = async || story.healthy().await.members.iter().all(|new| new.member_id != member.member_id).then_some(());
         eventually("the member is repaired", is_new).await;
         let after = (status(story), wiped.elapsed());

@@ -19,6 +19,7 @@ mod fuzz;
 mod gitops;
 mod hashes;
 mod heartbeat;
+mod hosts;
 mod metrics;
 mod mirror;
 mod mirror_plan;

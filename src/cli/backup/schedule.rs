@@ -84,7 +84,7 @@ impl ClusterName {
         }
         if output.is_json() && matches!(exit, Exit::Done | Exit::Program(0)) {
             let mut all: Map<String, Value> = if listed.is_empty() {
-                Map::new()
+                ["timelines", "otherFiles"].into_iter().map(|field| (field.to_owned(), json!([]))).collect()
             } else {
                 serde_json::from_str(&listed)
                     .with_context(|| format!("the Pod has printed no JSON: {listed}"))?

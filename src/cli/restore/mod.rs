@@ -173,7 +173,7 @@ impl Restore {
 
     async fn from(&self) -> anyhow::Result<RestoreFrom> {
         let Arguments { source, when, drop_leases, member_file, .. } = &self.arguments;
-        let from = source.find(&self.target.host, &self.target.found).await?;
+        let from = source.find(&self.target.host, &self.target.found, self.target.output).await?;
         Ok(RestoreFrom {
             file: from.file.clone().or_else(|| when.file.clone()),
             revision: when.revision,

@@ -11,6 +11,7 @@ use quorate_api::restore::{RestoreFrom, SourceRef};
 use super::upload::upload;
 use crate::backup::schedule::ScheduleChoice;
 use crate::connect::Host;
+use crate::output::Output;
 use crate::problem::Problem;
 use crate::status::backups::{schedules, single_backups};
 use crate::terminal::quoted;
@@ -35,7 +36,12 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) async fn find(&self, host: &Host, cluster: &EtcdCluster) -> anyhow::Result<RestoreFrom> {
+    pub(super) async fn find(
+        &self,
+        host: &Host,
+        cluster: &EtcdCluster,
+        output: Output,
+    ) -> anyhow::Result<RestoreFrom> {
         let named = |name: String| Some(SourceRef { name });
         let mut from = RestoreFrom::default();
         let mut store = BackupStore {
@@ -59,7 +65,7 @@ impl Source {
                 });
             }
             (_, Some(file), _) => {
-                let (claim, file) = upload(host, cluster, Path::new(file)).await?;
+                let (claim, file) = upload(host, cluster, Path::new(file), output).await?;
                 (store.claim_name, from.file) = (Some(claim), Some(file));
             }
             (_, _, Some(claim)) => store.claim_name = Some(claim.clone()),

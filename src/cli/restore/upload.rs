@@ -26,6 +26,7 @@ use serde_json::{Value, json};
 use super::in_place::LOOK;
 use crate::connect::Host;
 use crate::ctl::Forward;
+use crate::output::Output;
 use crate::problem::{Problem, Request, sentences};
 use crate::recover::inspect::{member_pods, pod_like};
 use crate::terminal::Progress;
@@ -73,6 +74,7 @@ pub(super) async fn upload(
     host: &Host,
     cluster: &EtcdCluster,
     path: &Path,
+    output: Output,
 ) -> anyhow::Result<(String, String)> {
     let (hash, bytes) = fingerprint(path)
         .map_err(|error| Problem::Usage(format!("could not read the file {}: {error}", path.display())))?;
@@ -122,7 +124,7 @@ pub(super) async fn upload(
     sent.with_context(|| format!("could not copy {} to the volume {name}", path.display()))?;
     let done = Patch::Merge(json!({"metadata": {"annotations": {UPLOADED: "true"}}}));
     host.call(request("patch"), claims.patch(&name, &PatchParams::default(), &done)).await?;
-    terminal::print(&format!(
+    output.text(&format!(
         "{} is copied to the volume {name}. Delete that when you no longer need it.\n",
         path.display()
     ))?;

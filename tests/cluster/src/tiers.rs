@@ -24,6 +24,7 @@ pub(crate) const TESTS: &[Tests] = &[
             "heartbeat::",
             // Back up and restore
             "backup::",
+            "hosts::",
             "moments::every_revision",
             "snapshots::",
             "stores::",

@@ -21,7 +21,7 @@ async fn a_cluster_outlives_its_first_certificates() {
             story,
             &example
                 .replace(".default.", &format!(".{}.", story.namespace))
-                .replace("duration: 2160h", &short),
+                .replace("duration: 2160h\n  renewBefore: 1080h", &short),
         );
         healthy(story).await;
 

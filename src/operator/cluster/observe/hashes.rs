@@ -38,11 +38,18 @@ const ONE_COMPARISON: Duration = Duration::from_secs(4);
 pub struct HashRounds {
     comparisons: Comparisons,
     /// At most one request.
-    question: JoinSet<Result<Reply, Silence>>,
+    question: Question,
     /// Whether it reads keys, so that no member stops serving for it.
     reads_keys: bool,
     /// When the first comparison by this operator is due, while the cluster is healthy and these processes run.
     first: Option<(Timestamp, Starts)>,
+}
+
+/// A request, with its answer and when that came. The next observation may be minutes later.
+type Question = JoinSet<(Result<Reply, Silence>, Instant)>;
+
+fn spawn(question: &mut Question, request: impl Future<Output = Result<Reply, Silence>> + Send + 'static) {
+    question.spawn(async { (request.await, Instant::now()) });
 }
 
 #[derive(Debug)]
@@ -88,7 +95,8 @@ pub(crate) async fn verify(
         }
         let end = if *reads_keys { end.min(Instant::now() + GLANCE) } else { end };
         let Ok(Some(answer)) = timeout_at(end, question.join_next()).await else { break };
-        let hash = answer.ok().and_then(|answer| {
+        let ended = context.now() - answer.as_ref().map_or(Duration::ZERO, |(_, at)| at.elapsed());
+        let hash = answer.ok().and_then(|(answer, _)| {
             answer
                 .inspect_err(|silence| {
                     tracing::info!(cluster = desired.name, "a member has not returned its hash: {silence}");
@@ -96,12 +104,12 @@ pub(crate) async fn verify(
                 .ok()
         });
         match hash {
-            Some(Reply::One(hash)) => comparisons.answered(&voters, Some(hash), context.now()),
+            Some(Reply::One(hash)) => comparisons.answered(&voters, Some(hash), ended),
             Some(Reply::All(hashes)) => {
                 tracing::info!(cluster = desired.name, result = ?compare(&hashes), "the members' keys were compared");
-                comparisons.answered_together(&voters, Some(hashes), context.now());
+                comparisons.answered_together(&voters, Some(hashes), ended);
             }
-            None => comparisons.answered(&voters, None, context.now()),
+            None => comparisons.answered(&voters, None, ended),
         }
     }
     observed.hashes = comparisons.known(&voters);
@@ -130,13 +138,13 @@ fn read_keys(
     observed: &Observed,
     voters: &Voters,
     revision: i64,
-    question: &mut JoinSet<Result<Reply, Silence>>,
+    question: &mut Question,
 ) {
     let members = observed.record.members.iter().filter(|(_, id)| voters.starts.contains_key(id));
     let members: Vec<_> =
         members.filter_map(|(name, id)| Some((*id, observed.addresses.get(name)?.clone()))).collect();
     let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
-    question.spawn(async move {
+    spawn(question, async move {
         let read = members.into_iter().map(|(id, address)| {
             etcd.hash_keys(address, identity.clone(), revision).map_ok(move |hash| (id, hash))
         });
@@ -144,17 +152,11 @@ fn read_keys(
     });
 }
 
-fn ask(
-    context: &Context,
-    observed: &Observed,
-    id: MemberId,
-    revision: i64,
-    question: &mut JoinSet<Result<Reply, Silence>>,
-) {
+fn ask(context: &Context, observed: &Observed, id: MemberId, revision: i64, question: &mut Question) {
     let member = observed.record.members.iter().find(|(_, member)| **member == id);
     let address = member.and_then(|(name, _)| observed.addresses.get(name)).cloned();
     let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
-    question.spawn(async move {
+    spawn(question, async move {
         let address = address.ok_or("it has no address")?;
         etcd.hash(address, identity, revision).await.map(Reply::One)
     });
