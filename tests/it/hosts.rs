@@ -47,18 +47,21 @@ async fn backups() {
     fs::create_dir(directory.path().join("backups")).unwrap();
     let (mut followers, mut client) = (Vec::new(), etcd.client().await);
     for line in script.replace(" /backups", " backups").lines() {
-        client.put("key", line, None).await.unwrap();
-        let mut command =
-            command(&line.replace("2026-12-24T14:03:00Z", &jiff::Timestamp::now().to_string()), &directory);
         if line.contains(" follow ") {
-            followers.push(Running::start(&mut command));
-        } else {
-            // A moment can be fetched once the changes after it are stored.
-            until(line, async || {
-                client.put("key", "later", None).await.is_ok() && command.status().unwrap().success()
-            })
-            .await;
+            followers.push(Running::start(&mut command(line, &directory)));
+            continue;
         }
+        // A time can be fetched if changes were followed then, and have been stored since.
+        until(line, async || {
+            let then = jiff::Timestamp::now() - jiff::SignedDuration::from_secs(3);
+            client.put("key", "later", None).await.unwrap();
+            command(&line.replace("2026-12-24T14:03:00Z", &then.to_string()), &directory)
+                .output()
+                .unwrap()
+                .status
+                .success()
+        })
+        .await;
     }
     assert!(directory.path().join("then.db").exists());
     assert_eq!(followers[0].0.try_wait().unwrap(), None);
