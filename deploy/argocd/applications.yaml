@@ -36,7 +36,7 @@ metadata:
 spec:
   project: default
   source:
-    # Your own repository, with a folder of EtcdClusters.
+    # Your own repository, with a directory of EtcdClusters.
     repoURL: https://github.com/quorate/quorate
     targetRevision: main
     path: deploy/examples
@@ -46,7 +46,7 @@ spec:
   syncPolicy:
     automated:
       selfHeal: true
-      # Only the operator prunes members; a removed EtcdCluster waits for a person.
+      # Only the operator prunes members; delete a removed EtcdCluster by hand.
       prune: false
     syncOptions:
       - CreateNamespace=true

@@ -1,4 +1,4 @@
-# The same in a bucket, every night. For other clouds the Secret has the variables that their own tools read, such as
+# A backup of the EtcdCluster main in a bucket, every night. For other clouds the Secret has the variables that their own tools read, such as
 # GOOGLE_SERVICE_ACCOUNT_KEY, or AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY.
 apiVersion: v1
 kind: Secret

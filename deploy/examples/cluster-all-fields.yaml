@@ -31,7 +31,7 @@ spec:
   #   memberFile: true
   #   # The newest one where absent.
   #   file: main-7c3a1f0e-20261224T021700Z.db
-  #   # The ID of a sleeping cluster whose data are given up for the backup.
+  #   # The ID of a hibernated cluster; confirms that the backup replaces its data.
   #   givesUp: 7c3a1f0e
   # 1, 3, 5 or 7.
   replicas: 3

@@ -1,4 +1,4 @@
-# One member: for development, and for data that may be away for as long as its node is. It tolerates no failure,
+# One member: for development, and for data that may be unavailable while its node is down. It tolerates no failure,
 # and every restart of its Pod is an outage. Set replicas to 3 when that is too little.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster

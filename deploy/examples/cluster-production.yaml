@@ -4,7 +4,7 @@ kind: EtcdCluster
 metadata:
   name: production
 spec:
-  # A minor takes the newest patch that the operator knows at the first start; a patch pins it.
+  # A minor version means the newest patch that the operator knows when the cluster is created.
   version: "3.6"
   storage:
     # Room for the quota, the log, and a second copy of the data.

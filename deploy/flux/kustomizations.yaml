@@ -40,7 +40,7 @@ spec:
     name: quorate
   path: ./clusters
   targetNamespace: etcd
-  # A removed EtcdCluster waits for a person.
+  # Delete a removed EtcdCluster by hand.
   prune: false
   wait: true
   timeout: 10m

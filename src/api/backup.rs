@@ -50,7 +50,7 @@ use crate::{crd, rules};
         name = "Last",
         type_ = "date",
         json_path = ".status.last.time",
-        description = "Time since the last proven backup was made"
+        description = "Time since the last verified backup was made"
     ),
     printcolumn(
         name = "Revision",
@@ -130,7 +130,7 @@ pub struct EtcdBackupSpec {
         name = "Last",
         type_ = "date",
         json_path = ".status.last.time",
-        description = "Time since the last proven backup was made"
+        description = "Time since the last verified backup was made"
     ),
     printcolumn(
         name = "Revision",

@@ -839,7 +839,7 @@ pub struct EtcdClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defragmentation: Option<DefragmentationStatus>,
     /// Version, image, extraArgs, resources and podTemplate of the last spec with which a member has served, as JSON. New Pods
-    /// get them while the current spec has failed its trial.
+    /// get them while the current spec has failed in the canary Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proven_settings: Option<String>,
     /// Whether etcd's access control was Enabled or Disabled when last checked. Absent if spec.auth was never used.
@@ -886,11 +886,11 @@ pub struct RollOutStatus {
     /// Hash of the settings that they wait for.
     #[serde(default)]
     pub target: String,
-    /// Hash of the Pod template, if it has failed its trial.
+    /// Hash of the Pod template, if it has failed in the canary Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
 
-    /// Hash of the Pod template, if it has passed its trial.
+    /// Hash of the Pod template, if it has worked in the canary Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passed: Option<String>,
     /// Raft index at which the roll-out began.

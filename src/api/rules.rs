@@ -517,8 +517,9 @@ pub(crate) fn ranges_are_of_a_load_balancer() -> Rule {
     )
 }
 
+/// Kubernetes 1.30 has no `isCIDR`. What only looks like a range is refused when the Service is written.
 pub(crate) fn ranges_are_ranges() -> Rule {
-    Rule::new("self.all(range, isCIDR(range))").message(
+    Rule::new("self.all(range, range.matches('^(([0-9]{1,3}[.]){3}[0-9]{1,3}|[0-9a-fA-F:]*:[0-9a-fA-F:]*)/[0-9]{1,3}$'))").message(
         "access.service.sourceRanges must be address ranges. Write them as in 192.0.2.0/24 or 2001:db8::/32.",
     )
 }

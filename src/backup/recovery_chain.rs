@@ -29,7 +29,9 @@ pub enum Missing {
     #[error("etcd never had that revision, or it is not in the store yet")]
     TooLate,
     /// There are only snapshots.
-    #[error("there are only backups, without the changes between them")]
+    #[error(
+        "the store has only backups, without the changes between them; choose one by --revision, or leave the time out for the newest"
+    )]
     NoChanges,
     /// Changes before it are missing.
     #[error("changes before it are missing")]

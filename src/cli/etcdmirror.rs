@@ -362,7 +362,7 @@ fn details(object: &EtcdMirror) -> String {
         object.namespace().unwrap_or_default(),
         text(&status.source),
         text(&status.target),
-        text(&status.phase)
+        status.phase.as_deref().unwrap_or("Pending")
     );
     let mut line = |name: &str, fact: Option<String>| {
         if let Some(fact) = fact {
@@ -558,7 +558,7 @@ mod tests {
     fn a_mirror_that_the_operator_has_not_seen_says_so() {
         let object = mirror(&json!({}), json!({"observedGeneration": -1}));
         expect![[r#"
-            dc (prod)  ? -> ?  ?
+            dc (prod)  ? -> ?  Pending
               What now    The operator has not looked at it yet.
         "#]]
         .assert_eq(&details(&object));

@@ -163,7 +163,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         terminal::print("Nothing was written. To write, repeat the command with --yes.\n")?;
         return Ok(Exit::Done);
     }
-    terminal::print(&format!("{} keys were written.\n", count - overtaken))?;
+    terminal::print(&format!("Keys written: {}.\n", count - overtaken))?;
     if overtaken > 0 {
         terminal::print(&format!("{overtaken} have changed meanwhile and were left. Repeat the command.\n"))?;
         return Ok(Exit::Degraded);
@@ -179,9 +179,9 @@ pub(crate) fn readable(key: &[u8]) -> String {
 /// `first` has the first keys that were deleted, and that were changed.
 fn report(counts: &Counts, first: [&[String]; 2], revision: i64, overwrite: bool) -> String {
     let Counts { same, deleted, changed, new, expired } = *counts;
-    let mut text = format!("Since revision {revision}: {same} keys are unchanged.\n");
+    let mut text = format!("Compared with revision {revision}: {same} unchanged.\n");
     if same + deleted + changed + new + expired == 0 {
-        text.push_str("No key has this prefix, then or now.\n");
+        text.push_str("No key has this prefix, then or now. If keys were deleted before that revision, choose an earlier --at or --revision.\n");
     }
     let stay = "changed, left alone (--overwrite reverts them):";
     let kinds =

@@ -140,6 +140,8 @@ async fn using_a_cluster() {
         ],
     )
     .await;
+    kubectl(&["get", "-n", "app", "configmap/main-connection", "secret/main-client"]);
+    kubectl(&["delete", "namespace", "app"]);
 }
 
 #[tokio::test]

@@ -463,7 +463,7 @@ async fn a_bucket_is_used_like_a_folder() {
     let (code, said) =
         with_credentials(&signed, &["backup", "save", "gs://backups/signed", "--endpoints", &urls]);
     assert_eq!(code, Some(0), "{said}");
-    // Nothing is replaced by a snapshot that is not proven.
+    // Nothing is replaced by a snapshot that is not verified.
     let settings = s3.iter().map(|(name, value)| (name.to_lowercase(), (*value).to_owned())).collect();
     drop(rustls::crypto::ring::default_provider().install_default());
     let store = Store::open("s3://backups/etcd", &settings).unwrap();

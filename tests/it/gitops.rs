@@ -143,7 +143,8 @@ fn folders_in_the_examples_for_argo_cd_and_flux_exist() {
             let object = quorate_standins::schema::yaml(part);
             let folder = ["/spec/source/path", "/spec/path", "/spec/chart/spec/chart"];
             for folder in folder.iter().filter_map(|pointer| object.pointer(pointer)?.as_str()) {
-                assert!(root.join(folder).is_dir(), "{file}: there is no {folder}");
+                // The user's own repository has the clusters.
+                assert!(folder == "./clusters" || root.join(folder).is_dir(), "{file}: there is no {folder}");
                 folders += 1;
             }
         }

@@ -830,7 +830,7 @@ fn a_mirror_that_follows_is_reported_as_healthy() {
         InSync Healthy: The lag is within 1m.
         SourceReachable Healthy: south answers with quorum.
         TargetReachable Healthy: north answers with quorum.
-        not Verified NeverVerified: Both sides have not been compared yet. To do so: kubectl quorate mirror verify.
+        not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
     "#]],
     );
     let status = told(&desired, &observed);
@@ -869,7 +869,7 @@ fn the_agents_report_becomes_conditions() {
         InSync Healthy: The lag is within 1m.
         SourceReachable Healthy: south answers with quorum.
         TargetReachable Healthy: north answers with quorum.
-        not Verified NeverVerified: Both sides have not been compared yet. To do so: kubectl quorate mirror verify.
+        not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
         Stalled SourceRewound: The source is at revision 700, and was at 1000.
     "#]],
     );
@@ -893,7 +893,7 @@ fn the_agents_report_becomes_conditions() {
         not InSync LagHigh: The lag is above 1m.
         SourceReachable Healthy: south answers with quorum.
         not TargetReachable TargetUnreachable: north does not answer with quorum: https://etcd.north.example:2379: connection refused.
-        not Verified NeverVerified: Both sides have not been compared yet. To do so: kubectl quorate mirror verify.
+        not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
         Reconciling TargetUnreachable: No endpoint of north answers.
     "#]],
     );
@@ -980,7 +980,7 @@ fn a_refused_switch_does_not_stop_the_copying() {
         InSync Healthy: The lag is within 1m.
         SourceReachable Healthy: south answers with quorum.
         TargetReachable Healthy: north answers with quorum.
-        not Verified NeverVerified: Both sides have not been compared yet. To do so: kubectl quorate mirror verify.
+        not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
         Stalled FenceMissing: spec.active is north, and nothing keeps writers out of south.
     "#]],
     );
@@ -1006,7 +1006,7 @@ fn a_promoted_switch_that_does_not_end_is_reported() {
         InSync Healthy: The lag is within 1m.
         SourceReachable Healthy: north answers with quorum.
         TargetReachable Healthy: south answers with quorum.
-        not Verified NeverVerified: Both sides have not been compared yet. To do so: kubectl quorate mirror verify.
+        not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
         Stalled SwitchUnfinished: south does not follow it yet.
 
         Ready Healthy: The target follows within spec.lagObjective (1m).
@@ -1014,7 +1014,7 @@ fn a_promoted_switch_that_does_not_end_is_reported() {
         InSync Healthy: The lag is within 1m.
         SourceReachable Healthy: north answers with quorum.
         TargetReachable Healthy: south answers with quorum.
-        not Verified NeverVerified: Both sides have not been compared yet. To do so: kubectl quorate mirror verify.
+        not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
         Stalled WritersKeptOut: Writers of north are still kept out.
     "#]]
     .assert_eq(&told.join("\n"));

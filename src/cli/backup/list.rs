@@ -36,7 +36,7 @@ impl Location {
         let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups);
         let mut rows: Vec<_> = backups.map(row).chain(catalog.foreign.iter().map(foreign_row)).collect();
         rows.sort_by_key(|(made, _)| std::cmp::Reverse(*made));
-        let head = ["TIME (UTC)", "REVISION", "KEYS", "SIZE", "PROVEN", "ENCRYPTED", "FILE"];
+        let head = ["TIME (UTC)", "REVISION", "KEYS", "SIZE", "VERIFIED", "ENCRYPTED", "FILE"];
         let head: Vec<Cell> = head.map(|name| (name.to_owned(), Ink::Heading)).into();
         let rows: Vec<Vec<Cell>> = [head].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
         let style = Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() };
@@ -114,7 +114,7 @@ fn listing(catalog: &Catalog) -> Value {
                 "revision": backup.revision(),
                 "keys": manifest.map(|manifest| manifest.keys),
                 "bytes": backup.bytes,
-                "proven": backup.proven,
+                "verified": backup.proven,
                 "encrypted": manifest.and_then(|manifest| manifest.encrypted),
             })
         });

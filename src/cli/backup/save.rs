@@ -332,7 +332,7 @@ async fn keep(place: &Location, part: NamedTempFile, about: &Manifest) -> anyhow
     match place.store.keep(part, &about.file, about.proven, |done, all| progress.report(done, all)).await {
         Err(StoreError::Exists(file)) => {
             let what = format!(
-                "{file} exists, and is not replaced by a snapshot that is not proven. {}",
+                "{file} exists, and is not replaced by a snapshot that is not verified. {}",
                 about.proof
             );
             return Err(Problem::Other(what).into());

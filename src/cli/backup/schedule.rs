@@ -140,7 +140,11 @@ impl ScheduleChoice {
         }
         let names: Vec<String> = all.iter().map(EtcdBackupSchedule::name_any).collect();
         Err(Problem::Usage(if names.is_empty() {
-            format!("{cluster} has no EtcdBackupSchedule in namespace {}: create one", host.namespace)
+            format!(
+                "{cluster} has no EtcdBackupSchedule in namespace {}: create one. Until etcd compacts its history, it still has \
+                old keys: kubectl quorate ctl {cluster} -- get --prefix PREFIX --rev REVISION",
+                host.namespace
+            )
         } else {
             format!("name an EtcdBackupSchedule of {cluster} with --schedule: {}", names.join(", "))
         }))

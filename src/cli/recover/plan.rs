@@ -131,7 +131,7 @@ impl Voter {
 
 /// The table of what was found.
 pub(super) fn evidence(members: &[Voter]) -> String {
-    let heading = ["MEMBER", "NODE", "TERM", "LAST INDEX", "ABOVE COMMIT", "STATE"].map(str::to_owned);
+    let heading = ["MEMBER", "NODE", "TERM", "LAST INDEX", "UNCOMMITTED", "STATE"].map(str::to_owned);
     let row = |member: &Voter| {
         let numbers =
             member.data().map(|data| [data.term, data.index, data.index.saturating_sub(data.commit).max(0)]);
@@ -164,7 +164,7 @@ pub(super) fn plan<'a>(
     };
     let source = all.iter().filter(fits).max_by_key(|member| (member.position(), member.is_whole()));
     let source = source.ok_or_else(|| match chosen {
-        Some(chosen) => format!("{chosen} is no voter of {name} with data: leave --survivor out"),
+        Some(chosen) => format!("{chosen} has no data of {name}, or is not a voter: leave --survivor out"),
         None => format!(
             "no usable data of {name} were found. Restore a backup with `kubectl quorate restore {name}`, or try a volume that was not read with --survivor"
         ),
@@ -182,7 +182,7 @@ impl RecoveryPlan<'_> {
         let MemberStatus { name: source, unhealthy_since, .. } = &self.source.status;
         let taken = match self.source.data() {
             Some(Data { damage: None, index, .. }) => format!(
-                "its database and its log up to entry {index}. Writes above the commit take effect, also those that got no answer"
+                "its database and its log up to entry {index}. Uncommitted entries are applied, although their clients got no answer"
             ),
             Some(_) => "its database, and what can be read of its log".to_owned(),
             None => "what its volume holds, which was not read".to_owned(),
@@ -202,7 +202,7 @@ impl RecoveryPlan<'_> {
         }
         let newer = names(self.all, |member| member.position() > self.source.position());
         if !newer.is_empty() {
-            words += &format!("Newer     {} had come further than {source}\n", newer.join(", "));
+            words += &format!("Newer     {} had newer data than {source}\n", newer.join(", "));
         }
         if let Some(BackupMade { file, time, .. }) = backup {
             let moment = |text: &str| text.parse::<Timestamp>().ok();
@@ -266,7 +266,7 @@ mod tests {
         let table = evidence(&all);
         assert!(table.lines().nth(1).unwrap().split_whitespace().take(5).eq(["main-0", "-", "3", "50", "3"]));
         let own = plan("main", &all, Some("main-1")).unwrap().words("main", None);
-        assert!(own.contains("main-0 had come further than main-1"), "{own}");
+        assert!(own.contains("main-0 had newer data than main-1"), "{own}");
         assert!(plan("main", &all, Some("main-2")).is_err());
     }
 

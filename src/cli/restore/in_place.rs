@@ -96,6 +96,9 @@ impl InPlace {
                     (cluster.name_any(), cluster.cluster_id().unwrap_or_default(), backup(from));
                 self.output
                     .text(&format!("{name} serves, restored from {backup}. Its cluster ID is {new}.\n"))?;
+                if from.survivor.is_some() {
+                    self.output.text("Its members have new names, and the old volumes are kept. Now remove spec.startFrom, and resume GitOps.\n")?;
+                }
                 self.output.json(&json!({"changed": true, "clusterID": new}))?;
                 Ok(Exit::Done)
             }
@@ -200,7 +203,7 @@ pub(crate) fn consequences(cluster: &EtcdCluster, mirrors: &str) -> String {
     let kept = if cluster.spec.storage.on_delete == OnDelete::Delete { " for seven days" } else { "" };
     format!(
         "Replaces  the data of {name}: cluster ID {present}{revision}\n\
-         Volumes   those with the present data are kept{kept}\n\
+         Volumes   the old ones are kept{kept}\n\
          Clients   get no answer until the data are restored, because all members stop\n\
          Mirrors   {mirrors}\n"
     )

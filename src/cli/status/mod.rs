@@ -237,7 +237,10 @@ async fn missing(host: &Host, name: &str) -> Problem {
         Err(problem @ Problem::NotInstalled) => return problem,
         Err(_) => list(host, Some(&host.namespace)).await.unwrap_or_default(),
     };
-    let hint = suggestions(&elsewhere);
+    let here = elsewhere.iter().filter(|object| object.namespace().as_ref() == Some(&host.namespace));
+    let similar =
+        here.map(DynamicObject::name_any).find(|other| strsim::damerau_levenshtein(other, name) <= 2);
+    let hint = similar.map_or_else(|| suggestions(&elsewhere), |other| format!("; did you mean {other}?"));
     Problem::Other(format!("there is no EtcdCluster {name} in namespace {}{hint}", host.namespace))
 }
 

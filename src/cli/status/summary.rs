@@ -159,7 +159,7 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
         None if status.observed_generation.is_some_and(|generation| generation >= 0) => {
             verdict(State::Starting, "bootstrap")
         }
-        None => verdict(State::Pending, "the operator has not looked at it yet"),
+        None => verdict(State::Pending, "the operator has not seen it yet"),
         // A cluster that has never formed has no data to lose, whatever the obstacle is.
         Some(_) if status.cluster_id.is_none() && is(status, condition::PAUSED, "True") => {
             verdict(State::Paused, PAUSED_EARLY)
@@ -168,7 +168,7 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
             verdict(State::Starting, &format!("bootstrap, {}", progress(cluster, status)))
         }
         Some(ready) if ready.reason == Reason::Recovering.to_string() => {
-            verdict(State::Starting, &format!("starting again, {}", progress(cluster, status)))
+            verdict(State::Starting, &format!("members are starting, {}", progress(cluster, status)))
         }
         Some(ready) => {
             let what = phrase_for(&ready.reason).map_or_else(|| unknown_reason(&ready.reason), str::to_owned);

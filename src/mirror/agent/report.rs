@@ -301,12 +301,12 @@ fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
             if config.is_in_kubernetes() { "initialSync: Overwrite" } else { "overwrite: true" }
         ),
         Stop::Site(why) => format!(
-            "{why}. The file says that {} is active, but etcd's own records decide. Nothing is copied.",
+            "{why}. The setting active is {}, but etcd's own records decide. Nothing is copied.",
             config.active
         ),
         Stop::Promoted => format!(
-            "{follows} was promoted: clients write to it, and nothing is copied into it. The file says that {} is \
-             active.",
+            "{follows} was promoted: clients write to it, and nothing is copied into it. The setting active is still {}: \
+                 set it to {follows}, with a fence.",
             config.active
         ),
         Stop::SourceChanged { .. } | Stop::SourceRewound { .. } | Stop::PruneGuard { .. } => {

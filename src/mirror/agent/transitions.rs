@@ -700,7 +700,7 @@ fn describe_lost(lost: &Lost, to: &str) -> String {
     let named = if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) };
     let scan = if *since == 0 { "; a scan had not ended, so all differences are listed" } else { "" };
     format!(
-        "{put_count} keys were put at {site} that {to} never got, and {delete_count} deleted{named}; the values that \
+        "{put_count} keys were put at {site} that {to} never got, and {delete_count} were deleted there or exist only at {to}{named}; the values that \
          they replaced are unknown{scan}. quorate mirror lost shows the list that is stored at {to}"
     )
 }

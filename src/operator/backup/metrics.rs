@@ -12,7 +12,7 @@ use crate::metrics::{Amount, ObjectGauge, Sample, one, truth};
 pub struct ScheduleSample {
     /// Whether nothing is wrong with the last backup.
     pub ready: bool,
-    /// When the last proven backup was made.
+    /// When the last verified backup was made.
     pub made: Option<i64>,
     /// When the next one is due, or was.
     pub due: Option<i64>,

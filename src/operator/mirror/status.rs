@@ -505,8 +505,11 @@ fn comparison(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Statem
     let Some(agent) = inputs.agent else { return kept(before, VERIFIED) };
     let Some(last) = &agent.verification else {
         return kept(before, VERIFIED).or_else(|| {
-            let message = "Both sides have not been compared yet. To do so: kubectl quorate mirror verify.";
-            Some(new_statement(VERIFIED, false, Reason::NeverVerified, message.to_owned()))
+            let message = format!(
+                "The sites have not been compared yet. To do so: kubectl quorate mirror verify {}.",
+                inputs.desired.name
+            );
+            Some(new_statement(VERIFIED, false, Reason::NeverVerified, message))
         });
     };
     Some(if last.mismatched() == 0 {

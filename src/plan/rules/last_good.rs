@@ -50,7 +50,7 @@ pub(crate) fn recorded(inputs: Inputs) -> Option<String> {
     serde_json::to_string(&last_good).ok()
 }
 
-/// Hash of the current template, if it has failed its trial. The status keeps it, because a drain deletes the trial Pod, too.
+/// Hash of the current template, if it has failed in the canary Pod. The status keeps it, because a drain deletes the trial Pod, too.
 pub(crate) fn failed(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     let roll_out = observed.roll_out.as_ref()?;

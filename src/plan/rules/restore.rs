@@ -124,7 +124,7 @@ impl IntoFinding for Restoring<'_> {
 
 impl fmt::Display for Restoring<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
-        const STOPPED: &str = "No member runs, because the cluster restarts from a backup.";
+        const STOPPED: &str = "No member runs, because spec.startFrom replaces the data.";
         match self {
             Self::StillRunning => write!(
                 formatter,
@@ -132,15 +132,15 @@ impl fmt::Display for Restoring<'_> {
             ),
             Self::StoppedFor(restore) => write!(
                 formatter,
-                "The members are stopped for the EtcdRestore {restore}. To wake the cluster as it was, delete that EtcdRestore."
+                "The members are stopped for the EtcdRestore {restore}. To restart the cluster with its current data, delete that EtcdRestore."
             ),
-            Self::Trying => write!(formatter, "{STOPPED} First etcd tries it."),
+            Self::Trying => write!(formatter, "{STOPPED} It is tested first."),
             Self::DataKept => {
-                write!(formatter, "{STOPPED} It cannot be restored, so the present data are kept.")
+                write!(formatter, "{STOPPED} It cannot be restored, so the current data are kept.")
             }
             Self::Failed(why) => write!(
                 formatter,
-                "The backup of spec.startFrom cannot be restored: {why}. Nothing was changed. Correct spec.startFrom, or remove givesUp to wake the cluster with its present data."
+                "The backup of spec.startFrom cannot be restored: {why}. Nothing was changed. Correct spec.startFrom, or remove givesUp to restart the cluster with its current data."
             ),
         }
     }

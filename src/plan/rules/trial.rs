@@ -47,13 +47,13 @@ pub(super) fn is_verified(roster: &Roster, plan: &mut Plan) -> bool {
     }
 }
 
-/// Whether the status has on record that the current spec has passed its trial.
+/// Whether the status has on record that the current spec has worked in the canary Pod.
 fn has_passed(Inputs { desired, observed }: Inputs) -> bool {
     let roll_out = observed.roll_out.as_ref().filter(|roll_out| roll_out.target == settings::hash(desired));
     roll_out.is_some_and(|roll_out| roll_out.passed == Some(template_hash(desired)))
 }
 
-/// Hash of the current template for the status, if it has passed its trial.
+/// Hash of the current template for the status, if it has worked in the canary Pod.
 pub(crate) fn passed(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     let passes = |pod: &MemberPod| pod.ready && pod.starts_from.is_none() && tries_spec(desired, pod);

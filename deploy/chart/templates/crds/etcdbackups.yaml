@@ -26,7 +26,7 @@ spec:
       jsonPath: .spec.clusterRef.name
       name: Cluster
       type: string
-    - description: Time since the last proven backup was made
+    - description: Time since the last verified backup was made
       jsonPath: .status.last.time
       name: Last
       type: date

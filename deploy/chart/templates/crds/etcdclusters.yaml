@@ -149,7 +149,9 @@ spec:
                         - message: >-
                             access.service.sourceRanges must be address ranges. Write them as in
                             192.0.2.0/24 or 2001:db8::/32.
-                          rule: self.all(range, isCIDR(range))
+                          rule: >-
+                            self.all(range,
+                            range.matches('^(([0-9]{1,3}[.]){3}[0-9]{1,3}|[0-9a-fA-F:]*:[0-9a-fA-F:]*)/[0-9]{1,3}$'))
                       type:
                         default: ClusterIP
                         description: "ClusterIP (reachable inside the Kubernetes cluster only), NodePort (also at a port of every node) or LoadBalancer (also at a load balancer). Default: ClusterIP."
@@ -3397,7 +3399,7 @@ spec:
                 description: >-
                   Version, image, extraArgs, resources and podTemplate of the last spec with
                   which a member has served, as JSON. New Pods get them while the current spec has
-                  failed its trial.
+                  failed in the canary Pod.
                 nullable: true
                 type: string
               raftTerm:
@@ -3511,11 +3513,11 @@ spec:
                     - schedule
                     type: object
                   failed:
-                    description: Hash of the Pod template, if it has failed its trial.
+                    description: Hash of the Pod template, if it has failed in the canary Pod.
                     nullable: true
                     type: string
                   passed:
-                    description: Hash of the Pod template, if it has passed its trial.
+                    description: Hash of the Pod template, if it has worked in the canary Pod.
                     nullable: true
                     type: string
                   raftIndex:

@@ -167,7 +167,7 @@ fn leader(status: &EtcdClusterStatus) -> Option<String> {
         (Some(leader), Some(term)) => parts.push(format!("{leader} (term {term})")),
         (Some(leader), None) => parts.push(leader.clone()),
         (None, Some(term)) => parts.push(format!("none (term {term})")),
-        (None, None) => {}
+        (None, None) => parts.extend(revision.map(|_| "none".to_owned())),
     }
     if let Some(revision) = revision {
         parts.push(format!("Revision {}", grouped(*revision)));
@@ -196,7 +196,7 @@ fn alarms(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
 }
 
 fn spec(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
-    // During the first start there is no older spec that members could run.
+    // During the bootstrap there is no older spec that members could run.
     status.cluster_id.as_ref()?;
     let observed = status.observed_generation.filter(|generation| *generation >= 0)?;
     let mut parts = Vec::new();
@@ -207,6 +207,11 @@ fn spec(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
         Some(condition) => parts.push(format!("not everywhere yet ({})", printable(&condition.reason))),
         None => {}
     }
+    let next = status
+        .version
+        .as_ref()
+        .filter(|version| version.running.as_ref().is_some_and(|running| *running != version.resolved));
+    parts.extend(next.map(|version| format!("changing to etcd {}", printable(&version.resolved))));
     match find(status, condition::CERTIFICATES_VALID) {
         Some(condition) if condition.status == "True" => parts.push("Certificates ok".to_owned()),
         Some(condition) => parts.push(format!("Certificates: {}", printable(&condition.reason))),
@@ -301,7 +306,10 @@ fn abnormal(status: &EtcdClusterStatus) -> Vec<&Condition> {
     // During a roll-out, the roll-out is why a member is down.
     let is_roll_out = |condition: &&Condition| condition.reason == Reason::RollingOut.to_string();
     let is_down = |first: &&Condition| {
-        first.type_ == condition::ALL_MEMBERS_HEALTHY && first.reason == Reason::MemberDown.to_string()
+        first.type_ == condition::ALL_MEMBERS_HEALTHY
+            && [Reason::MemberDown, Reason::Recovering]
+                .iter()
+                .any(|reason| first.reason == reason.to_string())
     };
     if let Some(at) = found.iter().position(is_roll_out).filter(|_| found.first().is_some_and(is_down)) {
         let roll_out = found.remove(at);
@@ -318,7 +326,7 @@ fn goes_without_saying(status: &EtcdClusterStatus, condition: &Condition) -> boo
         condition::QUORUM_SAFE => down || single,
         // The table of members shows which ones are down.
         condition::ALL_MEMBERS_HEALTHY | condition::RECONCILING => down,
-        // During the first start everything is still being created.
+        // During the bootstrap everything is still being created.
         condition::UP_TO_DATE | condition::CERTIFICATES_VALID => down && status.cluster_id.is_none(),
         _ => false,
     }
@@ -354,10 +362,12 @@ fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, 
     let (first, rest) = whole.split_at(end.map_or(whole.len(), |end| end + 1));
     let told = format!("{first} ({})", style.since(worst.last_transition_time.0));
     text.push_str(&labelled("What now", &style.wrap(&told, LABEL)));
-    if !rest.is_empty() {
+    let is_in_table = |member: &MemberStatus| member.message.as_deref() == Some(rest.trim_start());
+    if !rest.is_empty() && !status.members.iter().any(is_in_table) {
         text.push_str(&labelled("Details", &style.wrap(rest.trim_start(), LABEL)));
     }
-    let command = if worst.type_ == condition::STALLED && worst.reason == Reason::QuorumLost.to_string() {
+    let is_lost = worst.type_ == condition::STALLED && worst.reason == Reason::QuorumLost.to_string();
+    let command = if is_lost && !whole.contains("kubectl quorate recover") {
         format!(
             "Run: kubectl quorate recover {} -n {}",
             cluster.name_any(),

@@ -285,7 +285,7 @@ fn just_created() {
         &samples::just_created(),
         Exit::Unavailable,
         &expect![[r#"
-        main (default)  3.6  40d  ● PENDING - the operator has not looked at it yet
+        main (default)  3.6  40d  ● PENDING - the operator has not seen it yet
 
         What now  Wait a few seconds. If it stays like this, the operator is not running: kubectl get deployments -A -l app.kubernetes.io/name=quorate
     "#]],
@@ -454,7 +454,7 @@ fn many_clusters_worst_first() {
     expect![[r#"
         NAMESPACE  NAME   STATE        MEMBERS  LEADER  VERSION  DB         AGE  WHAT
         default    gamma  UNAVAILABLE  1/3      -       3.6.16   212Mi/2Gi  40d  quorum lost
-        default    delta  PENDING      -        -       3.6      -          40d  the operator has not looked at it yet
+        default    delta  PENDING      -        -       3.6      -          40d  the operator has not seen it yet
         default    beta   DEGRADED     2/3      main-1  3.6.16   1.7Gi/2Gi  40d  serving, one failure from outage
         default    alpha  HEALTHY      3/3      main-1  3.6.16   212Mi/2Gi  40d  serving, can lose 1 member
     "#]].assert_eq(&overview(&Fleet::of(&clusters, true).listed, true, &samples::style()));

@@ -513,7 +513,7 @@ impl Machine {
             ticks: 0,
             scan: pages::Pages::default(),
             foreign: foreign::Foreign::default(),
-            scanning: ("an earlier run had begun it", Stats::default()),
+            scanning: ("an interrupted scan was resumed", Stats::default()),
             resynced: None,
             counts: Counts::default(),
             commands: Vec::new(),

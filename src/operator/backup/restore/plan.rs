@@ -143,7 +143,7 @@ fn source(from: &RestoreFrom, observed: &Observed) -> Result<StartFrom, String> 
         let backup = observed.backup.as_ref().ok_or_else(|| missing("EtcdBackup", &named.name))?;
         if file.is_none() && !is_moment(from) {
             let made = backup.status.as_ref().and_then(|status| status.last.as_ref()).ok_or_else(|| {
-                format!("The EtcdBackup {} has no proven backup. Wait for it, or name its unproven one in spec.from.file", named.name)
+                format!("The EtcdBackup {} has no verified backup. Wait for it, or name its unverified one in spec.from.file", named.name)
             })?;
             file = Some(made.file.clone());
         }

@@ -88,7 +88,7 @@ fn an_etcd_backup_means_its_own_file_and_never_the_newest() {
         let observed = Observed { backup: Some(backup), ..usual() };
         step(&restore(&json!({"backupRef": {"name": "main"}}), &json!({})), &observed, 0)
     };
-    assert_reports(&with(json!({})), Phase::Rejected, "no proven backup");
+    assert_reports(&with(json!({})), Phase::Rejected, "no verified backup");
     let last = json!({"file": "own.db", "time": "", "revision": 7, "keys": 3, "size": "", "proof": ""});
     let Next::Check([pod, _]) = with(json!({"last": last})) else { panic!("no Pod") };
     assert!(

@@ -271,7 +271,7 @@ impl fmt::Display for ClusterProblem<'_> {
         match self {
             Self::QuorumCannotReturn { desired, lost, voters } => write!(
                 formatter,
-                "Quorum cannot return: {} of {voters} members have lost their data ({}). To rebuild it from the remaining data: kubectl quorate recover {} -n {}.",
+                "Quorum cannot return: {} of {voters} members have lost their data ({}). Delete no volume. This shows how to rebuild it, and changes nothing: kubectl quorate recover {} -n {}.",
                 lost.len(),
                 lost.join(", "),
                 desired.name,
@@ -516,7 +516,7 @@ impl fmt::Display for RollOut<'_> {
             Self::Restarts { edited, members, names } => {
                 let why = match edited {
                     0 => "A user has requested a restart".to_owned(),
-                    _ => format!("{} of {members} members run this spec", members - edited),
+                    _ => format!("The roll-out has reached {} of {members} members", members - edited),
                 };
                 let asked = names.join(", ");
                 write!(

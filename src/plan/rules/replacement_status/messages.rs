@@ -174,7 +174,7 @@ impl fmt::Display for Accepted<'_> {
         let how = match (strategy, volume) {
             (ReplacementStrategy::AddFirst, _) => "another member joins, then it leaves",
             (_, ReplacementVolume::Keep) => {
-                "it leaves, its data are put aside, and a new one uses its volume"
+                "it leaves, its data are moved aside, and a new member uses its volume"
             }
             _ => "it leaves, then another joins with a new volume",
         };
@@ -314,6 +314,6 @@ impl fmt::Display for Replacing<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         let Running { name, object, .. } = self.0;
         let message = object.status.message.as_deref().unwrap_or_default();
-        write!(formatter, "{name} is being replaced ({}): {message}", object.name)
+        write!(formatter, "EtcdMemberReplacement {} for {name}: {message}", object.name)
     }
 }
