@@ -49,7 +49,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "kubernetes-1.33",
-        shows: "the stories of `cargo verify` on Kubernetes 1.33",
+        shows: "the stories of `cargo verify`, and a resize of running members, on Kubernetes 1.33",
         run: Run::MainStories(Kubernetes::Resizing),
         variables: &[],
         minutes: 30,
@@ -230,11 +230,11 @@ impl Part {
             Run::MainStories(kubernetes) => {
                 let (root, plan) = (setup::for_a_cluster()?, Plan::build(keep, deadline)?);
                 let cluster = Stage::cluster("full", Kind { kubernetes, ..Kind::default() }, Extent::Verify)?;
-                let stages = vec![Stage::new(
-                    self.name,
-                    cluster,
-                    Selection::list(&plan.program)?.only(tiers::STORIES)?,
-                )?];
+                let resize =
+                    (kubernetes == Kubernetes::Resizing).then_some("rollout::members_get_other_resources");
+                let stories: Vec<&str> = tiers::STORIES.iter().copied().chain(resize).collect();
+                let stages =
+                    vec![Stage::new(self.name, cluster, Selection::list(&plan.program)?.only(&stories)?)?];
                 session::checks(&root, &Job::Stories(Plan { stages, ..plan }), stop, tally)
             }
             Run::Stories(filter) => {

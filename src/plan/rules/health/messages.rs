@@ -526,7 +526,7 @@ impl fmt::Display for RollOut<'_> {
             }
             Self::Resizes { edited, members, names } => write!(
                 formatter,
-                "{} of {members} members have the resources of the spec. The others get them one at a time, without a restart: {}.",
+                "{} of {members} members have the resources of the spec. The others get them one at a time, without a restart where Kubernetes can resize them: {}.",
                 members - edited,
                 names.join(", ")
             ),
