@@ -117,7 +117,7 @@ async fn readme() {
 #[tokio::test]
 async fn installing() {
     story("installing", async |story| {
-        shell(story, &["docs/install.md", "docs/upgrade.md"].map(script).join("\n")).await
+        shell(story, &["docs/install.md", "docs/upgrade.md"].map(script).join("\n")).await;
     })
     .await;
 }

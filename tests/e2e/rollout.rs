@@ -141,8 +141,13 @@ async fn members_get_other_resources_while_they_run() {
         ));
         assert_eq!(memory().await, vec![("300Mi".to_owned(), 0); 3]);
         story.patch(json!({"resources": {"requests": {"cpu": "500"}}})).await;
-        let why = story.condition("UpToDate", "ReconcileError").await;
-        assert!(why.contains("Request less in spec.resources"), "{why}");
+        // On Kubernetes 1.36 the apiserver refuses this resize; on 1.33 it accepts it, and the kubelet refuses.
+        let remedy = async || {
+            let conditions = story.status().await.conditions;
+            let why = conditions.into_iter().find(|condition| condition.type_ == "UpToDate")?.message;
+            (why.contains("cpu") && why.to_lowercase().contains("request less")).then_some(())
+        };
+        eventually("UpToDate names the resource that the node lacks, and the remedy", remedy).await;
         story.patch(json!({"resources": {"requests": {"cpu": "100m"}}})).await;
         story.healthy().await;
         assert_eq!(pods(story).await, before);
