@@ -28,10 +28,7 @@ async fn a_lost_cluster_is_made_anew_from_a_file() {
         let (code, said, wrong) =
             quorate(&["restore-keys", "main", "--prefix", "/app/", "-n", &story.namespace]);
         assert_eq!(code, Some(0), "{said}{wrong}");
-        assert!(
-            said.contains("Z.by-main.db is the newest") && said.contains("0 keys are as they were"),
-            "{said}"
-        );
+        assert!(said.contains("Z.by-main.db is the newest") && said.contains(": 0 unchanged"), "{said}");
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("main.db").to_str().unwrap().to_owned();
         let (code, said, wrong) = quorate(&["backup", "save", "main", &file, "-n", &story.namespace]);
@@ -49,7 +46,7 @@ async fn a_lost_cluster_is_made_anew_from_a_file() {
         let load = ["restore-keys", "main", "--from", &file, "--prefix", "", "--yes", "-n", &story.namespace];
         let (code, said, wrong) = quorate(&load);
         println!("{said}{wrong}");
-        assert!(code == Some(0) && said.contains("300 keys were written"), "{said}{wrong}");
+        assert!(code == Some(0) && said.contains("Keys written: 300."), "{said}{wrong}");
     })
     .await;
 }
@@ -164,7 +161,7 @@ async fn a_revision_between_two_backups_comes_back() {
         };
         let then = format!("--revision={revision}");
         says(&["diff", &then, "--prefix=key-"], 1, "100 deleted (-)");
-        says(&["restore-keys", &then, "--prefix=key-", "--yes"], 0, "100 keys were written");
+        says(&["restore-keys", &then, "--prefix=key-", "--yes"], 0, "Keys written: 100.");
         says(&["backup", "now"], 0, " 100 keys, ");
         kubectl(&["create", "job", "next", "--from=cronjob/main"]);
         let schedules = story.api::<EtcdBackupSchedule>();

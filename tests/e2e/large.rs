@@ -101,7 +101,7 @@ async fn a_member_without_room_for_a_copy_starts_and_is_not_defragmented() {
             story
                 .condition("AllMembersHealthy", "Healthy")
                 .await
-                .contains("no room for the copy")
+                .contains("lack the space for the copy")
                 .then_some(())
         };
         eventually("the status names the lack of room", is_told).await;

@@ -225,22 +225,26 @@ async fn a_deleted_prefix_comes_back_and_newer_keys_stay() {
     let (code, said) = restore(&[]);
     assert_eq!(code, Some(0), "{said}");
     let lost = before.len() - 2;
-    let gone = format!("{lost} are gone");
-    for words in [&gone, "1 have another value, and keep it", "1 are newer", "1 had leases"] {
+    let gone = format!("{lost} deleted, to restore");
+    for words in [&gone, "1 changed, left alone", "1 new, left alone", "1 deleted with their leases"] {
         assert!(said.contains(words), "{words}: {said}");
     }
     assert!(said.contains("Nothing was written"), "{said}");
     assert_eq!(etcd.held("/app/").await.len(), 2);
     let (code, said) = restore(&["--yes"]);
-    assert!(code == Some(0) && said.contains(&format!("{lost} keys were written")), "{said}");
+    assert!(code == Some(0) && said.contains(&format!("Keys written: {lost}.")), "{said}");
     assert_eq!(etcd.held("/app/01").await.into_values().next().unwrap().value, b"changed");
     let (code, said) = restore(&["--yes", "--overwrite"]);
-    assert!(code == Some(0) && said.contains("1 keys were written"), "{said}");
+    assert!(code == Some(0) && said.contains("Keys written: 1."), "{said}");
     let after = etcd.held("/app/").await;
     let lock: &[u8] = b"/app/lock";
     assert!(before.iter().filter(|(key, _)| *key != lock).all(|(key, held)| after[key].value == held.value));
     assert!(after.contains_key(&b"/app/new"[..]) && !after.contains_key(lock));
-    assert!(restore(&["--yes"]).1.starts_with("Since revision"), "a second time writes nothing");
+    let (_, said) = restore(&["--yes"]);
+    assert!(
+        said.starts_with("Compared with revision") && !said.contains("Keys written"),
+        "a second time writes nothing"
+    );
 }
 
 #[tokio::test]
@@ -452,7 +456,7 @@ async fn a_bucket_is_used_like_a_folder() {
         let from = ["restore-keys", "--from", place, "--prefix", "/app/", "--yes", "--endpoints", &urls];
         let (code, said) = with_credentials(settings, &from);
         let restored = etcd.held("/app/").await.len();
-        assert!(code == Some(0) && said.contains(&format!("{restored} keys were written")), "{said}");
+        assert!(code == Some(0) && said.contains(&format!("Keys written: {restored}.")), "{said}");
         assert!(restored > 40 && before - restored <= 1, "a key with a lease does not come back");
     }
     // With the key of a service account the program signs its own token.

@@ -195,7 +195,7 @@ async fn every_moment_of(minor: &'static str) {
     for (revision, why) in [(1, "before the oldest backup"), (head + 1, "never had that revision")] {
         let (code, said) = fetch(revision, folder.path());
         assert!(
-            code == Some(2) && said.contains(why) && said.contains("Revisions that can come back"),
+            code == Some(2) && said.contains(why) && said.contains("Revisions that can be restored"),
             "{said}"
         );
     }
@@ -334,7 +334,7 @@ async fn a_deleted_prefix_comes_back_as_it_was_at_a_time() {
     let restore =
         ["restore-keys", "--endpoints", &url, "--from", ".", "--prefix", "/app/", "--at", &time, "--yes"];
     let (code, said) = quorate(&restore, folder.path());
-    assert!(code == Some(0) && said.contains("30 keys were written"), "{said}");
+    assert!(code == Some(0) && said.contains("Keys written: 30."), "{said}");
     assert_eq!(etcd.held("/app/").await.len(), before);
     let (code, said) = quorate(&["backup", "fetch", ".", "x.db", "--at", "noon"], folder.path());
     assert!(code == Some(3) && said.contains("no time such as 14:03"), "{said}");
@@ -431,7 +431,7 @@ async fn changes_of_two_histories_are_not_mixed() {
     kept(&etcd, folder).await;
     assert_eq!(fetch(first, folder).0, Some(0));
     let (code, said) = fetch(second, folder);
-    assert!(code == Some(2) && said.contains("etcd's data were set back"), "{said}");
+    assert!(code == Some(2) && said.contains("etcd's data were rolled back"), "{said}");
     let pieces = files(folder, "log");
     std::fs::copy(&pieces[1], &pieces[0]).unwrap();
     let (code, said) = fetch(first, folder);
@@ -497,7 +497,7 @@ async fn the_next_follower_goes_on_wherever_the_last_one_has_ended() {
     for (case, (_, folder, _)) in cases.iter().enumerate() {
         kept(&etcd, folder).await;
         let (_, said) = quorate(&["backup", "list", "."], folder);
-        assert!(said.contains("can come back") && !said.contains("none between"), "case {case}: {said}");
+        assert!(said.contains("can be restored") && !said.contains("none between"), "case {case}: {said}");
         let (code, said) = fetch(head, folder);
         assert_eq!(code, Some(0), "case {case}: {said}");
         let snapshot = inspect(&folder.join("new")).unwrap();
