@@ -27,6 +27,25 @@ pub struct AccessSpec {
     /// The Service for clients. Default: a Service that is reachable inside the Kubernetes cluster only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ClientServiceSpec>,
+    /// Other Services in this namespace that lead to the members, such as those of an adopted etcd. The operator adds an
+    /// EndpointSlice to each and changes nothing else; one that does not exist is created. Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["service"], "maxItems" = 8))]
+    pub aliases: Vec<Alias>,
+}
+
+/// Another Service that leads to the members.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Default)]
+pub struct Alias {
+    /// Name of the Service.
+    #[schemars(length(max = 63), regex(pattern = "^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
+    pub service: String,
+    /// For a headless Service: names of former Pods, such as etcd-0. Each leads to a member while no other Pod or guest has it.
+    /// Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 9))]
+    #[schemars(inner(length(max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")))]
+    pub hostnames: Vec<String>,
 }
 
 /// The Service for clients.

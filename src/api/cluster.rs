@@ -24,7 +24,9 @@ use crate::backup::{RestoredFrom, StartFrom};
 use crate::crd::{
     MOST_ENTRIES, bound_names, bound_resources, bound_values, change, drop_descriptions, take_bytes,
 };
+use crate::handover::{HandoverSpec, HandoverStatus};
 use crate::pod::PodMetadata;
+use crate::reference::SecretRef;
 use crate::restore::RestoreRecord;
 use crate::window::MaintenanceWindow;
 use crate::{crd, rules};
@@ -137,8 +139,14 @@ use crate::{crd, rules};
     validation = rules::name_is_not_anothers_service(),
     validation = rules::version_skips_no_minor(),
     validation = rules::version_waits_for_members(),
-    validation = rules::version_goes_down_by_one()
+    validation = rules::version_goes_down_by_one(),
+    validation = rules::tls_waits_for_the_operator(),
+    validation = rules::handover_stays_with_guests()
 )]
+#[x_kube(validation = rules::handover_needs_three())]
+#[x_kube(validation = rules::handover_keeps_running())]
+#[x_kube(validation = rules::auto_tls_needs_plain_peers())]
+#[x_kube(validation = rules::tokens_are_set_once())]
 #[x_kube(validation = rules::quota_fits_the_volume())]
 #[x_kube(validation = rules::quota_grows_upwards())]
 #[x_kube(validation = rules::auth_needs_certificates())]
@@ -242,6 +250,10 @@ pub struct EtcdClusterSpec {
     /// How clients outside the Kubernetes cluster reach the members. An edit takes effect at once and restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessSpec>,
+    /// A running etcd that the members join, or to which they leave the data. Default: none. While it is set no member can be
+    /// evicted, and while there are guests none is restarted or replaced. A deleted EtcdCluster acts as with goal Give first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handover: Option<HandoverSpec>,
     /// Whether the members run: Running, or Hibernated (all of them stop, the leader last; volumes, certificates and
     /// Services are kept). Default: Running. An edit takes effect at once; a cluster first finishes what its members are
     /// doing.
@@ -553,16 +565,21 @@ pub struct PodTemplateSpec {
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Default)]
 #[x_kube(validation = rules::secrets_are_named())]
 #[x_kube(validation = rules::secrets_are_used())]
+#[x_kube(validation = rules::tls_mode_stays())]
 #[serde(rename_all = "camelCase")]
 pub struct TlsSpec {
     /// Where the certificates come from: OperatorManaged (the operator creates them, with certificate authorities for
     /// this cluster only; clients use the Secret <name>-client), Secrets (you create them, in the Secrets named by
     /// tls.secrets, which the operator mounts and checks but never writes) or Disabled (no certificates and no
-    /// encryption: every client that reaches the Pods can read and write everything). Default: OperatorManaged. It
-    /// cannot be changed.
+    /// encryption: every client that reaches the Pods can read and write everything). Default: OperatorManaged. Only
+    /// Disabled can be changed, together with plain: [Clients, Peers].
     #[serde(default)]
-    #[x_kube(validation = rules::tls_mode_stays())]
     pub mode: TlsMode,
+    /// Who may also connect without TLS: Clients (at the same port) and Peers (at port 2382). Such a peer can read and change all
+    /// data, and so can such a client unless auth is on. Default: none. An edit restarts the members one at a time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 2))]
+    pub plain: Vec<Plain>,
     /// Lifetimes of the operator's certificates in mode OperatorManaged, as durations such as 720h. Members use renewed
     /// certificates without a restart. An edit of renewBefore takes effect at once, one of a lifetime when the next
     /// certificate is created. A Kubernetes node may
@@ -575,6 +592,15 @@ pub struct TlsSpec {
     /// members (kubectl quorate restart). An edit of the names server or peer restarts the members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secrets: Option<TlsSecrets>,
+}
+
+/// Who may connect without TLS.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Plain {
+    /// Applications.
+    Clients,
+    /// Other members.
+    Peers,
 }
 
 /// Where the certificates come from.
@@ -653,6 +679,26 @@ pub struct AuthSpec {
     /// Default: false. An edit takes effect at once and restarts nothing.
     #[serde(default)]
     pub enabled: bool,
+    /// Signed tokens for clients that log in with a password, so that a login survives the restart of a member. Default: etcd's
+    /// simple tokens. An edit restarts the members one at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jwt: Option<JwtSpec>,
+}
+
+/// Signed tokens.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Default)]
+#[serde(rename_all = "camelCase")]
+pub struct JwtSpec {
+    /// Secret in this namespace with the private key in PEM, under the key jwt-token.pem. Members read it only when they start.
+    pub secret_ref: SecretRef,
+    /// Signature algorithm, such as RS256, PS512, ES256 or EdDSA. Default: RS256.
+    #[serde(default = "default_sign_method")]
+    #[schemars(length(max = 8), regex(pattern = "^((RS|PS|ES|HS)(256|384|512)|EdDSA)$"))]
+    pub sign_method: String,
+    /// Lifetime of a token, as a duration such as 10m. Default: 10m.
+    #[serde(default = "default_token_life")]
+    #[schemars(length(max = 16), regex(pattern = "^([1-9][0-9]{0,5}(h|m|s))+$"))]
+    pub ttl: String,
 }
 
 /// Automatic replacement of members that are down or have bad data.
@@ -831,6 +877,16 @@ pub struct EtcdClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"], "maxItems" = 64))]
     pub members: Vec<MemberStatus>,
+    /// The other side of spec.handover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handover: Option<HandoverStatus>,
+    /// Port of the members' peer URLs without TLS, while any has one: 2380 as in tls.mode Disabled, or 2382 beside TLS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plain_peer_port: Option<u16>,
+    /// Services for which the operator may have created an EndpointSlice.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub aliases: Vec<String>,
     /// The roll-out of an edited spec, or of a requested restart. Absent while no member waits for its restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub roll_out: Option<RollOutStatus>,
@@ -851,7 +907,7 @@ pub struct EtcdClusterStatus {
     /// Conditions of the cluster. Present unless the spec is invalid: Ready (it serves with quorum; absent while the cluster is hibernated),
     /// AllMembersHealthy, UpToDate (all members run the observed spec), QuorumSafe (one more member may fail) and, with TLS,
     /// CertificatesValid. Present
-    /// only while true: Reconciling (work is in progress), Stalled (you have to act), Paused and ForeignVolumes
+    /// only while true: Reconciling (work is in progress), Stalled (you have to act), Paused, Handover (its stage) and ForeignVolumes
     /// (volumes of an earlier EtcdCluster of this name exist).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
@@ -1032,6 +1088,14 @@ pub(crate) fn definition() -> CustomResourceDefinition {
     })
 }
 
+fn default_sign_method() -> String {
+    "RS256".into()
+}
+
+fn default_token_life() -> String {
+    "10m".into()
+}
+
 fn default_replicas() -> i32 {
     3
 }
@@ -1078,6 +1142,12 @@ fn default_resources() -> ResourceRequirements {
 }
 
 impl EtcdCluster {
+    /// The mode by which clients reach every member. After an edit it is Disabled until all members have certificates.
+    pub fn served_tls(&self) -> TlsMode {
+        let port = self.status.as_ref().and_then(|status| status.plain_peer_port);
+        if port == Some(2380) { TlsMode::Disabled } else { self.spec.tls.mode }
+    }
+
     /// etcd's ID of the cluster, once it is on record.
     pub fn cluster_id(&self) -> Option<&str> {
         self.status.as_ref()?.cluster_id.as_deref()

@@ -41,6 +41,9 @@ pub const PAUSED: &str = "Paused";
 /// Volumes of another EtcdCluster of this name exist (present only while true).
 pub const FOREIGN_VOLUMES: &str = "ForeignVolumes";
 
+/// The stage of a handover (present only while `spec.handover` is set).
+pub const HANDOVER: &str = "Handover";
+
 /// The wanted content of a condition. [`set`] adds the time of its last change.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Statement {

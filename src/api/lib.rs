@@ -9,6 +9,7 @@ pub mod condition;
 mod crd;
 pub mod db_usage;
 pub mod duration;
+pub mod handover;
 pub mod mirror;
 mod mirror_rules;
 pub mod pod;

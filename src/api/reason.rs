@@ -135,6 +135,20 @@ reasons! {
     ClusterIDMismatch,
     /// etcd's member list has a member that Quorate did not add.
     UnknownMember,
+    /// Members join the guests of a handover, or leave them.
+    HandingOver,
+    /// Members run beside the guests, which alone keep quorum.
+    Trying,
+    /// A handover waits until the user has stopped a guest, or has brought one back.
+    WaitingForGuest,
+    /// One side of a handover has the whole cluster.
+    HandedOver,
+    /// A handover cannot begin or continue.
+    HandoverRefused,
+    /// Another client has removed a member during a handover.
+    RemovedByOthers,
+    /// The Service of an alias also leads to Pods that are not of this etcd cluster.
+    OthersBehindAlias,
     /// The annotation `quorate.dev/adopt` names a UID of which no volume exists.
     NothingToAdopt,
     /// The operator's plan would break one of its own invariants.
@@ -301,6 +315,10 @@ impl Reason {
                 | R::PodDeleted
                 | R::VolumeDeleted
                 | R::Scaling
+                | R::HandingOver
+                | R::Trying
+                | R::WaitingForGuest
+                | R::HandedOver
                 | R::MembershipChanged
                 | R::VolumeGrowing
                 | R::VolumeRetired

@@ -377,9 +377,73 @@ pub(crate) fn deadline_is_a_duration() -> Rule {
 
 pub(crate) fn tls_mode_stays() -> Rule {
     explained(
-        "self == oldSelf".to_owned(),
-        "'tls.mode cannot change in place (' + oldSelf + ' -> ' + self + '): members with the old and the new \
-         mode cannot connect to each other. Keep ' + oldSelf + ', or create a new EtcdCluster and copy the keys.'",
+        "self.mode == oldSelf.mode || (oldSelf.mode == 'Disabled' && has(self.plain) && size(self.plain) == 2)".to_owned(),
+        "'tls.mode cannot change in place (' + oldSelf.mode + ' -> ' + self.mode + '): members with the old and the new \
+         mode cannot connect to each other. ' + (oldSelf.mode == 'Disabled' ? 'Add tls.plain: [Clients, Peers] to the same \
+         edit.' : 'Keep the mode, or create a new EtcdCluster and copy the keys.')",
+    )
+}
+
+/// After the edit only the status tells that the members have no certificates yet.
+pub(crate) fn tls_waits_for_the_operator() -> Rule {
+    Rule::new(
+        "self.spec.tls.mode == oldSelf.spec.tls.mode || oldSelf.spec.tls.mode != 'Disabled' || !has(oldSelf.status) || \
+         (has(oldSelf.status.clusterID) && has(oldSelf.status.plainPeerPort) && !has(oldSelf.status.handover))",
+    )
+    .message(
+        "tls.mode can be changed only while the cluster has formed under this release of the operator, and has no guests. \
+         Use the edit again when it is Healthy.",
+    )
+}
+
+pub(crate) fn handover_stays_with_guests() -> Rule {
+    Rule::new(
+        "!has(oldSelf.status) || !has(oldSelf.status.handover) || !has(oldSelf.spec.handover) || (has(self.spec.handover) && \
+         self.spec.version == oldSelf.spec.version && self.spec.auth.enabled == oldSelf.spec.auth.enabled && \
+         has(self.spec.auth.jwt) == has(oldSelf.spec.auth.jwt))",
+    )
+    .message(
+        "While the cluster has guests, handover cannot be removed, and version and auth cannot change. Use goal Take until no \
+         guest is left, or goal Give and then delete the EtcdCluster.",
+    )
+}
+
+pub(crate) fn handover_needs_three() -> Rule {
+    Rule::new("!has(self.handover) || self.handover.goal == 'Give' || self.replicas >= 3")
+        .message("replicas must be at least 3 for a handover: of two voters none can stop. Use 3, and shrink afterwards.")
+}
+
+pub(crate) fn handover_keeps_running() -> Rule {
+    Rule::new("!has(self.handover) || (self.state == 'Running' && !(has(self.startFrom) && has(self.startFrom.givesUp)))")
+        .message("A cluster with a handover cannot hibernate or be restored. Use state Running, and remove startFrom.givesUp.")
+}
+
+pub(crate) fn handover_has_endpoints() -> Rule {
+    Rule::new("self.goal == 'Give' || (has(self.endpoints) && size(self.endpoints) > 0)").message(
+        "handover.endpoints is required for the goals Try and Take. Add a client URL of the running etcd.",
+    )
+}
+
+pub(crate) fn auto_tls_needs_plain_peers() -> Rule {
+    Rule::new(
+        "!has(self.handover) || !has(self.handover.autoTLS) || !self.handover.autoTLS || (self.tls.mode != 'Disabled' && \
+         has(self.tls.plain) && 'Peers' in self.tls.plain)",
+    )
+    .message("handover.autoTLS needs TLS with plain text for peers. Add Peers to tls.plain, in a mode other than Disabled.")
+}
+
+pub(crate) fn tokens_are_set_once() -> Rule {
+    Rule::new("!has(self.auth.jwt) || !has(self.extraArgs) || !('auth-token' in self.extraArgs)")
+        .message("auth.jwt and extraArgs.auth-token set the same flag. Keep one of them.")
+}
+
+/// `field` is the path below `spec`.
+pub(crate) fn are_urls(field: &str) -> Rule {
+    Rule::new("self.all(url, url.matches('^https?://[^/ ,=@]+:[0-9]{1,5}$'))").message(
+        format!(
+            "{field} must be URLs with a port and without a path. Use URLs such as http://etcd.db.svc:2379."
+        )
+        .as_str(),
     )
 }
 

@@ -11,6 +11,13 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         &["-A -o json", "--endpoints https://10.0.0.1:2379 --cacert ca.crt --cert tls.crt --key tls.key"],
     ),
     ("replace", &["main main-2 --storage-class fast --wait", "main --on-node worker-1 --dry-run"]),
+    (
+        "adopt",
+        &[
+            "main --release etcd",
+            "main --endpoints https://10.0.0.1:2379 --cacert ca.crt --cert tls.crt --key tls.key",
+        ],
+    ),
     ("restart", &["main --wait", "main main-1"]),
     ("backup now", &["main"]),
     ("backup save", &["main main.db", "main s3://backups/etcd --keep 48"]),

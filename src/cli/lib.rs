@@ -2,6 +2,7 @@
 //!
 //! All other crates take their settings as values, so that tests can run them without a process.
 
+mod adopt;
 mod backup;
 mod completion;
 mod connect;
@@ -60,6 +61,11 @@ enum Command {
     /// Show in one line whether a cluster is healthy; also for an etcd that Quorate does not run.
     #[command(after_help = EXIT_CODES)]
     Health(health::Arguments),
+    /// Check whether a running etcd can come under Quorate, and print the EtcdCluster for it; changes nothing.
+    #[command(
+        after_help = "Exit codes: 0 it can, 2 refused or failed, 3 wrong usage, 4 forbidden, 5 timed out."
+    )]
+    Adopt(adopt::Arguments),
     /// Replace a member, to move it to another disk, node or zone, or because its data are bad.
     #[command(after_help = EXIT_CODES)]
     Replace(replace::Arguments),
@@ -232,6 +238,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Status(arguments) => status::execute(arguments).await,
         Command::Ctl(arguments) => ctl::execute(arguments).await,
         Command::Health(arguments) => health::execute(arguments).await,
+        Command::Adopt(arguments) => adopt::execute(arguments).await,
         Command::Replace(arguments) => replace::execute(arguments).await,
         Command::Restart(arguments) => restart::execute(arguments).await,
         Command::Backup(arguments) => backup::execute(arguments).await,

@@ -239,13 +239,9 @@ impl Members {
 /// Addresses of client URLs.
 pub(crate) fn addresses(endpoints: &[String]) -> Result<BTreeMap<String, Address>, Problem> {
     let address = |url: &String| {
-        let dial = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
-        let dial = dial.map(|dial| dial.trim_end_matches('/')).filter(|dial| dial.contains(':'));
-        let (host, _) = dial.and_then(|dial| dial.rsplit_once(':')).ok_or_else(|| {
-            Problem::Usage(format!("{url} is not a client URL; use one such as https://10.0.0.1:2379"))
-        })?;
-        let name = host.trim_matches(['[', ']']).to_owned();
-        Ok((url.clone(), Address { dial: dial.unwrap_or_default().to_owned(), name }))
+        let wrong =
+            || Problem::Usage(format!("{url} is not a client URL; use one such as https://10.0.0.1:2379"));
+        Ok((url.clone(), Address::of_url(url).ok_or_else(wrong)?))
     };
     endpoints.iter().map(address).collect()
 }

@@ -9,6 +9,8 @@ use std::time::Duration;
 use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
 use quorate_etcd::address::{Address, ClientIdentity};
 
+use crate::guest;
+
 /// How long the TCP and TLS handshakes may take together.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 
@@ -41,7 +43,16 @@ pub enum ConnectError {
 
 /// Connects to the member at `address`.
 pub async fn connect(address: &Address, identity: Option<&ClientIdentity>) -> Result<Client, ConnectError> {
-    connect_with(address, identity, ConnectOptions::new()).await
+    let Some(login) = guest::login() else {
+        return connect_with(address, identity, ConnectOptions::new()).await;
+    };
+    let options = ConnectOptions::new().with_user(&login.user, &login.password).with_auto_token_refresh(true);
+    let certificate = identity.map(|identity| identity.certificate.clone()).unwrap_or_default();
+    guest::session(
+        (address.dial.clone(), certificate, login),
+        Box::pin(connect_with(address, identity, options)),
+    )
+    .await
 }
 
 /// The same, for a long watch: a member that has lost its leader ends it. Otherwise it would be silent for ever.

@@ -1,11 +1,15 @@
-//! Reads one page over plain HTTP, with a deadline and a size limit.
+//! Reads one page over HTTP, with a deadline and a size limit.
 //!
 //! HTTP/1.0 is enough for a small answer: the server closes the connection at its end.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use quorate_etcd::address::{Address, ClientIdentity};
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 /// Metrics and states are answered from memory, so a longer wait means a network that drops packets.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -14,7 +18,27 @@ const LONGEST_ANSWER: u64 = 1 << 20;
 
 /// The body of a 200 answer of `host` (`address:port`), or an error text.
 pub async fn read(host: &str, path: &str) -> Result<Vec<u8>, String> {
-    let answer = async { ask(TcpStream::connect(host).await?, host, path).await };
+    page(host, async { ask(TcpStream::connect(host).await?, host, path).await }).await
+}
+
+/// The same at a member's client port.
+pub(crate) async fn read_from(
+    address: &Address,
+    identity: Option<&ClientIdentity>,
+    path: &str,
+) -> Result<Vec<u8>, String> {
+    let Some(identity) = identity else { return read(&address.dial, path).await };
+    let config =
+        crate::handshake::config(identity, rustls::DEFAULT_VERSIONS).map_err(|error| error.to_string())?;
+    let name = ServerName::try_from(address.name.clone()).map_err(|error| error.to_string())?;
+    let answer = async {
+        let tcp = TcpStream::connect(&address.dial).await?;
+        ask(TlsConnector::from(Arc::new(config)).connect(name, tcp).await?, &address.dial, path).await
+    };
+    page(&address.dial, answer).await
+}
+
+async fn page(host: &str, answer: impl Future<Output = std::io::Result<Vec<u8>>>) -> Result<Vec<u8>, String> {
     match tokio::time::timeout(DEADLINE, answer).await {
         Err(_) => Err(format!("no answer from {host} within {} s", DEADLINE.as_secs())),
         Ok(Err(error)) => Err(format!("{host}: {error}")),
@@ -30,12 +54,19 @@ pub(crate) async fn fails(host: &str, path: &str) -> bool {
     answer.is_ok_and(|answer| answer.split(|byte| *byte == b' ').nth(1) == Some(b"503"))
 }
 
-async fn ask(mut stream: TcpStream, host: &str, path: &str) -> std::io::Result<Vec<u8>> {
+async fn ask(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    host: &str,
+    path: &str,
+) -> std::io::Result<Vec<u8>> {
     let request = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut answer = Vec::new();
-    stream.take(LONGEST_ANSWER).read_to_end(&mut answer).await?;
-    Ok(answer)
+    match stream.take(LONGEST_ANSWER).read_to_end(&mut answer).await {
+        // The server may close without TLS's last message.
+        Err(error) if error.kind() != std::io::ErrorKind::UnexpectedEof => Err(error),
+        Ok(_) | Err(_) => Ok(answer),
+    }
 }
 
 fn body(answer: &[u8]) -> Result<&[u8], String> {

@@ -3,6 +3,7 @@
 pub mod auth;
 pub mod connect;
 pub mod error;
+pub mod guest;
 pub mod handshake;
 pub mod heartbeat;
 pub mod http;

@@ -8,12 +8,13 @@ use futures::{StreamExt, TryStreamExt};
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::hash::KeyHash;
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
-use quorate_etcd::survey::{Alarm, Peers, Silence, Survey};
+use quorate_etcd::survey::{Alarm, GuestMetrics, Inspection, Peers, Silence, Survey};
 use quorate_etcd::{ClusterId, MemberId};
 use tokio::sync::Semaphore;
 
 use crate::connect::connect;
 use crate::error::{chain, error_message};
+use crate::guest;
 use crate::key_hash::hash_keys;
 use crate::survey::{HASH_DEADLINE, hash, heard, is_cut_off, is_ready, listed, peers, survey};
 
@@ -103,6 +104,23 @@ impl Members for Dialled {
         Box::pin(async move { is_cut_off(&member).await })
     }
 
+    fn guest_metrics(
+        &self,
+        member: Address,
+        identity: Option<ClientIdentity>,
+    ) -> Asked<'_, Result<GuestMetrics, Silence>> {
+        Box::pin(async move { guest::metrics(&member, identity.as_ref()).await })
+    }
+
+    fn inspect(
+        &self,
+        member: Address,
+        identity: Option<ClientIdentity>,
+        object: (String, String),
+    ) -> Asked<'_, Result<Inspection, Silence>> {
+        Box::pin(async move { guest::inspect(&member, identity.as_ref(), object).await })
+    }
+
     fn change(
         &self,
         member: Address,
@@ -145,6 +163,7 @@ async fn ask_for(client: &mut Client, call: Call) -> Result<(), Error> {
             let options = MemberAddOptions::new().with_is_learner();
             client.cluster_client().member_add(vec![url], Some(options)).await.map(drop)
         }
+        Call::Update(id, url) => client.cluster_client().member_update(id.0, vec![url]).await.map(drop),
         Call::Promote(id) => client.member_promote(id.0).await.map(drop),
         Call::Remove(id) => client.cluster_client().member_remove(id.0).await.map(drop),
         Call::MoveLeader(id) => client.move_leader(id.0).await.map(drop),

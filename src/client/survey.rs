@@ -244,6 +244,7 @@ pub(crate) fn listed(list: &etcd_client::MemberListResponse) -> Vec<ListedMember
         id: MemberId(member.id()),
         name: member.name().to_owned(),
         peer_urls: member.peer_urls().to_vec(),
+        client_urls: member.client_urls().to_vec(),
         learner: member.is_learner(),
     };
     list.members().iter().map(row).collect()

@@ -19,3 +19,20 @@ pub struct Address {
     /// DNS name that the server certificate must carry.
     pub name: String,
 }
+
+/// User and password. It has no `Debug` either.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Login {
+    pub user: String,
+    pub password: String,
+}
+
+impl Address {
+    /// The address in a URL such as `https://10.0.0.1:2379`.
+    pub fn of_url(url: &str) -> Option<Self> {
+        let dial =
+            url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"))?.trim_end_matches('/');
+        let (host, _) = dial.rsplit_once(':')?;
+        Some(Self { dial: dial.to_owned(), name: host.trim_matches(['[', ']']).to_owned() })
+    }
+}

@@ -6,6 +6,8 @@ use crate::version::{Minor, Version};
 
 pub const CLIENT_PORT: u16 = 2379;
 pub const PEER_PORT: u16 = 2380;
+/// Port for peers without TLS, beside [`PEER_PORT`]. Unlike the client port, a peer port cannot serve both.
+pub const PLAIN_PEER_PORT: u16 = 2382;
 /// Port for metrics and probes, in plain HTTP.
 pub const METRICS_PORT: u16 = 2381;
 /// etcd's data directory inside the member's volume.
@@ -39,18 +41,52 @@ pub enum InitialState {
     Existing,
 }
 
+/// How a member speaks with its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum PeerPorts {
+    /// One port, with TLS if the cluster has it.
+    #[default]
+    Single,
+    /// Both ports without TLS, while the peer URLs move away from the port that gets it.
+    BothPlain,
+    /// One port with TLS, and one without.
+    Mixed,
+    /// The same with a self-signed certificate, and without verifying peers.
+    Unverified,
+}
+
+impl PeerPorts {
+    /// What these arguments set.
+    pub fn of(arguments: &[String]) -> Self {
+        let urls = arguments.iter().find_map(|argument| argument.strip_prefix("--listen-peer-urls="));
+        match urls.filter(|urls| urls.contains(',')) {
+            None => Self::Single,
+            Some(urls) if !urls.contains("https") => Self::BothPlain,
+            Some(_) if arguments.iter().any(|argument| argument == AUTO_TLS) => Self::Unverified,
+            Some(_) => Self::Mixed,
+        }
+    }
+}
+
+const AUTO_TLS: &str = "--peer-auto-tls=true";
+
 /// What etcd's command line depends on.
+#[expect(clippy::struct_excessive_bools, reason = "settings that do not depend on each other")]
 #[derive(Clone, Debug)]
 pub struct Flags<'a> {
     pub name: &'a str,
     /// DNS name of the member.
     pub address: &'a str,
-    /// Names and DNS names of all members of the first start, including this one.
+    /// Names and peer URLs of all members, including this one.
     pub initial_cluster: &'a [(String, String)],
     pub initial_state: InitialState,
     /// `--initial-cluster-token`.
     pub token: &'a str,
     pub tls: bool,
+    /// Whether clients may also connect without TLS.
+    pub plain_clients: bool,
+    pub peer_ports: PeerPorts,
+    pub peer_url: &'a str,
     /// etcd's release.
     pub version: Version,
     /// `--quota-backend-bytes`.
@@ -82,6 +118,11 @@ impl Flags<'_> {
         if self.tls {
             arguments.extend(transport_security());
         }
+        if self.peer_ports == PeerPorts::Unverified {
+            // With certificate files etcd ignores the flag.
+            arguments.retain(|argument| !argument.starts_with("--peer-"));
+            arguments.push(AUTO_TLS.to_owned());
+        }
         arguments.extend(self.limits());
         arguments.extend(safety(self.version.minor, self.checked, self.compares_compactions));
         arguments.extend(self.extra.iter().map(|(name, value)| format!("--{name}={value}")));
@@ -89,11 +130,8 @@ impl Flags<'_> {
     }
 
     fn identity(&self) -> Vec<String> {
-        let peers: Vec<String> = self
-            .initial_cluster
-            .iter()
-            .map(|(name, address)| format!("{name}={}", url(self.tls, address, PEER_PORT)))
-            .collect();
+        let peers: Vec<String> =
+            self.initial_cluster.iter().map(|(name, url)| format!("{name}={url}")).collect();
         let state = match self.initial_state {
             InitialState::New => "new",
             InitialState::Existing => "existing",
@@ -104,16 +142,24 @@ impl Flags<'_> {
             format!("--initial-cluster={}", peers.join(",")),
             format!("--initial-cluster-state={state}"),
             format!("--initial-cluster-token={}", self.token),
-            format!("--initial-advertise-peer-urls={}", url(self.tls, self.address, PEER_PORT)),
-            format!("--advertise-client-urls={}", url(self.tls, self.address, CLIENT_PORT)),
+            format!("--initial-advertise-peer-urls={}", self.peer_url),
+            format!(
+                "--advertise-client-urls={}",
+                url(self.tls && !self.plain_clients, self.address, CLIENT_PORT)
+            ),
         ]
     }
 
     /// `[::]` also takes IPv4 connections.
     fn listeners(&self) -> Vec<String> {
+        let any = |tls, port| url(tls, "[::]", port);
+        let mut clients = vec![any(self.tls, CLIENT_PORT)];
+        clients.extend(self.plain_clients.then(|| any(false, CLIENT_PORT)));
+        let mut peers = vec![any(self.tls && self.peer_ports != PeerPorts::BothPlain, PEER_PORT)];
+        peers.extend((self.peer_ports != PeerPorts::Single).then(|| any(false, PLAIN_PEER_PORT)));
         vec![
-            format!("--listen-client-urls={}", url(self.tls, "[::]", CLIENT_PORT)),
-            format!("--listen-peer-urls={}", url(self.tls, "[::]", PEER_PORT)),
+            format!("--listen-client-urls={}", clients.join(",")),
+            format!("--listen-peer-urls={}", peers.join(",")),
             format!("--listen-metrics-urls={}", url(false, "[::]", METRICS_PORT)),
         ]
     }

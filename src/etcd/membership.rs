@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::address::{Address, ClientIdentity};
 use crate::error::{EtcdError, is_from_server};
 use crate::hash::KeyHash;
-use crate::survey::{Alarm, ListedMember, Peers, Silence, Survey};
+use crate::survey::{Alarm, GuestMetrics, Inspection, ListedMember, Peers, Silence, Survey};
 use crate::version::Minor;
 use crate::{ClusterId, MemberId};
 
@@ -24,6 +24,8 @@ pub enum Call {
     Promote(MemberId),
     /// Removes a member for good: its ID is never used again.
     Remove(MemberId),
+    /// Gives a voter another peer URL. A learner would become a voter in some lists by that (etcd issue 21737).
+    Update(MemberId, String),
     /// Transfers leadership to this voter. Only the leader accepts the request.
     MoveLeader(MemberId),
     /// Disarms a member's alarm.
@@ -104,6 +106,21 @@ pub trait Members: Send + Sync {
     /// Whether a member is known not to reach the leader. A learner's status does not show that: it names its last leader
     /// for ever. etcd promotes it as long as it has nine tenths of the log (tried on 3.5.35, 3.6.16, 3.7.3).
     fn is_cut_off(&self, member: Address) -> Asked<'_, bool>;
+    /// Reads the metrics at the client port of a member that Quorate does not run.
+    fn guest_metrics(
+        &self,
+        member: Address,
+        identity: Option<ClientIdentity>,
+    ) -> Asked<'_, Result<GuestMetrics, Silence>>;
+
+    /// Examines such a member. `object` is the key and the UID of an object of this Kubernetes cluster.
+    fn inspect(
+        &self,
+        member: Address,
+        identity: Option<ClientIdentity>,
+        object: (String, String),
+    ) -> Asked<'_, Result<Inspection, Silence>>;
+
     /// Asks one member for a change.
     fn change(
         &self,
@@ -130,6 +147,7 @@ impl std::fmt::Display for Call {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::AddLearner(url) => write!(formatter, "add the learner {url}"),
+            Self::Update(id, url) => write!(formatter, "give {id} the peer URL {url}"),
             Self::Promote(id) => write!(formatter, "promote {id}"),
             Self::Remove(id) => write!(formatter, "remove {id}"),
             Self::MoveLeader(id) => write!(formatter, "move leadership to {id}"),

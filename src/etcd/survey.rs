@@ -49,6 +49,8 @@ pub struct ListedMember {
     /// Its name; empty until it has started once.
     pub name: String,
     pub peer_urls: Vec<String>,
+    /// Empty until it has started once.
+    pub client_urls: Vec<String>,
     pub learner: bool,
 }
 
@@ -58,6 +60,31 @@ pub enum Alarm {
     NoSpace,
     /// Data differ between members.
     Corrupt,
+}
+
+/// What the metrics of a member say that Quorate does not run.
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct GuestMetrics {
+    pub quota_bytes: Option<u64>,
+    /// The members at whose peer URLs it has got an answer. A connection does not show that, since either side may open it.
+    pub dialled: BTreeSet<MemberId>,
+}
+
+/// What must be known of a running etcd before a member joins it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct Inspection {
+    pub auth: bool,
+    /// The kind of token that a login has returned.
+    pub tokens: Option<Tokens>,
+    pub has_v2_keys: bool,
+    /// Whether it has the key that was asked for, with that UID or encrypted.
+    pub holds_object: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tokens {
+    Simple,
+    Signed,
 }
 
 /// Why a member did not answer: the chain of errors in one line.

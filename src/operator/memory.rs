@@ -18,6 +18,7 @@ use quorate_plan::rules::Finding;
 
 use crate::clock::Clock;
 use crate::cluster::defragmentation::Defragmentation;
+use crate::cluster::observe::guest_keys::GuestKeys;
 use crate::cluster::observe::hashes::HashRounds;
 use crate::refusals::Refusals;
 
@@ -61,6 +62,7 @@ struct ObjectState {
     /// When each question was last asked.
     asked: HashMap<Question, Timestamp>,
     hash_rounds: HashRounds,
+    guest_keys: GuestKeys,
     defragmentation: Defragmentation,
     /// When the members' logs were read, and what they say about refused peers.
     translated: Option<(Timestamp, Option<Translated>)>,
@@ -214,6 +216,11 @@ impl Memory {
     /// Stores them for the next reconcile.
     pub(crate) fn keep_hash_rounds(&self, uid: &str, rounds: HashRounds) {
         self.change(uid, |state| state.hash_rounds = rounds);
+    }
+
+    /// Stores the comparison with a cluster's guests, and returns the one before.
+    pub(crate) fn swap_guest_keys(&self, uid: &str, keys: GuestKeys) -> GuestKeys {
+        self.change(uid, |state| std::mem::replace(&mut state.guest_keys, keys))
     }
 
     /// Takes the request for a cluster's defragmentation, to wait for it or replace it.

@@ -181,7 +181,7 @@ pub async fn reconcile<K: Kind>(
     Ok(Action::Wait(PAUSE))
 }
 
-fn is_name(name: &str) -> bool {
+pub(crate) fn is_name(name: &str) -> bool {
     name.starts_with(char::is_alphanumeric)
         && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-.".contains(letter))
 }

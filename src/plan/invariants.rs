@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use quorate_api::cluster::ClusterState;
+use quorate_api::handover::Goal;
 use quorate_api::reason::Reason;
 use quorate_api::replacement::{Phase, ReplacementStrategy};
 use quorate_etcd::MemberId;
@@ -54,7 +55,8 @@ pub fn violation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<
 
 /// Returns the first invariant that a plan breaks.
 pub fn check(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
-    let rules: [Rule; 6] = [no_action, bootstrap, deletions, creations, records_on_objects, membership];
+    let rules: [Rule; 7] =
+        [no_action, bootstrap, beside_guests, deletions, creations, records_on_objects, membership];
     rules.iter().find_map(|rule| rule(desired, observed, plan))
 }
 
@@ -77,7 +79,9 @@ fn bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Viol
         let volume = observed.volumes.get(name).filter(|volume| is_ours(desired, volume));
         volume.is_some_and(|volume| volume.identity.is_some())
     };
-    let exists = record.cluster_id.is_some() || record.member_names(&desired.name).iter().any(has_identity);
+    let joins = desired.spec.handover.is_some() && record.bootstrap.is_none();
+    let exists =
+        joins || record.cluster_id.is_some() || record.member_names(&desired.name).iter().any(has_identity);
     let bootstraps = created(plan, ObjectKind::Pod).any(|pod| pod.to_string().contains("cluster-state=new"));
     let next = plan.record.as_ref();
     // A user may give the data of a sleeping cluster up for a backup that was tried.
@@ -92,11 +96,61 @@ fn bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Viol
     });
     let unverified =
         next.and_then(|next| next.cluster_id).filter(|_| record.cluster_id.is_none()).is_some_and(|id| {
-            !observed.volumes.values().any(|volume| volume.identity.is_some_and(|(cluster, _)| cluster == id))
+            let asked =
+                desired.spec.handover.as_ref().is_some_and(|handover| handover.cluster_id.parse() == Ok(id));
+            let of_guests = asked && observed.guests.answers().any(|answer| answer.cluster_id == id);
+            !of_guests
+                && !observed
+                    .volumes
+                    .values()
+                    .any(|volume| volume.identity.is_some_and(|(cluster, _)| cluster == id))
         });
     when(exists && bootstraps, Violation::SecondBootstrap)
         .or_else(|| when(rewrites, Violation::ClusterIdChanged))
         .or_else(|| when(unverified, Violation::ClusterIdUnverified))
+}
+
+/// H-2 to H-6.
+fn beside_guests(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
+    let listed = observed.listed().unwrap_or_default();
+    let guests: Vec<&ListedMember> =
+        listed.iter().filter(|member| desired.is_guest(&member.peer_urls)).collect();
+    let step = plan.step.as_ref().filter(|_| !guests.is_empty())?;
+    let Step::Change(change) = step else {
+        return when(
+            matches!(step, Step::Restart(_) | Step::Stop(_) | Step::Defragment(_)),
+            Violation::StopsBesideGuests,
+        );
+    };
+    let keys = observed.guests.keys.as_ref();
+    let are_equal = keys.is_some_and(|keys| keys.values().collect::<BTreeSet<_>>().len() == 1);
+    change.calls.iter().find_map(|call| match call {
+        Call::Remove(id) if guests.iter().any(|guest| guest.id == *id) => {
+            let answers = observed.guests.answers().any(|answer| answer.member_id == *id);
+            let is_cut = observed.guests.connected.as_ref().is_some_and(|connected| !connected.contains(id));
+            when(desired.goal() != Some(Goal::Take) || answers || !is_cut, Violation::RunningGuestRemoved)
+                .or_else(|| when(!are_equal, Violation::KeysNotCompared))
+        }
+        Call::Promote(id) => {
+            let voters = listed.iter().filter(|member| !member.learner).count() + 1;
+            let outvoted = desired.goal() != Some(Goal::Take) && guests.len() < quorum(voters);
+            when(outvoted, Violation::GuestsOutvoted).or_else(|| {
+                when(
+                    !are_equal || !keys.is_some_and(|keys| keys.contains_key(id)),
+                    Violation::KeysNotCompared,
+                )
+            })
+        }
+        Call::AddLearner(_) => {
+            when(listed.iter().any(|member| member.learner), Violation::SecondLearnerBesideGuests)
+        }
+        Call::Remove(_)
+        | Call::Update(..)
+        | Call::MoveLeader(_)
+        | Call::Disarm(..)
+        | Call::Nudge(_)
+        | Call::Downgrade(_) => None,
+    })
 }
 
 /// I-1 and I-3: a deleted object serves no client, contains no member's data, and is the observed one.
@@ -163,7 +217,9 @@ fn drain(desired: &Desired, observed: &Observed, precondition: &Precondition) ->
     let (listed, healthy) = (observed.listed().unwrap_or_default(), healthy(observed));
     let voters: Vec<&ListedMember> = listed.iter().filter(|member| !member.learner).collect();
     let member = voters.iter().copied().find(|member| member.name == precondition.name);
-    let leaves = voters.len() > desired.replicas || is_replaced(observed, member);
+    let leaves = voters.len() > desired.replicas
+        || desired.goal() == Some(Goal::Give)
+        || is_replaced(observed, member);
     let is_spare = voters.len() > 2 && voters.iter().all(|voter| healthy.contains(&voter.id));
     when(
         !leaves || !is_spare || member.is_none_or(|member| leads(observed, member.id)),
@@ -304,6 +360,7 @@ fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Op
             ObjectKind::ConfigMap
             | ObjectKind::CronJob
             | ObjectKind::Deployment
+            | ObjectKind::EndpointSlice
             | ObjectKind::EtcdCluster
             | ObjectKind::EtcdMemberReplacement
             | ObjectKind::EtcdRestore
@@ -320,7 +377,9 @@ fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Op
 fn membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let Step::Change(change) = plan.step.as_ref()? else { return None };
     let listed = observed.listed().unwrap_or_default();
-    let has_unknown_member = listed.iter().any(|member| desired.member_of(&member.peer_urls).is_none());
+    let has_unknown_member = listed
+        .iter()
+        .any(|member| desired.member_of(&member.peer_urls).is_none() && !desired.is_guest(&member.peer_urls));
     when(change.members != listed, Violation::StaleMemberList)
         .or_else(|| when(has_unknown_member, Violation::UnknownMember))
         .or_else(|| {
@@ -331,15 +390,13 @@ fn membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Vio
 
 /// IDs of the members that have answered a linearizable read in this observation.
 fn healthy(observed: &Observed) -> BTreeSet<MemberId> {
-    let answers = observed.known_answers().filter(|(_, answer)| answer.quorum.is_some());
-    answers.map(|(_, answer)| answer.member_id).collect()
+    observed.serving().map(|answer| answer.member_id).collect()
 }
 
 /// Whether a member leads, as the healthy members say. One that was stopped for a while may still take itself for the
 /// leader.
 fn leads(observed: &Observed, id: MemberId) -> bool {
-    let mut healthy = observed.known_answers().filter(|(_, answer)| answer.quorum.is_some());
-    healthy.any(|(_, answer)| answer.leader == Some(id))
+    observed.serving().any(|answer| answer.leader == Some(id))
 }
 
 /// The member list after the calls so far.
@@ -382,6 +439,7 @@ impl List {
                     id: MemberId(0),
                     name: String::new(),
                     peer_urls: vec![url.clone()],
+                    client_urls: Vec::new(),
                     learner: true,
                 });
                 when(learners >= MOST_LEARNERS, Violation::ThirdLearner)
@@ -417,6 +475,10 @@ impl List {
                     })
                     .or_else(|| when(!self.has_quorum(), Violation::RemovalLosesQuorum))
             }
+            Call::Update(id, _) => when(
+                !self.was_whole || !self.voters().any(|member| member.id == *id),
+                Violation::UnsafePeerUrl,
+            ),
             Call::MoveLeader(id) => when(!self.healthy.contains(id), Violation::LeaderMovedToSilent),
             Call::Disarm(id, alarm) => {
                 let listed = self.members.iter().any(|member| member.id == *id);
@@ -513,4 +575,10 @@ violations! {
     LeaderMovedToSilent: "moves the leadership to a member that does not answer",
     AlarmNotOver: "disarms an alarm that is not over",
     DowngradeWhileDegraded: "changes the data format while a voter is down",
+    UnsafePeerUrl: "changes the peer URL of a learner, or while a voter is down",
+    StopsBesideGuests: "stops a member while there are guests",
+    RunningGuestRemoved: "removes a guest that may run, or without the goal Take",
+    KeysNotCompared: "promotes a member or removes a guest before their keys are known to be equal",
+    GuestsOutvoted: "takes the quorum from the guests without the goal Take",
+    SecondLearnerBesideGuests: "adds a second learner beside guests",
 }

@@ -10,6 +10,7 @@ pub enum ObjectKind {
     ConfigMap,
     CronJob,
     Deployment,
+    EndpointSlice,
     EtcdCluster,
     EtcdMemberReplacement,
     EtcdRestore,
@@ -28,6 +29,7 @@ impl ObjectKind {
             Self::ConfigMap => "ConfigMap",
             Self::CronJob => "CronJob",
             Self::Deployment => "Deployment",
+            Self::EndpointSlice => "EndpointSlice",
             Self::EtcdCluster => "EtcdCluster",
             Self::EtcdMemberReplacement => "EtcdMemberReplacement",
             Self::EtcdRestore => "EtcdRestore",
@@ -47,6 +49,7 @@ impl ObjectKind {
             }
             Self::CronJob | Self::Job => ("batch", "v1"),
             Self::Deployment => ("apps", "v1"),
+            Self::EndpointSlice => ("discovery.k8s.io", "v1"),
             Self::EtcdCluster | Self::EtcdMemberReplacement | Self::EtcdRestore => (GROUP, "v1alpha1"),
             Self::PodDisruptionBudget => ("policy", "v1"),
         };

@@ -24,6 +24,7 @@
 //! - A volume with another EtcdCluster's UID is never mounted, changed or deleted.
 
 pub mod desired;
+mod handover_status;
 pub mod installation;
 pub mod invariants;
 pub mod kind;

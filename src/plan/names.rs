@@ -106,6 +106,10 @@ pub const RESTORE: &str = "quorate.dev/restore";
 pub const RESTORE_ORDER: &str = "quorate.dev/restore-order";
 /// Label: UID of the EtcdBackup, EtcdBackupSchedule or EtcdRestore.
 pub const BACKUP_UID: &str = "quorate.dev/backup-uid";
+/// Finalizer of an EtcdCluster with a handover: its members leave the guests' member list before they are deleted.
+pub const HANDOVER: &str = "quorate.dev/handover";
+/// Kubernetes' label for the Service of an EndpointSlice.
+pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// Field manager of the operator.
 pub const MANAGER: &str = "quorate";
 
@@ -135,6 +139,11 @@ pub fn peers(cluster: &str) -> String {
 /// DNS name of a member, for other members and the operator.
 pub fn address(namespace: &str, cluster: &str, member: &str) -> String {
     format!("{member}.{}.{namespace}.svc", peers(cluster))
+}
+
+/// EndpointSlice of a cluster for a Service.
+pub fn slice(cluster: &str, service: &str) -> String {
+    format!("{service}.{cluster}.quorate")
 }
 
 /// Secret with the certificate authorities.

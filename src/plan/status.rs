@@ -10,8 +10,8 @@ use quorate_api::cluster::{
 };
 use quorate_api::condition;
 use quorate_api::condition::{
-    ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, FOREIGN_VOLUMES, PAUSED, QUORUM_SAFE, READY, RECONCILING,
-    STALLED, Statement, UP_TO_DATE,
+    ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, FOREIGN_VOLUMES, HANDOVER, PAUSED, QUORUM_SAFE, READY,
+    RECONCILING, STALLED, Statement, UP_TO_DATE,
 };
 use quorate_api::db_usage::DbUsage;
 use quorate_api::quantity::format_bytes;
@@ -21,7 +21,6 @@ use quorate_etcd::survey::{Alarm, Answer};
 
 use crate::desired::quota::{in_force, of_members};
 use crate::desired::{Desired, settings};
-use crate::names;
 use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::Volume;
@@ -31,6 +30,7 @@ use crate::observed::{Inputs, Observed, member_pod};
 use crate::rules::upgrade_backup::awaited_backup;
 use crate::rules::{Finding, last_good, question, restart_cause, restore, trial};
 use crate::tls::credentials::{Auth, LeafState, RotationStage, SecretState};
+use crate::{handover_status, names};
 
 /// Number of refused writes whose messages are in a condition.
 const MOST_REFUSALS: usize = 3;
@@ -71,6 +71,11 @@ pub fn status(
         ..desired.release.status(observed)
     });
     status.members = members;
+    if let Some(handover) = &mut status.handover {
+        handover_status::report(facts.inputs, handover);
+        let leads = handover.guests.iter().find(|guest| guest.role == "leader");
+        status.leader = status.leader.or(leads.map(|guest| guest.name.clone()));
+    }
     status.roll_out = roll_out(&facts);
     status.proven_settings = last_good::recorded(facts.inputs);
     status.authority = authority(before, observed);
@@ -102,6 +107,9 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
     status.cluster_id = record.cluster_id.map(|id| id.to_string());
     status.selector = Some(format!("{}={}", names::CLUSTER, desired.name));
     status.defragmentation.clone_from(&record.defragmentation);
+    status.handover = handover_status::recorded(before.handover.as_ref(), record);
+    status.plain_peer_port = record.plain_peer_port.or(desired.wanted_plain_port());
+    status.aliases = record.aliases.iter().cloned().collect();
     status.version = Some(VersionStatus {
         running: before.version.as_ref().and_then(|version| version.running.clone()),
         ..desired.release.recorded()
@@ -118,7 +126,7 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
         status.auth = None;
         status.restored_from = status.restored_from.filter(|from| from.cluster_id == *id);
     }
-    if !record.members.is_empty() {
+    if !record.members.is_empty() || !record.guests.is_empty() {
         status.members = record
             .members
             .iter()
@@ -341,6 +349,11 @@ fn statement_of(type_: &'static str, status: bool, reason: Reason, message: Stri
 }
 
 fn statements(before: &EtcdClusterStatus, facts: &Facts, now: Timestamp) -> Vec<Statement> {
+    if let Some((mut statements, works)) = handover_status::beside_guests(facts.inputs, facts.findings) {
+        statements.extend(certificates(facts).into_iter().chain(handover_status::stage(facts.findings)));
+        statements.extend(standstill(facts).or(works));
+        return statements;
+    }
     let unless_hibernated = |type_, of: fn(&Facts) -> Statement| match facts.hibernated() {
         Some(finding) => statement_of(type_, false, finding.reason, finding.message.clone()),
         None => of(facts),
@@ -358,6 +371,7 @@ fn statements(before: &EtcdClusterStatus, facts: &Facts, now: Timestamp) -> Vec<
     });
     statements.extend(certificates(facts));
     statements.extend(foreign_volumes(facts.inputs));
+    statements.extend(handover_status::stage(facts.findings));
     let stands = standstill(facts);
     statements.extend(stands.or_else(|| progress(before, facts, &ready, &members, now)));
     statements
@@ -957,6 +971,7 @@ fn worst(statements: &[Statement]) -> Option<&Statement> {
         .or_else(|| of(STALLED))
         .or_else(|| of(READY).filter(|ready| !ready.status))
         .or_else(|| of(RECONCILING))
+        .or_else(|| of(HANDOVER))
 }
 
 fn members(recorded: &EtcdClusterStatus, facts: &Facts) -> Vec<MemberStatus> {
@@ -994,6 +1009,9 @@ fn member(facts: &Facts, name: &str, ran: Option<String>) -> MemberStatus {
         None if facts.hibernated().is_some() => Reason::Hibernated,
         Some(finding) => finding.reason,
         None if observed.record.cluster_id.is_none() => Reason::Bootstrapping,
+        None if observed.record.joining.contains(name) && !observed.record.guests.is_empty() => {
+            Reason::HandingOver
+        }
         None if observed.record.joining.contains(name) => Reason::Scaling,
         None => Reason::MemberDown,
     };

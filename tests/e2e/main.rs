@@ -24,6 +24,7 @@ mod existing_volumes;
 mod faults;
 mod gitops;
 mod guard;
+mod handover;
 mod heal;
 mod install;
 mod large;

@@ -165,6 +165,22 @@ async fn mirrors() {
 }
 
 #[tokio::test]
+async fn adopting() {
+    story("adopting", async |story| {
+        crate::handover::old::install(story, "").await;
+        shell(story, &script("docs/adoption.md")).await;
+        story.healthy().await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn moving() {
+    guides("moving", &["docs/moving.md"]).await;
+    kubectl(&["delete", "namespace", "storage"]);
+}
+
+#[tokio::test]
 async fn lost_quorum() {
     story("lost", async |story| {
         create(story).await;

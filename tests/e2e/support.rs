@@ -132,7 +132,7 @@ pub(crate) async fn story_alone(name: &str, tell: impl AsyncFnOnce(&Story)) {
     in_namespace(name, tell).await;
 }
 
-async fn in_namespace(name: &str, tell: impl AsyncFnOnce(&Story)) {
+pub(crate) async fn in_namespace(name: &str, tell: impl AsyncFnOnce(&Story)) {
     failures_are_told_at_once();
     install();
     let client = Client::try_default().await.expect("KUBECONFIG names a cluster; `cargo verify` starts one");

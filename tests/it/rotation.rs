@@ -322,6 +322,7 @@ fn retiring(secrets: &Secrets, accept_old: [bool; 3]) -> Observed {
         id: MemberId(id),
         name: (*name).to_owned(),
         peer_urls: vec![secrets.desired.peer_url(name)],
+        client_urls: Vec::new(),
         learner: false,
     });
     let list: Vec<ListedMember> = list.collect();

@@ -72,6 +72,8 @@ pub fn nothing() -> Observed {
         peers: BTreeMap::new(),
         hashes: None,
         reads_keys: false,
+        guests: quorate_plan::observed::guests::Guests::default(),
+        aliases: BTreeMap::new(),
         is_not_compared: false,
         defragmentation: None,
         unheard: BTreeSet::new(),
@@ -133,6 +135,7 @@ pub fn list(voters: &[u64], learners: &[u64]) -> Vec<ListedMember> {
         id: MemberId(*number),
         name: format!("main-{number}"),
         peer_urls: vec![format!("http://main-{number}.main-peers.test.svc:2380")],
+        client_urls: Vec::new(),
         learner,
     };
     let voters = voters.iter().map(|number| row(number, false));

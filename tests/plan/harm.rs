@@ -45,6 +45,7 @@ fn written(plan: &Plan) -> Vec<String> {
         | Ensure::Annotate { .. }
         | Ensure::Try { .. }
         | Ensure::EndTrial { .. }
+        | Ensure::EndAlias { .. }
         | Ensure::Resize { .. }
         | Ensure::Auth(_) => None,
     });

@@ -6,6 +6,7 @@
     reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
 )]
 
+mod handover;
 mod harm;
 mod plan;
 mod rollout;

@@ -307,6 +307,7 @@ fn almost_well(random: &mut StdRng, mut observed: Observed) -> Observed {
             }
             8 => {
                 let foreign = ListedMember {
+                    client_urls: Vec::new(),
                     peer_urls: vec!["http://elsewhere:2380".to_owned()],
                     ..list(&[99], &[]).remove(0)
                 };
@@ -618,7 +619,8 @@ fn nothing_of_a_plan_that_breaks_an_invariant_is_carried_out() {
 
 #[test]
 fn every_invariant_has_a_planner_that_breaks_it() {
-    let rules: BTreeSet<Violation> = BUGS.iter().map(|(rule, _)| *rule).collect();
+    let rules: BTreeSet<Violation> =
+        BUGS.iter().map(|(rule, _)| *rule).chain(crate::handover::PLANTED.map(|(rule, _)| rule)).collect();
     let named: BTreeSet<Violation> = Violation::ALL.iter().copied().collect();
     assert_eq!(named, rules, "left: invariants that are checked, right: those with a planted bug");
 }

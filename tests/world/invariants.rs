@@ -82,9 +82,10 @@ impl Truth {
         let all = running().map(|(_, data)| data).chain(lying).filter(|data| data.cluster == cluster);
         let store = &all.max_by_key(|data| data.store.applied)?.store;
         let stays = |process: &str| {
-            world.api.all("Pod").any(|pod| {
-                pod["metadata"]["uid"] == *process && pod["metadata"]["deletionTimestamp"].is_null()
-            })
+            super::guests::is_guest(process)
+                || world.api.all("Pod").any(|pod| {
+                    pod["metadata"]["uid"] == *process && pod["metadata"]["deletionTimestamp"].is_null()
+                })
         };
         let (mut alive, mut leader) = (BTreeSet::new(), None);
         for (process, data) in running().filter(|(process, data)| data.cluster == cluster && stays(process)) {
@@ -309,7 +310,7 @@ fn has_cause(world: &World, truth: &Truth, process: &str) -> bool {
     is_edited(world, process)
         || pod["metadata"]["annotations"][names::RESTART].is_string()
         || cluster["status"]["defragmentation"]["restartPodUID"] == process
-        || !has_voter_label(pod) && (is_spare || is_replaced)
+        || !has_voter_label(pod) && (is_spare || is_replaced || cluster["spec"]["handover"]["goal"] == "Give")
 }
 
 /// Whether a request restarts the only member of a cluster.
@@ -444,6 +445,12 @@ pub(crate) fn before_call(world: &mut World, truth: Option<&Truth>, call: &Call)
     let Some(truth) = truth else { return };
     match call {
         Call::Remove(id) if truth.voters.contains_key(id) => {
+            if truth.alive.contains(id)
+                && truth.voters.get(id).is_some_and(|name| super::guests::is_guest(name))
+                && !world.stale
+            {
+                world.violate("H-2 guests", "removes a guest that runs");
+            }
             if is_known_leader(world, truth, *id) {
                 world.violate("I-8 leader", "removes the leader");
             }
@@ -485,7 +492,12 @@ pub(crate) fn before_call(world: &mut World, truth: Option<&Truth>, call: &Call)
                 world.violate("I-2 restraint", "grows while a voter is down");
             }
         }
-        Call::Remove(_) | Call::MoveLeader(_) | Call::Disarm(..) | Call::Nudge(_) | Call::Downgrade(_) => {}
+        Call::Update(..)
+        | Call::Remove(_)
+        | Call::MoveLeader(_)
+        | Call::Disarm(..)
+        | Call::Nudge(_)
+        | Call::Downgrade(_) => {}
     }
 }
 

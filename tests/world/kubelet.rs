@@ -95,6 +95,10 @@ fn tick(world: &mut World) {
     world.etcd.advance(world.now);
     world.etcd.agree_on_format();
     for (process, line, disk) in world.etcd.ended() {
+        if super::guests::is_guest(&process) {
+            world.guest_disks.insert(process, disk);
+            continue;
+        }
         ended(world, &process, disk, json!({"exit": 1, "lines": [line]}));
     }
     let now = world.clock();

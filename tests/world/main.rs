@@ -7,6 +7,7 @@
 //! - [`size`]: large databases, with which starts, hashes and defragmentations take time
 //! - [`disruption`]: evictions, and the counts of the PodDisruptionBudget
 //! - [`strangers`]: objects of other applications under names that Quorate uses
+//! - [`guests`]: handovers, with members that the operator does not run
 //! - [`operator`]: the operator's clients for Kubernetes and etcd. Every request passes a gate, where it can be held,
 //!   lose its reply or crash the operator
 //! - [`watches`]: the operator's cache, with watches that lag or break
@@ -35,6 +36,7 @@ mod disruption;
 mod edits;
 mod etcd;
 mod events;
+mod guests;
 mod invariants;
 mod kubelet;
 mod mirror_reconcile;
@@ -121,6 +123,8 @@ pub(crate) struct World {
     pub(crate) hashes: u32,
     /// The error of each operator's clock in milliseconds.
     pub(crate) skews: BTreeMap<&'static str, i64>,
+    /// The data of guests that are stopped.
+    pub(crate) guest_disks: BTreeMap<String, etcd::Disk>,
     /// Copies of disks, by the claim's UID.
     pub(crate) saved: BTreeMap<String, Disk>,
     /// Successful writes of the operators, without events.
@@ -170,6 +174,7 @@ impl World {
             hashes: 0,
             skews: BTreeMap::new(),
             saved: BTreeMap::new(),
+            guest_disks: BTreeMap::new(),
             wrote: 0,
             refused: BTreeMap::new(),
             asked: 0,
@@ -233,6 +238,14 @@ impl World {
 
     /// A client writes a key through the Service, which selects only ready Pods with the voter label.
     pub(crate) fn put(&mut self) -> bool {
+        let guests: Vec<String> =
+            self.etcd.running().filter(|process| guests::is_guest(process)).map(str::to_owned).collect();
+        for guest in guests {
+            self.next_key += 1;
+            if self.etcd.put(&guest, self.next_key).is_ok() {
+                return self.acknowledged.insert(self.next_key);
+            }
+        }
         let Some(uid) = self.cluster().map(uid_of) else { return false };
         // Pods of an earlier EtcdCluster may still be terminating.
         let of_ours = |pod: &&Value| pod["metadata"]["labels"]["quorate.dev/cluster-uid"] == uid;

@@ -17,7 +17,9 @@ use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::hash::KeyHash;
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
-use quorate_etcd::survey::{Answer, ListedMember, Peers, QuorumAnswer, Silence, Survey};
+use quorate_etcd::survey::{
+    Answer, GuestMetrics, Inspection, ListedMember, Peers, QuorumAnswer, Silence, Survey,
+};
 use quorate_etcd::version::Minor;
 use quorate_operator::clock::ApiserverClock;
 use quorate_operator::context::Context;
@@ -461,6 +463,10 @@ struct Way(Arc<Gate>);
 /// The process behind an address, if the operator can reach it and the Pod has the expected name.
 fn process(world: &World, address: &Address) -> Result<String, Silence> {
     let silence = || Err(format!("cannot connect to {}: connection refused", address.dial));
+    if let Some(guest) = address.name.split('.').next().filter(|name| super::guests::is_guest(name)) {
+        let answers = world.etcd.data(guest).is_some() && !world.unreachable.contains(guest);
+        return if answers { Ok(guest.to_owned()) } else { silence() };
+    }
     let ip = address.dial.split(':').next().unwrap_or_default();
     let Some(pod) = world.api.all("Pod").find(|pod| pod["status"]["podIP"] == ip) else { return silence() };
     let (name, uid) = (name_of(pod), uid_of(pod));
@@ -478,6 +484,11 @@ fn listed(members: Vec<etcd::Member>) -> Vec<ListedMember> {
     let row = |member: etcd::Member| ListedMember {
         id: member.id,
         name: if member.published { member.name } else { String::new() },
+        client_urls: member
+            .published
+            .then(|| member.peer_url.replace(":2380", ":2379"))
+            .into_iter()
+            .collect(),
         peer_urls: vec![member.peer_url],
         learner: member.learner,
     };
@@ -630,6 +641,24 @@ impl Members for Way {
         })
     }
 
+    fn guest_metrics(
+        &self,
+        member: Address,
+        _: Option<ClientIdentity>,
+    ) -> Asked<'_, Result<GuestMetrics, Silence>> {
+        let dialled = connected(&lock(&self.0.world), &member);
+        Box::pin(async move { Ok(GuestMetrics { quota_bytes: None, dialled: dialled? }) })
+    }
+
+    fn inspect(
+        &self,
+        _: Address,
+        _: Option<ClientIdentity>,
+        _: (String, String),
+    ) -> Asked<'_, Result<Inspection, Silence>> {
+        Box::pin(async { Ok(Inspection::default()) })
+    }
+
     /// In the world, a kubelet sees at once that etcd is ready.
     fn is_ready(&self, _: Address) -> Asked<'_, bool> {
         Box::pin(async { false })
@@ -708,6 +737,9 @@ fn change(world: &mut World, member: &Address, call: &Call, late: bool) -> Resul
     invariants::before_call(world, before.as_ref(), call);
     let result = match call {
         Call::AddLearner(url) => world.etcd.add_learner(&process, url).map(drop),
+        Call::Update(..) => {
+            panic!("the world has one peer URL for each member; the stories of handovers change it")
+        }
         Call::Promote(id) => world.etcd.promote(&process, *id).map(drop),
         Call::Remove(id) => world.etcd.remove(&process, *id).map(drop),
         Call::MoveLeader(id) => world.etcd.move_leader(&process, *id),

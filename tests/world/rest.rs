@@ -111,7 +111,7 @@ fn choose_volumes(world: &mut World) {
     }
 }
 
-fn remove_faults(world: &mut World) {
+pub(crate) fn remove_faults(world: &mut World) {
     world.attaching = 0;
     for up in world.nodes.values_mut() {
         *up = true;

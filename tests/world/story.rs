@@ -162,6 +162,8 @@ pub(crate) enum Act {
     Unanswered(u64),
     /// Repairs all faults; the operators work until nothing is left to do.
     Settle,
+    /// Something happens in a handover (`guests.rs`).
+    Guests(String, String),
     /// Checks a value.
     Expect(String, String),
 }
@@ -281,6 +283,7 @@ impl fmt::Display for Act {
             Self::Blind(member) => write!(formatter, "blind {member}"),
             Self::See(member) => write!(formatter, "see {member}"),
             Self::Unanswered(millis) => write!(formatter, "unanswered {millis}ms"),
+            Self::Guests(verb, word) => write!(formatter, "guests {verb} {word}"),
             Self::Settle => formatter.write_str("settle"),
             Self::Expect(what, value) => write!(formatter, "expect {what} {value}"),
         }
@@ -397,6 +400,7 @@ impl Act {
             "see" => Self::See(own(1)?),
             "unanswered" => Self::Unanswered(number(1)? as u64),
             "settle" => Self::Settle,
+            "guests" => Self::Guests(own(1)?, own(2)?),
             "expect" => Self::Expect(own(1)?, words.get(2..)?.join(" ")),
             _ => return None,
         })
@@ -506,6 +510,9 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
     }
     if let Act::KillOperator(operator) = act {
         return operators[*operator].dies();
+    }
+    if let Act::Guests(verb, word) = act {
+        return super::guests::perform(world, operators, verb, word).await;
     }
     if *act == Act::BusyElsewhere {
         return operators[0].is_busy_elsewhere();
@@ -702,6 +709,7 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         Act::Unanswered(millis) => world.unanswered = *millis,
         Act::Expect(what, value) => expect(world, what, value),
         Act::Pass(..)
+        | Act::Guests(..)
         | Act::GoOn(_)
         | Act::Watches(..)
         | Act::BusyElsewhere

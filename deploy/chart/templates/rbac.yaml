@@ -3,7 +3,7 @@
   - apiGroups: [quorate.dev]
     resources: [etcdclusters, etcdmirrors, etcdbackups, etcdbackupschedules, etcdrestores]
     verbs: [get, list, watch]
-  # For one annotation, while an EtcdRestore runs.
+  # For one annotation while an EtcdRestore runs, and the finalizer of a handover.
   - apiGroups: [quorate.dev]
     resources: [etcdclusters]
     verbs: [patch]
@@ -49,6 +49,10 @@
   - apiGroups: [""]
     resources: [services, configmaps]
     verbs: [get, list, watch, create, patch]
+  # For spec.access.aliases.
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, create, patch, delete]
   # Agents of mirrors.
   - apiGroups: [apps]
     resources: [deployments]

@@ -95,7 +95,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 /// The Secret with the client certificate to use; `None` without TLS.
 pub(crate) fn secret(cluster: &EtcdCluster, name: &str, root: bool) -> Result<Option<String>, Problem> {
     let secrets = cluster.spec.tls.secrets.as_ref();
-    match (cluster.spec.tls.mode, root) {
+    match (cluster.served_tls(), root) {
         (TlsMode::Disabled, _) => Ok(None),
         (TlsMode::OperatorManaged, true) => Ok(Some(names::operator_certificate(name))),
         (TlsMode::OperatorManaged, false) => Ok(Some(names::client_certificate(name))),

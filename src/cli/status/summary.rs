@@ -27,6 +27,8 @@ pub(super) enum State {
     Degraded,
     /// Serving with healthy voters, while members join or leave.
     Scaling,
+    /// `spec.handover` is set.
+    Handover,
     /// All members are stopped, as the spec says.
     Asleep,
     /// The operator changes nothing.
@@ -48,6 +50,7 @@ impl State {
             Self::Pending => "PENDING",
             Self::Degraded => "DEGRADED",
             Self::Scaling => "SCALING",
+            Self::Handover => "HANDOVER",
             Self::Asleep => "ASLEEP",
             Self::Paused => "PAUSED",
             Self::Undecided => "UNDECIDED",
@@ -90,8 +93,14 @@ impl Voters {
     /// `None` while no member is known.
     pub(super) fn of(status: &EtcdClusterStatus) -> Option<Self> {
         let voters = status.members.iter().filter(|member| votes(member));
-        let healthy = voters.clone().filter(|member| member.health == HEALTHY).count();
-        let total = voters.count();
+        let guests = status
+            .handover
+            .iter()
+            .flat_map(|handover| &handover.guests)
+            .filter(|guest| guest.role != "learner");
+        let healthy = voters.clone().filter(|member| member.health == HEALTHY).count()
+            + guests.clone().filter(|guest| guest.healthy).count();
+        let total = voters.count() + guests.count();
         (total > 0).then_some(Self { total, healthy })
     }
 
@@ -136,6 +145,18 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
 
     if cluster.metadata.deletion_timestamp.is_some() {
         return verdict(State::Deleting, "being deleted");
+    }
+    let has_members = status.members.iter().any(votes);
+    if find(status, condition::HANDOVER).is_some()
+        && !is(status, condition::STALLED, "True")
+        && (serving || !has_members)
+    {
+        let what = if serving {
+            format!("serving, {}", capacity(Voters::of(status)))
+        } else {
+            "no member serves".to_owned()
+        };
+        return verdict(State::Handover, &what);
     }
     if serving {
         return running(status);

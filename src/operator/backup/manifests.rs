@@ -162,7 +162,7 @@ fn work(task: &Task, cluster: &EtcdCluster, installation: &Installation) -> Valu
 
 /// The flags with which such a Pod reaches the members.
 pub fn endpoints(task: &Task, cluster: &EtcdCluster) -> Vec<String> {
-    let tls = cluster.spec.tls.mode != TlsMode::Disabled;
+    let tls = cluster.served_tls() != TlsMode::Disabled;
     let scheme = if tls { "https" } else { "http" };
     // Without a quorum, only the second one still leads to a member.
     let urls = [task.cluster.clone(), names::peers(&task.cluster)]
@@ -206,9 +206,9 @@ fn request_fetch_report(container: &mut Value) {
 
 /// The Pod without a name.
 fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, work: &Work) -> Value {
-    let tls = cluster.spec.tls.mode != TlsMode::Disabled;
+    let tls = cluster.served_tls() != TlsMode::Disabled;
     let secret = match &cluster.spec.tls.secrets {
-        Some(secrets) if cluster.spec.tls.mode == TlsMode::Secrets => secrets.operator.clone(),
+        Some(secrets) if cluster.served_tls() == TlsMode::Secrets => secrets.operator.clone(),
         Some(_) | None => names::operator_certificate(&task.cluster),
     };
     let StoreAccess { arguments, mut volumes, mut mounts, mut variables } = access(&task.store, None, true);

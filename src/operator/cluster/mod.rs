@@ -4,6 +4,7 @@
 
 pub mod apply;
 pub(crate) mod defragmentation;
+mod finalizer;
 pub mod metrics;
 pub(crate) mod monitor;
 pub mod observe;

@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 
 use super::apply::apply;
 use super::apply::objects::write_replacement_status;
+use super::finalizer;
 use super::metrics::ClusterSample;
 use super::observe::{observe, replacements};
 use super::restore_order::{has_orphan, put_order};
@@ -104,6 +105,10 @@ impl Kind for EtcdCluster {
 }
 
 async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, ReconcileError> {
+    if finalizer::is_set(object) != finalizer::is_needed(object) {
+        finalizer::set(context, object, finalizer::is_needed(object)).await?;
+        return Ok(Pass::Again);
+    }
     let mut without_order = None;
     if has_orphan(context, object).await? {
         match put_order(context, object, None).await {
@@ -160,6 +165,7 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     // During a first start the plan goes on from the same observation, because only this record has changed. A step needs
     // a new one.
     if observed.record.cluster_id.is_none()
+        && record.guests.is_empty()
         && let Ok(desired) = Desired::of(&object, &context.installation)
     {
         let observed = Observed { record, ..observed };
@@ -214,6 +220,9 @@ async fn carry_out(
     let mut applied = apply(context, desired, observed, &plan).await;
     // The namespace is being deleted, so nothing can be created in it. Its deletion causes an event.
     if applied.as_ref().is_err_and(ApplyError::namespace_ends) {
+        if finalizer::is_set(object) {
+            finalizer::set(context, object, false).await?;
+        }
         return Ok(Pass::Done(Action::AwaitChange));
     }
     // This status would lack the refusals. That is worth it only to tell at once that a member has failed or is back.
@@ -286,7 +295,12 @@ async fn reject_orphans(context: &Context, namespace: &str, cluster: &str) -> Re
 fn plan_notes(before: &EtcdClusterStatus, plan: &Plan, record: &Record) -> Notes {
     let mut notes: Notes =
         plan.findings.iter().map(|finding| (finding.reason, finding.message.clone())).collect();
-    if let Some(id) = record.cluster_id.filter(|_| before.cluster_id.is_none()) {
+    if let Some(id) = record.cluster_id.filter(|_| before.cluster_id.is_none() && !record.guests.is_empty()) {
+        notes.push((
+            Reason::HandingOver,
+            format!("etcd cluster {id} with {} guests is recorded", record.guests.len()),
+        ));
+    } else if let Some(id) = record.cluster_id.filter(|_| before.cluster_id.is_none()) {
         let members: Vec<&str> = record.members.keys().map(String::as_str).collect();
         let reason = if before.bootstrap.is_none() { Reason::VolumesAdopted } else { Reason::Bootstrapped };
         notes

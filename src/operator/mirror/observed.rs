@@ -111,7 +111,7 @@ impl Cluster {
         status.cluster_id.as_ref()?;
         let name = object.name_any();
         let voters = status.members.iter().filter(|member| !member.joining);
-        let secret = match object.spec.tls.mode {
+        let secret = match object.served_tls() {
             TlsMode::OperatorManaged => Some(names::client_certificate(&name)),
             TlsMode::Secrets => object.spec.tls.secrets.as_ref().and_then(|secrets| secrets.client.clone()),
             TlsMode::Disabled => None,
@@ -119,7 +119,7 @@ impl Cluster {
         Some(Self {
             namespace: object.namespace().unwrap_or_default(),
             members: voters.map(|member| member.name.clone()).collect(),
-            tls: object.spec.tls.mode != TlsMode::Disabled,
+            tls: object.served_tls() != TlsMode::Disabled,
             client: secret.map(|secret| (secret, None)),
             name,
         })

@@ -3,6 +3,7 @@
 pub mod quota;
 pub mod restore_order;
 pub mod settings;
+mod transport;
 pub mod window;
 
 use std::collections::BTreeMap;
@@ -12,13 +13,14 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
+use quorate_api::access::Alias;
 use quorate_api::cluster::{
     CompactionMode, EtcdCluster, EtcdClusterSpec, ExistingVolumes, LogLevel, TlsMode, TlsSecrets,
 };
 use quorate_api::duration::parse_duration;
+use quorate_api::handover::Goal;
 use quorate_api::quantity::{format_bytes, parse_bytes};
 use quorate_api::restore::RestoreRecord;
-use quorate_etcd::flags::{PEER_PORT, url};
 use quorate_etcd::version::Version;
 
 use crate::desired::restore_order::overlaid;
@@ -65,6 +67,8 @@ pub struct Desired {
     /// When a user has requested a defragmentation.
     pub defragmentation_request: Option<jiff::Timestamp>,
     pub deleting: bool,
+    /// `status.plainPeerPort`.
+    pub plain_peer_port: Option<u16>,
     /// Settings of the installation, which apply unless the spec sets something else.
     pub installation: Installation,
     /// Hash of the Pod template that results from the spec. It is computed once, when it is first needed.
@@ -134,6 +138,20 @@ impl Desired {
                 return Err(InvalidSpec { field: "replicas", message });
             }
         };
+        let own = [object.name_any(), names::peers(&object.name_any())];
+        if let Some(alias) =
+            spec.access.iter().flat_map(|access| &access.aliases).find(|alias| own.contains(&alias.service))
+        {
+            let message =
+                format!("{} is the cluster's own Service. Give the EtcdCluster another name", alias.service);
+            return Err(InvalidSpec { field: "access.aliases", message });
+        }
+        let mut deleting = object.metadata.deletion_timestamp.is_some();
+        let has_guests = object.status.as_ref().is_some_and(|status| status.handover.is_some());
+        // Members that just disappeared would cost the guests their quorum.
+        if let Some(handover) = spec.handover.as_mut().filter(|_| deleting && has_guests) {
+            (handover.goal, deleting) = (Goal::Give, false);
+        }
         let adopted = object.status.as_ref().and_then(|status| status.bootstrap.as_ref()?.adopted.as_ref());
         Ok(Self {
             namespace: object.namespace().unwrap_or_default(),
@@ -161,7 +179,8 @@ impl Desired {
                 .annotations()
                 .get(names::DEFRAGMENT)
                 .and_then(|time| time.trim().parse().ok()),
-            deleting: object.metadata.deletion_timestamp.is_some(),
+            deleting,
+            plain_peer_port: object.status.as_ref().and_then(|status| status.plain_peer_port),
             installation: installation.clone(),
             template: OnceLock::new(),
             settings: OnceLock::new(),
@@ -216,8 +235,32 @@ impl Desired {
     }
 
     /// Names and addresses of members' certificates in addition to those of the Services.
-    pub fn further_names(&self) -> &[String] {
-        self.spec.access.as_ref().map_or(&[], |access| &access.names)
+    pub fn further_names(&self) -> Vec<String> {
+        let mut names = self.spec.access.as_ref().map(|access| access.names.clone()).unwrap_or_default();
+        for Alias { service, hostnames } in self.aliases() {
+            let hosts = hostnames.iter().map(|host| format!("{host}.{service}"));
+            for host in hosts.chain([service.clone()]) {
+                names.extend(
+                    ["", ".svc", ".svc.cluster.local"].map(|end| format!("{host}.{}{end}", self.namespace)),
+                );
+                names.push(host);
+            }
+        }
+        names
+    }
+
+    pub fn aliases(&self) -> &[Alias] {
+        self.spec.access.as_ref().map_or(&[], |access| &access.aliases)
+    }
+
+    pub fn goal(&self) -> Option<Goal> {
+        self.spec.handover.as_ref().map(|handover| handover.goal)
+    }
+
+    /// Whether the PodDisruptionBudget permits no eviction: with `surge` the operator replaces members before a drain, and it cannot
+    /// count guests.
+    pub fn forbids_evictions(&self) -> bool {
+        self.spec.disruption.surge || self.spec.handover.is_some()
     }
 
     /// The user's own Secrets, in mode Secrets.
@@ -235,19 +278,6 @@ impl Desired {
             TlsMode::Secrets => self.secrets().and_then(|secrets| secrets.client.clone()),
             TlsMode::Disabled => None,
         }
-    }
-
-    pub fn peer_url(&self, member: &str) -> String {
-        url(self.tls(), &self.address(member), PEER_PORT)
-    }
-
-    /// Name of this cluster's member that has these peer URLs. So a member is also known by the member list if it has
-    /// never started.
-    pub fn member_of(&self, peer_urls: &[String]) -> Option<String> {
-        let [peer_url] = peer_urls else { return None };
-        let name = peer_url.split("://").nth(1)?.split('.').next()?;
-        names::serial(&self.name, name)?;
-        (self.peer_url(name) == *peer_url).then(|| name.to_owned())
     }
 
     /// DNS name of a member.

@@ -3,6 +3,7 @@
 //! **Invariant:** an upgrade of Quorate restarts no member. So the hash has only what users have set, the resolved
 //! version, and no default of this release.
 
+use quorate_etcd::flags::PeerPorts;
 use serde_json::{Map, Value, json};
 
 use super::Desired;
@@ -19,6 +20,12 @@ fn settings(desired: &Desired) -> Value {
     let image = spec.image.as_ref();
     let template = spec.pod_template.as_ref();
     let metadata = template.and_then(|template| template.metadata.as_ref());
+    let ports = match desired.peer_ports() {
+        PeerPorts::Single => None,
+        PeerPorts::BothPlain => Some("plain"),
+        PeerPorts::Mixed => Some("mixed"),
+        PeerPorts::Unverified => Some("unverified"),
+    };
     let all = [
         ("version", json!(desired.version.to_string())),
         ("repository", json!(image.map(|image| &image.repository))),
@@ -26,6 +33,9 @@ fn settings(desired: &Desired) -> Value {
         ("digest", json!(image.map(|image| &image.digest))),
         ("quota", json!(desired.quota_bytes)),
         ("compaction", json!(desired.compaction())),
+        ("plainClients", json!(desired.plain_clients().then_some(true))),
+        ("peerPorts", json!(ports)),
+        ("jwt", json!(spec.auth.jwt.as_ref().map(|jwt| [&jwt.secret_ref.name, &jwt.sign_method, &jwt.ttl]))),
         ("logLevel", json!(desired.log_level())),
         ("extraArgs", json!(spec.extra_args)),
         ("resources", json!(spec.resources)),

@@ -149,7 +149,8 @@ fn disruption_budget(desired: &Desired, budget: &Budget) -> Value {
 }
 
 fn connection(Inputs { desired, observed }: Inputs, authority: Option<&str>) -> Value {
-    let endpoint = url(desired.tls(), &format!("{}.{}.svc", desired.name, desired.namespace), CLIENT_PORT);
+    let tls = desired.tls() && !desired.gains_tls();
+    let endpoint = url(tls, &format!("{}.{}.svc", desired.name, desired.namespace), CLIENT_PORT);
     let mut data = serde_json::Map::new();
     data.insert("endpoints".to_owned(), endpoint.clone().into());
     data.insert("ETCDCTL_ENDPOINTS".to_owned(), endpoint.into());
@@ -157,7 +158,7 @@ fn connection(Inputs { desired, observed }: Inputs, authority: Option<&str>) -> 
     voters.retain(|name| observed.record.cluster_id.is_some() && !observed.record.joining.contains(name));
     if !voters.is_empty() {
         let urls: Vec<String> =
-            voters.iter().map(|name| url(desired.tls(), &desired.address(name), CLIENT_PORT)).collect();
+            voters.iter().map(|name| url(tls, &desired.address(name), CLIENT_PORT)).collect();
         data.insert("memberEndpoints".to_owned(), urls.join(",").into());
     }
     if let Some(authority) = authority {

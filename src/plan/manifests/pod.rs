@@ -26,13 +26,16 @@ pub(crate) const DRAIN: &str = "QUORATE_DRAIN_SECONDS";
 /// kube-proxy updates its rules at most once a second.
 const DRAIN_SECONDS: u32 = 2;
 
+/// Where the key for signed tokens is mounted.
+const JWT_DIR: &str = "/etc/quorate/jwt";
+
 /// The properties in which a Pod differs from the other Pods of its cluster.
 #[expect(clippy::struct_excessive_bools, reason = "properties that do not depend on each other")]
 #[derive(Clone, Debug, PartialEq)]
 pub struct PodIdentity<'a> {
     pub name: &'a str,
-    /// Names of all members in `--initial-cluster`.
-    pub initial: &'a [String],
+    /// Names and peer URLs of all members in `--initial-cluster`.
+    pub initial: &'a [(String, String)],
     pub state: InitialState,
     /// Value of `--initial-cluster-token`.
     pub token: &'a str,
@@ -251,6 +254,9 @@ fn etcd(desired: &Desired, member: &PodIdentity) -> Value {
     if desired.tls() {
         mounts.push(json!({"name": "tls", "mountPath": TLS_DIR, "readOnly": true}));
     }
+    if desired.spec.auth.jwt.is_some() {
+        mounts.push(json!({"name": "quorate-jwt", "mountPath": JWT_DIR, "readOnly": true}));
+    }
     let template = template(desired);
     mounts.extend(values(&template.volume_mounts));
     let mut variables = environment(desired, member);
@@ -290,12 +296,15 @@ fn pull_policy(desired: &Desired) -> &'static str {
 }
 
 fn arguments(desired: &Desired, member: &PodIdentity) -> Vec<String> {
-    let initial: Vec<(String, String)> =
-        member.initial.iter().map(|name| (name.clone(), desired.address(name))).collect();
+    let own = member.initial.iter().find(|(name, _)| name == member.name);
+    let peer_url = own.map_or_else(|| desired.peer_url(member.name), |(_, url)| url.clone());
     let flags = Flags {
         name: member.name,
         address: &desired.address(member.name),
-        initial_cluster: &initial,
+        initial_cluster: member.initial,
+        peer_url: &peer_url,
+        plain_clients: desired.plain_clients(),
+        peer_ports: desired.peer_ports(),
         initial_state: member.state,
         token: member.token,
         tls: desired.tls(),
@@ -312,7 +321,13 @@ fn arguments(desired: &Desired, member: &PodIdentity) -> Vec<String> {
     let (quota, extra) = (desired.quota_bytes, &desired.spec.extra_args);
     // What a volume determines is no part of the template, like the other properties of single members.
     let of_volume = member.volume_bytes.and_then(|volume| snapshot_count(volume, quota, extra));
-    flags.arguments().into_iter().chain(of_volume).collect()
+    let tokens = desired.spec.auth.jwt.as_ref().map(|jwt| {
+        format!(
+            "--auth-token=jwt,priv-key={JWT_DIR}/jwt-token.pem,sign-method={},ttl={}",
+            jwt.sign_method, jwt.ttl
+        )
+    });
+    flags.arguments().into_iter().chain(tokens).chain(of_volume).collect()
 }
 
 /// The variables that earlier releases did not set, unless the user sets them.
@@ -375,6 +390,9 @@ fn environment(desired: &Desired, member: &PodIdentity) -> Vec<Value> {
 fn volumes(desired: &Desired, member: &PodIdentity) -> Vec<Value> {
     let mut volumes =
         vec![guard::volume(), json!({"name": "data", "persistentVolumeClaim": {"claimName": member.name}})];
+    if let Some(jwt) = &desired.spec.auth.jwt {
+        volumes.push(json!({"name": "quorate-jwt", "secret": {"secretName": jwt.secret_ref.name, "defaultMode": 0o440}}));
+    }
     if let Some(secrets) = desired.secrets() {
         volumes.push(user_secrets_volume(secrets));
     } else if desired.tls() {

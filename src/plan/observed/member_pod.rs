@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 use quorate_api::backup::RestoredFrom;
 use quorate_etcd::failure::{Exit, Failure, Remedy, telling};
-use quorate_etcd::flags::{is_checked, is_defragmented, quota};
+use quorate_etcd::flags::{PeerPorts, is_checked, is_defragmented, quota};
 use serde::Deserialize;
 
 use crate::manifests::backup_store::words;
@@ -104,7 +104,8 @@ pub struct MemberPod {
     pub defragments: bool,
     /// The quota of its database in bytes.
     pub quota: Option<u64>,
-    /// The members in etcd's `--initial-cluster`.
+    pub peer_ports: PeerPorts,
+    /// The peer URLs in etcd's `--initial-cluster`.
     pub initial: BTreeSet<String>,
     /// The etcd version, by the tag of the image.
     pub release: Option<String>,
@@ -251,6 +252,7 @@ phase: status.phase.clone().unwrap_or_default(),
             defragments: is_defragmented(&command(pod)),
             quota: quota(&command(pod)),
             initial: initial_cluster(pod),
+peer_ports: PeerPorts::of(&command(pod)),
             release: release(pod),
             voter_label: pod.labels().get(names::ROLE).is_some_and(|role| role == names::VOTER),
             in_budget: pod.labels().contains_key(names::IN_BUDGET),
@@ -458,14 +460,14 @@ fn release(pod: &Pod) -> Option<String> {
     Some(tag.split_at(begins).1.to_owned())
 }
 
-/// The names in `--initial-cluster=a=https://…,b=https://…`.
+/// The URLs in `--initial-cluster=a=https://…,b=https://…`.
 fn initial_cluster(pod: &Pod) -> BTreeSet<String> {
     command(pod)
         .iter()
         .find_map(|argument| argument.strip_prefix("--initial-cluster="))
         .into_iter()
         .flat_map(|members| members.split(','))
-        .filter_map(|member| Some(member.split_once('=')?.0.to_owned()))
+        .filter_map(|member| Some(member.split_once('=')?.1.to_owned()))
         .collect()
 }
 

@@ -1,8 +1,10 @@
 //! The observed state of Kubernetes and of etcd, from which [`crate::rules`] decides.
 
+pub mod alias;
 pub mod comparison;
 pub mod drift;
 pub mod fleet;
+pub mod guests;
 pub mod high_water;
 pub mod member_pod;
 pub mod member_volume;
@@ -24,6 +26,8 @@ use serde_json::Value;
 
 use crate::desired::Desired;
 use crate::kind::ObjectKind;
+use crate::observed::alias::AliasState;
+use crate::observed::guests::{Guests, Route};
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::Volume;
 use crate::observed::nat::Translated;
@@ -80,6 +84,10 @@ pub struct Observed {
     pub addresses: BTreeMap<String, Address>,
     /// Answer of each running member.
     pub survey: Survey,
+    /// The other side of `spec.handover`.
+    pub guests: Guests,
+    /// The Services in `record.aliases`, or why one cannot be read. The cluster's own slices are in `children`.
+    pub aliases: BTreeMap<String, Result<AliasState, String>>,
     /// Members that would be replaced, but whose kubelet does not report any more. Kubernetes does not know whether
     /// they run.
     pub out_of_sight: BTreeSet<String>,
@@ -169,9 +177,41 @@ impl Observed {
         self.known_answers().any(|(known, answer)| known == name && answer.quorum.is_some())
     }
 
-    /// The member list by a linearizable read of a recorded member.
+    /// The member list by a linearizable read of a recorded member, or else of a guest.
     pub fn listed(&self) -> Option<&[ListedMember]> {
-        self.known_answers().find_map(|(_, answer)| Some(answer.quorum.as_ref()?.members.as_slice()))
+        let guests = self.guests.answers().filter(|answer| Some(answer.cluster_id) == self.record.cluster_id);
+        self.known_answers()
+            .map(|(_, answer)| answer)
+            .chain(guests)
+            .find_map(|answer| Some(answer.quorum.as_ref()?.members.as_slice()))
+    }
+
+    /// The answer of a guest, if it is of this cluster. Guests that were founded again have the same IDs, but another member list.
+    pub fn guest_answer(&self, id: MemberId) -> Option<&Answer> {
+        let answer = self.guests.asked.get(&id)?.answer.as_ref().ok()?;
+        let ids = |members: &[ListedMember]| members.iter().map(|member| member.id).collect::<BTreeSet<_>>();
+        let agrees =
+            answer.quorum.as_ref().is_none_or(|quorum| self.listed().map(ids) == Some(ids(&quorum.members)));
+        (agrees && (Some(answer.cluster_id), answer.member_id) == (self.record.cluster_id, id))
+            .then_some(answer)
+    }
+
+    /// The answers of members and guests that have read with quorum.
+    pub fn serving(&self) -> impl Iterator<Item = &Answer> {
+        let guests = self.guests.asked.keys().filter_map(|id| self.guest_answer(*id));
+        self.known_answers().map(|(_, answer)| answer).chain(guests).filter(|answer| answer.quorum.is_some())
+    }
+
+    /// How to reach a member by its name, or a guest by its ID.
+    pub fn route(&self, via: &str) -> Option<Route> {
+        if let Some(address) = self.addresses.get(via) {
+            return Some(Route {
+                address: address.clone(),
+                identity: self.credentials.operator.clone(),
+                login: None,
+            });
+        }
+        self.guests.access.route(&self.guests.asked.get(&via.parse().ok()?)?.url)
     }
 
     /// The resourceVersion of an observed object.
@@ -190,6 +230,7 @@ impl Observed {
             ObjectKind::ConfigMap
             | ObjectKind::CronJob
             | ObjectKind::Deployment
+            | ObjectKind::EndpointSlice
             | ObjectKind::EtcdCluster
             | ObjectKind::EtcdMemberReplacement
             | ObjectKind::EtcdRestore
@@ -217,7 +258,7 @@ impl Observed {
 
     /// etcd's alarms, with the names of the members.
     pub fn alarms(&self) -> Vec<(String, quorate_etcd::survey::Alarm)> {
-        let quorum = self.known_answers().find_map(|(_, answer)| answer.quorum.as_ref());
+        let quorum = self.serving().find_map(|answer| answer.quorum.as_ref());
         quorum
             .map(|quorum| quorum.alarms.iter().map(|(id, alarm)| (self.name_of(*id), *alarm)).collect())
             .unwrap_or_default()

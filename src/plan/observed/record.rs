@@ -41,6 +41,16 @@ pub struct Record {
     pub defragmentation: Option<DefragmentationStatus>,
     /// When the last defragmentation of each member ended.
     pub defragmented: BTreeMap<String, jiff::Timestamp>,
+    /// The guests in etcd's member list, with their client URLs.
+    pub guests: BTreeMap<MemberId, Option<String>>,
+    /// The member whose removal beside guests was decided last.
+    pub leaving: Option<MemberId>,
+    /// A learner whose data differ from the guests', and the raft index at which that was found.
+    pub replay: Option<(MemberId, u64)>,
+    /// The port of peer URLs without TLS.
+    pub plain_peer_port: Option<u16>,
+    /// Services that may have an EndpointSlice of this cluster.
+    pub aliases: BTreeSet<String>,
 }
 
 impl Record {
@@ -63,8 +73,19 @@ impl Record {
         let defragmented = |member: &MemberStatus| {
             Some((member.name.clone(), member.last_defragmentation.as_deref()?.parse().ok()?))
         };
+        let handover = status.handover.as_ref();
+        let guests = handover.iter().flat_map(|handover| &handover.guests);
+        let replay = handover.and_then(|handover| handover.replay.as_ref());
         Self {
             bootstrap: status.bootstrap.clone(),
+            guests: guests
+                .filter_map(|guest| Some((guest.member_id.parse().ok()?, guest.client_url.clone())))
+                .collect(),
+            leaving: handover.and_then(|handover| handover.leaving.as_ref()?.parse().ok()),
+            replay: replay
+                .and_then(|replay| replay.member_id.parse().ok().zip(u64::try_from(replay.raft_index).ok())),
+            plain_peer_port: status.plain_peer_port,
+            aliases: status.aliases.iter().cloned().collect(),
             defragmentation: status.defragmentation.clone(),
             defragmented: status.members.iter().filter_map(defragmented).collect(),
             cluster_id: status.cluster_id.as_deref().and_then(|id| id.parse().ok()),

@@ -84,6 +84,8 @@ pub enum Ensure {
         /// UID of the Pod.
         uid: String,
     },
+    /// Deletes the EndpointSlice of an alias that was removed.
+    EndAlias { name: String, uid: String },
     /// Turns etcd's auth on or off.
     Auth(bool),
     /// Server-side apply to an object of this cluster; a merge patch if the manifest names no kind.
@@ -140,7 +142,7 @@ pub struct Unlisted {
 /// other, because between two promotions or two removals the number of voters is even.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberChange {
-    /// The member that is asked: the leader, if it is known.
+    /// The name of the member or the ID of the guest that is asked: the leader, if it is known.
     pub via: String,
     pub calls: Vec<Call>,
     pub cluster_id: ClusterId,

@@ -42,8 +42,7 @@ pub(super) fn wanted(inputs: Inputs, roster: Option<&Roster>) -> Budget {
             spare(now).min(spare(next)).max(lone(&counted, now, next))
         }
     };
-    // With surge the operator replaces members before a drain, so no eviction is allowed.
-    let may_be_missing = if desired.spec.disruption.surge { 0 } else { may_be_missing };
+    let may_be_missing = if desired.forbids_evictions() { 0 } else { may_be_missing };
     let hibernated = desired.spec.state == ClusterState::Hibernated && observed.pods.is_empty();
     Budget {
         min_available: if hibernated { 0 } else { counted.len().saturating_sub(may_be_missing) },

@@ -9,7 +9,9 @@
 //!    record does nothing else.
 //! 3. [`failed_bootstrap`]: Pods and empty volumes of a failed first start are deleted.
 //! 4. [`shared_objects`]: certificates, Services, PodDisruptionBudget, ConfigMap and etcd's auth.
-//! 5. [`hibernation`]: all members stop, and none of the rules below applies.
+//!    [`aliases`]: other Services that lead to the members.
+//! 5. [`handover`]: while there are guests, it alone changes the member list. [`hibernation`]: all members stop. In both cases the
+//!    plan ends there.
 //! 6. [`replacement`]: the running replacement of a member, and [`replacement_status`]: the status of EtcdMemberReplacements.
 //! 7. [`members`]: volumes and Pods. All missing Pods are created at once, also without quorum, because a Pod on an
 //!    existing volume can only help. At most one Pod or volume is deleted in a pass, and none that serves.
@@ -29,6 +31,7 @@
 //! `messages.rs`; `IntoFinding` adds the reason.
 
 mod actions;
+pub mod aliases;
 mod authority_owners;
 mod budget;
 pub mod defragmentation;
@@ -37,6 +40,7 @@ mod downgrade;
 mod existing_volumes;
 mod failed_bootstrap;
 mod finding;
+pub mod handover;
 mod health;
 mod hibernation;
 pub mod last_good;
@@ -102,6 +106,10 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
         return plan;
     }
     shared_objects::rule(inputs, roster, &mut plan);
+    if handover::rule(inputs, roster, &mut plan) {
+        plan.findings.sort_by_key(|finding| !finding.stalled);
+        return plan;
+    }
     if hibernation::rule(inputs, roster, &mut plan) {
         replacement_status::rule(inputs, roster, &mut plan);
         return plan;

@@ -9,10 +9,11 @@ use quorate_etcd::{ClusterId, MemberId};
 
 use super::finding::IntoFinding;
 use super::roster::Roster;
-use super::{Plan, existing_volumes, failed_bootstrap, is_ours, quota_growth, restore};
+use super::{Plan, aliases, existing_volumes, failed_bootstrap, handover, is_ours, quota_growth, restore};
 use crate::desired::Desired;
 use crate::names;
 use crate::observed::Inputs;
+use crate::observed::guests::client_url;
 use crate::observed::member_pod::GuardReport;
 use crate::observed::member_volume::{Volume, VolumeState};
 use crate::observed::record::{INCARNATIONS, Record};
@@ -23,7 +24,9 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
     let record = &observed.record;
     let Some(bootstrap) = &record.bootstrap else {
         let asked = || Some(Plan { findings: vec![existing_volumes::question(inputs)?], ..Plan::default() });
-        return Some(adopted(inputs).or_else(asked).unwrap_or_else(|| first_start(inputs)));
+        let first =
+            || if handover::has_not_begun(inputs) { handover::begin(inputs) } else { first_start(inputs) };
+        return Some(adopted(inputs).or_else(asked).unwrap_or_else(first));
     };
     if record.cluster_id.is_some() {
         return changed(inputs, roster);
@@ -72,7 +75,7 @@ pub(super) fn begin_again(inputs: Inputs) -> Plan {
     plan
 }
 
-fn start(inputs: Inputs, incarnation: i32, replicas: i32) -> BootstrapStatus {
+pub(super) fn start(inputs: Inputs, incarnation: i32, replicas: i32) -> BootstrapStatus {
     let Inputs { desired, observed } = inputs;
     let used = observed.volumes.keys().chain(observed.pods.keys());
     let first =
@@ -98,7 +101,7 @@ fn token(desired: &Desired, incarnation: i32) -> String {
     if incarnation == 0 { token } else { format!("{token}/{incarnation}") }
 }
 
-fn store(record: Record) -> Plan {
+pub(super) fn store(record: Record) -> Plan {
     Plan { record: Some(record), ..Plan::default() }
 }
 
@@ -206,7 +209,7 @@ fn formed(inputs: Inputs) -> Option<Plan> {
 }
 
 /// The number of the next new member, above all numbers that are known to be used.
-fn next_serial(inputs: Inputs, members: &BTreeMap<String, MemberId>) -> i32 {
+pub(super) fn next_serial(inputs: Inputs, members: &BTreeMap<String, MemberId>) -> i32 {
     let Inputs { desired, observed } = inputs;
     let used = observed.volumes.keys().chain(observed.pods.keys()).chain(members.keys());
     let highest = used.filter_map(|name| names::serial(&desired.name, name)).max();
@@ -218,7 +221,11 @@ fn changed(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
     let observed = inputs.observed;
     let record = &observed.record;
     let mut new = record.clone();
-    if let Some(roster) = roster.filter(|roster| roster.unknown_ids.is_empty()) {
+    if let Some(roster) =
+        roster.filter(|roster| roster.unknown_ids.is_empty() && handover::removed_by_others(roster).is_none())
+    {
+        new.guests = roster.guests.iter().map(|guest| (guest.listed.id, client_url(guest.listed))).collect();
+        new.plain_peer_port = plain_peer_port(roster);
         new.members = roster.members().map(|member| (member.name.clone(), member.id)).collect();
         new.joining = roster.learners.iter().map(|member| member.name.clone()).collect();
         // A new member has no high-water mark yet, even if its name was used before.
@@ -226,9 +233,19 @@ fn changed(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
     }
     new.next_serial = next_serial(inputs, &new.members);
     new.grown_quota = quota_growth::recorded(inputs);
-    let same = (&new.members, &new.joining, new.next_serial, new.grown_quota)
-        == (&record.members, &record.joining, record.next_serial, record.grown_quota);
-    (!same).then(|| store(new))
+    new.aliases = aliases::recorded(inputs);
+    (new != *record).then(|| store(new))
+}
+
+/// The port at which members of a cluster with TLS must still listen without it (I-15).
+fn plain_peer_port(roster: &Roster) -> Option<u16> {
+    let Inputs { desired, observed } = roster.inputs;
+    if !desired.tls() {
+        return observed.record.plain_peer_port;
+    }
+    let own = roster.listed.iter().filter(|entry| desired.member_of(&entry.peer_urls).is_some());
+    let urls = own.flat_map(|entry| &entry.peer_urls).filter(|url| url.starts_with("http://"));
+    urls.filter_map(|url| url.rsplit_once(':')?.1.parse().ok()).min().or(desired.wanted_plain_port())
 }
 
 /// What users read about the start of a cluster.

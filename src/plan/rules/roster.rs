@@ -14,6 +14,7 @@ use quorate_etcd::{ClusterId, MemberId};
 
 use super::is_ours;
 use crate::names;
+use crate::observed::guests::{AskedGuest, host};
 use crate::observed::member_pod::{GuardReport, MemberPod};
 use crate::observed::member_volume::{Intent, Volume, VolumeState};
 use crate::observed::{Inputs, Observed};
@@ -37,6 +38,8 @@ pub(crate) struct Roster<'a> {
     pub(crate) voters: Vec<Member<'a>>,
     /// Learners, by number.
     pub(crate) learners: Vec<Member<'a>>,
+    /// The other side of a handover, in the order of a StatefulSet.
+    pub(crate) guests: Vec<Guest<'a>>,
     /// IDs of unknown members, whose peer URLs are not those of this cluster's Pods.
     pub(crate) unknown_ids: Vec<MemberId>,
 }
@@ -56,6 +59,28 @@ pub(crate) struct Member<'a> {
     pub(crate) unhealthy_since: Option<Timestamp>,
 }
 
+/// A member of the list that matches `spec.handover.peers`.
+pub(crate) struct Guest<'a> {
+    pub(crate) listed: &'a ListedMember,
+    pub(crate) name: String,
+    pub(crate) asked: Option<&'a AskedGuest>,
+    pub(crate) answer: Option<&'a Answer>,
+    pub(crate) healthy: bool,
+}
+
+impl<'a> Guest<'a> {
+    fn of(observed: &'a Observed, listed: &'a ListedMember) -> Self {
+        let answer = observed.guest_answer(listed.id);
+        Self {
+            listed,
+            name: if listed.name.is_empty() { host(listed) } else { listed.name.clone() },
+            asked: observed.guests.asked.get(&listed.id),
+            answer,
+            healthy: !listed.learner && answer.is_some_and(|answer| answer.quorum.is_some()),
+        }
+    }
+}
+
 impl<'a> Roster<'a> {
     /// Returns `None` if no recorded member has answered a linearizable read, because the list is then unknown.
     pub(crate) fn of(inputs: Inputs<'a>) -> Option<Self> {
@@ -69,9 +94,13 @@ impl<'a> Roster<'a> {
             voters: Vec::new(),
             learners: Vec::new(),
             unknown_ids: Vec::new(),
+            guests: Vec::new(),
         };
         for entry in listed {
             match Member::of(inputs, roster.cluster_id, entry) {
+                None if inputs.desired.is_guest(&entry.peer_urls) => {
+                    roster.guests.push(Guest::of(observed, entry));
+                }
                 None => roster.unknown_ids.push(entry.id),
                 Some(member) if entry.learner => roster.learners.push(member),
                 Some(member) => roster.voters.push(member),
@@ -79,26 +108,37 @@ impl<'a> Roster<'a> {
         }
         roster.voters.sort_by_key(|member| member.serial);
         roster.learners.sort_by_key(|member| member.serial);
+        roster.guests.sort_by_key(|guest| (host(guest.listed).len(), host(guest.listed)));
         Some(roster)
     }
 
-    /// Number of healthy voters.
+    /// Number of voters, guests included.
+    pub(crate) fn size(&self) -> usize {
+        self.voters.len() + self.guests.iter().filter(|guest| !guest.listed.learner).count()
+    }
+
+    pub(crate) fn healthy_guests(&self) -> usize {
+        self.guests.iter().filter(|guest| guest.healthy).count()
+    }
+
+    /// Number of healthy voters, guests included.
     pub(crate) fn healthy(&self) -> usize {
-        self.voters.iter().filter(|member| member.healthy).count()
+        self.voters.iter().filter(|member| member.healthy).count() + self.healthy_guests()
     }
 
     /// Number of healthy voters without this member.
     pub(crate) fn healthy_beside(&self, member: &Member) -> usize {
         self.voters.iter().filter(|other| other.healthy && other.id != member.id).count()
+            + self.healthy_guests()
     }
 
     pub(crate) fn all_healthy(&self) -> bool {
-        self.healthy() == self.voters.len()
+        self.healthy() == self.size()
     }
 
     /// Whether the healthy voters have quorum.
     pub(crate) fn has_quorum(&self) -> bool {
-        self.healthy() >= quorum(self.voters.len())
+        self.healthy() >= quorum(self.size())
     }
 
     /// All known members in the list.
@@ -123,7 +163,12 @@ impl<'a> Roster<'a> {
 
     /// How many log entries the learner lacks; `None` if it does not answer.
     pub(crate) fn lag(&self, learner: &Member) -> Option<u64> {
-        let newest = self.voters.iter().filter_map(|member| Some(member.answer?.applied_index)).max()?;
+        let answers = self
+            .voters
+            .iter()
+            .map(|member| member.answer)
+            .chain(self.guests.iter().map(|guest| guest.answer));
+        let newest = answers.flatten().map(|answer| answer.applied_index).max()?;
         Some(newest.saturating_sub(learner.answer?.applied_index))
     }
 
@@ -143,9 +188,17 @@ impl<'a> Roster<'a> {
         stays && learner.recorded && self.lag(learner).is_some_and(|lag| lag < LEVEL)
     }
 
-    /// Names of all known members in the list.
-    pub(crate) fn names(&self) -> BTreeSet<String> {
-        self.members().map(|member| member.name.clone()).collect()
+    /// Names and peer URLs of all members and guests. A guest is named by its ID, because it may have a member's name or none.
+    pub(crate) fn peer_urls(&self) -> BTreeSet<(String, String)> {
+        let desired = self.inputs.desired;
+        let known = self.listed.iter().filter(|entry| !self.unknown_ids.contains(&entry.id));
+        known
+            .flat_map(|entry| {
+                let name =
+                    desired.member_of(&entry.peer_urls).unwrap_or_else(|| format!("guest-{}", entry.id));
+                entry.peer_urls.iter().map(move |url| (name.clone(), url.clone()))
+            })
+            .collect()
     }
 }
 
@@ -222,9 +275,8 @@ impl<'a> Member<'a> {
 
 /// The leader that all healthy voters report; `None` while they do not agree.
 fn leader(observed: &Observed) -> Option<MemberId> {
-    let healthy = || observed.known_answers().filter(|(_, answer)| answer.quorum.is_some());
-    let leader = healthy().find_map(|(_, answer)| answer.leader)?;
-    healthy().all(|(_, answer)| answer.leader == Some(leader)).then_some(leader)
+    let leader = observed.serving().find_map(|answer| answer.leader)?;
+    observed.serving().all(|answer| answer.leader == Some(leader)).then_some(leader)
 }
 
 /// Why a learner is removed.
@@ -237,6 +289,7 @@ pub(crate) enum Unwanted {
     TooSlow,
     ReplacementOver,
     NotNeeded,
+    OtherData,
 }
 
 impl fmt::Display for Unwanted {
@@ -248,6 +301,7 @@ impl fmt::Display for Unwanted {
             Self::Failed(report) => report,
             Self::TooSlow => "it did not catch up in time",
             Self::ReplacementOver => "its volume or node was requested for a replacement that is over",
+            Self::OtherData => "it has made other data of the guests' log; the next one gets a snapshot",
             Self::NotNeeded => "it is no longer needed",
         })
     }

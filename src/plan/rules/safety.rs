@@ -80,7 +80,7 @@ impl fmt::Display for Stays {
 
 /// Checks whether the cluster can bear a disruption now.
 pub(super) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stays> {
-    let voters = roster.voters.len();
+    let voters = roster.size();
     match disruption {
         Disruption::Leave { member, list } => {
             require(member.healthy || member.is_down(), Stays::MayVote)?;
@@ -105,7 +105,8 @@ fn removal(roster: &Roster, leaving: &[&Member]) -> Result<(), Stays> {
     let votes = |member: &Member| member.answer.is_some_and(|answer| answer.quorum.is_some());
     let stays = |member: &&Member| !leaving.iter().any(|left| left.id == member.id);
     let costs_a_vote = leaving.iter().any(|member| votes(member));
-    require(!costs_a_vote || roster.voters.iter().filter(stays).all(votes), Stays::OtherSilent)
+    let guests_vote = roster.guests.iter().all(|guest| guest.healthy || guest.listed.learner);
+    require(!costs_a_vote || guests_vote && roster.voters.iter().filter(stays).all(votes), Stays::OtherSilent)
 }
 
 /// Whether every member but `except` has been ready for `spec.disruption.minReadySeconds`. One that returns from a defragmentation
@@ -133,6 +134,7 @@ fn restart(roster: &Roster, withdrawn: Option<&Member>) -> Result<(), Stays> {
     let voters = &roster.voters;
     let settled = roster.learners.is_empty()
         && roster.unknown_ids.is_empty()
+        && roster.guests.is_empty()
         && voters.len() == observed.record.members.len()
         && voters.len() == observed.pods.len()
         && voters.iter().all(|member| member.recorded);
@@ -182,7 +184,8 @@ pub fn same_pods(observed: &Observed, now: &BTreeMap<String, MemberPod>) -> Resu
 pub fn same_answers(observed: &Observed, now: &Survey) -> Result<(), Stays> {
     let what = |answer: &Answer| (answer.member_id, answer.quorum.is_some().then_some(answer.leader));
     let same = now.iter().all(|(name, answer)| {
-        let before = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
+        let of_guest = || Some(&observed.guests.asked.get(&name.parse().ok()?)?.answer);
+        let before = observed.survey.get(name).or_else(of_guest).and_then(|answer| answer.as_ref().ok());
         before.map(what) == answer.as_ref().ok().map(what)
     });
     require(same, Stays::AnswerChanged)

@@ -8,7 +8,7 @@ use super::replacement::{How, Running, is_asked_for, is_given_up, is_left_over, 
 use super::replacement_status::named;
 use super::roster::{Member, Roster, Unwanted};
 use super::safety::Disruption;
-use super::{is_ours, safety};
+use super::{handover, is_ours, safety};
 use crate::names;
 use crate::observed::member_volume::{Volume, VolumeState};
 use crate::observed::{Inputs, Observed};
@@ -38,7 +38,11 @@ impl<'a> Joiners<'a> {
     pub(crate) fn of(roster: &'a Roster<'a>) -> Self {
         let Inputs { desired, observed } = roster.inputs;
         let voters = roster.voters.len();
-        let room = next_size(voters, wanted(roster)).saturating_sub(voters);
+        let room = if roster.guests.is_empty() {
+            next_size(voters, wanted(roster)).saturating_sub(voters)
+        } else {
+            usize::from(handover::wants_another(roster))
+        };
         let given_up = given_up(observed);
         let is_given_up = |name: &str| given_up == Some(name);
         let (mut names, mut unwanted) = (Vec::new(), Vec::new());
@@ -95,7 +99,7 @@ pub(crate) fn learners_at_once(roster: &Roster) -> usize {
     let desired = roster.inputs.desired;
     let old =
         roster.members().filter_map(|member| member.answer).any(|answer| answer.version.starts_with("3.5."));
-    if old || desired.release.lowest() == Minor::V3_5 { 1 } else { 2 }
+    if old || !roster.guests.is_empty() || desired.release.lowest() == Minor::V3_5 { 1 } else { 2 }
 }
 
 /// Whether another learner gets its snapshot before this one. Two large snapshots at once share the leader's disk and network, so
@@ -152,6 +156,9 @@ pub(super) fn ready_to_vote(roster: &Roster, joiners: &Joiners) -> Vec<MemberId>
 /// for an odd number, the newest first, and the leader only if no other can.
 pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<'a>> {
     let Inputs { desired, observed } = roster.inputs;
+    if !roster.guests.is_empty() {
+        return handover::leaving(roster).into_iter().collect();
+    }
     if let Some(member) = replaced_now(roster) {
         return vec![member];
     }

@@ -3,11 +3,12 @@
 use std::fmt;
 
 use quorate_api::reason::Reason;
+use quorate_etcd::flags::PeerPorts;
 use serde_json::Value;
 
 use super::finding::IntoFinding;
 use super::roster::Roster;
-use super::{Ensure, Finding, Plan, authority_owners, budget, owns};
+use super::{Ensure, Finding, Plan, aliases, authority_owners, budget, handover, owns};
 use crate::kind::ObjectKind;
 use crate::manifests::common::fingerprint;
 use crate::manifests::{network, says_all};
@@ -35,8 +36,11 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     for (kind, manifest) in network::all(inputs, &budget::wanted(inputs, roster), trust.as_deref()) {
         want(observed, kind, manifest, plan);
     }
+    aliases::rule(inputs, roster, plan);
     touches(inputs, plan);
-    auth(inputs, plan);
+    if observed.record.guests.is_empty() && !handover::has_not_begun(inputs) {
+        auth(inputs, plan);
+    }
 }
 
 /// Names that the cluster needs and that belong to other owners.
@@ -46,7 +50,7 @@ pub(super) fn taken_names(inputs: Inputs<'_>) -> impl Iterator<Item = Finding> {
 }
 
 /// Plans to create or change an object if necessary, unless its name belongs to another owner.
-fn want(observed: &Observed, kind: ObjectKind, mut manifest: Value, plan: &mut Plan) {
+pub(super) fn want(observed: &Observed, kind: ObjectKind, mut manifest: Value, plan: &mut Plan) {
     let name = manifest.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let key = (kind, name.to_owned());
     if observed.taken.contains_key(&key) {
@@ -78,6 +82,8 @@ fn certificates(inputs: Inputs, plan: &mut Plan) -> Option<String> {
     if observed.taken.contains_key(&(ObjectKind::Secret, secret.clone())) {
         return None;
     }
+    let gains_tls =
+        desired.gains_tls() && observed.pods.values().all(|pod| pod.peer_ports == PeerPorts::Single);
     let of_another = |pod: &MemberPod| pod.owner_uid.is_some() && !owns(desired, pod);
     match &observed.credentials.authority {
         SecretState::Usable(_) if authority_owners::may_be_collected(inputs) => {
@@ -88,7 +94,7 @@ fn certificates(inputs: Inputs, plan: &mut Plan) -> Option<String> {
             leafs(inputs, plan);
             let members = holders(desired, &observed.record, &observed.volumes);
             // Before the cluster is recorded, no member can be asked which authorities it trusts.
-            let formed = observed.record.cluster_id.is_some();
+            let formed = observed.record.cluster_id.is_some() && observed.record.guests.is_empty();
             let change = rotation::due(desired, &observed.credentials, &members).filter(|_| formed);
             plan.ensure
                 .extend(change.map(Ensure::ChangeAuthority).or_else(|| authority_owners::missing(inputs)));
@@ -98,7 +104,9 @@ fn certificates(inputs: Inputs, plan: &mut Plan) -> Option<String> {
             plan.report(TlsProblem::AuthorityDamaged { secret: &secret, why });
             None
         }
-        SecretState::Missing if observed.credentials.leafs.is_empty() && observed.pods.is_empty() => {
+        SecretState::Missing
+            if observed.credentials.leafs.is_empty() && (observed.pods.is_empty() || gains_tls) =>
+        {
             plan.ensure.push(Ensure::Authority);
             leafs(inputs, plan);
             None

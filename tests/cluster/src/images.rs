@@ -78,6 +78,32 @@ pub(crate) fn etcds(programs: &Path) -> Result<Vec<PathBuf>> {
     Ok(images)
 }
 
+/// Images with a shell, for the guests of handovers.
+pub(crate) fn guests(programs: &Path) -> Result<Vec<PathBuf>> {
+    let mut etcds = vec![("3.6", programs.join("etcd-3.6/etcd"))];
+    match crate::programs::old_etcds() {
+        Ok(directory) => etcds.extend(["3.4", "3.5"].map(|minor| (minor, directory.join(minor)))),
+        Err(error) => {
+            eprintln!("old etcds cannot be downloaded, and the stories that adopt them fail: {error:#}");
+        }
+    }
+    let one = |(minor, etcd): (&str, PathBuf)| {
+        let mut files = vec![
+            (PathBuf::from(BUSYBOX), "bin/busybox"),
+            (etcd, "bin/etcd"),
+            (programs.join("etcd-3.6/etcdctl"), "bin/etcdctl"),
+        ];
+        // Debian's build needs them.
+        let libraries = ["lib/x86_64-linux-gnu/libc.so.6", "lib64/ld-linux-x86-64.so.2"]
+            .into_iter()
+            .filter(|_| minor == "3.5");
+        files.extend(libraries.map(|library| (Path::new("/").join(library), library)));
+        let links = ["bin/sh", "bin/sleep", "bin/grep", "bin/rm", "bin/cut"].map(|link| (link, "busybox"));
+        image(&Image { name: &format!("local/guest:{minor}"), files, links: &links, ..Image::default() })
+    };
+    etcds.into_iter().map(one).collect()
+}
+
 /// The image of this checkout's programs.
 pub(crate) fn quorate(built: &Built) -> Result<PathBuf> {
     image(&Image {

@@ -39,7 +39,8 @@ impl Blueprint {
             kind.kubernetes = cluster.kind.kubernetes;
         }
         let programs = programs::ensure(Some(kind.kubernetes), extent)?;
-        let images = [vec![images::pause()?], images::etcds(&programs)?].concat();
+        let guests = if extent == Extent::Tests { images::guests(&programs)? } else { Vec::new() };
+        let images = [vec![images::pause()?], images::etcds(&programs)?, guests].concat();
         Ok(Self { name: name.to_owned(), kind, programs, images, owner: User::current()? })
     }
 }

@@ -113,6 +113,30 @@ pub(crate) fn promtool(directory: &Path) -> Result<()> {
     Ok(())
 }
 
+/// The oldest etcd 3.4 of conda-forge and the oldest 3.5 of Debian, each with its SHA-256 and the command that unpacks it.
+const OLD_ETCDS: [(&str, &str, &str); 2] = [
+    (
+        "https://conda.anaconda.org/conda-forge/linux-64/etcd-3.4.3-h375a9b1_0.tar.bz2",
+        "4c28e1d6d856477de5920cdafbf7feeda71bfac1c148b743fbc22e9e380a977e",
+        "busybox tar -xjOf package bin/etcd > 3.4",
+    ),
+    (
+        "https://deb.debian.org/debian/pool/main/e/etcd/etcd-server_3.5.16-4_amd64.deb",
+        "0875921bb0d023f2af9b8e15cdfbe417a03e65731345fb832c40f9c2dd72967b",
+        "dpkg-deb --fsys-tarfile package | tar -xO ./usr/bin/etcd > 3.5",
+    ),
+];
+
+/// Downloads them into a directory, under the names of their minor versions.
+pub(crate) fn old_etcds(directory: &Path) -> Result<()> {
+    check_machine()?;
+    for (url, digest, unpack) in OLD_ETCDS {
+        fetch(url, digest, &directory.join("package"))?;
+        finish(Command::new("sh").args(["-ec", unpack]).current_dir(directory))?;
+    }
+    Ok(fs::remove_file(directory.join("package"))?)
+}
+
 /// Fails on a machine that cannot run the packages.
 pub(crate) fn check_machine() -> Result<()> {
     if cfg!(not(all(target_os = "linux", target_arch = "x86_64"))) {

@@ -264,6 +264,11 @@ pub(crate) fn addons() -> Result<PathBuf> {
     })
 }
 
+/// The directory with etcds that are older than Quorate permits.
+pub(crate) fn old_etcds() -> Result<PathBuf> {
+    once(cache()?.join("programs/old-etcds"), packages::old_etcds)
+}
+
 /// The version of Kubernetes whose programs are there sooner: 1.34 or, where it cannot be downloaded, 1.36.
 pub(crate) fn sooner() -> Kubernetes {
     if let Err(error) = download(packages::KUBERNETES) {

@@ -16,9 +16,10 @@ use serde_json::{Value, json};
 
 use super::journal::{Journal, State};
 use super::store::StoreVolume;
-use crate::support::{Story, eventually, kubectl, processes, quorate};
+use crate::handover::move_cluster;
+use crate::support::{Story, eventually, in_namespace, kubectl, processes, quorate};
 
-pub(super) const STEPS: [&str; 24] = [
+pub(super) const STEPS: [&str; 25] = [
     "compact",
     "backup-now",
     "pause",
@@ -43,6 +44,7 @@ pub(super) const STEPS: [&str; 24] = [
     "defragment",
     "orphan",
     "adopt",
+    "handover",
 ];
 /// Begins every value that is written while the store has a key.
 pub(super) const SECRET: &str = "confidential";
@@ -143,6 +145,7 @@ impl<'a> Life<'a> {
             }
             "recreate" => self.recreate().await,
             "restart" => drop(self.quorate(&["restart", "main", "--wait"]).unwrap()),
+            "handover" => self.hand_over().await,
             "defragment" => self.defragment().await,
             "orphan" => self.apply_again("--cascade=orphan").await,
             "adopt" => self.apply_again("--cascade=foreground").await,
@@ -308,6 +311,16 @@ impl<'a> Life<'a> {
         let mut spec = self.spec();
         spec["storage"] = json!({"existingVolumes": "Adopt"});
         self.story.create(spec).await;
+    }
+
+    /// The cluster moves to another namespace, and back.
+    async fn hand_over(&mut self) {
+        self.scale(3).await;
+        in_namespace("visit", async |there| {
+            move_cluster(self.story, there, self.spec()).await;
+            move_cluster(there, self.story, self.spec()).await;
+        })
+        .await;
     }
 
     async fn defragment(&self) {

@@ -60,7 +60,8 @@ pub(crate) struct Request {
 pub(crate) type Answer = (u16, Value);
 
 /// Plural, kind and version.
-const KINDS: [(&str, &str, &str); 19] = [
+const KINDS: [(&str, &str, &str); 20] = [
+    ("endpointslices", "EndpointSlice", "discovery.k8s.io/v1"),
     ("pods", "Pod", "v1"),
     ("persistentvolumeclaims", "PersistentVolumeClaim", "v1"),
     ("services", "Service", "v1"),

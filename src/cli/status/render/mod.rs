@@ -4,6 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
 use quorate_api::cluster::MemberStatus;
 use quorate_api::db_usage::DbUsage;
+use quorate_api::handover::{Goal, GuestStatus};
 use quorate_api::quantity::format_bytes;
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
@@ -30,13 +31,14 @@ pub(super) fn details(cluster: &EtcdCluster, backups: Option<&Backups>, style: &
         ("Backup", backups.map(|backups| backups.line.clone())),
         ("Alarms", alarms(status, style)),
         ("Spec", spec(cluster, status)),
+        ("Handover", handover(cluster, status)),
     ];
     for (label, line) in lines {
         if let Some(line) = line {
             text.push_str(&labelled(label, &line));
         }
     }
-    if !status.members.is_empty() {
+    if !status.members.is_empty() || status.handover.is_some() {
         text.push('\n');
         text.push_str(&members(status, style));
     }
@@ -89,6 +91,7 @@ fn ink(state: State) -> Ink {
         | State::Starting
         | State::Pending
         | State::Degraded
+        | State::Handover
         | State::Scaling
         | State::Asleep
         | State::Paused
@@ -132,7 +135,8 @@ fn header(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> String {
 
 fn quorum(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     let voters = Voters::of(status)?;
-    let boxes: Vec<String> = status.members.iter().map(|member| member_box(member, style)).collect();
+    let boxes: Vec<String> =
+        status.members.iter().chain(&guests(status)).map(|member| member_box(member, style)).collect();
     let can_lose = match voters.tolerance() {
         Some(count) => format!("can lose {count}"),
         None => format!("{} short", voters.quorum() - voters.healthy),
@@ -231,7 +235,7 @@ fn newer_patch(status: &EtcdClusterStatus) -> Option<Version> {
 fn members(status: &EtcdClusterStatus, style: &Style) -> String {
     let mut rows = vec![headings(&["MEMBER", "ROLE", "HEALTH", "NODE", "VERSION", "DB"], style)];
     let told = status.members.iter().any(|member| member.message.is_some());
-    for member in &status.members {
+    for member in status.members.iter().chain(&guests(status)) {
         let mut row = member_row(member);
         if told {
             row.push((member.message.as_deref().map(printable).unwrap_or_default(), Ink::Plain));
@@ -239,6 +243,31 @@ fn members(status: &EtcdClusterStatus, style: &Style) -> String {
         rows.push(row);
     }
     table(&rows, style)
+}
+
+/// The guests of a handover, in the form of members.
+fn guests(status: &EtcdClusterStatus) -> Vec<MemberStatus> {
+    let guests = status.handover.iter().flat_map(|handover| &handover.guests);
+    let row = |guest: &GuestStatus| MemberStatus {
+        name: format!("{} (guest)", printable(&guest.name)),
+        role: guest.role.clone(),
+        health: if guest.healthy { HEALTHY.to_owned() } else { Reason::MemberDown.to_string() },
+        version: guest.version.clone(),
+        ..MemberStatus::default()
+    };
+    guests.map(row).collect()
+}
+
+fn handover(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
+    let goal = cluster.spec.handover.as_ref()?.goal;
+    let (has_guests, is_recorded) = (status.handover.is_some(), status.cluster_id.is_some());
+    let undo = match goal {
+        _ if !is_recorded => "nothing has changed yet",
+        Goal::Try | Goal::Take if has_guests => "can be called off with the goal Give",
+        Goal::Try | Goal::Take => "cannot be called off any more",
+        Goal::Give => "can be called off with the goal Take",
+    };
+    Some(format!("goal {goal:?}; {undo}"))
 }
 
 fn member_row(member: &MemberStatus) -> Vec<Cell> {
@@ -273,10 +302,11 @@ fn is_on_its_way(member: &MemberStatus) -> bool {
 /// Conditions that report a problem or current work, the worst first.
 fn abnormal(status: &EtcdClusterStatus) -> Vec<&Condition> {
     /// Types in the order of their importance, each with its normal status.
-    const WEIGHT: [(&str, &str); 9] = [
+    const WEIGHT: [(&str, &str); 10] = [
         (condition::STALLED, "False"),
         // It comes early, because a paused operator does not do what the other conditions announce.
         (condition::PAUSED, "False"),
+        (condition::HANDOVER, "False"),
         (condition::READY, "True"),
         (condition::ALL_MEMBERS_HEALTHY, "True"),
         (condition::QUORUM_SAFE, "True"),
@@ -390,9 +420,12 @@ fn nothing_wrong(cluster: &EtcdCluster, summary: &Summary) -> &'static str {
         State::Degraded => {
             "Nothing yet: the operator has not said what it will do. Check again in a few seconds."
         }
-        State::Stalled | State::Unavailable | State::Starting | State::Pending | State::Scaling => {
-            "Check again in a few seconds."
-        }
+        State::Stalled
+        | State::Unavailable
+        | State::Starting
+        | State::Handover
+        | State::Pending
+        | State::Scaling => "Check again in a few seconds.",
         State::Healthy | State::Undecided | State::Paused | State::Asleep => "Nothing to do.",
     }
 }

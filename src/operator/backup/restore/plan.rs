@@ -175,6 +175,9 @@ fn check(
 ) -> Result<Next, String> {
     let (task, asked, cluster) = (restore.task(), &restore.spec.from, target(restore, observed)?);
     let (name, pod) = (&task.cluster, pod_name(&task));
+    if cluster.spec.handover.is_some() {
+        return Err(format!("{name} has a handover. Finish it, and remove spec.handover"));
+    }
     if cluster.spec.paused {
         return Err(format!("{name} is paused. Set its spec.paused to false"));
     }

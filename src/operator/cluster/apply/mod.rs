@@ -7,18 +7,19 @@ pub(crate) mod objects;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{self as meta, DeleteOptions, ObjectMeta};
 use kube::Api;
-use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::Status;
 use quorate_api::EtcdCluster;
 use quorate_api::reason::Reason;
 use quorate_client::auth;
 use quorate_client::error::chain;
+use quorate_client::guest::with_login;
 use quorate_etcd::MemberId;
 use quorate_etcd::membership::{Call, ChangeError, Roll};
 use quorate_etcd::survey::ListedMember;
@@ -27,6 +28,7 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::common::name_of;
 use quorate_plan::manifests::trial::with_resources_of_member;
 use quorate_plan::names;
+use quorate_plan::observed::guests::Route;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::{Inputs, Observed};
@@ -42,7 +44,7 @@ use super::apply::objects::{
     Done, create, create_authority, create_pod, delete, fields_patch, merge, put, put_leaf, stored_authority,
     write_replacement_status,
 };
-use super::observe::pods;
+use super::observe::{guests, pods};
 use crate::context::Context;
 use crate::read::read;
 use crate::write::{ApplyError, api, end_trial, refusal, write};
@@ -216,6 +218,26 @@ async fn ensure(
             };
             attempt(context, desired, &mut applied, subject, work).await?;
         }
+        Ensure::EndAlias { name, uid } => {
+            let kind = ObjectKind::EndpointSlice;
+            let preconditions = Some(Preconditions { uid: Some(uid.clone()), resource_version: None });
+            let (api, parameters) = (
+                api(context, &desired.namespace, kind),
+                DeleteParams { preconditions, ..DeleteParams::default() },
+            );
+            let work = async {
+                write(context, "delete", format!("{kind} {name}"), api.delete(name, &parameters)).await?;
+                Ok(Done::Changed)
+            };
+            attempt(
+                context,
+                desired,
+                &mut applied,
+                Subject { part: "/deletion", ..Subject::of(kind, name) },
+                work,
+            )
+            .await?;
+        }
         Ensure::Auth(on) => match set_auth(context, inputs, *on).await? {
             Ok(note) => {
                 applied.notes.push(note);
@@ -335,7 +357,11 @@ fn concerns(step: &Step, inputs: Inputs, lacking: &BTreeSet<(ObjectKind, String)
             }
             Call::Promote(id) => lacks(name_of(id)),
             Call::Remove(id) => volume_lacks(name_of(id)),
-            Call::MoveLeader(_) | Call::Disarm(..) | Call::Nudge(_) | Call::Downgrade(_) => false,
+            Call::Update(..)
+            | Call::MoveLeader(_)
+            | Call::Disarm(..)
+            | Call::Nudge(_)
+            | Call::Downgrade(_) => false,
         }),
     }
 }
@@ -382,9 +408,9 @@ async fn take(
         }
         Step::Restart(_) if !context.memory.takes_turn(&desired.uid) => {}
         Step::Restart(pod) => {
-            // With `surge` the budget permits no eviction at all. A Pod that is not ready counts as missing already.
+            // A Pod that is not ready counts as missing already.
             let is_counted =
-                observed.pods.get(&pod.name).is_some_and(|pod| pod.ready) && !desired.spec.disruption.surge;
+                observed.pods.get(&pod.name).is_some_and(|pod| pod.ready) && !desired.forbids_evictions();
             stop_healthy(context, inputs, pod, if is_counted { Stop::Evict } else { Stop::Delete }, applied)
                 .await?;
         }
@@ -648,7 +674,7 @@ async fn make(
     applied: &mut Applied,
 ) -> Result<(), ApplyError> {
     let observed = inputs.observed;
-    let Some(address) = observed.addresses.get(&change.via) else {
+    let Some(Route { address, identity, login }) = observed.route(&change.via) else {
         applied.refused = Some(unreachable(&change.via));
         return Ok(());
     };
@@ -657,8 +683,7 @@ async fn make(
         applied.refused = Some(refused(&ChangeError::Wait(why)));
         return Ok(());
     }
-    let identity = || observed.credentials.operator.clone();
-    let roll = match context.etcd.roll(address.clone(), identity()).await {
+    let roll = match with_login(login.clone(), context.etcd.roll(address.clone(), identity.clone())).await {
         Ok(roll) => roll,
         Err(error) => {
             applied.refused = Some(refused(&error));
@@ -675,7 +700,10 @@ async fn make(
     }
     for call in &change.calls {
         context.may_write()?;
-        if let Err(error) = context.etcd.change(address.clone(), identity(), call.clone()).await {
+        if let Err(error) =
+            with_login(login.clone(), context.etcd.change(address.clone(), identity.clone(), call.clone()))
+                .await
+        {
             applied.refused = Some(refused(&error));
             break;
         }
@@ -714,7 +742,18 @@ async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Result<(), Stays
     let answered = |name: &String| observed.survey.get(name).is_some_and(Result::is_ok);
     let members = observed.addresses.iter().filter(|(name, _)| answered(name));
     let members: BTreeMap<_, _> = members.map(|(name, address)| (name.clone(), address.clone())).collect();
-    let now = context.etcd.survey(members, observed.credentials.operator.clone()).await;
+    // Silent guests, too: one that has returned must not be removed.
+    let guests = observed
+        .guests
+        .asked
+        .keys()
+        .map(ToString::to_string)
+        .filter_map(|id| Some((observed.route(&id)?, id)));
+    let guests =
+        join_all(guests.map(async |(route, id)| (id, guests::ask(context.etcd.as_ref(), route).await)));
+    let (mut now, guests) =
+        tokio::join!(context.etcd.survey(members, observed.credentials.operator.clone()), guests);
+    now.extend(guests);
     safety::same_answers(observed, &now)
 }
 

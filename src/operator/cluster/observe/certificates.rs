@@ -93,7 +93,7 @@ pub(crate) async fn certificates(
                     && secret.owner_references().is_empty()
                     && secret.labels().get(names::CLUSTER_UID).is_some_and(|uid| *uid != desired.uid);
                 let orphaned = is_orphan.then(|| "they were issued for an earlier EtcdCluster".to_owned());
-                match credentials::lacking_name(&secret, desired.further_names()).or(orphaned) {
+                match credentials::lacking_name(&secret, &desired.further_names()).or(orphaned) {
                     Some(why) if matches!(state, LeafState::Good(_)) => LeafState::Renew(why),
                     Some(_) | None => state,
                 }
@@ -228,7 +228,8 @@ async fn auth(
     credentials: &Credentials,
     addresses: &BTreeMap<String, Address>,
 ) -> Option<Auth> {
-    let identity = credentials.operator.as_ref()?;
+    let identity =
+        credentials.operator.as_ref().filter(|_| status.is_none_or(|status| status.handover.is_none()))?;
     let seen = status.and_then(|status| status.auth.as_deref()).map(|word| word == "Enabled");
     let wanted = desired.spec.auth.enabled;
     let never_used = !wanted && seen != Some(true);

@@ -1,6 +1,9 @@
 //! Reads Kubernetes and asks the members. Nothing is written. The properties of all nodes are read only every few minutes.
 
+mod aliases;
 pub mod certificates;
+pub(crate) mod guest_keys;
+pub mod guests;
 pub mod hashes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +24,7 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::affinity;
 use quorate_plan::names;
 use quorate_plan::observed::fleet::Fleet;
+use quorate_plan::observed::guests::Guests;
 use quorate_plan::observed::member_pod::{MemberPod, spread_restart_requests};
 use quorate_plan::observed::member_volume::{Volume, VolumeState};
 use quorate_plan::observed::nat::{Translated, translated};
@@ -103,6 +107,8 @@ pub async fn observe(
         nodes(context, desired, &pods)
     )?;
     let (missing_storage_class, expandable_classes) = classes;
+    // All members take plain text until all have certificates.
+    credentials.operator.take_if(|_| desired.gains_tls());
     if pods.values().chain(&trial).any(|pod| pod.lacks_guard) {
         context.memory.copy_guard(&desired.namespace);
     }
@@ -133,6 +139,8 @@ pub async fn observe(
         schedules,
         hashes: None,
         reads_keys: false,
+        guests: Guests::default(),
+        aliases: BTreeMap::new(),
         is_not_compared: false,
         defragmentation,
         unheard: BTreeSet::new(),
@@ -165,7 +173,11 @@ pub async fn observe(
     if let Some(name) = defragmentation::working(&observed) {
         spare(&mut observed, name, "it is being defragmented");
     }
-    verify(context, desired, status, &mut observed).await;
+    Box::pin(guests::observe(context, desired, &mut observed)).await?;
+    Box::pin(aliases::observe(context, desired, &mut observed)).await?;
+    if observed.record.guests.is_empty() {
+        verify(context, desired, status, &mut observed).await;
+    }
     observed.room = room(context, Inputs { desired, observed: &observed }).await;
     observed.homeless = matches_no_node(context, Inputs { desired, observed: &observed }).await?;
     observed.out_of_sight = out_of_sight(context, Inputs { desired, observed: &observed }).await?;

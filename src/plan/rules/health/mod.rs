@@ -4,6 +4,7 @@ mod messages;
 
 use quorate_api::cluster::RepairMode;
 use quorate_api::quantity::parse_bytes;
+use quorate_api::reason::Reason;
 use quorate_etcd::failure::{Failure, Remedy};
 use quorate_etcd::hash::{Comparison, compare};
 use quorate_etcd::quorum::quorum;
@@ -46,6 +47,14 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     plan.report_all(roster.and_then(unknown_members));
     plan.report_all(roll_out(inputs));
     plan.report_all(quota_below_data(inputs));
+}
+
+/// The same while there are guests: no member restarts then, and the guests may have the data that members have lost.
+pub(super) fn beside_guests(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
+    let mut all = Plan::default();
+    rule(inputs, roster, &mut all);
+    let is_moot = |reason| matches!(reason, Reason::QuorumLost | Reason::RollingOut | Reason::RollOutPending);
+    plan.findings.extend(all.findings.into_iter().filter(|finding| !is_moot(finding.reason)));
 }
 
 /// Reports that too few voters still have their data.

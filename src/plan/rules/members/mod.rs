@@ -40,7 +40,7 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     let Inputs { desired, observed } = inputs;
     let names = observed.record.member_names(&desired.name);
     let missing = names.iter().filter(|name| !observed.volumes.contains_key(*name)).count();
-    if observed.record.cluster_id.is_some() && missing == names.len() {
+    if observed.record.cluster_id.is_some() && observed.record.guests.is_empty() && missing == names.len() {
         plan.report(AllVolumesLost { cluster: &desired.name, volumes: missing });
         return;
     }
@@ -124,13 +124,17 @@ impl<'a> Instance<'a> {
     /// The members for etcd's `--initial-cluster`. It only matters to a member without data. Then it must be exactly
     /// the current member list (`ValidateClusterAndAssignIDs`). A member with data starts also if the list is unknown:
     /// it may have been promoted without the operator's knowledge, and be the voter that quorum lacks.
-    fn initial(&self, volume: &Volume) -> Option<Vec<String>> {
+    fn initial(&self, volume: &Volume) -> Option<Vec<(String, String)>> {
+        let Inputs { desired, observed } = self.inputs;
+        let with_url = |name: &str| (name.to_owned(), desired.peer_url(name));
         if !self.joins || volume.started {
-            return Some(self.inputs.observed.record.member_names(&self.inputs.desired.name));
+            return Some(
+                observed.record.member_names(&desired.name).iter().map(|name| with_url(name)).collect(),
+            );
         }
-        let mut names = self.roster?.names();
-        names.insert(self.name.to_owned());
-        Some(names.into_iter().collect())
+        let mut members = self.roster?.peer_urls();
+        members.extend(self.listed.is_none().then(|| with_url(self.name)));
+        Some(members.into_iter().collect())
     }
 
     /// Cluster ID and member ID by the member list.
@@ -311,9 +315,14 @@ fn record(member: &Instance, volume: &Volume, plan: &mut Plan) {
 fn reported_identity(member: &Instance, plan: &mut Plan) -> Option<(ClusterId, MemberId)> {
     let (Inputs { desired, observed }, name) = (member.inputs, member.name);
     let answer = observed.survey.get(name)?.as_ref().ok()?;
-    let expected = match observed.record.cluster_id {
-        Some(_) => member.listed?.id,
-        None => bootstrap_member_id(&desired.peer_url(name), &observed.record.bootstrap.as_ref()?.token),
+    let expected = if observed.record.cluster_id.is_some() {
+        member.listed?.id
+    } else {
+        // `tls.plain` may have been edited since the member started.
+        let token = &observed.record.bootstrap.as_ref()?.token;
+        let mut ids = desired.peer_urls(name).into_iter().map(|url| bootstrap_member_id(&url, token));
+        ids.find(|id| *id == answer.member_id)
+            .unwrap_or_else(|| bootstrap_member_id(&desired.peer_url(name), token))
     };
     let another_cluster = observed.record.cluster_id.is_some_and(|cluster| cluster != answer.cluster_id);
     if answer.member_id == expected && !another_cluster {
@@ -366,7 +375,7 @@ fn create(member: &Instance, volume: &Volume, plan: &mut Plan) {
     let anyone_on_record = observed.record.cluster_id.is_some()
         || initial
             .iter()
-            .any(|name| observed.volumes.get(name).is_some_and(|volume| volume.identity.is_some()));
+            .any(|(name, _)| observed.volumes.get(name).is_some_and(|volume| volume.identity.is_some()));
     let manifest = pods::pod(
         member.desired(),
         &pods::PodIdentity {
@@ -494,9 +503,9 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
     // A learner without data can only join if its `--initial-cluster` is the current member list.
     let behind = member.joins
         && !volume.started
-        && member
-            .initial(volume)
-            .is_some_and(|initial| initial.into_iter().collect::<BTreeSet<_>>() != pod.initial);
+        && member.initial(volume).is_some_and(|initial| {
+            initial.into_iter().map(|(_, url)| url).collect::<BTreeSet<_>>() != pod.initial
+        });
     if behind {
         return delete(PodDeletion::MemberListChanged);
     }

@@ -14,6 +14,9 @@ pub(crate) enum ChangeCause<'a> {
     Join { voters: usize, wanted: usize, names: &'a [&'a str] },
     Promote(&'a [&'a str]),
     LearnerRemoved { name: &'a str, why: &'a Unwanted },
+    PeerUrl { name: &'a str, url: &'a str },
+    GuestRemoved(&'a str),
+    GuestLeads { successor: &'a str, guest: &'a str },
     NudgeVoter(&'a str),
     NudgeLearner(&'a str),
     LeaderLeaves { successor: &'a str, why: Departure<'a> },
@@ -41,6 +44,11 @@ impl fmt::Display for ChangeCause<'_> {
                 write!(formatter, "{} {vote}", names.join(" and "))
             }
             Self::LearnerRemoved { name, why } => write!(formatter, "the learner {name} is removed: {why}"),
+            Self::PeerUrl { name, url } => write!(formatter, "{name} gets the peer URL {url}"),
+            Self::GuestRemoved(name) => write!(formatter, "the guest {name} is removed: it was stopped"),
+            Self::GuestLeads { successor, guest } => {
+                write!(formatter, "the leadership moves from the guest {guest} to {successor}")
+            }
             Self::NudgeVoter(name) => write!(formatter, "{name} may need one more log entry to serve"),
             Self::NudgeLearner(name) => {
                 write!(formatter, "the learner {name} needs one more log entry to serve")
@@ -71,6 +79,7 @@ impl fmt::Display for ChangeCause<'_> {
 /// Why voters leave.
 #[derive(Clone, Copy)]
 pub(crate) enum Departure<'a> {
+    HandedOver(&'a str),
     Replaced(&'a str),
     ScaledDown { names: &'a [&'a str], wanted: usize },
 }
@@ -78,6 +87,9 @@ pub(crate) enum Departure<'a> {
 impl fmt::Display for Departure<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         match self {
+            Self::HandedOver(name) => {
+                write!(formatter, "{name} leaves the cluster that it shares with guests")
+            }
             Self::Replaced(name) => write!(formatter, "{name} is replaced by another member"),
             Self::ScaledDown { names, wanted } => {
                 let names = names.join(" and ");
@@ -94,11 +106,19 @@ pub(super) enum Scaling<'a> {
     CannotShrink { voters: usize, wanted: usize, healthy: usize },
     Shrinking { voters: usize, wanted: usize, names: &'a [&'a str] },
     ReplacedLeaves(Departure<'a>),
+    PeerUrls,
 }
 
 impl IntoFinding for Scaling<'_> {
     fn reason(&self) -> Reason {
-        if matches!(self, Self::ReplacedLeaves(_)) { Reason::Replacing } else { Reason::Scaling }
+        match self {
+            Self::ReplacedLeaves(_) => Reason::Replacing,
+            Self::PeerUrls => Reason::RollingOut,
+            Self::CannotGrow { .. }
+            | Self::Growing { .. }
+            | Self::CannotShrink { .. }
+            | Self::Shrinking { .. } => Reason::Scaling,
+        }
     }
 
     fn is_stalled(&self) -> bool {
@@ -125,6 +145,10 @@ impl fmt::Display for Scaling<'_> {
                 let names = names.join(" and ");
                 write!(formatter, "{voters} voters instead of {wanted}: {names} leave next.")
             }
+            Self::PeerUrls => write!(
+                formatter,
+                "The members get the peer URLs of spec.tls one at a time, once all listen there."
+            ),
             Self::ReplacedLeaves(why) => write!(formatter, "{why}: it leaves next."),
         }
     }

@@ -42,13 +42,14 @@ mod messages;
 use std::fmt::Display;
 
 use quorate_etcd::MemberId;
+use quorate_etcd::flags::PeerPorts;
 use quorate_etcd::hash::{Comparison, compare};
 use quorate_etcd::membership::Call;
 use quorate_etcd::quorum::quorum;
-use quorate_etcd::survey::Alarm;
+use quorate_etcd::survey::{Alarm, ListedMember};
 
-pub(super) use self::messages::ChangeCause;
-use self::messages::{Departure, JoinerState, Scaling};
+pub(super) use self::messages::{ChangeCause, Departure};
+use self::messages::{JoinerState, Scaling};
 use super::defragmentation::may_be_working;
 use super::deletion::PodDeletion;
 use super::replacement::{How, Running, is_marked, replaced_now, wanted};
@@ -84,7 +85,35 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
     match roster.voters.len().cmp(&wanted(roster)) {
         std::cmp::Ordering::Less => grow(roster, &joiners, plan),
         std::cmp::Ordering::Greater => shrink(roster, plan),
-        std::cmp::Ordering::Equal => nudge(roster, plan),
+        std::cmp::Ordering::Equal => {
+            nudge(roster, plan);
+            update_peer_url(roster, plan);
+        }
+    }
+}
+
+/// Moves one voter to the peer URL of the spec, once all listen there (I-15).
+fn update_peer_url(roster: &Roster, plan: &mut Plan) {
+    let desired = roster.inputs.desired;
+    let moved = |entry: &ListedMember| {
+        let name = desired.member_of(&entry.peer_urls)?;
+        let url = desired.peer_url(&name);
+        (!entry.peer_urls.contains(&url)).then_some((entry.id, name, url))
+    };
+    let Some((id, name, url)) = roster.listed.iter().find_map(moved) else { return };
+    plan.report(Scaling::PeerUrls);
+    let ports = desired.peer_ports();
+    let listens = |member: &Member| member.pod.is_some_and(|pod| pod.peer_ports == ports);
+    if ports != PeerPorts::Single
+        && roster.voters.iter().all(listens)
+        && safety::allows(roster, Disruption::Restart).is_ok()
+    {
+        change(
+            roster,
+            plan,
+            vec![Call::Update(id, url.clone())],
+            ChangeCause::PeerUrl { name: &name, url: &url },
+        );
     }
 }
 
@@ -112,9 +141,13 @@ pub(super) fn change(roster: &Roster, plan: &mut Plan, calls: Vec<Call>, why: im
     let leads = |member: &&Member| Some(member.id) == roster.leader && member.answer.is_some();
     let leader = roster.voters.iter().find(leads);
     let hands_over = calls.iter().any(|call| matches!(call, Call::MoveLeader(_)));
-    let Some(endpoint) = leader.filter(|_| hands_over).or_else(|| roster.endpoint()) else { return };
+    let guests = || roster.guests.iter().filter(|guest| guest.healthy).map(|guest| guest.listed.id);
+    let own = leader.filter(|_| hands_over).or_else(|| roster.endpoint()).map(|member| member.name.clone());
+    // A follower would pass a promotion on without the caller's credentials.
+    let leading_guest = guests().find(|id| Some(*id) == roster.leader).map(|id| id.to_string());
+    let Some(via) = leading_guest.or(own) else { return };
     let step = Step::Change(MemberChange {
-        via: endpoint.name.clone(),
+        via,
         calls,
         cluster_id: roster.cluster_id,
         members: roster.listed.to_vec(),
@@ -170,7 +203,7 @@ fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
 }
 
 /// Plans volumes for members that do not exist yet. A member starts with its volume.
-fn new_volumes(inputs: Inputs, joiners: &Joiners, plan: &mut Plan) {
+pub(super) fn new_volumes(inputs: Inputs, joiners: &Joiners, plan: &mut Plan) {
     let Inputs { desired, observed } = inputs;
     let first = observed.record.next_serial;
     let mut replacement = Running::of(observed).filter(|replacement| !replacement.has_volume(observed));
@@ -207,14 +240,14 @@ const SILENT: jiff::SignedDuration = jiff::SignedDuration::from_secs(2);
 
 /// Whether a learner has been running for a while, but does not answer. It may need one more log entry
 /// ([`Call::Nudge`]).
-fn is_silent(observed: &Observed, learner: &Member) -> bool {
+pub(super) fn is_silent(observed: &Observed, learner: &Member) -> bool {
     let since = learner.pod.filter(|pod| !pod.deleting).and_then(|pod| pod.running_since);
     learner.answer.is_none() && since.is_some_and(|since| since + SILENT <= observed.now)
 }
 
 /// Whether the PodDisruptionBudget selects the Pods of these learners, so that none is evicted after its first vote
 /// without the budget's permission.
-fn is_counted(roster: &Roster, learners: &[MemberId]) -> bool {
+pub(super) fn is_counted(roster: &Roster, learners: &[MemberId]) -> bool {
     let of_them = roster.learners.iter().filter(|member| learners.contains(&member.id));
     of_them.into_iter().all(|member| member.pod.is_some_and(|pod| pod.in_budget))
 }
@@ -246,7 +279,7 @@ fn shrink(roster: &Roster, plan: &mut Plan) {
 
 /// Removes voters from the list. Before that their labels are removed, and the leadership moves to another member. If
 /// the volume is used again, its Pod is stopped before, too.
-fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: &mut Plan) {
+pub(super) fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: &mut Plan) {
     // A leader that still answers can move the leadership, such as when only its kubelet has stopped reporting.
     let leader_is_lost =
         leaving.iter().any(|member| member.answer.is_none() && Some(member.id) == roster.leader);
@@ -266,17 +299,14 @@ fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: &mut Plan) 
         return;
     }
     if leaving.iter().any(|member| Some(member.id) == roster.leader) {
-        let successor = roster
+        let guests =
+            roster.guests.iter().filter(|guest| guest.healthy).map(|guest| (guest.listed.id, &guest.name));
+        let stay = roster
             .voters
             .iter()
-            .find(|member| member.healthy && !leaving.iter().any(|left| left.id == member.id));
-        if let Some(successor) = successor {
-            change(
-                roster,
-                plan,
-                vec![Call::MoveLeader(successor.id)],
-                ChangeCause::LeaderLeaves { successor: &successor.name, why },
-            );
+            .filter(|member| member.healthy && !leaving.iter().any(|left| left.id == member.id));
+        if let Some((id, successor)) = stay.map(|member| (member.id, &member.name)).chain(guests).next() {
+            change(roster, plan, vec![Call::MoveLeader(id)], ChangeCause::LeaderLeaves { successor, why });
         }
         return;
     }

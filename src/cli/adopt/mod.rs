@@ -1,0 +1,200 @@
+//! `adopt`: examines a running etcd, and prints the EtcdCluster that joins it. It only reads.
+
+mod manifest;
+mod statefulset;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::Namespace;
+use kube::{Api, ResourceExt as _};
+use quorate_client::guest::{inspect, metrics, with_login};
+use quorate_client::members::Dialled;
+use quorate_etcd::MemberId;
+use quorate_etcd::address::{Address, ClientIdentity, Login};
+use quorate_etcd::membership::Members as _;
+use quorate_mirror::client::credential_files::text;
+use quorate_operator::cluster::observe::guests::ask;
+use quorate_plan::desired::Desired;
+use quorate_plan::installation::Installation;
+use quorate_plan::observed::guests::{Access, AskedGuest, Guests, KeyHashes, Route, client_url, pod_of};
+use quorate_plan::rules::handover::refusal::before_first_member;
+
+use crate::connect::Host;
+use crate::ctl::{Forward, identity_of};
+use crate::problem::{Problem, Request};
+use crate::reach::{Endpoints, credential_file};
+use crate::style::printable;
+use crate::{Exit, connect, terminal};
+
+/// Arguments of `adopt`.
+#[derive(clap::Args, Debug)]
+#[command(group = clap::ArgGroup::new("source").required(true).args(["release", "statefulset", "endpoints"]))]
+pub(crate) struct Arguments {
+    /// Name of the new EtcdCluster.
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// Helm release with the StatefulSet of etcd.
+    #[arg(long, value_name = "RELEASE")]
+    release: Option<String>,
+    /// StatefulSet of etcd.
+    #[arg(long, value_name = "NAME")]
+    statefulset: Option<String>,
+    #[command(flatten)]
+    endpoints: Endpoints,
+    /// File with root's password; default: the Secret of the StatefulSet's ETCD_ROOT_PASSWORD.
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Secret with ca.crt, tls.crt and tls.key, for a StatefulSet whose clients use TLS.
+    #[arg(long, value_name = "NAME", conflicts_with = "endpoints")]
+    tls_secret: Option<String>,
+    #[command(flatten)]
+    connection: connect::Options,
+}
+
+/// What is known of the etcd before it is asked.
+#[derive(Default)]
+struct Source {
+    endpoints: Vec<String>,
+    /// Its Pods, which are reached through forwarded ports.
+    pods: Vec<String>,
+    /// etcd's flags without their dashes, as far as they could be read.
+    flags: BTreeMap<String, String>,
+    /// Its Services, each with the Pods that have names in it.
+    services: Vec<(String, Vec<String>)>,
+    volume_bytes: Option<u64>,
+    /// Secret and key of root's password, and of the key for tokens.
+    password: Option<(String, String)>,
+    token_key: Option<(String, String)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    Ok,
+    Warn,
+    Refused,
+}
+
+type Report = Vec<(Verdict, String)>;
+
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+    let (host, mut report) = (arguments.connection.open().await?, Report::new());
+    let (source, identity) = if arguments.endpoints.urls.is_empty() {
+        let source = statefulset::read(&host, &arguments, &mut report).await?;
+        let identity = match &arguments.tls_secret {
+            Some(secret) => Some(identity_of(&host, &arguments.name, secret).await?),
+            None => None,
+        };
+        (source, identity)
+    } else {
+        report.push((Verdict::Warn, "etcd's flags cannot be read through --endpoints. Copy its compaction and other settings into the manifest, and stop any operator that manages it.".to_owned()));
+        (
+            Source { endpoints: arguments.endpoints.urls.clone(), ..Source::default() },
+            arguments.endpoints.open()?.1,
+        )
+    };
+    let password = match (&arguments.password_file, &source.password) {
+        (Some(file), _) => Some(credential_file(file, text)?),
+        (None, Some((secret, key))) => Some(statefulset::secret_text(&host, secret, key).await?),
+        (None, None) => None,
+    };
+    let login = password.map(|password| Login {
+        user: "root".to_owned(),
+        password: password.trim_end_matches(['\r', '\n']).to_owned(),
+    });
+    let guests = visit(&host, &source, identity, login).await?;
+    let proposal = manifest::propose(&arguments, &host.namespace, &source, &guests, &mut report)?;
+    match Desired::of(&serde_json::from_value(proposal.manifest.clone())?, &Installation::of("")) {
+        Ok(desired) => report.extend(
+            before_first_member(&desired, &guests)
+                .iter()
+                .map(|refusal| (Verdict::Refused, refusal.to_string())),
+        ),
+        Err(invalid) => report.push((Verdict::Refused, format!("{invalid}."))),
+    }
+    report.sort_by_key(|(verdict, _)| *verdict);
+    for (verdict, line) in &report {
+        let word = match verdict {
+            Verdict::Ok => "OK",
+            Verdict::Warn => "WARN",
+            Verdict::Refused => "REFUSED",
+        };
+        terminal::print_error(&format!("{word:8} {}", printable(line)));
+    }
+    if report.iter().any(|(verdict, _)| *verdict == Verdict::Refused) {
+        return Ok(Exit::Unavailable);
+    }
+    terminal::print(&serde_saphyr::to_string(&proposal.manifest)?)?;
+    terminal::print_error(&format!("\nNothing was changed. Next:\n  {}", proposal.next.join("\n  ")));
+    Ok(Exit::Done)
+}
+
+/// Asks the etcd what the operator would ask it.
+async fn visit(
+    host: &Host,
+    source: &Source,
+    identity: Option<ClientIdentity>,
+    login: Option<Login>,
+) -> anyhow::Result<Guests> {
+    let access = Access { prefers_tls: identity.is_some(), identity, login };
+    let mut forwards = BTreeMap::new();
+    for pod in &source.pods {
+        forwards.insert(pod.clone(), Forward::open(host, pod).await?);
+    }
+    let through = |url: &str, forward: Option<&Forward>| {
+        let route = access.route(url)?;
+        let dial =
+            forward.map_or(route.address.dial.clone(), |forward| format!("127.0.0.1:{}", forward.port));
+        Some(Route { address: Address { dial, ..route.address }, ..route })
+    };
+    let first = source.endpoints.first().and_then(|url| through(url, forwards.values().next()));
+    let first = first.ok_or_else(|| {
+        Problem::Other("the etcd has no Service with the port 2379; name it with --endpoints".to_owned())
+    })?;
+    let entry = ask(&Dialled, first.clone()).await.map_err(|why| Problem::Other(format!("the etcd does not answer: {why}. If it has auth or TLS, give --password-file, and --tls-secret or --cacert")))?;
+
+    let namespaces: Api<Namespace> = Api::all(host.client.clone());
+    let request = Request { verb: "get", resource: "namespaces", name: Some("kube-system"), namespace: None };
+    // Without that permission the operator still refuses its own etcd.
+    let uid =
+        host.call(request, namespaces.get("kube-system")).await.ok().and_then(|namespace| namespace.uid());
+    let object = uid.map_or_else(
+        || ("\0".to_owned(), "\0".to_owned()),
+        |uid| ("/registry/namespaces/kube-system".to_owned(), uid),
+    );
+    let inspection =
+        with_login(first.login.clone(), inspect(&first.address, first.identity.as_ref(), object)).await;
+
+    let (mut asked, mut routes) = (BTreeMap::new(), BTreeMap::new());
+    for member in entry.quorum.iter().flat_map(|quorum| &quorum.members) {
+        let Some(url) = client_url(member) else { continue };
+        let forward = pod_of(&url, &host.namespace)
+            .and_then(|(_, pod)| forwards.get(&pod))
+            .or(forwards.get(&member.name));
+        let Some(route) = through(&url, forward) else { continue };
+        let metrics = metrics(&route.address, route.identity.as_ref()).await;
+        asked.insert(
+            member.id,
+            AskedGuest { url, answer: ask(&Dialled, route.clone()).await, metrics, pod: None },
+        );
+        routes.insert(member.id, route);
+    }
+    let is_small = !entry.is_large();
+    let keys = if is_small { keys(routes, entry.revision).await } else { None };
+    Ok(Guests {
+        asked,
+        entry: Some(Ok(entry)),
+        inspection: Some(inspection),
+        keys,
+        access,
+        ..Guests::default()
+    })
+}
+
+async fn keys(routes: BTreeMap<MemberId, Route>, revision: i64) -> Option<KeyHashes> {
+    let read = async |(id, Route { address, identity, login })| {
+        Some((id, Some(with_login(login, Dialled.hash_keys(address, identity, revision)).await.ok()?.hash)))
+    };
+    join_all(routes.into_iter().map(read)).await.into_iter().collect()
+}

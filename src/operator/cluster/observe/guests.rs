@@ -1,0 +1,214 @@
+//! Asks the guests of a handover. Their client URLs come from the member list, else from the status, else from the endpoints.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use kube::Api;
+use quorate_api::handover::{Goal, HandoverSpec};
+use quorate_client::guest::with_login;
+use quorate_client::handshake::{Handshake, probe};
+use quorate_etcd::MemberId;
+use quorate_etcd::address::{Address, ClientIdentity, Login};
+use quorate_etcd::membership::Members;
+use quorate_etcd::survey::{Answer, ListedMember, Silence};
+use quorate_plan::desired::Desired;
+use quorate_plan::names;
+use quorate_plan::observed::Observed;
+use quorate_plan::observed::guests::{Access, AskedGuest, GuestPod, Route, client_url, host, pod_of};
+use quorate_plan::tls::credentials::{SecretState, operator_identity};
+
+use crate::context::Context;
+use crate::read::{ObserveError, get, read};
+
+/// Adds the guests to an observation of the members.
+pub(super) async fn observe(
+    context: &Context,
+    desired: &Desired,
+    observed: &mut Observed,
+) -> Result<(), ObserveError> {
+    let Some(handover) = &desired.spec.handover else { return Ok(()) };
+    match access(context, desired, handover, observed).await? {
+        Ok(access) => observed.guests.access = access,
+        Err(why) => observed.guests.bad_secret = Some(why),
+    }
+    let urls =
+        observed.listed().map_or_else(|| observed.record.guests.clone(), |listed| urls_in(desired, listed));
+    observed.guests.asked = ask_all(context, desired, &observed.guests.access, urls).await?;
+    if observed.listed().is_none()
+        && (observed.record.cluster_id.is_none() || !observed.record.guests.is_empty())
+    {
+        enter(context, desired, handover, observed).await?;
+    }
+    // A guest in another namespace may have the name of a member.
+    let answers =
+        observed.survey.values_mut().chain(observed.guests.asked.values_mut().map(|guest| &mut guest.answer));
+    for member in
+        answers.flatten().filter_map(|answer| answer.quorum.as_mut()).flat_map(|quorum| &mut quorum.members)
+    {
+        if desired.is_guest(&member.peer_urls) && names::serial(&desired.name, &member.name).is_some() {
+            member.name = host(member);
+        }
+    }
+    if observed.record.guests.keys().any(|id| observed.guest_answer(*id).is_none()) {
+        let serving = observed.addresses.iter().filter(|(name, _)| observed.serves(name));
+        let peers = context
+            .etcd
+            .peers(serving.map(|(name, address)| (name.clone(), address.clone())).collect())
+            .await;
+        let connected: Option<Vec<BTreeSet<MemberId>>> = peers.into_values().map(Result::ok).collect();
+        observed.guests.connected =
+            connected.filter(|all| !all.is_empty()).map(|all| all.into_iter().flatten().collect());
+    }
+    observed.guests.keys = super::guest_keys::compare(context, desired, observed).await;
+    Ok(())
+}
+
+fn urls_in(desired: &Desired, listed: &[ListedMember]) -> BTreeMap<MemberId, Option<String>> {
+    listed
+        .iter()
+        .filter(|member| desired.is_guest(&member.peer_urls))
+        .map(|member| (member.id, client_url(member)))
+        .collect()
+}
+
+async fn secret(context: &Context, desired: &Desired, name: &str) -> Result<Option<Secret>, ObserveError> {
+    get(context, &Api::namespaced(context.client.clone(), &desired.namespace), name).await
+}
+
+async fn access(
+    context: &Context,
+    desired: &Desired,
+    handover: &HandoverSpec,
+    observed: &Observed,
+) -> Result<Result<Access, String>, ObserveError> {
+    let prefers_tls = handover.endpoints.iter().any(|url| url.starts_with("https://"));
+    let mut access = Access { identity: observed.credentials.operator.clone(), login: None, prefers_tls };
+    let field =
+        |secret: &Option<Secret>, key: &str| Some(secret.as_ref()?.data.as_ref()?.get(key)?.0.clone());
+    if let Some(reference) = &handover.auth_secret_ref {
+        let found = secret(context, desired, &reference.name).await?;
+        let text = |key| {
+            Some(String::from_utf8(field(&found, key)?).ok()?.trim_end_matches(['\r', '\n']).to_owned())
+        };
+        let Some((user, password)) = text("username").zip(text("password")) else {
+            return Ok(Err(format!("{} is missing, or lacks username or password", reference.name)));
+        };
+        access.login = Some(Login { user, password });
+    }
+    if let Some(reference) = &handover.tls_secret_ref {
+        let found = secret(context, desired, &reference.name).await?;
+        let Some(authority) = field(&found, "ca.crt") else {
+            return Ok(Err(format!("{} is missing, or lacks ca.crt", reference.name)));
+        };
+        let [certificate, key] = ["tls.crt", "tls.key"].map(|key| field(&found, key).unwrap_or_default());
+        access.identity = Some(ClientIdentity { authority, certificate, key });
+    }
+    Ok(Ok(access))
+}
+
+/// Asks the endpoints for the member list, and then the guests in it.
+async fn enter(
+    context: &Context,
+    desired: &Desired,
+    handover: &HandoverSpec,
+    observed: &mut Observed,
+) -> Result<(), ObserveError> {
+    let (guests, etcd) = (&mut observed.guests, context.etcd.as_ref());
+    let routes: Vec<Route> = handover.endpoints.iter().filter_map(|url| guests.access.route(url)).collect();
+    let answers = join_all(routes.iter().map(|route| ask(etcd, route.clone()))).await;
+    let best = routes
+        .into_iter()
+        .zip(answers)
+        .max_by_key(|(_, answer)| answer.as_ref().ok().map(|answer| answer.quorum.is_some()));
+    let Some((Route { address, identity, login }, entry)) = best else { return Ok(()) };
+    let listed = entry.as_ref().ok().and_then(|entry| entry.quorum.clone()).map(|quorum| quorum.members);
+    if let Some(listed) = &listed {
+        guests.asked = ask_all(context, desired, &guests.access, urls_in(desired, listed)).await?;
+    }
+    if observed.record.cluster_id.is_none() && entry.is_ok() {
+        let key =
+            format!("/registry/{}/etcdclusters/{}/{}", quorate_api::GROUP, desired.namespace, desired.name);
+        guests.inspection =
+            Some(with_login(login, etcd.inspect(address, identity, (key, desired.uid.clone()))).await);
+    }
+    guests.entry = Some(entry);
+    let peer =
+        listed.iter().flatten().flat_map(|member| &member.peer_urls).find(|url| url.starts_with("https://"));
+    if let Some(peer) = peer
+        .and_then(|url| Address::of_url(url))
+        .filter(|_| observed.record.cluster_id.is_none() && !handover.auto_tls)
+    {
+        observed.guests.distrust = distrust(context, desired, observed, &peer).await?;
+    }
+    Ok(())
+}
+
+/// Tries the members' peer certificate at a guest. Before a member has one of the operator, only the CA can be tried.
+async fn distrust(
+    context: &Context,
+    desired: &Desired,
+    observed: &Observed,
+    peer: &Address,
+) -> Result<Option<String>, ObserveError> {
+    let identity = match (desired.secrets(), &observed.credentials.authority, &observed.credentials.operator)
+    {
+        (Some(secrets), ..) => operator_identity(secret(context, desired, &secrets.peer).await?.as_ref()),
+        (None, SecretState::Usable(authority), Some(own)) => Some(ClientIdentity {
+            authority: authority.peer.pair.certificate.clone().into_bytes(),
+            ..own.clone()
+        }),
+        (None, ..) => None,
+    };
+    let Some(identity) = identity else { return Ok(Some("the members have no certificates yet".to_owned())) };
+    Ok(match probe(peer, &identity).await {
+        Handshake::UnknownAuthority if desired.secrets().is_some() => {
+            Some(format!("{} does not know the members' CA", peer.name))
+        }
+        Handshake::Failed(why) if why.contains("invalid peer certificate") => {
+            Some(format!("{}: {why}", peer.name))
+        }
+        // A NetworkPolicy may let members in, and not the operator.
+        Handshake::Accepted(_) | Handshake::UnknownAuthority | Handshake::Failed(_) => None,
+    })
+}
+
+async fn ask_all(
+    context: &Context,
+    desired: &Desired,
+    access: &Access,
+    urls: BTreeMap<MemberId, Option<String>>,
+) -> Result<BTreeMap<MemberId, AskedGuest>, ObserveError> {
+    let reachable = urls.into_iter().filter_map(|(id, url)| Some((id, access.route(url.as_ref()?)?, url?)));
+    let one = async |(id, route, url): (MemberId, Route, String)| {
+        let metrics = context.etcd.guest_metrics(route.address.clone(), route.identity.clone());
+        let (answer, metrics) = tokio::join!(ask(context.etcd.as_ref(), route), metrics);
+        let matters = answer.is_err() || desired.goal() == Some(Goal::Give);
+        let pod = if matters { pod(context, desired, &url).await? } else { None };
+        Ok((id, AskedGuest { url, answer, metrics, pod }))
+    };
+    join_all(reachable.map(one)).await.into_iter().collect()
+}
+
+/// The Pod of a guest. One in a namespace that the operator may not read counts as none.
+async fn pod(context: &Context, desired: &Desired, url: &str) -> Result<Option<GuestPod>, ObserveError> {
+    let Some((namespace, name)) = pod_of(url, &desired.namespace)
+        .filter(|(namespace, name)| crate::reconcile::is_name(namespace) && crate::reconcile::is_name(name))
+    else {
+        return Ok(None);
+    };
+    let pods: Api<Pod> = Api::namespaced(context.client.clone(), &namespace);
+    match read(&format!("Pod {name}"), pods.get_opt(&name)).await {
+        Err(error) if error.is_forbidden() => Ok(None),
+        // A Pod that is being deleted starts no container again.
+        found => Ok(found?
+            .filter(|pod| pod.metadata.deletion_timestamp.is_none())
+            .map(|pod| GuestPod { ip: pod.status.and_then(|status| status.pod_ip) })),
+    }
+}
+
+/// Asks one guest for its status and its view of the cluster.
+pub async fn ask(etcd: &dyn Members, Route { address, identity, login }: Route) -> Result<Answer, Silence> {
+    let mut answers = with_login(login, etcd.survey([(String::new(), address)].into(), identity)).await;
+    answers.pop_first().map_or_else(|| Err("it was not asked".to_owned()), |(_, answer)| answer)
+}

@@ -1,0 +1,108 @@
+//! The other side of a handover, as it was observed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use quorate_etcd::MemberId;
+use quorate_etcd::address::{Address, ClientIdentity, Login};
+use quorate_etcd::survey::{Answer, GuestMetrics, Inspection, ListedMember, Silence};
+
+#[derive(Clone, Debug, Default)]
+pub struct Guests {
+    /// The guests that were asked, by their IDs in the member list.
+    pub asked: BTreeMap<MemberId, AskedGuest>,
+    /// The best answer of `spec.handover.endpoints`, if they were asked.
+    pub entry: Option<Result<Answer, Silence>>,
+    /// Why a Secret of the handover cannot be used.
+    pub bad_secret: Option<String>,
+    /// Only before the cluster is recorded.
+    pub inspection: Option<Result<Inspection, Silence>>,
+    /// Why the members' peer certificates and the guests' do not match. Only before the cluster is recorded.
+    pub distrust: Option<String>,
+    /// The last comparison of the keys of all members and guests that answer now.
+    pub keys: Option<KeyHashes>,
+    /// The members with which the cluster's own serving voters are connected; `None` if none has told.
+    pub connected: Option<BTreeSet<MemberId>>,
+    pub access: Access,
+}
+
+/// The hash of each member's keys at one revision; `None` for one that has applied the log and lacks that revision.
+pub type KeyHashes = BTreeMap<MemberId, Option<u32>>;
+
+#[derive(Clone, Debug)]
+pub struct AskedGuest {
+    pub url: String,
+    pub answer: Result<Answer, Silence>,
+    pub metrics: Result<GuestMetrics, Silence>,
+    /// Its Pod, if it does not answer or gets clients, and its URL names a Pod that exists.
+    pub pod: Option<GuestPod>,
+}
+
+#[derive(Clone, Debug)]
+pub struct GuestPod {
+    pub ip: Option<String>,
+}
+
+/// How the operator is let in by guests.
+#[derive(Clone, Default)]
+pub struct Access {
+    pub identity: Option<ClientIdentity>,
+    pub login: Option<Login>,
+    /// Whether to use TLS whatever a guest advertises.
+    pub prefers_tls: bool,
+}
+
+impl Access {
+    pub fn route(&self, url: &str) -> Option<Route> {
+        let identity = self.identity.clone().filter(|_| self.prefers_tls || url.starts_with("https://"));
+        Some(Route { address: Address::of_url(url)?, identity, login: self.login.clone() })
+    }
+}
+
+impl fmt::Debug for Access {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Access").finish_non_exhaustive()
+    }
+}
+
+/// How to send a request to one member or guest.
+#[derive(Clone)]
+pub struct Route {
+    pub address: Address,
+    pub identity: Option<ClientIdentity>,
+    pub login: Option<Login>,
+}
+
+impl Guests {
+    pub fn answers(&self) -> impl Iterator<Item = &Answer> {
+        self.asked.values().filter_map(|guest| guest.answer.as_ref().ok())
+    }
+}
+
+/// The host of a member's first peer URL.
+pub fn host(member: &ListedMember) -> String {
+    member
+        .peer_urls
+        .first()
+        .and_then(|url| Address::of_url(url))
+        .map(|address| address.name)
+        .unwrap_or_default()
+}
+
+/// The client URL that leads to this member alone. It may also advertise a Service.
+pub fn client_url(member: &ListedMember) -> Option<String> {
+    let is_own = |url: &&String| Address::of_url(url).is_some_and(|address| address.name == host(member));
+    member.client_urls.iter().find(is_own).or(member.client_urls.first()).cloned()
+}
+
+/// Namespace and name of the Pod behind a URL such as `http://etcd-0.etcd-headless.db.svc.cluster.local:2379`.
+pub fn pod_of(url: &str, own_namespace: &str) -> Option<(String, String)> {
+    let host = Address::of_url(url)?.name;
+    match host.split('.').collect::<Vec<_>>().as_slice() {
+        [pod, _, namespace, "svc", ..] | [pod, _, namespace] => {
+            Some(((*namespace).to_owned(), (*pod).to_owned()))
+        }
+        [pod, _] => Some((own_namespace.to_owned(), (*pod).to_owned())),
+        _ => None,
+    }
+}

@@ -1,0 +1,307 @@
+//! A running etcd comes under Quorate, and leaves again.
+
+mod hosts;
+pub(crate) mod old;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Secret;
+use old::{
+    adopt, as_root, clients_live, endpoints, goal, install, shell, start_clients, stop_guest, try_shell,
+    under_load,
+};
+use quorate_client::connect::connect;
+use serde_json::{Value, json};
+
+use crate::operator::kill_operators;
+use crate::support::{Story, eventually, measured, story, story_alone};
+
+/// Edits the spec, and waits for the end of all roll-outs.
+async fn roll_out(story: &Story, spec: Value, plain_peer_port: Option<u16>) {
+    story.patch(spec).await;
+    let is_done = async || {
+        let status = story.healthy().await;
+        (status.roll_out.is_none() && status.plain_peer_port == plain_peer_port).then_some(())
+    };
+    eventually("the roll-out has ended", is_done).await;
+}
+
+async fn take(story: &Story) {
+    goal(story, "Take").await;
+    for guests in [3, 2, 1] {
+        stop_guest(story, guests).await;
+    }
+    story.condition("Handover", "HandedOver").await;
+}
+
+async fn adopt_secure_and_upgrade(values: &str, next: &str) {
+    story("adopt", async |story| {
+        install(story, values).await;
+        start_clients(story).await;
+        let verdict = under_load(story, async {
+            adopt(story, "").await;
+            story.condition("Handover", "Trying").await;
+            let screen = shell(story, "quorate status main || true").await;
+            assert!(
+                screen.contains("etcd-2 (guest)")
+                    && screen.contains("can be called off")
+                    && screen.contains("5/5 voters")
+            );
+            take(story).await;
+            shell(story, "helm uninstall etcd").await;
+            clients_live(story, "adopted").await;
+            roll_out(story, json!({"handover": null, "tls": {"plain": ["Clients"]}}), None).await;
+            roll_out(story, json!({"version": next}), None).await;
+        })
+        .await;
+        clients_live(story, "upgraded").await;
+        let cluster = story.cluster().await;
+        assert!(cluster.metadata.finalizers.unwrap_or_default().is_empty());
+        let tls = ["--cacert=/tls/ca.crt", "--cert=/tls/tls.crt", "--key=/tls/tls.key", "--dial-timeout=20s"];
+        let (code, members) = story
+            .run_in_pod(
+                &[&["/usr/local/bin/etcdctl", "--endpoints=https://etcd:2379", "member", "list"], &tls[..]]
+                    .concat(),
+            )
+            .await;
+        assert_eq!((code, members.matches(", https://main-").count()), (0, 3), "{members}");
+
+        story.patch(json!({"access": {"aliases": [{"service": "etcd"}]}})).await;
+        eventually("the alias is gone", async || (story.status().await.aliases == ["etcd"]).then_some(()))
+            .await;
+        measured(&format!(
+            "adopted ({values}), with TLS, upgraded to {next}; leases and watches live; {}",
+            verdict.summary()
+        ));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn etcd_3_4_is_adopted() {
+    adopt_secure_and_upgrade("--set-string minor=3.4", "3.6").await;
+}
+
+#[tokio::test]
+async fn etcd_3_5_with_auto_tls_is_adopted() {
+    adopt_secure_and_upgrade("--set-string minor=3.5 --set autoTLS=true", "3.6").await;
+}
+
+#[tokio::test]
+async fn etcd_3_6_is_adopted() {
+    adopt_secure_and_upgrade("--set-string minor=3.6", "3.7").await;
+}
+
+/// From the last state that permits it, so that it passes through all others backwards. The world calls off in each.
+#[tokio::test]
+async fn a_handover_is_called_off_while_operators_are_killed() {
+    story_alone("call-off", async |story| {
+        install(story, "").await;
+        let stop = AtomicBool::new(false);
+        let handover = under_load(story, async {
+            adopt(story, "s/goal: Try/goal: Take/").await;
+            for guests in [3, 2] {
+                stop_guest(story, guests).await;
+            }
+            shell(story, "kubectl delete ec main --wait=false").await;
+            for guests in [2, 3] {
+                shell(
+                    story,
+                    &format!("kubectl scale sts etcd --replicas={guests}; kubectl rollout status sts etcd"),
+                )
+                .await;
+            }
+            shell(story, "kubectl wait ec main --for=delete --timeout=8m").await;
+            stop.store(true, Ordering::Relaxed);
+        });
+        let (verdict, kills) =
+            tokio::join!(handover, kill_operators(Duration::from_secs(2)..=Duration::from_secs(6), &stop));
+        let mut etcd = as_root(connect(endpoints(story).await.values().next().unwrap(), None)).await.unwrap();
+        let members = etcd.member_list().await.unwrap();
+        assert_eq!(
+            members.members().iter().map(|member| member.name().starts_with("etcd-")).collect::<Vec<_>>(),
+            [true; 3]
+        );
+        measured(&format!(
+            "called off from 1+3 by a deletion, {kills} operators killed; {}",
+            verdict.summary()
+        ));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn what_would_harm_the_guests_is_refused_before_a_member_joins() {
+    story("refusals", async |story| {
+        install(story, "--set-string minor=3.5").await;
+        let (succeeded, said) = try_shell(
+            story,
+            "echo wrong > /tmp/$$; quorate adopt main --release etcd --password-file /tmp/$$",
+        )
+        .await;
+        assert!(!succeeded && said.contains("authentication failed"), "{said}");
+        adopt(story, "s/^spec:/spec:\\n  paused: true/").await;
+        let good = json!(story.cluster().await.spec);
+        let cases = [
+            ("version", json!("3.6"), "Set spec.version to 3.5"),
+            ("quotaBackend", json!("1Gi"), "is below the guests'"),
+            ("auth", json!({"enabled": false}), "Auth is on"),
+            ("auth", json!({"jwt": null}), "sign their tokens"),
+            ("tls", json!({"plain": ["Clients"]}), "Add Peers"),
+            ("handover", json!({"clusterID": "bad"}), "not bad"),
+        ];
+        let mut undo = json!({"paused": false});
+        for (field, value, words) in cases {
+            let mut edit = undo;
+            match edit.get_mut(field).and_then(Value::as_object_mut) {
+                Some(old) => old.extend(value.as_object().unwrap().clone()),
+                None => edit[field] = value,
+            }
+            story.patch(edit).await;
+            eventually(words, async || {
+                story.condition("Stalled", "HandoverRefused").await.contains(words).then_some(())
+            })
+            .await;
+            undo = json!({field: good[field]});
+        }
+        assert_eq!(story.status().await.cluster_id, None);
+    })
+    .await;
+}
+
+/// 3.5.16 accepts a put with `prev_kv` of a user who may only write. A newer patch refuses it when it replays the log.
+#[tokio::test]
+async fn a_learner_that_replays_the_log_to_other_data_is_not_promoted() {
+    story("replay", async |story| {
+        install(story, "--set-string minor=3.5").await;
+        let address = endpoints(story).await.into_values().next().unwrap();
+        let mut root = as_root(connect(&address, None)).await.unwrap();
+        root.role_add("writer").await.unwrap();
+        root.role_grant_permission("writer", etcd_client::Permission::write("k")).await.unwrap();
+        root.user_add("app", "app", None).await.unwrap();
+        root.user_grant_role("app", "writer").await.unwrap();
+        let login = etcd_client::ConnectOptions::new().with_user("app", "app");
+        let mut app = etcd_client::Client::connect([&address.dial], Some(login)).await.unwrap();
+        let put = etcd_client::TxnOp::put("k", "v", Some(etcd_client::PutOptions::new().with_prev_key()));
+        app.txn(etcd_client::Txn::new().and_then([put])).await.unwrap();
+
+        adopt(story, "").await;
+        story.condition("Handover", "Trying").await;
+        let members: Vec<String> =
+            story.status().await.members.into_iter().map(|member| member.name).collect();
+        assert_eq!(members, ["main-1", "main-2"]);
+        assert!(
+            shell(story, "quorate ctl main --root --member main-1 -- get k --consistency=s")
+                .await
+                .contains("k\nv")
+        );
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_hook_and_a_stop_of_all_guests_lose_no_write() {
+    story("hook", async |story| {
+        install(story, "").await;
+        let verdict = under_load(story, async {
+            adopt(story, "s/goal: Try/goal: Take/").await;
+            story.condition("Handover", "WaitingForGuest").await;
+            shell(story, "kubectl scale sts etcd --replicas=0").await;
+            story.condition("Ready", "QuorumLost").await;
+            shell(story, "kubectl scale sts etcd --replicas=3").await;
+            story.condition("Handover", "WaitingForGuest").await;
+            let member = story.status().await.members.remove(2).member_id.unwrap();
+            shell(story, &format!("until quorate ctl main --root --member main-0 -- member remove {member}; do sleep 1; done")).await;
+            assert!(story.condition("Stalled", "RemovedByOthers").await.contains("delete pod,pvc main-2"));
+            shell(story, "kubectl delete pod,pvc main-2").await;
+            take(story).await;
+        })
+        .await;
+        measured(&format!("all guests stopped at 3+3, and a member removed by another client; {}", verdict.summary()));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_cluster_without_tls_gets_it_while_it_serves() {
+    story("gain-tls", async |story| {
+        story.create(json!({"tls": {"mode": "Disabled"}, "access": {"aliases": [{"service": "etcd"}]}, "auth": {}})).await;
+        story.healthy().await;
+        let (stop, addresses) = (AtomicBool::new(false), async || endpoints(story).await);
+        let edits = async {
+            roll_out(story, json!({"tls": {"mode": "OperatorManaged", "plain": ["Clients", "Peers"]}}), Some(2382)).await;
+            roll_out(story, json!({"tls": {"plain": ["Clients"]}}), None).await;
+            stop.store(true, Ordering::Relaxed);
+        };
+        let (history, ()) = tokio::join!(quorate_history::record::run(addresses, None, quorate_history::record::Settings::default(), &stop), edits);
+        let verdict = quorate_history::check::check(&quorate_history::record::finish(history, addresses, None, Duration::from_mins(1)).await);
+        assert!(verdict.violations.is_empty() && verdict.acknowledged > 100, "{verdict}");
+        roll_out(story, json!({"tls": {"plain": null}}), None).await;
+        assert_eq!(story.etcdctl(&["member", "list"]).await.1.matches("http://").count(), 0);
+        measured(&format!("from tls.mode Disabled to TLS between peers; {}", verdict.summary()));
+    })
+    .await;
+}
+
+async fn copy_authority(from: &Story, to: &Story) {
+    let data = from.api::<Secret>().get("main-ca").await.unwrap().data;
+    let copy = serde_json::from_value(json!({"metadata": {"name": "main-ca"}, "data": data})).unwrap();
+    to.api::<Secret>().create(&kube::api::PostParams::default(), &copy).await.unwrap();
+}
+
+/// Moves `main` with its CAs, and deletes it in `from`.
+pub(crate) async fn move_cluster(from: &Story, to: &Story, mut spec: Value) {
+    let id = from.healthy().await.cluster_id.unwrap();
+    let peers = |story: &Story| [format!("https://*.main-peers.{}.svc:2380", story.namespace)];
+    copy_authority(from, to).await;
+    from.patch(json!({"handover": {"goal": "Give", "clusterID": id, "peers": peers(to), "voters": 3}})).await;
+    let endpoint = format!("https://main.{}.svc:2379", from.namespace);
+    let handover =
+        json!({"goal": "Take", "clusterID": id, "endpoints": [endpoint], "peers": peers(from), "voters": 3});
+    (spec["handover"], spec["access"]) =
+        (handover, json!({"names": [format!("main.{}.svc", from.namespace)]}));
+    to.create(spec).await;
+    from.condition("Handover", "HandedOver").await;
+    to.condition("Handover", "HandedOver").await;
+    let (code, said) = from.etcdctl(&["get", "/"]).await;
+    assert_eq!(code, 0, "the old Service leads to the new members: {said}");
+    shell(from, "kubectl delete ec main --cascade=foreground; kubectl delete pvc -l quorate.dev/cluster=main; kubectl delete secret main-ca --ignore-not-found").await;
+    roll_out(to, json!({"handover": null}), None).await;
+    assert_eq!(to.status().await.cluster_id, Some(id));
+}
+
+#[tokio::test]
+async fn a_cluster_moves_to_another_namespace_and_back() {
+    story("move", async |here| {
+        here.create(json!({})).await;
+        here.healthy().await;
+
+        crate::support::in_namespace("moved", async |there| {
+            let (identity, stop) = (Some(here.identity().await), AtomicBool::new(false));
+            let addresses = async || {
+                let all = here.addresses().await.into_values().chain(there.addresses().await.into_values());
+                all.map(|address| (address.dial.clone(), address)).collect()
+            };
+            let moves = async {
+                move_cluster(here, there, json!({})).await;
+                move_cluster(there, here, json!({})).await;
+                stop.store(true, Ordering::Relaxed);
+            };
+            let load = quorate_history::record::run(
+                addresses,
+                identity.clone(),
+                quorate_history::record::Settings::default(),
+                &stop,
+            );
+            let (history, ()) = tokio::join!(load, moves);
+            let verdict = quorate_history::check::check(
+                &quorate_history::record::finish(history, addresses, identity, Duration::from_mins(1)).await,
+            );
+            assert!(verdict.violations.is_empty() && verdict.acknowledged > 100, "{verdict}");
+            measured(&format!("moved to another namespace and back; {}", verdict.summary()));
+        })
+        .await;
+    })
+    .await;
+}

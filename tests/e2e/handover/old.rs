@@ -1,0 +1,176 @@
+//! An etcd that Quorate does not run, its clients, and the user who hands it over.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::api::{ListParams, LogParams, PostParams};
+use quorate_client::connect::connect;
+use quorate_client::guest::with_login;
+use quorate_etcd::address::{Address, Login};
+use quorate_history::check::{Verdict, check};
+use quorate_history::record;
+use serde_json::json;
+
+use crate::support::{Story, eventually, pod_is_ready};
+
+const PASSWORD: &str = "open sesame";
+
+pub(super) async fn as_root<T>(requests: impl Future<Output = T>) -> T {
+    with_login(Some(Login { user: "root".to_owned(), password: PASSWORD.to_owned() }), requests).await
+}
+
+/// Runs a script in the story's namespace, without holding up a load. Returns whether it has succeeded, and all that it printed.
+pub(crate) async fn try_shell(story: &Story, script: &str) -> (bool, String) {
+    let programs = format!(
+        "exec 2>&1\nkubectl() {{ command kubectl -n {0} \"$@\"; }}\nhelm() {{ command helm -n {0} \"$@\"; }}\nquorate() {{ {1} -n {0} \"$@\"; }}",
+        story.namespace,
+        env!("CARGO_BIN_EXE_quorate")
+    );
+    let mut command = Command::new("timeout");
+    command.args(["500", "bash", "-eo", "pipefail", "-c", &format!("{programs}\n{script}")]);
+    let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    println!("$ {script}\n{printed}");
+    (output.status.success(), printed)
+}
+
+pub(crate) async fn shell(story: &Story, script: &str) -> String {
+    let (succeeded, printed) = try_shell(story, script).await;
+    assert!(succeeded, "{script}\n{printed}");
+    printed
+}
+
+/// The ready endpoints of the Service etcd: what its clients reach.
+pub(super) async fn endpoints(story: &Story) -> BTreeMap<String, Address> {
+    let slices = story
+        .api::<EndpointSlice>()
+        .list(&ListParams::default().labels("kubernetes.io/service-name=etcd"))
+        .await;
+    let all = slices.into_iter().flatten().flat_map(|slice| slice.endpoints.unwrap_or_default());
+    let ready = all.filter(|endpoint| {
+        endpoint.conditions.as_ref().is_some_and(|conditions| conditions.ready == Some(true))
+    });
+    let address = |ip: &String| Address {
+        dial: std::net::SocketAddr::new(ip.parse().unwrap(), 2379).to_string(),
+        name: String::new(),
+    };
+    ready.map(|endpoint| (endpoint.addresses[0].clone(), address(&endpoint.addresses[0]))).collect()
+}
+
+/// Installs the release etcd, and turns its auth on.
+pub(crate) async fn install(story: &Story, values: &str) {
+    shell(story, &format!("helm install etcd tests/e2e/handover/chart {values}")).await;
+    let mut etcd = eventually("the old etcd serves", async || {
+        let all = endpoints(story).await;
+        let mut etcd = connect(all.values().nth(2)?, None).await.ok()?;
+        etcd.get("a", None).await.ok().map(|_| etcd)
+    })
+    .await;
+    etcd.user_add("root", PASSWORD, None).await.unwrap();
+    etcd.role_add("root").await.unwrap();
+    etcd.user_grant_role("root", "root").await.unwrap();
+    etcd.auth_enable().await.unwrap();
+}
+
+/// Runs `adopt` and the commands that it prints, and applies its manifest with this edit by sed.
+pub(super) async fn adopt(story: &Story, edit: &str) {
+    let steps = "cd $(mktemp -d); quorate adopt main --release etcd > main.yaml 2> report || { cat report; false; }; cat report main.yaml; grep '^  kubectl' report | bash -e";
+    shell(story, &format!("{steps}; sed '{edit}' main.yaml | kubectl apply -f -; rm -r $PWD")).await;
+}
+
+pub(super) async fn goal(story: &Story, goal: &str) {
+    story.patch(json!({"handover": {"goal": goal}})).await;
+}
+
+/// Stops the last of so many guests, with the command that the status shows.
+pub(super) async fn stop_guest(story: &Story, guests: usize) {
+    let command = eventually("the status names a guest", async || {
+        let message = story.condition("Handover", "WaitingForGuest").await;
+        Some(
+            message
+                .strip_prefix(&format!("Stop etcd-{}, and no other: ", guests - 1))?
+                .split(". ")
+                .next()?
+                .trim_end_matches('.')
+                .to_owned(),
+        )
+    })
+    .await;
+    shell(story, &command).await;
+    eventually("the guest is removed", async || {
+        (story.status().await.handover.map_or(0, |handover| handover.guests.len()) < guests).then_some(())
+    })
+    .await;
+}
+
+/// Starts two of etcd's own clients, each with a lease of 10 s and a watch: one knows the Service, the other the old members' names.
+pub(super) async fn start_clients(story: &Story) {
+    let names = (0..3)
+        .map(|ordinal| format!("http://etcd-{ordinal}.etcd-headless:2379"))
+        .collect::<Vec<_>>()
+        .join(",");
+    for (name, endpoints) in [("by-service", "http://etcd:2379"), ("by-names", &names)] {
+        let script = format!(
+            "until lease=$(etcdctl lease grant 10 | cut -d' ' -f2) && etcdctl put --lease=$lease lease/{name} 1; do sleep 1; done
+             etcdctl lease keep-alive $lease > /dev/null & etcdctl watch --prefix watched/ --rev=1"
+        );
+        let variables =
+            [("ETCDCTL_ENDPOINTS", endpoints), ("ETCDCTL_USER", "root"), ("ETCDCTL_PASSWORD", PASSWORD)];
+        let pod = json!({"metadata": {"name": name}, "spec": {
+            "restartPolicy": "Never",
+            "terminationGracePeriodSeconds": 0,
+            "securityContext": {"runAsNonRoot": true, "runAsUser": 1001, "seccompProfile": {"type": "RuntimeDefault"}},
+            "containers": [{
+                "name": "client", "image": "local/guest:3.6", "command": ["sh", "-c", script],
+                "env": variables.map(|(name, value)| json!({"name": name, "value": value})),
+                "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
+            }],
+        }});
+        story
+            .api::<Pod>()
+            .create(&PostParams::default(), &serde_json::from_value(pod).unwrap())
+            .await
+            .unwrap();
+    }
+    clients_live(story, "first").await;
+}
+
+/// Both watches see a new key, and both leases exist.
+pub(super) async fn clients_live(story: &Story, key: &str) {
+    let key = format!("watched/{key}");
+    let mut etcd = eventually("a key is written", async || {
+        let mut etcd = as_root(connect(endpoints(story).await.values().next()?, None)).await.ok()?;
+        etcd.put(key.as_str(), "", None).await.ok().map(|_| etcd)
+    })
+    .await;
+    for name in ["by-service", "by-names"] {
+        let has_seen = async || {
+            story.api::<Pod>().logs(name, &LogParams::default()).await.ok()?.contains(&key).then_some(())
+        };
+        eventually(&format!("the watch of {name} sees {key}"), has_seen).await;
+        assert!(pod_is_ready(&story.pod(name).await.unwrap()));
+        assert_eq!(
+            etcd.get(format!("lease/{name}"), None).await.unwrap().count(),
+            1,
+            "the lease of {name} lives"
+        );
+    }
+}
+
+/// Judges what the clients of the Service see while something happens.
+pub(super) async fn under_load(story: &Story, happens: impl Future<Output = ()>) -> Verdict {
+    let (stop, addresses) = (AtomicBool::new(false), async || endpoints(story).await);
+    let happens = async {
+        happens.await;
+        stop.store(true, Ordering::Relaxed);
+    };
+    let (history, ()) =
+        tokio::join!(as_root(record::run(addresses, None, record::Settings::default(), &stop)), happens);
+    let verdict = check(&as_root(record::finish(history, addresses, None, Duration::from_mins(1))).await);
+    assert!(verdict.violations.is_empty() && verdict.acknowledged > 100, "{verdict}");
+    verdict
+}

@@ -1,0 +1,193 @@
+//! Each refusal of a handover, and a planted bug for each of its invariants.
+
+use quorate_etcd::MemberId;
+use quorate_etcd::membership::Call;
+use quorate_etcd::survey::{Alarm, Answer, GuestMetrics, Inspection, ListedMember, Tokens};
+use quorate_fixtures::{CLUSTER, answer, cluster, desired, learner, list};
+use quorate_plan::desired::Desired;
+use quorate_plan::invariants::{Violation, check};
+use quorate_plan::observed::Observed;
+use quorate_plan::observed::guests::{AskedGuest, GuestPod, Guests};
+use quorate_plan::rules::handover::refusal::before_first_member;
+use quorate_plan::rules::{MemberChange, Plan, Step, plan};
+use serde_json::json;
+
+const OLD: [MemberId; 3] = [MemberId(10), MemberId(11), MemberId(12)];
+
+fn spec(goal: &str) -> Desired {
+    let handover = json!({"goal": goal, "clusterID": CLUSTER.to_string(), "endpoints": ["http://old:2379"], "peers": ["http://*.old:2380", "http://localhost:2380"], "voters": 3});
+    desired(&json!({}), &json!({"handover": handover}))
+}
+
+/// Three healthy guests with equal keys, beside these members.
+fn mixed(voters: &[u64], learners: &[u64]) -> Observed {
+    let url = |id: MemberId, port| format!("http://old-{id}.old:{port}");
+    let mut listed = list(voters, learners);
+    listed.extend(OLD.map(|id| ListedMember {
+        id,
+        name: format!("old-{id}"),
+        peer_urls: vec![url(id, 2380)],
+        client_urls: vec![url(id, 2379)],
+        learner: false,
+    }));
+    let mut observed = cluster(voters, learners);
+    observed.survey.extend(voters.iter().map(|id| (format!("main-{id}"), Ok(answer(*id, &listed)))));
+    let metrics =
+        GuestMetrics { quota_bytes: Some(2 << 30), dialled: listed.iter().map(|member| member.id).collect() };
+    observed.record.guests = OLD.map(|id| (id, Some(url(id, 2379)))).into();
+    observed.guests = Guests {
+        asked: OLD
+            .map(|id| {
+                (
+                    id,
+                    AskedGuest {
+                        url: url(id, 2379),
+                        answer: Ok(answer(id.0, &listed)),
+                        metrics: Ok(metrics.clone()),
+                        pod: None,
+                    },
+                )
+            })
+            .into(),
+        entry: Some(Ok(answer(10, &listed))),
+        inspection: Some(Ok(Inspection::default())),
+        keys: Some(listed.iter().map(|member| (member.id, Some(7))).collect()),
+        ..Guests::default()
+    };
+    observed
+}
+
+fn first(guests: &mut Guests) -> &mut AskedGuest {
+    guests.asked.get_mut(&OLD[0]).unwrap()
+}
+
+fn answered(guests: &mut Guests) -> &mut Answer {
+    first(guests).answer.as_mut().unwrap()
+}
+
+fn entry(guests: &mut Guests) -> &mut Answer {
+    guests.entry.as_mut().unwrap().as_mut().unwrap()
+}
+
+#[test]
+fn each_refusal_says_what_to_do() {
+    type Fault = fn(&mut Guests);
+    let cases: [(&str, Fault); 15] = [
+        ("has no learners", |guests| answered(guests).version = "3.2.13".to_owned()),
+        ("Set spec.version to 3.5", |guests| answered(guests).version = "3.4.23".to_owned()),
+        ("old-a does not serve", |guests| first(guests).answer = Err("refused".to_owned())),
+        ("an alarm", |guests| {
+            answered(guests).quorum.as_mut().unwrap().alarms.push((OLD[0], Alarm::NoSpace));
+        }),
+        ("The keys differ", |guests| guests.keys.as_mut().unwrap().extend([(OLD[0], None)])),
+        ("This etcd is cluster bad", |guests| entry(guests).cluster_id.0 = 0xbad),
+        ("below the guests' 4", |guests| first(guests).metrics.as_mut().unwrap().quota_bytes = Some(4 << 30)),
+        ("Auth is on", |guests| {
+            guests.inspection = Some(Ok(Inspection { auth: true, ..Inspection::default() }));
+        }),
+        ("sign their tokens", |guests| {
+            guests.inspection =
+                Some(Ok(Inspection { tokens: Some(Tokens::Signed), ..Inspection::default() }));
+        }),
+        ("v2 API", |guests| {
+            guests.inspection = Some(Ok(Inspection { has_v2_keys: true, ..Inspection::default() }));
+        }),
+        ("that it depends on", |guests| {
+            guests.inspection = Some(Ok(Inspection { holds_object: true, ..Inspection::default() }));
+        }),
+        ("localhost:2380 cannot", |guests| {
+            entry(guests).quorum.as_mut().unwrap().members[0].peer_urls =
+                vec!["http://localhost:2380".to_owned()];
+        }),
+        ("matches none", |guests| {
+            entry(guests).quorum.as_mut().unwrap().members[0].peer_urls =
+                vec!["http://a.b.old:2380".to_owned()];
+        }),
+        ("root's password", |guests| guests.entry = Some(Err("authentication failed".to_owned()))),
+        ("peer certificates", |guests| guests.distrust = Some("unknown issuer".to_owned())),
+    ];
+    let said = |desired: &Desired, guests: &Guests| {
+        before_first_member(desired, guests).iter().map(ToString::to_string).collect::<Vec<_>>()
+    };
+    let (desired, good) = (spec("Try"), mixed(&[], &[]).guests);
+    assert_eq!(said(&desired, &good), [""; 0]);
+    for (words, fault) in cases {
+        let mut guests = good.clone();
+        fault(&mut guests);
+        let said = said(&desired, &guests);
+        assert!(matches!(said.as_slice(), [one] if one.contains(words)), "{words}: {said:?}");
+    }
+    let mut with_tls = desired;
+    with_tls.spec.tls.mode = quorate_api::cluster::TlsMode::OperatorManaged;
+    assert!(said(&with_tls, &good)[0].contains("Add Peers"));
+}
+
+fn calls(desired: &Desired, observed: &Observed) -> Vec<Call> {
+    if let Some(Step::Change(change)) = plan(desired, observed).step { change.calls } else { Vec::new() }
+}
+
+#[test]
+fn a_learner_is_promoted_only_when_every_guest_has_dialled_it() {
+    let (desired, mut observed) = (spec("Take"), mixed(&[0], &[1]));
+    assert_eq!(calls(&desired, &observed), [Call::Promote(MemberId(1))]);
+    first(&mut observed.guests).metrics.as_mut().unwrap().dialled.clear();
+    assert_eq!(calls(&desired, &observed), []);
+}
+
+#[test]
+fn a_learner_with_other_keys_is_replaced_once_after_the_log_has_moved_on() {
+    let (desired, mut observed) = (spec("Take"), mixed(&[0], &[1]));
+    observed.survey.insert("main-1".to_owned(), Ok(Answer { revision: 49, ..learner(1) }));
+    observed.guests.keys.as_mut().unwrap().insert(MemberId(1), None);
+    observed.record = plan(&desired, &observed).record.unwrap();
+    assert_eq!(calls(&desired, &observed), [Call::Nudge(2_000)]);
+    let answers =
+        observed.survey.values_mut().chain(observed.guests.asked.values_mut().map(|guest| &mut guest.answer));
+    answers.flatten().for_each(|answer| answer.applied_index += 15_001);
+    observed.record = plan(&desired, &observed).record.unwrap();
+    assert_eq!(calls(&desired, &observed), [Call::Remove(MemberId(1))]);
+    observed.record.replay = Some((MemberId(9), 0));
+    assert!(plan(&desired, &observed).findings[0].message.contains("like the learner before it"));
+}
+
+#[test]
+fn a_silent_guest_stays_while_it_has_a_pod() {
+    let (desired, mut observed) = (spec("Take"), mixed(&[0, 1, 2], &[]));
+    first(&mut observed.guests).answer = Err("refused".to_owned());
+    observed.guests.connected = Some([].into());
+    assert_eq!(calls(&desired, &observed), [Call::Remove(OLD[0])]);
+    first(&mut observed.guests).pod = Some(GuestPod { ip: None });
+    assert_eq!(calls(&desired, &observed), []);
+}
+
+/// The rules of `plan.rs` do not reach these, because its observations have no guests.
+pub(crate) const PLANTED: [(Violation, Option<Call>); 6] = [
+    (Violation::StopsBesideGuests, None),
+    (Violation::RunningGuestRemoved, Some(Call::Remove(MemberId(10)))),
+    (Violation::GuestsOutvoted, Some(Call::Promote(MemberId(2)))),
+    (Violation::KeysNotCompared, Some(Call::Promote(MemberId(2)))),
+    (Violation::SecondLearnerBesideGuests, Some(Call::AddLearner(String::new()))),
+    (Violation::UnsafePeerUrl, Some(Call::Update(MemberId(2), String::new()))),
+];
+
+#[test]
+fn a_planner_that_breaks_an_invariant_is_found() {
+    for (violation, call) in PLANTED {
+        let desired = spec(if violation == Violation::GuestsOutvoted { "Try" } else { "Take" });
+        let mut observed = mixed(&[0, 1], &[2]);
+        observed.guests.keys = None;
+        let members = observed.listed().unwrap().to_vec();
+        let change = |call| {
+            Step::Change(MemberChange {
+                via: "main-0".to_owned(),
+                calls: vec![call],
+                cluster_id: CLUSTER,
+                members,
+                leader: None,
+                why: String::new(),
+            })
+        };
+        let step = Some(call.map_or_else(|| Step::Defragment("main-1".to_owned()), change));
+        assert_eq!(check(&desired, &observed, &Plan { step, ..Plan::default() }), Some(violation));
+    }
+}
