@@ -90,6 +90,33 @@ spec:
                   effect at once and restarts nothing.
                 nullable: true
                 properties:
+                  aliases:
+                    description: "Other Services in this namespace that lead to the members, such as those of an adopted etcd. The operator adds an EndpointSlice to each and changes nothing else; one that does not exist is created. Default: none."
+                    items:
+                      description: Another Service that leads to the members.
+                      properties:
+                        hostnames:
+                          description: "For a headless Service: names of former Pods, such as etcd-0. Each leads to a member while no other Pod or guest has it. Default: none."
+                          items:
+                            maxLength: 63
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                            type: string
+                          maxItems: 9
+                          type: array
+                          x-kubernetes-list-type: set
+                        service:
+                          description: Name of the Service.
+                          maxLength: 63
+                          pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - service
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - service
+                    x-kubernetes-list-type: map
                   names:
                     description: "Additional DNS names and IP addresses in the certificates that the operator creates for members, such as etcd.example.org, *.example.org or 192.0.2.7. The names of the Services are always included. Default: none."
                     items:
@@ -180,6 +207,38 @@ spec:
                     default: false
                     description: "Whether etcd's users and roles decide which keys a client may read and write. A client's user is the common name of its certificate. When this is turned on, the operator creates the user root for itself. If they do not exist, it also creates the user and the role <name>-client, which may read and write every key, for the certificate in the Secret <name>-client; it never changes them afterwards. All other users are yours to create. When this is turned off, every client with a certificate can read and write everything again, and users and roles are kept. Default: false. An edit takes effect at once and restarts nothing."
                     type: boolean
+                  jwt:
+                    description: "Signed tokens for clients that log in with a password, so that a login survives the restart of a member. Default: etcd's simple tokens. An edit restarts the members one at a time."
+                    nullable: true
+                    properties:
+                      secretRef:
+                        description: >-
+                          Secret in this namespace with the private key in PEM, under the key
+                          jwt-token.pem. Members read it only when they start.
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      signMethod:
+                        default: RS256
+                        description: "Signature algorithm, such as RS256, PS512, ES256 or EdDSA. Default: RS256."
+                        maxLength: 8
+                        pattern: ^((RS|PS|ES|HS)(256|384|512)|EdDSA)$
+                        type: string
+                      ttl:
+                        default: 10m
+                        description: "Lifetime of a token, as a duration such as 10m. Default: 10m."
+                        maxLength: 16
+                        pattern: ^([1-9][0-9]{0,5}(h|m|s))+$
+                        type: string
+                    required:
+                    - secretRef
+                    type: object
                 type: object
               compaction:
                 default:
@@ -263,6 +322,106 @@ spec:
                     'unsafe-no-fsync', 'auto-tls', 'peer-auto-tls',
                     'peer-skip-client-san-verification', 'experimental-peer-skip-client-san-verification', 'enable-pprof',
                     'enable-v2', 'experimental-enable-v2v3', 'v2-deprecation']))
+              handover:
+                description: "A running etcd that the members join, or to which they leave the data. Default: none. While it is set no member can be evicted, and while there are guests none is restarted or replaced. A deleted EtcdCluster acts as with goal Give first."
+                nullable: true
+                properties:
+                  authSecretRef:
+                    description: "Secret in this namespace with the username and password of the guests' root. Default: none."
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  autoTLS:
+                    description: "Whether the guests run with --peer-auto-tls. Members then connect to them without verification. Default: false."
+                    type: boolean
+                  clusterID:
+                    description: etcd's cluster ID in hexadecimal digits. No member joins another cluster.
+                    maxLength: 16
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: "'handover.clusterID ' + self + ' is not hexadecimal. Copy it from kubectl get ec -o yaml, such as 8e9e05c52164694d.'"
+                      rule: self.matches('^[0-9a-fA-F]+$')
+                  endpoints:
+                    description: >-
+                      Client URLs at which the operator finds the guests at first, such as
+                      http://etcd.db.svc:2379. Required unless goal is Give.
+                    items:
+                      maxLength: 300
+                      type: string
+                    maxItems: 9
+                    type: array
+                    x-kubernetes-list-type: atomic
+                    x-kubernetes-validations:
+                    - message: >-
+                        handover.endpoints must be URLs with a port and without a path. Use URLs such
+                        as http://etcd.db.svc:2379.
+                      rule: self.all(url, url.matches('^https?://[^/ ,=@]+:[0-9]{1,5}$'))
+                  goal:
+                    description: >-
+                      Try (members join, but so few that the guests alone keep quorum), Take (all
+                      members join, and each guest is removed after you have stopped it) or Give (the
+                      members leave, once the guests are complete). An edit takes effect at once.
+                    enum:
+                    - Try
+                    - Take
+                    - Give
+                    type: string
+                  peers:
+                    description: >-
+                      Peer URLs of the guests, in which * stands for one DNS label, such as
+                      http://*.etcd-headless.db.svc.cluster.local:2380. Any other foreign member is an
+                      UnknownMember.
+                    items:
+                      maxLength: 300
+                      type: string
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                    x-kubernetes-validations:
+                    - message: >-
+                        handover.peers must be URLs with a port and without a path. Use URLs such as
+                        http://etcd.db.svc:2379.
+                      rule: self.all(url, url.matches('^https?://[^/ ,=@]+:[0-9]{1,5}$'))
+                  tlsSecretRef:
+                    description: "Secret in this namespace with ca.crt, tls.crt and tls.key for the guests' client port. Default: the operator's own certificate."
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  voters:
+                    description: >-
+                      Number of guests when they are complete, from 1 to 9. With Give no member
+                      leaves before so many are healthy.
+                    format: uint8
+                    maximum: 9.0
+                    minimum: 1.0
+                    type: integer
+                required:
+                - clusterID
+                - goal
+                - peers
+                - voters
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    handover.endpoints is required for the goals Try and Take. Add a client URL of
+                    the running etcd.
+                  rule: self.goal == 'Give' || (has(self.endpoints) && size(self.endpoints) > 0)
               image:
                 description: "Image of etcd. Default: the image that is set for the installation. An edit restarts the members one at a time, but pullPolicy and pullSecrets apply to new Pods."
                 nullable: true
@@ -3011,15 +3170,23 @@ spec:
                 properties:
                   mode:
                     default: OperatorManaged
-                    description: "Where the certificates come from: OperatorManaged (the operator creates them, with certificate authorities for this cluster only; clients use the Secret <name>-client), Secrets (you create them, in the Secrets named by tls.secrets, which the operator mounts and checks but never writes) or Disabled (no certificates and no encryption: every client that reaches the Pods can read and write everything). Default: OperatorManaged. It cannot be changed."
+                    description: "Where the certificates come from: OperatorManaged (the operator creates them, with certificate authorities for this cluster only; clients use the Secret <name>-client), Secrets (you create them, in the Secrets named by tls.secrets, which the operator mounts and checks but never writes) or Disabled (no certificates and no encryption: every client that reaches the Pods can read and write everything). Default: OperatorManaged. Only Disabled can be changed, together with plain: [Clients, Peers]."
                     enum:
                     - OperatorManaged
                     - Secrets
                     - Disabled
                     type: string
-                    x-kubernetes-validations:
-                    - messageExpression: "'tls.mode cannot change in place (' + oldSelf + ' -> ' + self + '): members with the old and the new mode cannot connect to each other. Keep ' + oldSelf + ', or create a new EtcdCluster and copy the keys.'"
-                      rule: self == oldSelf
+                  plain:
+                    description: "Who may also connect without TLS: Clients (at the same port) and Peers (at port 2382). Such a peer can read and change all data, and so can such a client unless auth is on. Default: none. An edit restarts the members one at a time."
+                    items:
+                      description: Who may connect without TLS.
+                      enum:
+                      - Clients
+                      - Peers
+                      type: string
+                    maxItems: 2
+                    type: array
+                    x-kubernetes-list-type: set
                   rotation:
                     default:
                       authorityLife: 87600h
@@ -3108,6 +3275,10 @@ spec:
                     tls.secrets is only used in tls.mode Secrets, and ignored in other modes. Use
                     mode Secrets, or remove tls.secrets.
                   rule: self.mode == 'Secrets' || !has(self.secrets)
+                - messageExpression: "'tls.mode cannot change in place (' + oldSelf.mode + ' -> ' + self.mode + '): members with the old and the new mode cannot connect to each other. ' + (oldSelf.mode == 'Disabled' ? 'Add tls.plain: [Clients, Peers] to the same edit.' : 'Keep the mode, or create a new EtcdCluster and copy the keys.')"
+                  rule: >-
+                    self.mode == oldSelf.mode || (oldSelf.mode == 'Disabled' && has(self.plain) &&
+                    size(self.plain) == 2)
               version:
                 default: "3.6"
                 description: "etcd version: a minor version such as \"3.6\", which means its newest patch that the operator knows, or a patch such as \"3.6.16\". Default: \"3.6\". The patch chosen for a minor version is kept in status.version.resolved; an upgrade of the operator never changes it. An edit may go up or down by one minor version. It restarts the members one at a time; before they go down, etcd stores their data in the older format."
@@ -3120,6 +3291,18 @@ spec:
                   rule: "!self.matches('^3[.][567]([.](0|[1-9][0-9]{0,2}))?$') || self.split('.').size() < 3 || int(self.split('.')[2]) >= (self.startsWith('3.5') ? 33 : (self.startsWith('3.6') ? 14 : 1))"
             type: object
             x-kubernetes-validations:
+            - message: "replicas must be at least 3 for a handover: of two voters none can stop. Use 3, and shrink afterwards."
+              rule: "!has(self.handover) || self.handover.goal == 'Give' || self.replicas >= 3"
+            - message: >-
+                A cluster with a handover cannot hibernate or be restored. Use state Running,
+                and remove startFrom.givesUp.
+              rule: "!has(self.handover) || (self.state == 'Running' && !(has(self.startFrom) && has(self.startFrom.givesUp)))"
+            - message: >-
+                handover.autoTLS needs TLS with plain text for peers. Add Peers to tls.plain,
+                in a mode other than Disabled.
+              rule: "!has(self.handover) || !has(self.handover.autoTLS) || !self.handover.autoTLS || (self.tls.mode != 'Disabled' && has(self.tls.plain) && 'Peers' in self.tls.plain)"
+            - message: auth.jwt and extraArgs.auth-token set the same flag. Keep one of them.
+              rule: "!has(self.auth.jwt) || !has(self.extraArgs) || !('auth-token' in self.extraArgs)"
             - messageExpression: "'quotaBackend ' + (string(self.quotaBackend) == self.quotaBackend ? self.quotaBackend : '(in bytes)') + ' must be smaller than storage.size ' + (string(self.storage.size) == self.storage.size ? self.storage.size : '(in bytes)') + ': the log and snapshots need space too. Lower quotaBackend or raise storage.size.'"
               rule: "!(string(self.quotaBackend) == self.quotaBackend ? isQuantity(self.quotaBackend) : self.quotaBackend > 0) || !(string(self.storage.size) == self.storage.size ? isQuantity(self.storage.size) : self.storage.size > 0) || (string(self.quotaBackend) == self.quotaBackend ? quantity(self.quotaBackend) : quantity('0').add(self.quotaBackend)).compareTo((string(self.storage.size) == self.storage.size ? quantity(self.storage.size) : quantity('0').add(self.storage.size))) < 0"
             - messageExpression: "'maintenance.growQuotaTo ' + (string(self.maintenance.growQuotaTo) == self.maintenance.growQuotaTo ? self.maintenance.growQuotaTo : '(in bytes)') + ' must be larger than quotaBackend ' + (string(self.quotaBackend) == self.quotaBackend ? self.quotaBackend : '(in bytes)') + '. Use a larger size, or leave it out.'"
@@ -3145,6 +3328,12 @@ spec:
             properties:
               alarms:
                 description: Alarms that etcd has raised, such as "NOSPACE main-1".
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
+              aliases:
+                description: Services for which the operator may have created an EndpointSlice.
                 items:
                   type: string
                 type: array
@@ -3219,7 +3408,7 @@ spec:
                 nullable: true
                 type: string
               conditions:
-                description: "Conditions of the cluster. Present unless the spec is invalid: Ready (it serves with quorum; absent while the cluster is hibernated), AllMembersHealthy, UpToDate (all members run the observed spec), QuorumSafe (one more member may fail) and, with TLS, CertificatesValid. Present only while true: Reconciling (work is in progress), Stalled (you have to act), Paused and ForeignVolumes (volumes of an earlier EtcdCluster of this name exist)."
+                description: "Conditions of the cluster. Present unless the spec is invalid: Ready (it serves with quorum; absent while the cluster is hibernated), AllMembersHealthy, UpToDate (all members run the observed spec), QuorumSafe (one more member may fail) and, with TLS, CertificatesValid. Present only while true: Reconciling (work is in progress), Stalled (you have to act), Paused, Handover (its stage) and ForeignVolumes (volumes of an earlier EtcdCluster of this name exist)."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -3300,6 +3489,68 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              handover:
+                description: The other side of spec.handover.
+                nullable: true
+                properties:
+                  guests:
+                    default: []
+                    description: The guests in etcd's member list.
+                    items:
+                      description: State of a guest.
+                      properties:
+                        clientURL:
+                          description: URL at which the operator asks it. Absent until it has started.
+                          nullable: true
+                          type: string
+                        healthy:
+                          default: false
+                          description: Whether it has answered a linearizable read.
+                          type: boolean
+                        memberID:
+                          description: etcd's member ID in hexadecimal digits.
+                          type: string
+                        name:
+                          description: Its name in etcd, or the host of its peer URL.
+                          type: string
+                        role:
+                          default: ""
+                          description: leader, follower, learner or unknown.
+                          type: string
+                        version:
+                          description: etcd version that it runs.
+                          nullable: true
+                          type: string
+                      required:
+                      - memberID
+                      - name
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  leaving:
+                    description: >-
+                      ID of the member whose removal the operator has decided last. Any other that
+                      disappears was removed by another client.
+                    nullable: true
+                    type: string
+                  replay:
+                    description: >-
+                      The learner that has made other data of the guests' log. It is replaced when
+                      they have discarded that log.
+                    nullable: true
+                    properties:
+                      memberID:
+                        description: Its member ID.
+                        type: string
+                      raftIndex:
+                        description: Raft index at which that was found.
+                        format: int64
+                        type: integer
+                    required:
+                    - memberID
+                    - raftIndex
+                    type: object
+                type: object
               leader:
                 description: Name of the leader.
                 nullable: true
@@ -3389,6 +3640,13 @@ spec:
                   The newest generation of the spec that the operator has seen; -1 before the
                   first.
                 format: int64
+                nullable: true
+                type: integer
+              plainPeerPort:
+                description: "Port of the members' peer URLs without TLS, while any has one: 2380 as in tls.mode Disabled, or 2382 beside TLS."
+                format: uint16
+                maximum: 65535.0
+                minimum: 0.0
                 nullable: true
                 type: integer
               provenSettings:
@@ -3599,6 +3857,18 @@ spec:
             !self.spec.version.startsWith('3.5') || !has(self.status) || !has(self.status.clusterID) ||
             (!oldSelf.spec.version.startsWith('3.7') && (!has(self.status.members) ||
             !self.status.members.exists(member, has(member.version) && member.version.startsWith('3.7.'))))
+        - message: >-
+            tls.mode can be changed only while the cluster has formed under this release of
+            the operator, and has no guests. Use the edit again when it is Healthy.
+          rule: >-
+            self.spec.tls.mode == oldSelf.spec.tls.mode || oldSelf.spec.tls.mode !=
+            'Disabled' || !has(oldSelf.status) || (has(oldSelf.status.clusterID) &&
+            has(oldSelf.status.plainPeerPort) && !has(oldSelf.status.handover))
+        - message: >-
+            While the cluster has guests, handover cannot be removed, and version and auth
+            cannot change. Use goal Take until no guest is left, or goal Give and then delete
+            the EtcdCluster.
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.handover) || !has(oldSelf.spec.handover) || (has(self.spec.handover) && self.spec.version == oldSelf.spec.version && self.spec.auth.enabled == oldSelf.spec.auth.enabled && has(self.spec.auth.jwt) == has(oldSelf.spec.auth.jwt))"
     served: true
     storage: true
     subresources:
@@ -6394,7 +6664,7 @@ rules:
   - apiGroups: [quorate.dev]
     resources: [etcdclusters, etcdmirrors, etcdbackups, etcdbackupschedules, etcdrestores]
     verbs: [get, list, watch]
-  # For one annotation, while an EtcdRestore runs.
+  # For one annotation while an EtcdRestore runs, and the finalizer of a handover.
   - apiGroups: [quorate.dev]
     resources: [etcdclusters]
     verbs: [patch]
@@ -6440,6 +6710,10 @@ rules:
   - apiGroups: [""]
     resources: [services, configmaps]
     verbs: [get, list, watch, create, patch]
+  # For spec.access.aliases.
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, create, patch, delete]
   # Agents of mirrors.
   - apiGroups: [apps]
     resources: [deployments]

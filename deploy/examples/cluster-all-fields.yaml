@@ -149,8 +149,10 @@ spec:
     # The quota may grow so far with the data, and the volumes with it.
     # growQuotaTo: 8Gi
   tls:
-    # OperatorManaged, Secrets (see cluster-own-certificates.yaml) or Disabled; cannot be changed.
+    # OperatorManaged, Secrets (see cluster-own-certificates.yaml) or Disabled; only Disabled can be changed.
     mode: OperatorManaged
+    # Who may also connect without TLS.
+    # plain: [Clients, Peers]
     # How long the operator's certificates live.
     rotation:
       renewBefore: 720h
@@ -159,11 +161,19 @@ spec:
   auth:
     # true: users and roles of etcd decide who may read and write what; a user is a certificate's common name.
     enabled: false
+    # Signed tokens, so that logins survive a restart.
+    # jwt:
+    #   secretRef: {name: main-jwt}
+    #   signMethod: RS256
+    #   ttl: 10m
   # For clients outside the Kubernetes cluster.
   # access:
   #   # Beside those of the Services, in the certificates that members serve.
   #   names:
   #   - etcd.example.org
+  #   aliases:
+  #   - service: etcd-headless
+  #     hostnames: [etcd-0, etcd-1, etcd-2]
   #   service:
   #     # ClusterIP, NodePort or LoadBalancer.
   #     type: LoadBalancer

@@ -572,7 +572,7 @@ pub struct TlsSpec {
     /// this cluster only; clients use the Secret <name>-client), Secrets (you create them, in the Secrets named by
     /// tls.secrets, which the operator mounts and checks but never writes) or Disabled (no certificates and no
     /// encryption: every client that reaches the Pods can read and write everything). Default: OperatorManaged. Only
-    /// Disabled can be changed, together with plain: [Clients, Peers].
+    /// Disabled can be changed, while plain has Clients and Peers.
     #[serde(default)]
     pub mode: TlsMode,
     /// Who may also connect without TLS: Clients (at the same port) and Peers (at port 2382). Such a peer can read and change all

@@ -379,7 +379,7 @@ pub(crate) fn tls_mode_stays() -> Rule {
     explained(
         "self.mode == oldSelf.mode || (oldSelf.mode == 'Disabled' && has(self.plain) && size(self.plain) == 2)".to_owned(),
         "'tls.mode cannot change in place (' + oldSelf.mode + ' -> ' + self.mode + '): members with the old and the new \
-         mode cannot connect to each other. ' + (oldSelf.mode == 'Disabled' ? 'Add tls.plain: [Clients, Peers] to the same \
+         mode cannot connect to each other. ' + (oldSelf.mode == 'Disabled' ? 'Use tls.plain: [Clients, Peers] in the same \
          edit.' : 'Keep the mode, or create a new EtcdCluster and copy the keys.')",
     )
 }
@@ -387,7 +387,7 @@ pub(crate) fn tls_mode_stays() -> Rule {
 /// After the edit only the status tells that the members have no certificates yet.
 pub(crate) fn tls_waits_for_the_operator() -> Rule {
     Rule::new(
-        "self.spec.tls.mode == oldSelf.spec.tls.mode || oldSelf.spec.tls.mode != 'Disabled' || !has(oldSelf.status) || \
+        "self.spec.tls.mode == oldSelf.spec.tls.mode || oldSelf.spec.tls.mode != 'Disabled' || !has(self.spec.tls.plain) || !has(oldSelf.status) || \
          (has(oldSelf.status.clusterID) && has(oldSelf.status.plainPeerPort) && !has(oldSelf.status.handover))",
     )
     .message(

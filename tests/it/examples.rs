@@ -150,6 +150,8 @@ fn the_example_with_all_fields_has_them_all_and_they_are_accepted() {
     missing.retain(|path| path != "spec.startFrom.store.claimName");
     // `kubectl quorate recover` sets this in place of a store.
     missing.retain(|path| path != "spec.startFrom.survivor");
+    // `kubectl quorate adopt` writes this, and it excludes `startFrom.givesUp`.
+    missing.retain(|path| path != "spec.handover");
     // These exclude each other, or a file.
     for (field, shown) in [("revision", " revision: "), ("time", " time: "), ("orEmpty", " orEmpty: ")] {
         assert!(read("cluster-from-backup.yaml").contains(shown));

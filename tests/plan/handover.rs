@@ -153,10 +153,13 @@ fn a_learner_with_other_keys_is_replaced_once_after_the_log_has_moved_on() {
 #[test]
 fn a_silent_guest_stays_while_it_has_a_pod() {
     let (desired, mut observed) = (spec("Take"), mixed(&[0, 1, 2], &[]));
-    first(&mut observed.guests).answer = Err("refused".to_owned());
     observed.guests.connected = Some([].into());
-    assert_eq!(calls(&desired, &observed), [Call::Remove(OLD[0])]);
-    first(&mut observed.guests).pod = Some(GuestPod { ip: None });
+    let mut restarts = observed.clone();
+    first(&mut restarts.guests).answer = Err("refused".to_owned());
+    assert_eq!(calls(&desired, &restarts), [], "it was not named");
+    observed.guests.asked.get_mut(&OLD[2]).unwrap().answer = Err("refused".to_owned());
+    assert_eq!(calls(&desired, &observed), [Call::Remove(OLD[2])]);
+    observed.guests.asked.get_mut(&OLD[2]).unwrap().pod = Some(GuestPod { ip: None });
     assert_eq!(calls(&desired, &observed), []);
 }
 

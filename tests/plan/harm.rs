@@ -249,6 +249,8 @@ fn auth_that_was_turned_on_by_hand_is_finished() {
     let ensures = |auth: Auth| {
         let mut found = healthy();
         found.credentials.auth = Some(auth);
+        // The fixture has peer URLs without TLS.
+        found.record.plain_peer_port = Some(2380);
         plan(&desired, &found).ensure.contains(&Ensure::Auth(true))
     };
     assert!(ensures(Auth::Off) && ensures(Auth::Unfinished) && !ensures(Auth::On));

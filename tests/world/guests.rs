@@ -168,14 +168,12 @@ async fn finish(shared: &Shared, operators: &mut [Operator; 2], goal: &str) {
         if world.violation.is_some() {
             return;
         }
-        if reason == "HandedOver" || is_released {
+        let has_ended = reason == "HandedOver" || is_released;
+        if has_ended && (goal == "Take" || world.put()) {
             let truth = Truth::of(world);
             let names = truth.iter().flat_map(Truth::names);
-            if names.into_iter().any(|name| is_guest(&name) != (goal == "Give"))
-                || !world.put() && goal == "Give"
-            {
-                world
-                    .violate("H handover", "it has ended, and both sides are listed or clients cannot write");
+            if names.into_iter().any(|name| is_guest(&name) != (goal == "Give")) {
+                world.violate("H handover", "it has ended, and both sides are listed");
             }
             if goal == "Take" {
                 spec(world, "handover", Value::Null);
@@ -183,10 +181,11 @@ async fn finish(shared: &Shared, operators: &mut [Operator; 2], goal: &str) {
             return;
         }
         obey(world);
-        if ["add or start", "start them again", "Repair that first"]
+        if ["add or start", "start them again", "Repair that first", "bring them back"]
             .iter()
             .any(|words| message.contains(words))
             || reason == "HandoverRefused"
+            || has_ended
         {
             let voters = cluster["spec"]["handover"]["voters"].as_u64().unwrap_or_default();
             let is_meant = |name: &String| goal == "Give" || world.guest_disks.contains_key(name);

@@ -66,7 +66,8 @@ pub(super) fn propose(
     let create = format!("kubectl -n {namespace} create secret generic {name}");
     let copy = |(secret, key): &(String, String)| {
         format!(
-            "kubectl -n {namespace} get secret {secret} -o go-template={} | ",
+            "kubectl -n {namespace} get secret {} -o go-template={} | ",
+            quoted(secret),
             quoted(&format!("{{{{index .data \"{key}\" | base64decode}}}}"))
         )
     };

@@ -126,7 +126,10 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         return Ok(Exit::Unavailable);
     }
     terminal::print(&serde_saphyr::to_string(&proposal.manifest)?)?;
-    terminal::print_error(&format!("\nNothing was changed. Next:\n  {}", proposal.next.join("\n  ")));
+    terminal::print_error(&format!(
+        "\nNothing was changed. Next:\n  {}",
+        proposal.next.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n  ")
+    ));
     Ok(Exit::Done)
 }
 

@@ -14,12 +14,16 @@ pub(super) fn is_set(object: &EtcdCluster) -> bool {
     object.finalizers().iter().any(|finalizer| finalizer == names::HANDOVER)
 }
 
-/// Whether the object should have the finalizer. A deleted one cannot get it any more.
+/// Whether the object should have the finalizer. One that was deleted beside guests keeps it as long as it has members, even if the
+/// guests leave meanwhile: its members then have the only data.
 pub(super) fn is_needed(object: &EtcdCluster) -> bool {
-    let is_mixed =
-        object.status.as_ref().is_some_and(|status| status.handover.is_some() && !status.members.is_empty());
-    object.spec.handover.is_some()
-        && (object.metadata.deletion_timestamp.is_none() || is_set(object) && is_mixed)
+    let Some(status) = object.status.as_ref().filter(|_| object.spec.handover.is_some()) else {
+        return false;
+    };
+    match object.metadata.deletion_timestamp {
+        None => status.handover.is_some(),
+        Some(_) => is_set(object) && !status.members.is_empty(),
+    }
 }
 
 pub(super) async fn set(context: &Context, object: &EtcdCluster, on: bool) -> Result<(), ApplyError> {

@@ -29,6 +29,7 @@ use crate::names;
 use crate::versions::choice::Release;
 
 /// An EtcdCluster with a valid spec.
+#[expect(clippy::struct_excessive_bools, reason = "properties that do not depend on each other")]
 #[derive(Clone, Debug)]
 pub struct Desired {
     pub namespace: String,
@@ -67,6 +68,10 @@ pub struct Desired {
     /// When a user has requested a defragmentation.
     pub defragmentation_request: Option<jiff::Timestamp>,
     pub deleting: bool,
+    /// Whether it was deleted, and its members must leave the guests first.
+    pub is_held: bool,
+    /// Whether it has begun by joining guests. Only then all peer URLs are without TLS for `handover.autoTLS`.
+    pub has_joined: bool,
     /// `status.plainPeerPort`.
     pub plain_peer_port: Option<u16>,
     /// Settings of the installation, which apply unless the spec sets something else.
@@ -147,9 +152,9 @@ impl Desired {
             return Err(InvalidSpec { field: "access.aliases", message });
         }
         let mut deleting = object.metadata.deletion_timestamp.is_some();
-        let has_guests = object.status.as_ref().is_some_and(|status| status.handover.is_some());
+        let is_held = deleting && object.finalizers().iter().any(|finalizer| finalizer == names::HANDOVER);
         // Members that just disappeared would cost the guests their quorum.
-        if let Some(handover) = spec.handover.as_mut().filter(|_| deleting && has_guests) {
+        if let Some(handover) = spec.handover.as_mut().filter(|_| is_held) {
             (handover.goal, deleting) = (Goal::Give, false);
         }
         let adopted = object.status.as_ref().and_then(|status| status.bootstrap.as_ref()?.adopted.as_ref());
@@ -180,6 +185,12 @@ impl Desired {
                 .get(names::DEFRAGMENT)
                 .and_then(|time| time.trim().parse().ok()),
             deleting,
+            is_held,
+            has_joined: object
+                .status
+                .as_ref()
+                .and_then(|status| status.bootstrap.as_ref())
+                .is_none_or(|bootstrap| bootstrap.serials.is_empty()),
             plain_peer_port: object.status.as_ref().and_then(|status| status.plain_peer_port),
             installation: installation.clone(),
             template: OnceLock::new(),

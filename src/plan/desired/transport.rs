@@ -30,7 +30,10 @@ impl Desired {
     pub fn peer_ports(&self) -> PeerPorts {
         if self.gains_tls() {
             PeerPorts::BothPlain
-        } else if self.tls() && self.spec.handover.as_ref().is_some_and(|handover| handover.auto_tls) {
+        } else if self.tls()
+            && self.has_joined
+            && self.spec.handover.as_ref().is_some_and(|handover| handover.auto_tls)
+        {
             PeerPorts::Unverified
         } else if self.tls() && self.plain_peer_port.or(self.wanted_plain_port()).is_some() {
             PeerPorts::Mixed

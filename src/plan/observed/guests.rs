@@ -5,6 +5,7 @@ use std::fmt;
 
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
+use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::survey::{Answer, GuestMetrics, Inspection, ListedMember, Silence};
 
 #[derive(Clone, Debug, Default)]
@@ -53,8 +54,10 @@ pub struct Access {
 }
 
 impl Access {
+    /// `None` also if TLS is needed and there is no certificate: the password is not sent in plain text then.
     pub fn route(&self, url: &str) -> Option<Route> {
-        let identity = self.identity.clone().filter(|_| self.prefers_tls || url.starts_with("https://"));
+        let identity =
+            if self.prefers_tls || url.starts_with("https://") { Some(self.identity.clone()?) } else { None };
         Some(Route { address: Address::of_url(url)?, identity, login: self.login.clone() })
     }
 }
@@ -89,10 +92,11 @@ pub fn host(member: &ListedMember) -> String {
         .unwrap_or_default()
 }
 
-/// The client URL that leads to this member alone. It may also advertise a Service.
+/// The client URL that leads to this member alone. It may also advertise a Service, and has none before its first start.
 pub fn client_url(member: &ListedMember) -> Option<String> {
     let is_own = |url: &&String| Address::of_url(url).is_some_and(|address| address.name == host(member));
-    member.client_urls.iter().find(is_own).or(member.client_urls.first()).cloned()
+    let guessed = || Some(format!("{}:{CLIENT_PORT}", member.peer_urls.first()?.rsplit_once(':')?.0));
+    member.client_urls.iter().find(is_own).or(member.client_urls.first()).cloned().or_else(guessed)
 }
 
 /// Namespace and name of the Pod behind a URL such as `http://etcd-0.etcd-headless.db.svc.cluster.local:2379`.

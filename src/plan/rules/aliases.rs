@@ -53,8 +53,11 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
         if let Some(alias) = desired.aliases().iter().find(|alias| alias.service == *service) {
             lead_to_members(inputs, alias, state, existing.is_some(), plan);
         } else if *service == desired.name && desired.goal() == Some(Goal::Give) {
-            let Some(roster) = roster else { continue };
-            let ips = roster.guests.iter().filter(|guest| guest.healthy).filter_map(guest_ip);
+            let ips = roster
+                .iter()
+                .flat_map(|roster| &roster.guests)
+                .filter(|guest| guest.healthy)
+                .filter_map(guest_ip);
             publish(inputs, service, state, ips.map(|ip| (ip, None)).collect(), plan);
         } else if let Some(uid) = existing.and_then(|slice| slice.pointer("/metadata/uid")?.as_str()) {
             plan.ensure.push(Ensure::EndAlias { name, uid: uid.to_owned() });
@@ -67,7 +70,9 @@ fn guest_ip(guest: &Guest) -> Option<String> {
     let address =
         Address::of_url(&asked.url).filter(|address| address.dial.ends_with(&format!(":{CLIENT_PORT}")))?;
     let is_ip = address.name.parse::<std::net::IpAddr>().is_ok();
-    if is_ip { Some(address.name) } else { asked.pod.as_ref()?.ip.clone() }
+    // A name in another domain may lead elsewhere than to that Pod.
+    let is_local = address.name.ends_with(".svc") || address.name.ends_with(".svc.cluster.local");
+    if is_ip { Some(address.name) } else { asked.pod.as_ref()?.ip.clone().filter(|_| is_local) }
 }
 
 fn lead_to_members(inputs: Inputs, alias: &Alias, state: &AliasState, has_slice: bool, plan: &mut Plan) {

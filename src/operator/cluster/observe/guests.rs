@@ -1,6 +1,7 @@
 //! Asks the guests of a handover. Their client URLs come from the member list, else from the status, else from the endpoints.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret};
@@ -20,6 +21,8 @@ use quorate_plan::tls::credentials::{SecretState, operator_identity};
 
 use crate::context::Context;
 use crate::read::{ObserveError, get, read};
+
+const RECREATION: Duration = Duration::from_secs(2);
 
 /// Adds the guests to an observation of the members.
 pub(super) async fn observe(
@@ -185,6 +188,13 @@ async fn ask_all(
         let (answer, metrics) = tokio::join!(ask(context.etcd.as_ref(), route), metrics);
         let matters = answer.is_err() || desired.goal() == Some(Goal::Give);
         let pod = if matters { pod(context, desired, &url).await? } else { None };
+        // A StatefulSet creates a Pod again at once, so a guest that restarts lacks one only for a moment.
+        let pod = if answer.is_err() && pod.is_none() {
+            tokio::time::sleep(RECREATION).await;
+            self::pod(context, desired, &url).await?
+        } else {
+            pod
+        };
         Ok((id, AskedGuest { url, answer, metrics, pod }))
     };
     join_all(reachable.map(one)).await.into_iter().collect()
@@ -200,10 +210,8 @@ async fn pod(context: &Context, desired: &Desired, url: &str) -> Result<Option<G
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &namespace);
     match read(&format!("Pod {name}"), pods.get_opt(&name)).await {
         Err(error) if error.is_forbidden() => Ok(None),
-        // A Pod that is being deleted starts no container again.
-        found => Ok(found?
-            .filter(|pod| pod.metadata.deletion_timestamp.is_none())
-            .map(|pod| GuestPod { ip: pod.status.and_then(|status| status.pod_ip) })),
+
+        found => Ok(found?.map(|pod| GuestPod { ip: pod.status.and_then(|status| status.pod_ip) })),
     }
 }
 

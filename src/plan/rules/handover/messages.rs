@@ -37,6 +37,8 @@ pub(super) enum Stage<'a> {
         name: &'a str,
         is_told: bool,
     },
+    DeletionWaits(&'a str),
+    Outvoted,
     Taken,
     Given(&'a str),
 }
@@ -53,14 +55,15 @@ impl IntoFinding for Stage<'_> {
             | Self::NoQuorum(_)
             | Self::NotStopped(_) => Reason::HandingOver,
             Self::Trying(_) => Reason::Trying,
-            Self::Stop { .. } | Self::AwaitsGuests { .. } => Reason::WaitingForGuest,
+            Self::Outvoted => Reason::HandoverRefused,
+            Self::Stop { .. } | Self::DeletionWaits(_) | Self::AwaitsGuests { .. } => Reason::WaitingForGuest,
             Self::Removed { .. } => Reason::RemovedByOthers,
             Self::Taken | Self::Given(_) => Reason::HandedOver,
         }
     }
 
     fn is_stalled(&self) -> bool {
-        matches!(self, Self::Removed { .. })
+        matches!(self, Self::Removed { .. } | Self::Outvoted)
     }
 }
 
@@ -126,6 +129,14 @@ impl fmt::Display for Stage<'_> {
             Self::Removed { name, is_told: false } => write!(
                 formatter,
                 "The guests' member list lacks {name}: another client has removed it, or the guests have started again without their data. Check their data first, because the volume {name} may have the only copy. To continue without it: kubectl delete pod,pvc {name}."
+            ),
+            Self::DeletionWaits(cluster) => write!(
+                formatter,
+                r#"The EtcdCluster is deleted, but its members leave only when spec.handover.voters guests serve: bring them back. To delete it anyway, which may stop the etcd: kubectl patch ec {cluster} --type=merge -p '{{"metadata":{{"finalizers":null}}}}'."#
+            ),
+            Self::Outvoted => write!(
+                formatter,
+                "The goal is Try, but the guests have no quorum without the members any more. Set spec.handover.goal to Take or Give."
             ),
             Self::Taken => write!(
                 formatter,

@@ -13,7 +13,7 @@
 //! # Invariants
 //!
 //! - H-1: no member bootstraps a cluster, and none is added under another cluster ID.
-//! - H-2: no guest is stopped. One is removed only with Take, when it is silent, has no Pod, and no member is connected with it.
+//! - H-2: no guest is stopped. One is removed only with Take, when it is the named one, is silent, has no Pod, and no member is connected with it.
 //! - H-3: with Try, a member is promoted only if the guests alone keep quorum.
 //! - H-4: one learner at a time. It is promoted only after it has the guests' keys, and each guest has dialled it.
 //! - H-5: a guest is removed only after all that answer were found to have the same keys.
@@ -86,6 +86,10 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) -> 
     let Inputs { desired, observed } = inputs;
     let Some(handover) = &desired.spec.handover else { return false };
     let refusal = refusal::of_recorded(inputs);
+    let is_waiting = roster.is_none_or(|roster| roster.healthy_guests() < usize::from(handover.voters));
+    if desired.is_held && (is_waiting || refusal.is_some()) {
+        plan.report(Stage::DeletionWaits(&desired.name));
+    }
     if observed.record.guests.is_empty() {
         match (refusal, handover.goal) {
             (Some(refusal), _) => plan.report(refusal),
@@ -243,6 +247,7 @@ fn advance(roster: &Roster, goal: Goal, plan: &mut Plan) {
         Goal::Give if roster.healthy_guests() >= usize::from(voters) => plan.report(unhealthy(roster)),
         Goal::Give => plan.report(Stage::AwaitsGuests { healthy: roster.healthy_guests(), voters }),
         Goal::Try | Goal::Take if wants_another(roster) => join(roster, goal, plan),
+        Goal::Try if roster.guests.len() <= roster.voters.len() => plan.report(Stage::Outvoted),
         Goal::Try if roster.all_healthy() => plan.report(Stage::Trying(&desired.name)),
         Goal::Try => plan.report(unhealthy(roster)),
         Goal::Take => take(roster, plan),
@@ -343,14 +348,16 @@ fn take(roster: &Roster, plan: &mut Plan) {
         return;
     }
     if let Some(guest) = roster.guests.iter().rev().find(|guest| !guest.healthy) {
-        // A guest that has never started has no client URL, and was not asked.
         let is_silent = guest.asked.map_or(guest.listed.client_urls.is_empty(), |asked| {
             asked.answer.is_err() && asked.pod.is_none()
         });
         let is_cut =
             observed.guests.connected.as_ref().is_some_and(|connected| !connected.contains(&guest.listed.id));
-        plan.report(Stage::NotStopped(&guest.name));
-        if is_silent && is_cut && roster.leader != Some(guest.listed.id) {
+
+        // Any other may only restart.
+        let is_named = roster.guests.last().is_some_and(|last| last.listed.id == guest.listed.id);
+        plan.report(if is_named { Stage::NotStopped(&guest.name) } else { unhealthy(roster) });
+        if is_named && is_silent && is_cut && roster.leader != Some(guest.listed.id) {
             change(roster, plan, vec![Call::Remove(guest.listed.id)], ChangeCause::GuestRemoved(&guest.name));
         }
         return;

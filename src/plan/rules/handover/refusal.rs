@@ -16,6 +16,7 @@ use crate::rules::finding::IntoFinding;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
+    Bootstraps,
     NothingToGive,
     Secret(String),
     Unreachable(String),
@@ -54,7 +55,7 @@ pub fn before_first_member(desired: &Desired, guests: &Guests) -> Vec<Refusal> {
     let entry = match &guests.entry {
         Some(Ok(entry)) => entry,
         Some(Err(why)) => return vec![Refusal::Unreachable(why.clone())],
-        None => return vec![Refusal::Unreachable("none is a URL".to_owned())],
+        None => return vec![Refusal::Unreachable("the operator has no certificate for https".to_owned())],
     };
     if let Some(wrong) = wrong_id(desired, entry.cluster_id) {
         return vec![wrong];
@@ -79,7 +80,8 @@ pub fn before_first_member(desired: &Desired, guests: &Guests) -> Vec<Refusal> {
 /// What stands against every change once the cluster is recorded.
 pub(super) fn of_recorded(Inputs { desired, observed }: Inputs) -> Option<Refusal> {
     let secret = observed.guests.bad_secret.clone().filter(|_| !observed.record.guests.is_empty());
-    wrong_id(desired, observed.record.cluster_id?).or(secret.map(Refusal::Secret))
+    let Some(id) = observed.record.cluster_id else { return Some(Refusal::Bootstraps) };
+    wrong_id(desired, id).or(secret.map(Refusal::Secret))
 }
 
 /// What stands against the next member.
@@ -193,6 +195,10 @@ impl fmt::Display for Refusal {
             Self::NothingToGive => write!(
                 formatter,
                 "No member has joined, so there is nothing to give. Delete the EtcdCluster."
+            ),
+            Self::Bootstraps => write!(
+                formatter,
+                "This EtcdCluster has begun as a new, empty cluster. Delete it, and create it again with spec.handover."
             ),
             Self::Secret(why) => {
                 write!(formatter, "A Secret of spec.handover cannot be used: {why}. Correct it.")
