@@ -3170,7 +3170,7 @@ spec:
                 properties:
                   mode:
                     default: OperatorManaged
-                    description: "Where the certificates come from: OperatorManaged (the operator creates them, with certificate authorities for this cluster only; clients use the Secret <name>-client), Secrets (you create them, in the Secrets named by tls.secrets, which the operator mounts and checks but never writes) or Disabled (no certificates and no encryption: every client that reaches the Pods can read and write everything). Default: OperatorManaged. Only Disabled can be changed, together with plain: [Clients, Peers]."
+                    description: "Where the certificates come from: OperatorManaged (the operator creates them, with certificate authorities for this cluster only; clients use the Secret <name>-client), Secrets (you create them, in the Secrets named by tls.secrets, which the operator mounts and checks but never writes) or Disabled (no certificates and no encryption: every client that reaches the Pods can read and write everything). Default: OperatorManaged. Only Disabled can be changed, while plain has Clients and Peers."
                     enum:
                     - OperatorManaged
                     - Secrets
@@ -3275,7 +3275,7 @@ spec:
                     tls.secrets is only used in tls.mode Secrets, and ignored in other modes. Use
                     mode Secrets, or remove tls.secrets.
                   rule: self.mode == 'Secrets' || !has(self.secrets)
-                - messageExpression: "'tls.mode cannot change in place (' + oldSelf.mode + ' -> ' + self.mode + '): members with the old and the new mode cannot connect to each other. ' + (oldSelf.mode == 'Disabled' ? 'Add tls.plain: [Clients, Peers] to the same edit.' : 'Keep the mode, or create a new EtcdCluster and copy the keys.')"
+                - messageExpression: "'tls.mode cannot change in place (' + oldSelf.mode + ' -> ' + self.mode + '): members with the old and the new mode cannot connect to each other. ' + (oldSelf.mode == 'Disabled' ? 'Use tls.plain: [Clients, Peers] in the same edit.' : 'Keep the mode, or create a new EtcdCluster and copy the keys.')"
                   rule: >-
                     self.mode == oldSelf.mode || (oldSelf.mode == 'Disabled' && has(self.plain) &&
                     size(self.plain) == 2)
@@ -3862,8 +3862,8 @@ spec:
             the operator, and has no guests. Use the edit again when it is Healthy.
           rule: >-
             self.spec.tls.mode == oldSelf.spec.tls.mode || oldSelf.spec.tls.mode !=
-            'Disabled' || !has(oldSelf.status) || (has(oldSelf.status.clusterID) &&
-            has(oldSelf.status.plainPeerPort) && !has(oldSelf.status.handover))
+            'Disabled' || !has(self.spec.tls.plain) || !has(oldSelf.status) ||
+            (has(oldSelf.status.clusterID) && has(oldSelf.status.plainPeerPort) && !has(oldSelf.status.handover))
         - message: >-
             While the cluster has guests, handover cannot be removed, and version and auth
             cannot change. Use goal Take until no guest is left, or goal Give and then delete

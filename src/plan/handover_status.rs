@@ -91,8 +91,10 @@ pub(crate) fn beside_guests(
     let serves =
         observed.pods.iter().any(|(name, pod)| pod.ready && pod.voter_label && observed.serves(name));
     let is_lost = roster.is_none() && !observed.record.members.is_empty();
-    let trouble =
-        findings.iter().find(|finding| finding.member.is_some() || finding.reason == Reason::ReconcileError);
+    let trouble = findings.iter().find(|finding| {
+        finding.member.is_some() && finding.reason != Reason::Recovering
+            || finding.reason == Reason::ReconcileError
+    });
     let statements = vec![
         of(
             READY,

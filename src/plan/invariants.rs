@@ -127,7 +127,7 @@ fn beside_guests(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<
     change.calls.iter().find_map(|call| match call {
         Call::Remove(id) if guests.iter().any(|guest| guest.id == *id) => {
             let answers = observed.guests.answers().any(|answer| answer.member_id == *id);
-            let is_cut = observed.guests.connected.as_ref().is_some_and(|connected| !connected.contains(id));
+            let is_cut = observed.guests.heard.as_ref().is_some_and(|heard| !heard.contains(id));
             when(desired.goal() != Some(Goal::Take) || answers || !is_cut, Violation::RunningGuestRemoved)
                 .or_else(|| when(!are_equal, Violation::KeysNotCompared))
         }

@@ -75,6 +75,7 @@ pub fn status(
         handover_status::report(facts.inputs, handover);
         let leads = handover.guests.iter().find(|guest| guest.role == "leader");
         status.leader = status.leader.or(leads.map(|guest| guest.name.clone()));
+        status.raft_term = observed.serving().filter_map(|answer| i64::try_from(answer.raft_term).ok()).max();
     }
     status.roll_out = roll_out(&facts);
     status.proven_settings = last_good::recorded(facts.inputs);

@@ -153,7 +153,7 @@ fn a_learner_with_other_keys_is_replaced_once_after_the_log_has_moved_on() {
 #[test]
 fn a_silent_guest_stays_while_it_has_a_pod() {
     let (desired, mut observed) = (spec("Take"), mixed(&[0, 1, 2], &[]));
-    observed.guests.connected = Some([].into());
+    observed.guests.heard = Some([].into());
     let mut restarts = observed.clone();
     first(&mut restarts.guests).answer = Err("refused".to_owned());
     assert_eq!(calls(&desired, &restarts), [], "it was not named");

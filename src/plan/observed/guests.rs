@@ -22,8 +22,8 @@ pub struct Guests {
     pub distrust: Option<String>,
     /// The last comparison of the keys of all members and guests that answer now.
     pub keys: Option<KeyHashes>,
-    /// The members with which the cluster's own serving voters are connected; `None` if none has told.
-    pub connected: Option<BTreeSet<MemberId>>,
+    /// The members that answer the leader's heartbeats. Only asked while a guest is silent, and one of the cluster's own leads.
+    pub heard: Option<BTreeSet<MemberId>>,
     pub access: Access,
 }
 

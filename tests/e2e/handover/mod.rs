@@ -187,7 +187,8 @@ async fn a_learner_that_replays_the_log_to_other_data_is_not_promoted() {
         app.txn(etcd_client::Txn::new().and_then([put])).await.unwrap();
 
         adopt(story, "").await;
-        story.condition("Handover", "Trying").await;
+        // 105,000 entries take minutes on a busy machine.
+        shell(story, "kubectl wait ec/main --for=jsonpath='{.status.reason}'=Trying --timeout=8m").await;
         let members: Vec<String> =
             story.status().await.members.into_iter().map(|member| member.name).collect();
         assert_eq!(members, ["main-1", "main-2"]);

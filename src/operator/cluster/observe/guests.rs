@@ -1,6 +1,6 @@
 //! Asks the guests of a handover. Their client URLs come from the member list, else from the status, else from the endpoints.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -11,6 +11,7 @@ use quorate_client::guest::with_login;
 use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
+use quorate_etcd::flags::heartbeat;
 use quorate_etcd::membership::Members;
 use quorate_etcd::survey::{Answer, ListedMember, Silence};
 use quorate_plan::desired::Desired;
@@ -53,15 +54,16 @@ pub(super) async fn observe(
             member.name = host(member);
         }
     }
-    if observed.record.guests.keys().any(|id| observed.guest_answer(*id).is_none()) {
-        let serving = observed.addresses.iter().filter(|(name, _)| observed.serves(name));
-        let peers = context
-            .etcd
-            .peers(serving.map(|(name, address)| (name.clone(), address.clone())).collect())
-            .await;
-        let connected: Option<Vec<BTreeSet<MemberId>>> = peers.into_values().map(Result::ok).collect();
-        observed.guests.connected =
-            connected.filter(|all| !all.is_empty()).map(|all| all.into_iter().flatten().collect());
+    // A member's list of connections would not do: it keeps a peer from which the member has caught up, even after that has ended.
+    let leader = observed
+        .known_answers()
+        .find(|(_, answer)| answer.quorum.is_some() && answer.leader == Some(answer.member_id));
+    let leader = leader.and_then(|(name, _)| observed.addresses.get(name).cloned());
+    if let Some(leader) =
+        leader.filter(|_| observed.record.guests.keys().any(|id| observed.guest_answer(*id).is_none()))
+    {
+        observed.guests.heard =
+            context.etcd.heard(leader, heartbeat(&desired.spec.extra_args) * super::HEARTBEATS).await.ok();
     }
     observed.guests.keys = super::guest_keys::compare(context, desired, observed).await;
     Ok(())

@@ -102,7 +102,7 @@ impl fmt::Display for Stage<'_> {
             }
             Self::NotStopped(name) => write!(
                 formatter,
-                "The guest {name} does not serve. It is removed as soon as it has no Pod and no connection with a member; stop it if it still runs."
+                "The guest {name} does not serve. It is removed as soon as it has no Pod and the leader does not hear it; stop it if it still runs."
             ),
             Self::AwaitsGuests { healthy, voters } => write!(
                 formatter,

@@ -13,7 +13,7 @@
 //! # Invariants
 //!
 //! - H-1: no member bootstraps a cluster, and none is added under another cluster ID.
-//! - H-2: no guest is stopped. One is removed only with Take, when it is the named one, is silent, has no Pod, and no member is connected with it.
+//! - H-2: no guest is stopped. One is removed only with Take, when it is the named one, is silent, has no Pod, and does not answer the leader.
 //! - H-3: with Try, a member is promoted only if the guests alone keep quorum.
 //! - H-4: one learner at a time. It is promoted only after it has the guests' keys, and each guest has dialled it.
 //! - H-5: a guest is removed only after all that answer were found to have the same keys.
@@ -347,25 +347,12 @@ fn take(roster: &Roster, plan: &mut Plan) {
     if !are_equal(roster, None, plan) {
         return;
     }
-    if let Some(guest) = roster.guests.iter().rev().find(|guest| !guest.healthy) {
-        let is_silent = guest.asked.map_or(guest.listed.client_urls.is_empty(), |asked| {
-            asked.answer.is_err() && asked.pod.is_none()
-        });
-        let is_cut =
-            observed.guests.connected.as_ref().is_some_and(|connected| !connected.contains(&guest.listed.id));
-
-        // Any other may only restart.
-        let is_named = roster.guests.last().is_some_and(|last| last.listed.id == guest.listed.id);
-        plan.report(if is_named { Stage::NotStopped(&guest.name) } else { unhealthy(roster) });
-        if is_named && is_silent && is_cut && roster.leader != Some(guest.listed.id) {
-            change(roster, plan, vec![Call::Remove(guest.listed.id)], ChangeCause::GuestRemoved(&guest.name));
-        }
-        return;
-    }
     let (Some(next), Some(successor)) = (roster.guests.last(), roster.voters.first()) else { return };
-    // Not sooner, because the other side may be a cluster that wants the leadership, too.
-    let must_yield =
-        |guest: &&Guest| guest.listed.id == next.listed.id || roster.voters.len() > roster.guests.len();
+    // Only the leader can tell that a guest is gone. Otherwise the leadership does not move sooner than it must, because the other
+    // side may be a cluster that wants it, too.
+    let must_yield = |guest: &&Guest| {
+        !next.healthy || guest.listed.id == next.listed.id || roster.voters.len() > roster.guests.len()
+    };
     match roster.guests.iter().filter(must_yield).find(|guest| Some(guest.listed.id) == roster.leader) {
         Some(guest) => {
             plan.report(Stage::MovesLeader);
@@ -376,6 +363,22 @@ fn take(roster: &Roster, plan: &mut Plan) {
                 ChangeCause::GuestLeads { successor: &successor.name, guest: &guest.name },
             );
         }
+        None if !next.healthy => {
+            plan.report(Stage::NotStopped(&next.name));
+            let is_silent = next.asked.is_some_and(|asked| asked.answer.is_err() && asked.pod.is_none());
+            if is_silent
+                && observed.guests.heard.as_ref().is_some_and(|heard| !heard.contains(&next.listed.id))
+            {
+                change(
+                    roster,
+                    plan,
+                    vec![Call::Remove(next.listed.id)],
+                    ChangeCause::GuestRemoved(&next.name),
+                );
+            }
+        }
+        // A guest that was not named may only restart.
+        None if roster.healthy_guests() < roster.guests.len() => plan.report(unhealthy(roster)),
         None => plan.report(Stage::Stop {
             guest: next,
             is_last: roster.guests.len() == 1,
