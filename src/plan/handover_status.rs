@@ -93,8 +93,9 @@ pub(crate) fn beside_guests(
     let is_lost = roster.is_none() && !observed.record.members.is_empty();
     let trouble = findings.iter().find(|finding| {
         finding.member.is_some() && finding.reason != Reason::Recovering
-            || finding.reason == Reason::ReconcileError
+            || matches!(finding.reason, Reason::ReconcileError | Reason::MembershipRefused)
     });
+    let health = if voters > 0 { &count } else { &stage.message };
     let statements = vec![
         of(
             READY,
@@ -102,28 +103,22 @@ pub(crate) fn beside_guests(
             if is_lost { Reason::QuorumLost } else { stage.reason },
             if serves { &count } else { &stage.message },
         ),
-        of(
-            ALL_MEMBERS_HEALTHY,
-            healthy == voters && voters > 0,
-            stage.reason,
-            if voters > 0 { &count } else { &stage.message },
-        ),
+        of(ALL_MEMBERS_HEALTHY, healthy == voters && voters > 0, stage.reason, health),
         of(UP_TO_DATE, false, stage.reason, &stage.message),
         of(
             QUORUM_SAFE,
             margin(voters, healthy).is_some_and(|margin| margin > 0),
             Reason::OneFailureFromOutage,
-            if voters > 0 { &count } else { &stage.message },
+            health,
         ),
     ];
-    let works = match trouble {
-        Some(trouble) => Some(Statement {
-            type_: RECONCILING,
-            status: true,
-            reason: trouble.reason,
-            message: trouble.message.clone(),
-        }),
-        None => (stage.reason == Reason::HandingOver).then_some(Statement { type_: RECONCILING, ..stage }),
-    };
+    let at_work = (stage.reason == Reason::HandingOver).then_some((stage.reason, &stage.message));
+    let works = trouble.map(|trouble| (trouble.reason, &trouble.message)).or(at_work);
+    let works = works.map(|(reason, message)| Statement {
+        type_: RECONCILING,
+        status: true,
+        reason,
+        message: message.clone(),
+    });
     Some((statements, works))
 }

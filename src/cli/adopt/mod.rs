@@ -18,7 +18,7 @@ use quorate_mirror::client::credential_files::text;
 use quorate_operator::cluster::observe::guests::ask;
 use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
-use quorate_plan::observed::guests::{Access, AskedGuest, Guests, KeyHashes, Route, client_url, pod_of};
+use quorate_plan::observed::guests::{Access, AskedGuest, Guests, KeyHashes, PodName, Route, client_url};
 use quorate_plan::rules::handover::refusal::before_first_member;
 
 use crate::connect::Host;
@@ -172,8 +172,8 @@ async fn visit(
     let (mut asked, mut routes) = (BTreeMap::new(), BTreeMap::new());
     for member in entry.quorum.iter().flat_map(|quorum| &quorum.members) {
         let Some(url) = client_url(member) else { continue };
-        let forward = pod_of(&url, &host.namespace)
-            .and_then(|(_, pod)| forwards.get(&pod))
+        let forward = PodName::of_url(&url, &host.namespace)
+            .and_then(|name| forwards.get(&name.pod))
             .or(forwards.get(&member.name));
         let Some(route) = through(&url, forward) else { continue };
         let metrics = metrics(&route.address, route.identity.as_ref()).await;

@@ -99,14 +99,43 @@ pub fn client_url(member: &ListedMember) -> Option<String> {
     member.client_urls.iter().find(is_own).or(member.client_urls.first()).cloned().or_else(guessed)
 }
 
-/// Namespace and name of the Pod behind a URL such as `http://etcd-0.etcd-headless.db.svc.cluster.local:2379`.
-pub fn pod_of(url: &str, own_namespace: &str) -> Option<(String, String)> {
-    let host = Address::of_url(url)?.name;
-    match host.split('.').collect::<Vec<_>>().as_slice() {
-        [pod, _, namespace, "svc", ..] | [pod, _, namespace] => {
-            Some(((*namespace).to_owned(), (*pod).to_owned()))
-        }
-        [pod, _] => Some((own_namespace.to_owned(), (*pod).to_owned())),
-        _ => None,
+/// The name of a Pod behind a headless Service, such as `etcd-0.etcd-headless.db.svc.cluster.local`.
+#[derive(Debug, PartialEq, Eq)]
+pub struct PodName {
+    pub pod: String,
+    pub service: String,
+    pub namespace: String,
+    /// What follows the namespace, such as `svc.cluster.local`.
+    pub domain: String,
+}
+
+impl PodName {
+    pub fn of_url(url: &str, own_namespace: &str) -> Option<Self> {
+        let host = Address::of_url(url)?.name;
+        let mut labels = host.splitn(4, '.');
+        let (pod, service) = (labels.next()?, labels.next()?);
+        let (namespace, domain) = (labels.next().unwrap_or(own_namespace), labels.next().unwrap_or_default());
+        matches!(domain.split('.').next(), Some("" | "svc")).then(|| Self {
+            pod: pod.to_owned(),
+            service: service.to_owned(),
+            namespace: namespace.to_owned(),
+            domain: domain.to_owned(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::PodName;
+
+    #[test]
+    fn a_url_names_a_pod_only_in_the_form_of_a_headless_service() {
+        let parts = |host: &str| {
+            let name = PodName::of_url(&format!("http://{host}:2380"), "own")?;
+            Some([name.pod, name.service, name.namespace, name.domain].join(" "))
+        };
+        assert_eq!(parts("a.b.c.svc.cluster.local").unwrap(), "a b c svc.cluster.local");
+        assert_eq!(parts("a.b").unwrap(), "a b own ");
+        assert_eq!(["a", "10.0.0.1", "a.b.example.org", "a.b.c.svcs"].map(parts), [None, None, None, None]);
     }
 }

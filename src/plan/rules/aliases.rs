@@ -24,6 +24,7 @@ use crate::manifests::metadata;
 use crate::names;
 use crate::observed::Inputs;
 use crate::observed::alias::AliasState;
+use crate::observed::guests::PodName;
 
 /// The Services for the status: a slice is created only after that, and remembered until it is gone.
 pub(super) fn recorded(Inputs { desired, observed }: Inputs) -> BTreeSet<String> {
@@ -51,14 +52,14 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
         let name = names::slice(&desired.name, service);
         let existing = observed.children.get(&(ObjectKind::EndpointSlice, name.clone()));
         if let Some(alias) = desired.aliases().iter().find(|alias| alias.service == *service) {
-            lead_to_members(inputs, alias, state, existing.is_some(), plan);
+            lead_to_members(inputs, alias, state, existing, plan);
         } else if *service == desired.name && desired.goal() == Some(Goal::Give) {
             let ips = roster
                 .iter()
                 .flat_map(|roster| &roster.guests)
                 .filter(|guest| guest.healthy)
                 .filter_map(guest_ip);
-            publish(inputs, service, state, ips.map(|ip| (ip, None)).collect(), plan);
+            publish(inputs, service, state, existing, ips.map(|ip| (ip, None)).collect(), plan);
         } else if let Some(uid) = existing.and_then(|slice| slice.pointer("/metadata/uid")?.as_str()) {
             plan.ensure.push(Ensure::EndAlias { name, uid: uid.to_owned() });
         }
@@ -71,11 +72,18 @@ fn guest_ip(guest: &Guest) -> Option<String> {
         Address::of_url(&asked.url).filter(|address| address.dial.ends_with(&format!(":{CLIENT_PORT}")))?;
     let is_ip = address.name.parse::<std::net::IpAddr>().is_ok();
     // A name in another domain may lead elsewhere than to that Pod.
-    let is_local = address.name.ends_with(".svc") || address.name.ends_with(".svc.cluster.local");
+    let is_local = PodName::of_url(&asked.url, "")
+        .is_some_and(|name| matches!(name.domain.as_str(), "svc" | "svc.cluster.local"));
     if is_ip { Some(address.name) } else { asked.pod.as_ref()?.ip.clone().filter(|_| is_local) }
 }
 
-fn lead_to_members(inputs: Inputs, alias: &Alias, state: &AliasState, has_slice: bool, plan: &mut Plan) {
+fn lead_to_members(
+    inputs: Inputs,
+    alias: &Alias,
+    state: &AliasState,
+    existing: Option<&Value>,
+    plan: &mut Plan,
+) {
     let Inputs { desired, observed } = inputs;
     let Alias { service, hostnames } = alias;
     match &state.ports {
@@ -89,7 +97,7 @@ fn lead_to_members(inputs: Inputs, alias: &Alias, state: &AliasState, has_slice:
     }
     if observed.record.guests.is_empty() && state.others.iter().any(|other| other.ready) {
         plan.report(AliasProblem::Others(service));
-        if !has_slice {
+        if existing.is_none() {
             return;
         }
     }
@@ -99,7 +107,10 @@ fn lead_to_members(inputs: Inputs, alias: &Alias, state: &AliasState, has_slice:
         .filter(|pod| owns(desired, pod) && pod.voter_label && pod.ready && !pod.deleting);
     let ips: Vec<String> = serving.filter_map(|pod| pod.ip.clone()).collect();
     let is_free = |hostname: &&String| {
-        let has_it = |url: &String| url.contains(&format!("//{hostname}.{service}"));
+        let has_it = |url: &String| {
+            PodName::of_url(url, &desired.namespace)
+                .is_some_and(|name| name.pod == **hostname && name.service == *service)
+        };
         !observed.record.guests.values().flatten().any(has_it)
             && !state.others.iter().any(|other| other.hostname.as_ref() == Some(*hostname))
     };
@@ -110,18 +121,18 @@ fn lead_to_members(inputs: Inputs, alias: &Alias, state: &AliasState, has_slice:
         let named = hostnames.iter().zip(ips.iter().cycle()).filter(|(hostname, _)| is_free(hostname));
         named.map(|(hostname, ip)| (ip.clone(), Some(hostname.as_str()))).collect()
     };
-    publish(inputs, service, state, endpoints, plan);
+    publish(inputs, service, state, existing, endpoints, plan);
 }
 
 fn publish(
     Inputs { desired, observed }: Inputs,
     service: &str,
     state: &AliasState,
+    existing: Option<&Value>,
     endpoints: Vec<(String, Option<&str>)>,
     plan: &mut Plan,
 ) {
     let name = names::slice(&desired.name, service);
-    let existing = observed.children.get(&(ObjectKind::EndpointSlice, name.clone()));
     let family = match (endpoints.first(), existing) {
         (Some((ip, _)), _) => json!(if ip.contains(':') { "IPv6" } else { "IPv4" }),
         (None, Some(slice)) if slice.pointer("/endpoints/0").is_some() => json!(slice.get("addressType")),

@@ -15,7 +15,7 @@ use quorate_client::connect::connect;
 use serde_json::{Value, json};
 
 use crate::operator::kill_operators;
-use crate::support::{Story, eventually, measured, story, story_alone};
+use crate::support::{Story, eventually, full, measured, story, story_alone};
 
 /// Edits the spec, and waits for the end of all roll-outs.
 async fn roll_out(story: &Story, spec: Value, plain_peer_port: Option<u16>) {
@@ -78,6 +78,37 @@ async fn adopt_secure_and_upgrade(values: &str, next: &str) {
     .await;
 }
 
+/// The learners need a snapshot, and the keys are compared in many pages.
+#[tokio::test]
+async fn a_large_etcd_is_adopted() {
+    story_alone("adopt-large", async |story| {
+        install(story, "").await;
+        let mebibytes = if full() { 1024 } else { 64 };
+        let etcd = as_root(connect(endpoints(story).await.values().next().unwrap(), None)).await.unwrap();
+        for batch in 0..mebibytes {
+            let value: Vec<u8> = rand::random_iter().take(8 << 10).collect();
+            let puts: Vec<_> = (0..128)
+                .map(|key| etcd_client::TxnOp::put(format!("large/{batch}/{key}"), value.clone(), None))
+                .collect();
+            let write =
+                async || etcd.kv_client().txn(etcd_client::Txn::new().and_then(puts.clone())).await.ok();
+            eventually("a batch is written", write).await;
+        }
+        let begun = std::time::Instant::now();
+        let verdict = under_load(story, async {
+            adopt(story, "").await;
+            take(story).await;
+        })
+        .await;
+        let took = begun.elapsed();
+        let count =
+            shell(story, "quorate ctl main --root -- get large/ --prefix --count-only -w fields").await;
+        assert!(count.contains(&format!("\"Count\" : {}", mebibytes * 128)), "{count}");
+        measured(&format!("{mebibytes} MiB adopted in {took:.0?}; {}", verdict.summary()));
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn etcd_3_4_is_adopted() {
     adopt_secure_and_upgrade("--set-string minor=3.4", "3.6").await;
@@ -115,8 +146,9 @@ async fn a_handover_is_called_off_while_operators_are_killed() {
             shell(story, "kubectl wait ec main --for=delete --timeout=8m").await;
             stop.store(true, Ordering::Relaxed);
         });
-        let (verdict, kills) =
-            tokio::join!(handover, kill_operators(Duration::from_secs(2)..=Duration::from_secs(6), &stop));
+        // A guest is removed only after one operator has compared the keys, which takes several observations of 2 s.
+        let lives = Duration::from_secs(2)..=Duration::from_secs(20);
+        let (verdict, kills) = tokio::join!(handover, kill_operators(lives, &stop));
         let mut etcd = as_root(connect(endpoints(story).await.values().next().unwrap(), None)).await.unwrap();
         let members = etcd.member_list().await.unwrap();
         assert_eq!(

@@ -70,7 +70,8 @@ pub(crate) async fn install(story: &Story, values: &str) {
         etcd.get("a", None).await.ok().map(|_| etcd)
     })
     .await;
-    etcd.user_add("root", PASSWORD, None).await.unwrap();
+    // Without options, etcd 3.4.3 stores no password.
+    etcd.user_add("root", PASSWORD, Some(etcd_client::UserAddOptions::new())).await.unwrap();
     etcd.role_add("root").await.unwrap();
     etcd.user_grant_role("root", "root").await.unwrap();
     etcd.auth_enable().await.unwrap();

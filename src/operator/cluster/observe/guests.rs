@@ -17,11 +17,12 @@ use quorate_etcd::survey::{Answer, ListedMember, Silence};
 use quorate_plan::desired::Desired;
 use quorate_plan::names;
 use quorate_plan::observed::Observed;
-use quorate_plan::observed::guests::{Access, AskedGuest, GuestPod, Route, client_url, host, pod_of};
+use quorate_plan::observed::guests::{Access, AskedGuest, GuestPod, PodName, Route, client_url, host};
 use quorate_plan::tls::credentials::{SecretState, operator_identity};
 
 use crate::context::Context;
 use crate::read::{ObserveError, get, read};
+use crate::reconcile::is_name;
 
 const RECREATION: Duration = Duration::from_secs(2);
 
@@ -204,8 +205,8 @@ async fn ask_all(
 
 /// The Pod of a guest. One in a namespace that the operator may not read counts as none.
 async fn pod(context: &Context, desired: &Desired, url: &str) -> Result<Option<GuestPod>, ObserveError> {
-    let Some((namespace, name)) = pod_of(url, &desired.namespace)
-        .filter(|(namespace, name)| crate::reconcile::is_name(namespace) && crate::reconcile::is_name(name))
+    let Some(PodName { namespace, pod: name, .. }) = PodName::of_url(url, &desired.namespace)
+        .filter(|name| is_name(&name.namespace) && is_name(&name.pod))
     else {
         return Ok(None);
     };

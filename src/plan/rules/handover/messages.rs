@@ -4,7 +4,7 @@ use std::fmt;
 
 use quorate_api::reason::Reason;
 
-use crate::observed::guests::pod_of;
+use crate::observed::guests::PodName;
 use crate::rules::finding::IntoFinding;
 use crate::rules::roster::Guest;
 
@@ -152,9 +152,10 @@ impl fmt::Display for Stage<'_> {
 
 /// The command that stops the last Pod of a StatefulSet. Quorate's own members have none, and leave by the goal Give.
 fn scale_down(guest: &Guest, own_namespace: &str) -> Option<String> {
-    let url = guest.listed.peer_urls.first().filter(|url| !url.contains("-peers."))?;
-    let (namespace, pod) = pod_of(url, own_namespace)?;
+    let PodName { pod, service, namespace, domain } =
+        PodName::of_url(guest.listed.peer_urls.first()?, own_namespace)?;
     let (set, ordinal) = pod.rsplit_once('-')?;
     let ordinal: u8 = ordinal.parse().ok()?;
-    url.contains(".svc").then(|| format!("kubectl -n {namespace} scale sts {set} --replicas={ordinal}"))
+    (!domain.is_empty() && service != crate::names::peers(set))
+        .then(|| format!("kubectl -n {namespace} scale sts {set} --replicas={ordinal}"))
 }
