@@ -29,5 +29,18 @@ fn with_causes(mut text: String, error: &dyn std::error::Error) -> String {
         }
         cause = source.source();
     }
-    text
+    // A connection that has failed before has tonic's error in its `Debug` form, which ends with the system's message.
+    let readable = text.split_once("tonic::transport::Error(").and_then(|(before, debug)| {
+        Some(format!("{before}{}", debug.rsplit_once("message: \"")?.1.split_once('"')?.0))
+    });
+    readable.unwrap_or(text)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_debug_form_of_a_transport_error_is_reduced_to_its_cause() {
+        let debug = r#"failed: tonic::transport::Error(Transport, ConnectError(Os { code: 111, message: "Connection refused" }))"#;
+        assert_eq!(super::chain(&std::io::Error::other(debug)), "failed: Connection refused");
+    }
 }

@@ -64,6 +64,8 @@ pub(super) fn propose(
             .to_owned(),
     ];
     let create = format!("kubectl -n {namespace} create secret generic {name}");
+    // So that the commands can be repeated for a second attempt.
+    let apply = format!("--dry-run=client -o yaml | kubectl -n {namespace} apply --server-side -f -");
     let copy = |(secret, key): &(String, String)| {
         format!(
             "kubectl -n {namespace} get secret {} -o go-template={} | ",
@@ -94,7 +96,7 @@ pub(super) fn propose(
             (file, _) => (String::new(), quoted(&file.clone().unwrap_or_default().to_string_lossy())),
         };
         next.push(format!(
-            "{before}{create}-guests --from-literal=username=root --from-file=password={file}"
+            "{before}{create}-guests --from-literal=username=root --from-file=password={file} {apply}"
         ));
     }
 
@@ -121,7 +123,9 @@ pub(super) fn propose(
         ]);
         auth.insert("jwt".to_owned(), jwt.into());
         next.push(match &source.token_key {
-            Some(secret) => format!("{}{create}-jwt --from-file=jwt-token.pem=/dev/stdin", copy(secret)),
+            Some(secret) => {
+                format!("{}{create}-jwt --from-file=jwt-token.pem=/dev/stdin {apply}", copy(secret))
+            }
             None => format!("{create}-jwt --from-file=jwt-token.pem=THE_KEY_OF_--auth-token"),
         });
     }

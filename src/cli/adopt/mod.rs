@@ -13,6 +13,7 @@ use quorate_client::guest::{inspect, metrics, with_login};
 use quorate_client::members::Dialled;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
+use quorate_etcd::error::EtcdError;
 use quorate_etcd::membership::Members as _;
 use quorate_mirror::client::credential_files::text;
 use quorate_operator::cluster::observe::guests::ask;
@@ -140,22 +141,34 @@ async fn visit(
     identity: Option<ClientIdentity>,
     login: Option<Login>,
 ) -> anyhow::Result<Guests> {
-    let access = Access { prefers_tls: identity.is_some(), identity, login };
+    let mut access = Access { prefers_tls: identity.is_some(), identity, login };
     let mut forwards = BTreeMap::new();
     for pod in &source.pods {
         forwards.insert(pod.clone(), Forward::open(host, pod).await?);
     }
-    let through = |url: &str, forward: Option<&Forward>| {
+    let through = |access: &Access, url: &str, forward: Option<&Forward>| {
         let route = access.route(url)?;
         let dial =
             forward.map_or(route.address.dial.clone(), |forward| format!("127.0.0.1:{}", forward.port));
         Some(Route { address: Address { dial, ..route.address }, ..route })
     };
-    let first = source.endpoints.first().and_then(|url| through(url, forwards.values().next()));
-    let first = first.ok_or_else(|| {
+    let first = source.endpoints.first().and_then(|url| through(&access, url, forwards.values().next()));
+    let mut first = first.ok_or_else(|| {
         Problem::Other("the etcd has no Service with the port 2379; name it with --endpoints".to_owned())
     })?;
-    let entry = ask(&Dialled, first.clone()).await.map_err(|why| Problem::Other(format!("the etcd does not answer: {why}. If it has auth or TLS, give --password-file, and --tls-secret or --cacert")))?;
+    let mut entry = ask(&Dialled, first.clone()).await;
+    // A chart may have root's password although auth is off.
+    if entry.as_ref().is_err_and(|why| EtcdError::of(why) == Some(EtcdError::AuthNotEnabled)) {
+        (access.login, first.login) = (None, None);
+        entry = ask(&Dialled, first.clone()).await;
+    }
+    let entry = entry.map_err(|why| {
+        Problem::Other(if EtcdError::of(&why) == Some(EtcdError::InvalidLogin) {
+            format!("etcd refuses root's password: {why}. Give the right one with --password-file")
+        } else {
+            format!("the etcd does not answer: {why}. If it has auth or TLS, give --password-file, and --tls-secret or --cacert")
+        })
+    })?;
 
     let namespaces: Api<Namespace> = Api::all(host.client.clone());
     let request = Request { verb: "get", resource: "namespaces", name: Some("kube-system"), namespace: None };
@@ -175,7 +188,7 @@ async fn visit(
         let forward = PodName::of_url(&url, &host.namespace)
             .and_then(|name| forwards.get(&name.pod))
             .or(forwards.get(&member.name));
-        let Some(route) = through(&url, forward) else { continue };
+        let Some(route) = through(&access, &url, forward) else { continue };
         let metrics = metrics(&route.address, route.identity.as_ref()).await;
         asked.insert(
             member.id,

@@ -61,8 +61,18 @@ pub(super) async fn read(host: &Host, arguments: &Arguments, report: &mut Report
         None => set.metadata.name == arguments.statefulset,
     };
     let [set] = all.iter().filter(is_meant).collect::<Vec<_>>()[..] else {
-        let names: Vec<String> = all.iter().map(StatefulSet::name_any).collect();
-        return Err(Problem::Other(format!("no single StatefulSet of etcd matches in namespace {}; name one with --statefulset (there are: {})", host.namespace, names.join(", "))).into());
+        let name = |set: &StatefulSet| {
+            set.name_any() + &release(set).map(|release| format!(" (release {release})")).unwrap_or_default()
+        };
+        let (names, namespace) = (all.iter().map(name).collect::<Vec<_>>().join(", "), &host.namespace);
+        let wanted =
+            arguments.release.as_ref().or(arguments.statefulset.as_ref()).cloned().unwrap_or_default();
+        return Err(Problem::Other(if all.is_empty() {
+            format!("there is no StatefulSet in namespace {namespace}; choose the etcd's namespace with -n")
+        } else {
+            format!("{wanted} matches no single StatefulSet of etcd in namespace {namespace}; name one of these with --statefulset: {names}")
+        })
+        .into());
     };
     let (name, spec) = (set.name_any(), set.spec.clone().unwrap_or_default());
     let container =

@@ -151,12 +151,14 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
         && !is(status, condition::STALLED, "True")
         && (serving || !has_members)
     {
-        let what = if serving {
-            format!("serving, {}", capacity(Voters::of(status)))
-        } else {
-            "no member serves".to_owned()
+        let voters = Voters::of(status);
+        let guests_serve = !has_members && voters.is_some_and(|voters| voters.tolerance().is_some());
+        let phrase = match (serving, guests_serve) {
+            (true, _) => format!("serving, {}", capacity(voters)),
+            (false, true) => "only the guests serve".to_owned(),
+            (false, false) => "no member serves".to_owned(),
         };
-        return verdict(State::Handover, &what);
+        return Summary { state: State::Handover, serving: serving || guests_serve, phrase };
     }
     if serving {
         return running(status);

@@ -39,7 +39,7 @@ async fn adopt_secure_and_upgrade(values: &str, next: &str) {
     story("adopt", async |story| {
         install(story, values).await;
         start_clients(story).await;
-        let verdict = under_load(story, async {
+        let adoption = under_load(story, async {
             adopt(story, "").await;
             story.condition("Handover", "Trying").await;
             let screen = shell(story, "quorate status main || true").await;
@@ -51,6 +51,9 @@ async fn adopt_secure_and_upgrade(values: &str, next: &str) {
             take(story).await;
             shell(story, "helm uninstall etcd").await;
             clients_live(story, "adopted").await;
+        })
+        .await;
+        let verdict = under_load(story, async {
             roll_out(story, json!({"handover": null, "tls": {"plain": ["Clients"]}}), None).await;
             roll_out(story, json!({"version": next}), None).await;
         })
@@ -71,7 +74,8 @@ async fn adopt_secure_and_upgrade(values: &str, next: &str) {
         eventually("the alias is gone", async || (story.status().await.aliases == ["etcd"]).then_some(()))
             .await;
         measured(&format!(
-            "adopted ({values}), with TLS, upgraded to {next}; leases and watches live; {}",
+            "adopted ({values}): {}; with TLS, upgraded to {next}, leases and watches live: {}",
+            adoption.summary(),
             verdict.summary()
         ));
     })
@@ -234,6 +238,19 @@ async fn a_learner_that_replays_the_log_to_other_data_is_not_promoted() {
 }
 
 #[tokio::test]
+async fn a_release_with_a_password_but_without_auth_is_accepted_twice() {
+    story("no-auth", async |story| {
+        shell(story, "helm install etcd tests/e2e/handover/chart --wait; until quorate adopt main --release etcd; do sleep 2; done").await;
+        for _ in 0..2 {
+            adopt(story, "s/^spec:/spec:\\n  paused: true/").await;
+        }
+        let spec = story.cluster().await.spec;
+        assert!(!spec.auth.enabled && spec.handover.unwrap().auth_secret_ref.is_none());
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_hook_and_a_stop_of_all_guests_lose_no_write() {
     story("hook", async |story| {
         install(story, "").await;
@@ -292,8 +309,8 @@ pub(crate) async fn move_cluster(from: &Story, to: &Story, mut spec: Value) {
     let endpoint = format!("https://main.{}.svc:2379", from.namespace);
     let handover =
         json!({"goal": "Take", "clusterID": id, "endpoints": [endpoint], "peers": peers(from), "voters": 3});
-    (spec["handover"], spec["access"]) =
-        (handover, json!({"names": [format!("main.{}.svc", from.namespace)]}));
+    spec["handover"] = handover;
+    spec["access"]["names"] = json!([format!("main.{}.svc", from.namespace)]);
     to.create(spec).await;
     from.condition("Handover", "HandedOver").await;
     to.condition("Handover", "HandedOver").await;

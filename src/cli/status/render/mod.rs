@@ -377,10 +377,18 @@ fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, 
     let Some((worst, others)) = found.split_first() else {
         return labelled("What now", &style.wrap(nothing_wrong(cluster, summary), LABEL));
     };
+    // Handover stays true through all stages, so its time is not that of the message.
+    let age = |condition: &Condition| {
+        if condition.type_ == condition::HANDOVER {
+            String::new()
+        } else {
+            format!(" ({})", style.since(condition.last_transition_time.0))
+        }
+    };
     let mut text = String::new();
     for (place, condition) in others.iter().enumerate() {
         let label = if place == 0 { "Also" } else { "" };
-        let told = format!("{} ({})", sentence(condition), style.since(condition.last_transition_time.0));
+        let told = sentence(condition) + &age(condition);
         text.push_str(&labelled(label, &style.wrap(&told, LABEL)));
     }
     let whole = sentence(worst);
@@ -390,7 +398,7 @@ fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, 
     };
     let end = whole.match_indices(". ").map(|(at, _)| at).find(ends);
     let (first, rest) = whole.split_at(end.map_or(whole.len(), |end| end + 1));
-    let told = format!("{first} ({})", style.since(worst.last_transition_time.0));
+    let told = format!("{first}{}", age(worst));
     text.push_str(&labelled("What now", &style.wrap(&told, LABEL)));
     let is_in_table = |member: &MemberStatus| member.message.as_deref() == Some(rest.trim_start());
     if !rest.is_empty() && !status.members.iter().any(is_in_table) {

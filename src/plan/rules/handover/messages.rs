@@ -102,7 +102,7 @@ impl fmt::Display for Stage<'_> {
             }
             Self::NotStopped(name) => write!(
                 formatter,
-                "The guest {name} does not serve. It is removed as soon as it has no Pod and the leader does not hear it; stop it if it still runs."
+                "The guest {name} does not serve. It is removed as soon as it has no Pod and the leader does not hear it. If it is starting, wait; otherwise stop it."
             ),
             Self::AwaitsGuests { healthy, voters } => write!(
                 formatter,
@@ -119,7 +119,7 @@ impl fmt::Display for Stage<'_> {
             ),
             Self::NoQuorum(why) => write!(
                 formatter,
-                "Too few guests and members serve, or the member list has others{}. If guests were stopped, start them again on their volumes; no write is lost.",
+                "The etcd has no quorum, or a member that matches none of spec.handover.peers. If guests were stopped, scale their StatefulSet up again or start them on their volumes; no write is lost{}.",
                 cause(*why)
             ),
             Self::Removed { name, is_told: true } => write!(
