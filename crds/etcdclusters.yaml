@@ -133,6 +133,42 @@ spec:
                         self.all(name,
                         name.matches('^([*][.])?[a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?([.][a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?)*$') ||
                         name.matches('^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$'))
+                  namespaces:
+                    description: "The namespaces whose EtcdUsers get access, and to which keys. This namespace must be named, too. What is removed here is revoked. Default: none."
+                    items:
+                      description: The keys that the EtcdUsers of one namespace may use.
+                      properties:
+                        name:
+                          description: Name of the namespace.
+                          maxLength: 63
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        prefixes:
+                          description: "Prefixes below which its users may read and write. End each with a separator: /shop also covers /shopping. Default: none."
+                          items:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          maxItems: 32
+                          type: array
+                          x-kubernetes-list-type: set
+                        readOnlyPrefixes:
+                          description: "Prefixes below which they may only read. Default: none."
+                          items:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          maxItems: 32
+                          type: array
+                          x-kubernetes-list-type: set
+                      required:
+                      - name
+                      type: object
+                    maxItems: 1000
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                   service:
                     description: "The Service for clients. Default: a Service that is reachable inside the Kubernetes cluster only."
                     nullable: true
@@ -205,7 +241,7 @@ spec:
                 properties:
                   enabled:
                     default: false
-                    description: "Whether etcd's users and roles decide which keys a client may read and write. A client's user is the common name of its certificate. When this is turned on, the operator creates the user root for itself. If they do not exist, it also creates the user and the role <name>-client, which may read and write every key, for the certificate in the Secret <name>-client; it never changes them afterwards. All other users are yours to create. When this is turned off, every client with a certificate can read and write everything again, and users and roles are kept. Default: false. An edit takes effect at once and restarts nothing."
+                    description: "Whether etcd's users and roles decide which keys a client may read and write. A client's user is the common name of its certificate. When this is turned on, the operator creates the user root for itself. If they do not exist, it also creates the user and the role <name>-client, which may read and write every key, for the certificate in the Secret <name>-client; it never changes them afterwards. EtcdUsers add further users. When this is turned off, every client with a certificate can read and write everything again, and users and roles are kept. Default: false. An edit takes effect at once and restarts nothing."
                     type: boolean
                   jwt:
                     description: "Signed tokens for clients that log in with a password, so that a login survives the restart of a member. Default: etcd's simple tokens. An edit restarts the members one at a time."

@@ -133,6 +133,42 @@ spec:
                         self.all(name,
                         name.matches('^([*][.])?[a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?([.][a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?)*$') ||
                         name.matches('^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$'))
+                  namespaces:
+                    description: "The namespaces whose EtcdUsers get access, and to which keys. This namespace must be named, too. What is removed here is revoked. Default: none."
+                    items:
+                      description: The keys that the EtcdUsers of one namespace may use.
+                      properties:
+                        name:
+                          description: Name of the namespace.
+                          maxLength: 63
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        prefixes:
+                          description: "Prefixes below which its users may read and write. End each with a separator: /shop also covers /shopping. Default: none."
+                          items:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          maxItems: 32
+                          type: array
+                          x-kubernetes-list-type: set
+                        readOnlyPrefixes:
+                          description: "Prefixes below which they may only read. Default: none."
+                          items:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          maxItems: 32
+                          type: array
+                          x-kubernetes-list-type: set
+                      required:
+                      - name
+                      type: object
+                    maxItems: 1000
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                   service:
                     description: "The Service for clients. Default: a Service that is reachable inside the Kubernetes cluster only."
                     nullable: true
@@ -205,7 +241,7 @@ spec:
                 properties:
                   enabled:
                     default: false
-                    description: "Whether etcd's users and roles decide which keys a client may read and write. A client's user is the common name of its certificate. When this is turned on, the operator creates the user root for itself. If they do not exist, it also creates the user and the role <name>-client, which may read and write every key, for the certificate in the Secret <name>-client; it never changes them afterwards. All other users are yours to create. When this is turned off, every client with a certificate can read and write everything again, and users and roles are kept. Default: false. An edit takes effect at once and restarts nothing."
+                    description: "Whether etcd's users and roles decide which keys a client may read and write. A client's user is the common name of its certificate. When this is turned on, the operator creates the user root for itself. If they do not exist, it also creates the user and the role <name>-client, which may read and write every key, for the certificate in the Secret <name>-client; it never changes them afterwards. EtcdUsers add further users. When this is turned off, every client with a certificate can read and write everything again, and users and roles are kept. Default: false. An edit takes effect at once and restarts nothing."
                     type: boolean
                   jwt:
                     description: "Signed tokens for clients that log in with a password, so that a login survives the restart of a member. Default: etcd's simple tokens. An edit restarts the members one at a time."
@@ -6639,6 +6675,222 @@ spec:
     subresources:
       status: {}
 ---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    kustomize.toolkit.fluxcd.io/substitute: disabled
+  name: etcdusers.quorate.dev
+spec:
+  group: quorate.dev
+  names:
+    categories:
+    - etcd
+    kind: EtcdUser
+    plural: etcdusers
+    shortNames:
+    - eu
+    singular: etcduser
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: The EtcdCluster
+      jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - description: Whether the user and its Secret are as the spec says
+      jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - description: The Secret for the application
+      jsonPath: .status.secret
+      name: Secret
+      type: string
+    - description: Healthy, or the reason why not, which kubectl quorate explain describes
+      jsonPath: .status.reason
+      name: Status
+      type: string
+    - description: Time since the EtcdUser was created
+      jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - description: What was seen, and what to do
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      name: Message
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: >-
+          A user and a role NAMESPACE/NAME in an etcd cluster, and the Secret NAME-etcd
+          with which an application connects as that user.
+        properties:
+          spec:
+            description: The cluster, and what the application may do there.
+            properties:
+              clusterRef:
+                description: >-
+                  The EtcdCluster. Its spec.access.namespaces must name this namespace. After an
+                  edit the user is removed from the former cluster.
+                properties:
+                  name:
+                    description: Name of the EtcdCluster.
+                    maxLength: 63
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  namespace:
+                    description: "Its namespace. Default: that of the EtcdUser."
+                    maxLength: 63
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - name
+                type: object
+              password:
+                default: false
+                description: "Whether the application logs in with a password, as clients of etcd's HTTP gateway must. Its certificate then has no common name. Default: false, and the certificate names the user."
+                type: boolean
+              permissions:
+                description: >-
+                  The keys that the application may use. Permissions add up, so one may lie
+                  within another only if it allows more.
+                items:
+                  description: A prefix or a single key, and what may be done with it.
+                  properties:
+                    access:
+                      default: ReadWrite
+                      description: "Read (get and watch) or ReadWrite (also put and delete). Default: ReadWrite."
+                      enum:
+                      - Read
+                      - ReadWrite
+                      type: string
+                    key:
+                      description: "Exactly this key. Default: none."
+                      maxLength: 256
+                      nullable: true
+                      type: string
+                    prefix:
+                      description: "All keys that begin with this text. End it with a separator: /shop also covers /shopping. Default: none."
+                      maxLength: 256
+                      nullable: true
+                      type: string
+                  type: object
+                  x-kubernetes-validations:
+                  - message: "a permission needs either a prefix or a key that is not empty. Use one of them, such as prefix: /shop/."
+                    rule: "has(self.prefix) ? !has(self.key) && self.prefix != '' : has(self.key) && self.key != ''"
+                maxItems: 32
+                minItems: 1
+                type: array
+                x-kubernetes-list-type: atomic
+            required:
+            - clusterRef
+            - permissions
+            type: object
+          status:
+            default:
+              observedGeneration: -1
+            description: State of the user. Only the operator writes it.
+            nullable: true
+            properties:
+              certificateExpires:
+                description: When the certificate in the Secret expires. It is renewed before that.
+                nullable: true
+                type: string
+              clusterID:
+                description: >-
+                  ID of the etcd cluster in which the user was last seen. Absent while it has no
+                  user there.
+                nullable: true
+                type: string
+              conditions:
+                description: "Conditions: Ready (the user and its Secret are as the spec says). Present only while true: Reconciling, and Stalled (the user has to act)."
+                items:
+                  description: >-
+                    Condition contains details for one aspect of the current state of this API
+                    Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: >-
+                        lastTransitionTime is the last time the condition transitioned from one status
+                        to another. This should be when the underlying condition changed.  If that is not
+                        known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: >-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      type: string
+                    observedGeneration:
+                      description: >-
+                        observedGeneration represents the .metadata.generation that the condition was
+                        set based upon. For instance, if .metadata.generation is currently 12, but the
+                        .status.conditions[x].observedGeneration is 9, the condition is out of date with
+                        respect to the current state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: >-
+                        reason contains a programmatic identifier indicating the reason for the
+                        condition's last transition. Producers of specific condition types may define expected
+                        values and meanings for this field, and whether the values are considered a
+                        guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              observedGeneration:
+                description: The generation that the operator has seen; -1 before the first.
+                format: int64
+                nullable: true
+                type: integer
+              reason:
+                description: The reason for the current state.
+                nullable: true
+                type: string
+              secret:
+                description: Name of the Secret, once it was written.
+                nullable: true
+                type: string
+              summary:
+                description: The current state in one sentence.
+                nullable: true
+                type: string
+              user:
+                description: Name of the user and of its role in etcd.
+                nullable: true
+                type: string
+            type: object
+        required:
+        - spec
+        title: EtcdUser
+        type: object
+        x-kubernetes-validations:
+        - message: >-
+            metadata.name must be at most 63 characters, because it becomes a label. Choose
+            a shorter name.
+          rule: self.metadata.name.size() <= 63
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
 # Source: quorate/templates/namespace.yaml
 apiVersion: v1
 kind: Namespace
@@ -6664,6 +6916,10 @@ rules:
   - apiGroups: [quorate.dev]
     resources: [etcdclusters, etcdmirrors, etcdbackups, etcdbackupschedules, etcdrestores]
     verbs: [get, list, watch]
+  # To patch is for their finalizer.
+  - apiGroups: [quorate.dev]
+    resources: [etcdusers]
+    verbs: [list, watch, patch]
   # For one annotation while an EtcdRestore runs, and the finalizer of a handover.
   - apiGroups: [quorate.dev]
     resources: [etcdclusters]
@@ -6680,6 +6936,7 @@ rules:
       - etcdbackups/status
       - etcdbackupschedules/status
       - etcdrestores/status
+      - etcdusers/status
     verbs: [patch]
   # Where OwnerReferencesPermissionEnforcement is on (OpenShift), owner references that block deletion need this.
   - apiGroups: [quorate.dev]
@@ -6689,6 +6946,7 @@ rules:
       - etcdbackups/finalizers
       - etcdbackupschedules/finalizers
       - etcdrestores/finalizers
+      - etcdusers/finalizers
     verbs: [update]
   - apiGroups: [""]
     resources: [pods]
@@ -6766,6 +7024,8 @@ rules:
       - etcdbackupschedules/status
       - etcdrestores
       - etcdrestores/status
+      - etcdusers
+      - etcdusers/status
     verbs: [get, list, watch]
 ---
 # Source: quorate/templates/rbac.yaml
@@ -6786,6 +7046,7 @@ rules:
       - etcdbackups
       - etcdbackupschedules
       - etcdrestores
+      - etcdusers
     verbs: [get, list, watch, create, update, patch, delete]
 
 ---
@@ -6950,6 +7211,25 @@ spec:
           verbs: [get, create, update]
 
 ---
+# Source: quorate/templates/auth-warning.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: auth-warning.quorate.dev
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [quorate.dev]
+        apiVersions: [v1alpha1]
+        operations: [UPDATE]
+        resources: [etcdclusters]
+  validations:
+    - expression: "!object.spec.auth.enabled || oldObject.spec.auth.enabled"
+      message: >-
+        This is only a notice: auth locks out clients of the HTTP gateway (Patroni, APISIX) and clients without TLS, unless they have a password.
+        Before you turn it on, see kubectl quorate users
+---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -6969,6 +7249,16 @@ spec:
     - expression: "!has(oldObject.spec) || !has(oldObject.spec.deletionProtection) || !oldObject.spec.deletionProtection"
       reason: Forbidden
       message: spec.deletionProtection is true. To delete this EtcdCluster, set it to false first.
+---
+# Source: quorate/templates/auth-warning.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: auth-warning.quorate.dev
+spec:
+  policyName: auth-warning.quorate.dev
+  validationActions: [Warn]
+
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1

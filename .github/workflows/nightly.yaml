@@ -20,6 +20,7 @@ jobs:
           - kubernetes-1.30
           - kubernetes-1.33
           - addons
+          - clients
           - kind
           - quiet-clusters
           - many-at-once

@@ -171,6 +171,10 @@ spec:
   #   # Beside those of the Services, in the certificates that members serve.
   #   names:
   #   - etcd.example.org
+  #   namespaces:
+  #   - name: shop
+  #     prefixes: [/shop/]
+  #     readOnlyPrefixes: [/config/]
   #   aliases:
   #   - service: etcd-headless
   #     hostnames: [etcd-0, etcd-1, etcd-2]

@@ -1,4 +1,4 @@
-//! `spec.access`: how clients outside the Kubernetes cluster reach the members.
+//! `spec.access`: how clients reach the members, and which namespaces may have users.
 
 #![expect(
     unreachable_pub,
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::rules;
 
-/// How clients outside the Kubernetes cluster reach the members. An edit takes effect at once and restarts nothing.
+/// How clients reach the members, and which namespaces may have users. An edit takes effect at once and restarts nothing.
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Default)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessSpec {
@@ -32,6 +32,28 @@ pub struct AccessSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["service"], "maxItems" = 8))]
     pub aliases: Vec<Alias>,
+    /// The namespaces whose EtcdUsers get access, and to which keys. This namespace must be named, too. What is removed here is revoked.
+    /// Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"], "maxItems" = 1000))]
+    pub namespaces: Vec<NamespaceAccess>,
+}
+
+/// The keys that the EtcdUsers of one namespace may use.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Default)]
+#[serde(rename_all = "camelCase")]
+pub struct NamespaceAccess {
+    /// Name of the namespace.
+    #[schemars(length(max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
+    pub name: String,
+    /// Prefixes below which its users may read and write. End each with a separator: /shop also covers /shopping. Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 32), inner(length(min = 1, max = 256)))]
+    pub prefixes: Vec<String>,
+    /// Prefixes below which they may only read. Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 32), inner(length(min = 1, max = 256)))]
+    pub read_only_prefixes: Vec<String>,
 }
 
 /// Another Service that leads to the members.

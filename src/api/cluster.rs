@@ -674,7 +674,7 @@ pub struct AuthSpec {
     /// Whether etcd's users and roles decide which keys a client may read and write. A client's user is the common name
     /// of its certificate. When this is turned on, the operator creates the user root for itself. If they do not exist,
     /// it also creates the user and the role <name>-client, which may read and write every key, for the certificate in
-    /// the Secret <name>-client; it never changes them afterwards. All other users are yours to create. When this is
+    /// the Secret <name>-client; it never changes them afterwards. EtcdUsers add further users. When this is
     /// turned off, every client with a certificate can read and write everything again, and users and roles are kept.
     /// Default: false. An edit takes effect at once and restarts nothing.
     #[serde(default)]

@@ -20,6 +20,7 @@ pub mod replacement;
 pub mod restore;
 mod rules;
 pub mod schema;
+pub mod user;
 pub mod window;
 
 pub use backup::{EtcdBackup, EtcdBackupSchedule};
@@ -27,6 +28,7 @@ pub use cluster::{EtcdCluster, EtcdClusterSpec, EtcdClusterStatus};
 pub use mirror::EtcdMirror;
 pub use replacement::EtcdMemberReplacement;
 pub use restore::EtcdRestore;
+pub use user::EtcdUser;
 
 /// The API group of every kind.
 pub const GROUP: &str = "quorate.dev";

@@ -295,6 +295,14 @@ reasons! {
     RestoreChecked,
     /// An EtcdRestore is impossible, and has changed nothing.
     RestoreRejected,
+    /// An EtcdUser exists, but auth is off.
+    NotEnforced,
+    /// An EtcdUser cannot write while a mirror's fence is closed.
+    Fenced,
+    /// An EtcdUser waits for its cluster.
+    ClusterNotReady,
+    /// The cluster of an EtcdUser has no TLS.
+    TlsDisabled,
 }
 
 impl Reason {
@@ -357,6 +365,7 @@ impl Reason {
                 | R::RestoreRunning
                 | R::RestoreDone
                 | R::RestoreChecked
+                | R::Fenced
         )
     }
 }

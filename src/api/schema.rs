@@ -7,6 +7,6 @@ pub fn all_crds() -> Vec<CustomResourceDefinition> {
     [crate::cluster::definition(), crate::replacement::definition(), crate::mirror::definition()]
         .into_iter()
         .chain(crate::backup::definitions())
-        .chain([crate::restore::definition()])
+        .chain([crate::restore::definition(), crate::user::definition()])
         .collect()
 }

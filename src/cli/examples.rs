@@ -5,7 +5,15 @@ use clap::Command;
 /// By command, without the name of the program.
 const EXAMPLES: &[(&str, &[&str])] = &[
     ("status", &["main", "-A --watch"]),
-    ("ctl", &["main -- get /app/ --prefix", "main --root --member all -- endpoint status"]),
+    (
+        "ctl",
+        &[
+            "main -- get /app/ --prefix",
+            "main --root --member all -- endpoint status",
+            "main --as shop/app -- get /shop/ --prefix",
+        ],
+    ),
+    ("users", &["main"]),
     (
         "health",
         &["-A -o json", "--endpoints https://10.0.0.1:2379 --cacert ca.crt --cert tls.crt --key tls.key"],

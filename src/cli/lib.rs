@@ -27,6 +27,7 @@ mod restore_keys;
 mod status;
 mod style;
 mod terminal;
+mod users;
 mod version;
 
 use std::ffi::OsString;
@@ -66,6 +67,9 @@ enum Command {
         after_help = "Exit codes: 0 it can, 2 refused or failed, 3 wrong usage, 4 forbidden, 5 timed out."
     )]
     Adopt(adopt::Arguments),
+    /// List the EtcdUsers of a cluster; while auth is off, also whom turning it on would lock out.
+    #[command(after_help = EXIT_CODES)]
+    Users(users::Arguments),
     /// Replace a member, to move it to another disk, node or zone, or because its data are bad.
     #[command(after_help = EXIT_CODES)]
     Replace(replace::Arguments),
@@ -239,6 +243,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Ctl(arguments) => ctl::execute(arguments).await,
         Command::Health(arguments) => health::execute(arguments).await,
         Command::Adopt(arguments) => adopt::execute(arguments).await,
+        Command::Users(arguments) => users::execute(arguments).await,
         Command::Replace(arguments) => replace::execute(arguments).await,
         Command::Restart(arguments) => restart::execute(arguments).await,
         Command::Backup(arguments) => backup::execute(arguments).await,

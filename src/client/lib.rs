@@ -11,3 +11,4 @@ pub mod key_hash;
 pub mod key_pages;
 pub mod members;
 pub mod survey;
+pub mod users;

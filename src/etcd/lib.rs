@@ -9,6 +9,7 @@ pub mod identity;
 pub mod membership;
 pub mod quorum;
 pub mod survey;
+pub mod users;
 pub mod version;
 
 pub use identity::{ClusterId, MemberId};

@@ -1,10 +1,13 @@
 //! The controller of one kind: a task for each object, which waits for a cause and for its place in the queue, and reconciles.
 
+use std::marker::PhantomData;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
+use k8s_openapi::NamespaceResourceScope;
+use kube::Resource;
 use kube::api::{ListParams, ObjectMeta};
 use kube::core::PartialObjectMetaExt;
 use quorate_client::error::chain;
@@ -22,7 +25,7 @@ use crate::reconcile::{Action, Kind, reconcile};
 use crate::requests::Requests;
 use crate::scope::{Scope, Seen};
 use crate::tracked::{Cause, Objects, Tracked};
-use crate::watch::Key;
+use crate::watch::{Change, Key};
 use crate::write::publish_mistake;
 
 /// Concurrent reconciles of all kinds. Each spends most of its time waiting for members.
@@ -30,9 +33,9 @@ const PLACES: usize = 64;
 
 /// What the controllers of all kinds share.
 pub(crate) struct Shared {
-    context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
     /// The same with the client for watches.
-    watching: Arc<Context>,
+    pub(crate) watching: Arc<Context>,
     pub(crate) queue: Arc<Queue>,
 
     requests: Arc<Requests>,
@@ -52,19 +55,66 @@ impl Shared {
     }
 }
 
+/// Work that is done for each of many objects.
+pub(crate) trait Controller: Send + Sync + 'static {
+    /// Their kind.
+    type Object: Resource<DynamicType = ()> + Send + Sync;
+    /// Whether checks use the cache.
+    const IS_CACHED: bool;
+
+    /// The kind in logs and metrics.
+    fn kind() -> String;
+
+    fn reconcile(
+        &self,
+        object: Arc<Seen<Self::Object>>,
+        cause: Cause,
+        context: Arc<Context>,
+    ) -> impl Future<Output = Result<Action, ReconcileError>> + Send;
+}
+
+/// The controller of a [`Kind`] in one scope.
+struct OfKind<K>(Scope, PhantomData<K>);
+
+impl<K: Kind> Controller for OfKind<K> {
+    type Object = K;
+    const IS_CACHED: bool = K::IS_CACHED;
+
+    fn kind() -> String {
+        K::kind(&()).into_owned()
+    }
+
+    async fn reconcile(
+        &self,
+        object: Arc<Seen<K>>,
+        _: Cause,
+        context: Arc<Context>,
+    ) -> Result<Action, ReconcileError> {
+        reconcile::<K>(object, context, self.0.namespace().map(str::to_owned)).await
+    }
+}
+
 /// Runs the controller of one kind. Its reconciles end when it is dropped.
 pub(crate) async fn control<K: Kind>(scope: &Scope, shared: &Arc<Shared>) {
     shared.context.metrics.introduce::<K::Sample>();
     installed::<K>(scope, &shared.context).await;
-    let (objects, mut new) = Objects::new(&K::kind(&()));
-    let (objects, mut tasks) = (Arc::new(objects), JoinSet::new());
-    let mut changes = K::watch(scope, &shared.watching).changes();
+    drive(OfKind::<K>(scope.clone(), PhantomData), K::watch(scope, &shared.watching).changes(), shared).await;
+}
+
+/// Reconciles the objects of which the watches tell.
+pub(crate) async fn drive<C: Controller>(
+    controller: C,
+    mut changes: impl Stream<Item = Change> + Unpin,
+    shared: &Arc<Shared>,
+) {
+    let (objects, mut new) = Objects::new(&C::kind());
+    let (controller, objects, mut tasks) = (Arc::new(controller), Arc::new(objects), JoinSet::new());
     loop {
         tokio::select! {
             Some(change) = changes.next() => objects.apply(change),
             Some((key, object)) = new.recv() => {
-                let task = Task { shared: shared.clone(), objects: objects.clone(), scope: scope.clone(), key, object };
-                tasks.spawn(task.run::<K>());
+                let task = Task { shared: shared.clone(), objects: objects.clone(), controller: controller.clone(), key, object };
+                tasks.spawn(task.run());
             }
             Some(_) = tasks.join_next() => {}
         }
@@ -72,7 +122,10 @@ pub(crate) async fn control<K: Kind>(scope: &Scope, shared: &Arc<Shared>) {
 }
 
 /// Waits for the CRD of a kind and the right to list it, which an upgrade of the image alone does not bring.
-async fn installed<K: Kind>(scope: &Scope, context: &Context) {
+pub(crate) async fn installed<K>(scope: &Scope, context: &Context)
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + std::fmt::Debug,
+{
     let (objects, one) = (scope.api::<Seen<K>>(&context.client), ListParams::default().limit(1));
     let plural = K::plural(&());
     while let Err(error) = read(&plural, objects.list(&one)).await
@@ -84,29 +137,29 @@ async fn installed<K: Kind>(scope: &Scope, context: &Context) {
 }
 
 /// The work on one object.
-struct Task {
+struct Task<C> {
     shared: Arc<Shared>,
     objects: Arc<Objects>,
-    scope: Scope,
+    controller: Arc<C>,
     key: Key,
     object: Arc<Tracked>,
 }
 
-impl Task {
+impl<C: Controller> Task<C> {
     /// Ends when the object is gone.
-    async fn run<K: Kind>(self) {
+    async fn run(self) {
         let changed = || {
             // The member may have another address by now.
             self.object.cache.forget("Pod");
             self.object.wake(Cause::Change);
         };
         tokio::select! {
-            () = self.reconciles::<K>() => {}
+            () = self.reconciles() => {}
             () = self.object.monitor.run(changed) => {}
         }
     }
 
-    async fn reconciles<K: Kind>(&self) {
+    async fn reconciles(&self) {
         let (mut failures, mut read_anew) = (0, None::<Instant>);
         // Objects that were read at the same time are not read at the same time again.
         let spread = rand::random_range(0.75..1.25);
@@ -116,22 +169,22 @@ impl Task {
             let place = self.shared.queue.enter(move || object.urgency()).await;
             let is_edited = self.object.urgency() == Urgency::Edited;
             let ((cause, uid), pace) = (self.object.begin(), self.objects.pace(&self.object));
-            let age = read_anew.filter(|_| K::IS_CACHED).map(|at| at.elapsed().div_f64(spread));
+            let age = read_anew.filter(|_| C::IS_CACHED).map(|at| at.elapsed().div_f64(spread));
             let reads = age.map_or(Reads::Anew, |age| reads(cause, place.has_waited, age, pace));
             if reads == Reads::Anew {
                 read_anew = Some(Instant::now());
             }
             let view = View {
                 reads,
-                object: K::IS_CACHED.then(|| self.object.clone()),
+                object: C::IS_CACHED.then(|| self.object.clone()),
                 requests: self.shared.requests.clone(),
                 is_edited,
                 objects: pace.objects,
             };
             let span =
-                tracing::info_span!("reconcile", kind = %K::kind(&()), object = %self.key, ?cause, ?reads);
+                tracing::info_span!("reconcile", kind = %C::kind(), object = %self.key, ?cause, ?reads);
             // Boxed, so that a task that waits is small.
-            let result = Box::pin(self.reconcile::<K>(view, uid).instrument(span)).await;
+            let result = Box::pin(self.reconcile(view, cause, uid).instrument(span)).await;
             drop(place);
             match result {
                 Ok(action) => {
@@ -139,7 +192,7 @@ impl Task {
                     if action == Action::Gone && self.objects.remove(&self.key) {
                         return;
                     }
-                    self.schedule::<K>(action);
+                    self.schedule(action);
                 }
                 Err(error) => {
                     // A check would only find the same work again.
@@ -151,11 +204,11 @@ impl Task {
         }
     }
 
-    fn schedule<K: Kind>(&self, action: Action) {
+    fn schedule(&self, action: Action) {
         match action {
             Action::Wait(least) | Action::Quiet(least) => {
                 self.object.set_waiting(matches!(action, Action::Wait(_)));
-                let pause = if K::IS_CACHED { self.objects.pace(&self.object).pause(least) } else { least };
+                let pause = if C::IS_CACHED { self.objects.pace(&self.object).pause(least) } else { least };
                 self.object.check_in(pause.mul_f64(rand::random_range(0.9..1.0)));
             }
             Action::ReadAnew => self.object.wake(Cause::Work),
@@ -177,14 +230,18 @@ impl Task {
     }
 
     /// Runs one reconcile, measures it, and catches a panic.
-    async fn reconcile<K: Kind>(&self, view: View, uid: Option<String>) -> Result<Action, ReconcileError> {
+    async fn reconcile(
+        &self,
+        view: View,
+        cause: Cause,
+        uid: Option<String>,
+    ) -> Result<Action, ReconcileError> {
         let (context, begun) = (Arc::new(self.shared.context.with(view)), Instant::now());
         let (namespace, name) = (Some(self.key.namespace.clone()), Some(self.key.name.clone()));
         let object = Arc::new(
-            ObjectMeta { namespace, name, uid, ..ObjectMeta::default() }.into_response_partial::<K>(),
+            ObjectMeta { namespace, name, uid, ..ObjectMeta::default() }.into_response_partial::<C::Object>(),
         );
-        let scope = self.scope.namespace().map(str::to_owned);
-        let result = contained(reconcile::<K>(object.clone(), context.clone(), scope)).await;
+        let result = contained(self.controller.reconcile(object.clone(), cause, context.clone())).await;
         if let Err(error) = &result {
             tracing::warn!(error = %chain(error), "reconcile ended with an error");
         }
@@ -195,7 +252,7 @@ impl Task {
             (result.as_ref().map_or_else(ReconcileError::word, |_| "success"), begun.elapsed());
         tracing::debug!(result = word, ?took, "reconciled");
         context.metrics.duration.observe(took.as_secs_f64());
-        let labels = ReconcileLabels { kind: K::kind(&()).into_owned(), result: word };
+        let labels = ReconcileLabels { kind: C::kind(), result: word };
         context.metrics.reconciles.get_or_create(&labels).inc();
         result
     }

@@ -24,5 +24,6 @@ pub mod run;
 pub mod scope;
 pub mod serve;
 pub mod tracked;
+pub mod users;
 pub mod watch;
 pub mod write;

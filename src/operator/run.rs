@@ -156,7 +156,11 @@ async fn controllers(config: &OperatorConfig, context: &Arc<Context>, watches: C
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     };
-    futures::future::join(futures::future::join_all(scopes.into_iter().map(kinds)), measure).await;
+    tokio::join!(
+        futures::future::join_all(scopes.iter().cloned().map(kinds)),
+        crate::users::control(&scopes, &shared),
+        measure
+    );
 }
 
 /// Each member has a connection, and a container's soft limit is often 1,024 files.

@@ -94,12 +94,16 @@ pub(crate) enum Sight {
 pub struct Watches<K>(Vec<BoxStream<'static, Change>>, PhantomData<K>);
 
 impl<K: Kind> Watches<K> {
+    pub(crate) fn none() -> Self {
+        Self(Vec::new(), PhantomData)
+    }
+
     /// Adds a watch.
-    pub(crate) fn and<T>(
+    pub(crate) fn and<T, Changes: IntoIterator<Item = Change>>(
         mut self,
         (kind, api): (&str, Api<T>),
         config: watcher::Config,
-        change: impl Fn(&T, Sight) -> Option<Change> + Send + 'static,
+        change: impl Fn(&T, Sight) -> Changes + Send + 'static,
     ) -> Self
     where
         T: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
@@ -107,12 +111,12 @@ impl<K: Kind> Watches<K> {
         let (kind, mut was_refused) = (kind.to_owned(), false);
         let changes = watcher(api, config.page_size(PAGE).timeout(RENEWAL)).map(move |event| {
             let mut pause = None;
-            let change = match event {
-                Ok(Event::Init) => None,
-                Ok(Event::InitApply(object)) => change(&object, Sight::Listed),
-                Ok(Event::InitDone) => Some(Change::Watched { kind: kind.clone() }),
-                Ok(Event::Apply(object)) => change(&object, Sight::Changed),
-                Ok(Event::Delete(object)) => change(&object, Sight::Deleted),
+            let change: Vec<Change> = match event {
+                Ok(Event::Init) => Vec::new(),
+                Ok(Event::InitApply(object)) => change(&object, Sight::Listed).into_iter().collect(),
+                Ok(Event::InitDone) => vec![Change::Watched { kind: kind.clone() }],
+                Ok(Event::Apply(object)) => change(&object, Sight::Changed).into_iter().collect(),
+                Ok(Event::Delete(object)) => change(&object, Sight::Deleted).into_iter().collect(),
                 Err(error) => {
                     let is_refused = is_refused(&error);
                     if !(is_refused && was_refused) {
@@ -120,7 +124,7 @@ impl<K: Kind> Watches<K> {
                     }
                     was_refused = is_refused;
                     pause = Some(if is_refused { REFUSED_PAUSE } else { PAUSE.mul_f64(rand::random_range(0.5..1.0)) });
-                    Some(Change::Unwatched { kind: kind.clone() })
+                    vec![Change::Unwatched { kind: kind.clone() }]
                 }
             };
             (change, pause)
@@ -161,7 +165,7 @@ fn is_refused(error: &watcher::Error) -> bool {
 /// Watches the objects of a kind. They are not parsed, so one that was stored under another version of the CRD does not hide others.
 pub fn objects<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
     let api = scope.untyped(client, &ApiResource::erase::<K>(&()));
-    Watches(Vec::new(), PhantomData).and((&K::kind(&()), api), watcher::Config::default(), |object, sight| {
+    Watches::none().and((&K::kind(&()), api), watcher::Config::default(), |object, sight| {
         let key = Key { namespace: object.namespace()?, name: object.name_any() };
         let (uid, resource_version) = (object.uid()?, object.resource_version()?);
         let annotations = BuildHasherDefault::<DefaultHasher>::new().hash_one(object.annotations());

@@ -170,6 +170,35 @@ pub(crate) async fn put(
     Ok(same.is_none())
 }
 
+/// Adds or removes one finalizer of an object, unless that has changed since it was read.
+pub(crate) async fn set_finalizer<K>(
+    context: &Context,
+    object: &mut K,
+    finalizer: &str,
+    on: bool,
+) -> Result<(), ApplyError>
+where
+    K: Resource<DynamicType = ()>,
+{
+    if object.finalizers().iter().any(|set| set == finalizer) == on {
+        return Ok(());
+    }
+    let others = object.finalizers().iter().map(String::as_str).filter(|set| *set != finalizer);
+    let finalizers: Vec<&str> = others.chain(on.then_some(finalizer)).collect();
+    let patch = Patch::Merge(
+        json!({"metadata": {"resourceVersion": object.resource_version(), "finalizers": finalizers}}),
+    );
+    let (name, namespace) = (object.name_any(), object.namespace().unwrap_or_default());
+    let api: Api<DynamicObject> =
+        Api::namespaced_with(context.client.clone(), &namespace, &ApiResource::erase::<K>(&()));
+    let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
+    let what = format!("{} {name}", K::kind(&()));
+    let patched =
+        write(context, "change the finalizers of", what, api.patch(&name, &parameters, &patch)).await?;
+    *object.meta_mut() = patched.metadata;
+    Ok(())
+}
+
 /// Deletes a Pod whose etcd has only tried something. It has no data worth writing to disk.
 pub(crate) async fn end_trial(
     context: &Context,

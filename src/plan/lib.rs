@@ -35,4 +35,5 @@ pub mod ownership;
 pub mod rules;
 pub mod status;
 pub mod tls;
+pub mod users;
 pub mod versions;

@@ -108,6 +108,10 @@ pub const RESTORE_ORDER: &str = "quorate.dev/restore-order";
 pub const BACKUP_UID: &str = "quorate.dev/backup-uid";
 /// Finalizer of an EtcdCluster with a handover: its members leave the guests' member list before they are deleted.
 pub const HANDOVER: &str = "quorate.dev/handover";
+/// Label on a Secret: name of the EtcdUser. Also the finalizer by which its access ends before the object is gone.
+pub const USER: &str = "quorate.dev/user";
+/// Label: UID of the EtcdUser.
+pub const USER_UID: &str = "quorate.dev/user-uid";
 /// Kubernetes' label for the Service of an EndpointSlice.
 pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// Field manager of the operator.

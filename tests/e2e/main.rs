@@ -45,3 +45,4 @@ mod rollout;
 mod scaling;
 mod sizes;
 mod strangers;
+mod users;

@@ -140,8 +140,12 @@ async fn using_a_cluster() {
         ],
     )
     .await;
-    kubectl(&["get", "-n", "app", "configmap/main-connection", "secret/main-client"]);
-    kubectl(&["delete", "namespace", "app"]);
+}
+
+#[tokio::test]
+async fn users() {
+    guides("users", &["docs/users.md"]).await;
+    kubectl(&["delete", "namespace", "shop"]);
 }
 
 #[tokio::test]

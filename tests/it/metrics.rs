@@ -55,6 +55,7 @@ pub(crate) fn all() -> Metrics {
         .get_or_create(&ReconcileLabels { kind: "EtcdCluster".to_owned(), result: "success" })
         .inc();
     metrics.tell("team", "main", &sample());
+    metrics.tell("team", "shop", &quorate_operator::users::UserSample { ready: true });
     metrics.tell("team", "dc", &mirror());
     metrics.tell(
         "team",

@@ -12,3 +12,4 @@ mod plan;
 mod rollout;
 mod status;
 mod user_certificates;
+mod users;

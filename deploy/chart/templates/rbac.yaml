@@ -3,6 +3,10 @@
   - apiGroups: [quorate.dev]
     resources: [etcdclusters, etcdmirrors, etcdbackups, etcdbackupschedules, etcdrestores]
     verbs: [get, list, watch]
+  # To patch is for their finalizer.
+  - apiGroups: [quorate.dev]
+    resources: [etcdusers]
+    verbs: [list, watch, patch]
   # For one annotation while an EtcdRestore runs, and the finalizer of a handover.
   - apiGroups: [quorate.dev]
     resources: [etcdclusters]
@@ -19,6 +23,7 @@
       - etcdbackups/status
       - etcdbackupschedules/status
       - etcdrestores/status
+      - etcdusers/status
     verbs: [patch]
   # Where OwnerReferencesPermissionEnforcement is on (OpenShift), owner references that block deletion need this.
   - apiGroups: [quorate.dev]
@@ -28,6 +33,7 @@
       - etcdbackups/finalizers
       - etcdbackupschedules/finalizers
       - etcdrestores/finalizers
+      - etcdusers/finalizers
     verbs: [update]
   - apiGroups: [""]
     resources: [pods]
@@ -190,6 +196,8 @@ rules:
       - etcdbackupschedules/status
       - etcdrestores
       - etcdrestores/status
+      - etcdusers
+      - etcdusers/status
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -209,5 +217,6 @@ rules:
       - etcdbackups
       - etcdbackupschedules
       - etcdrestores
+      - etcdusers
     verbs: [get, list, watch, create, update, patch, delete]
 {{- end }}

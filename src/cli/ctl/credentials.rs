@@ -1,13 +1,16 @@
 //! Copies the client certificate from its Secret into files that only this user can read.
 
+use std::ffi::OsString;
 use std::io::Write as _;
+use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Context as _;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
+use quorate_api::EtcdUser;
 use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::address::{Address, ClientIdentity};
 use tempfile::TempDir;
@@ -20,9 +23,10 @@ const FILES: [(&str, &str); 3] =
     [("ca.crt", "ETCDCTL_CACERT"), ("tls.crt", "ETCDCTL_CERT"), ("tls.key", "ETCDCTL_KEY")];
 
 /// Files with a client certificate, which are deleted when this is dropped.
-#[derive(Debug)]
 pub(super) struct CertificateFiles {
     folder: TempDir,
+    /// Variables with user and password, if the certificate does not name the user.
+    login: Vec<(&'static str, OsString)>,
 }
 
 /// Reads the client certificate of `cluster` from the Secret `name`.
@@ -65,6 +69,43 @@ impl CertificateFiles {
         Self::store(&fetch(host, cluster, name).await?, name)
     }
 
+    /// Stores the certificate of an EtcdUser of `cluster`, and keeps its password.
+    pub(super) async fn of_user(host: &Host, cluster: &str, user: &str) -> anyhow::Result<Self> {
+        let (namespace, name) = user.split_once('/').unwrap_or((&host.namespace, user));
+        let is_name = |name: &str| {
+            name.starts_with(char::is_alphanumeric)
+                && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-.".contains(letter))
+        };
+        if !is_name(namespace) || !is_name(name) {
+            return Err(Problem::Usage(format!(
+                "--as {user:?} is no EtcdUser: write NAME or NAMESPACE/NAME"
+            ))
+            .into());
+        }
+        let request =
+            |resource, name| Request { verb: "get", resource, name: Some(name), namespace: Some(namespace) };
+        let see = format!("see `kubectl quorate users {cluster} -n {}`", host.namespace);
+        let users: Api<EtcdUser> = Api::namespaced(host.client.clone(), namespace);
+        let found = host.call(request("etcdusers.quorate.dev", name), users.get_opt(name)).await?;
+        let found = found.filter(|found| found.cluster() == (host.namespace.clone(), cluster.to_owned()));
+        let found = found.ok_or_else(|| {
+            Problem::Other(format!("{cluster} has no EtcdUser {name} in namespace {namespace}; {see}"))
+        })?;
+        let (secret_name, secrets) =
+            (found.secret_name(), Api::<Secret>::namespaced(host.client.clone(), namespace));
+        let secret = host.call(request("secrets", &secret_name), secrets.get_opt(&secret_name)).await?;
+        let secret = secret.filter(|secret| field(secret, &secret_name, "tls.crt").is_ok());
+        let secret = secret.ok_or_else(|| {
+            Problem::Other(format!("the Secret {secret_name} in {namespace} is missing or has no certificate, which it never has with tls.mode Secrets; {see}"))
+        })?;
+        let mut files = Self::store(&secret, &secret_name)?;
+        if found.spec.password {
+            let password = OsString::from_vec(field(&secret, &secret_name, "password")?);
+            files.login = vec![("ETCDCTL_USER", found.user_name().into()), ("ETCDCTL_PASSWORD", password)];
+        }
+        Ok(files)
+    }
+
     fn store(secret: &Secret, name: &str) -> anyhow::Result<Self> {
         let private = std::fs::Permissions::from_mode(0o700);
         let folder = tempfile::Builder::new()
@@ -76,7 +117,7 @@ impl CertificateFiles {
             write_private(&folder.path().join(key), &field(secret, name, key)?)
                 .with_context(|| format!("could not store {key} for etcdctl"))?;
         }
-        Ok(Self { folder })
+        Ok(Self { folder, login: Vec::new() })
     }
 
     /// Finds out by which name to address this machine, `127.0.0.1` or `localhost`: etcdctl accepts only a name that
@@ -105,8 +146,11 @@ impl CertificateFiles {
     }
 
     /// Variables that tell etcdctl where the files are.
-    pub(super) fn environment(&self) -> impl Iterator<Item = (&'static str, PathBuf)> {
-        FILES.iter().map(|(key, variable)| (*variable, self.folder.path().join(key)))
+    pub(super) fn environment(&self) -> impl Iterator<Item = (&'static str, OsString)> {
+        FILES
+            .iter()
+            .map(|(key, variable)| (*variable, self.folder.path().join(key).into()))
+            .chain(self.login.clone())
     }
 }
 
@@ -140,7 +184,7 @@ mod tests {
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(&folder), 0o700);
         for (_, path) in credentials.environment() {
-            assert_eq!(mode(&path), 0o600);
+            assert_eq!(mode(path.as_ref()), 0o600);
             assert_eq!(std::fs::read(&path).unwrap(), b"PEM");
         }
         drop(credentials);
@@ -187,7 +231,7 @@ mod tests {
 
     #[test]
     fn an_incomplete_secret_is_named() {
-        let error = CertificateFiles::store(&secret(&["ca.crt", "tls.crt"]), "main-client").unwrap_err();
+        let error = CertificateFiles::store(&secret(&["ca.crt", "tls.crt"]), "main-client").err().unwrap();
         assert!(error.to_string().contains("the Secret main-client has no tls.key"), "{error}");
     }
 }

@@ -45,6 +45,9 @@ pub(crate) struct Arguments {
     /// Connect as etcd's user root, with the operator's certificate, for commands that auth refuses to applications.
     #[arg(long)]
     root: bool,
+    /// Connect as this EtcdUser, with its Secret. Write NAMESPACE/NAME for one in another namespace than the cluster.
+    #[arg(long = "as", value_name = "USER", conflicts_with = "root")]
+    user: Option<String>,
     /// The etcdctl program; default: the one in PATH.
     #[arg(long, env = "ETCDCTL", value_name = "FILE", default_value = "etcdctl")]
     etcdctl: PathBuf,
@@ -71,9 +74,12 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     refuse_owned(&arguments.rest)?;
     let host = arguments.connection.open().await?;
     let cluster = status::understand(&status::get(&host, &arguments.name).await?)?;
-    let credentials = match secret(&cluster, &arguments.name, arguments.root)? {
-        Some(secret) => Some(CertificateFiles::fetch(&host, &arguments.name, &secret).await?),
-        None => None,
+    let credentials = if let Some(user) = &arguments.user {
+        Some(CertificateFiles::of_user(&host, &arguments.name, user).await?)
+    } else if let Some(secret) = secret(&cluster, &arguments.name, arguments.root)? {
+        Some(CertificateFiles::fetch(&host, &arguments.name, &secret).await?)
+    } else {
+        None
     };
     let members = match arguments.member.as_deref() {
         None => vec![any_member(&host, &arguments.name).await?],

@@ -15,6 +15,7 @@
 
 use std::collections::BTreeMap;
 
+pub use quorate_etcd::users::{Grant, PermissionKind, Range};
 use serde::{Deserialize, Serialize};
 
 use crate::keyspace::{OWN_KEYS, Span};
@@ -23,36 +24,6 @@ use crate::text::{read, shown};
 
 /// The role with all permissions.
 const ROOT: &str = "root";
-
-/// What a permission allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum PermissionKind {
-    /// To read.
-    Read,
-    /// To write.
-    Write,
-    /// Both.
-    ReadWrite,
-}
-
-/// Key range of a permission in etcd's form: an empty end means a single key, the end `\0` means "to the last key".
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Range {
-    /// First key.
-    pub key: Vec<u8>,
-    /// End of the range, exclusive.
-    pub end: Vec<u8>,
-}
-
-/// A permission of a role.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Grant {
-    /// What it allows.
-    pub kind: PermissionKind,
-    /// The keys that it applies to.
-    pub range: Range,
-}
 
 /// A role's permission before it was fenced.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -95,22 +66,14 @@ pub struct Fenced<'a> {
     pub spans: &'a [Span],
 }
 
-impl Range {
-    fn span(&self) -> Span {
-        let start = if self.key.is_empty() { vec![0] } else { self.key.clone() };
-        let end = match self.end.as_slice() {
-            [] => Some([start.as_slice(), &[0]].concat()),
-            [0] => None,
-            end => Some(end.to_vec()),
-        };
-        Span { start, end }
-    }
-
-    /// Whether the range contains mirrored keys of these spans.
-    fn meets(&self, spans: &[Span]) -> bool {
-        let own = Span::of_prefix(OWN_KEYS);
-        spans.iter().filter_map(|span| both(span, &self.span())).any(|shared| !within(&shared, &own))
-    }
+fn span_of(range: &Range) -> Span {
+    let start = if range.key.is_empty() { vec![0] } else { range.key.clone() };
+    let end = match range.end.as_slice() {
+        [] => Some([start.as_slice(), &[0]].concat()),
+        [0] => None,
+        end => Some(end.to_vec()),
+    };
+    Span { start, end }
 }
 
 /// The intersection of two spans.
@@ -132,10 +95,11 @@ fn within(inner: &Span, outer: &Span) -> bool {
     inner.start >= outer.start && ends
 }
 
-impl Grant {
-    fn writes(&self, spans: &[Span]) -> bool {
-        self.kind != PermissionKind::Read && self.range.meets(spans)
-    }
+/// Whether a permission allows writes to mirrored keys of these spans.
+fn can_write(grant: &Grant, spans: &[Span]) -> bool {
+    let (own, granted) = (Span::of_prefix(OWN_KEYS), span_of(&grant.range));
+    grant.kind != PermissionKind::Read
+        && spans.iter().filter_map(|span| both(span, &granted)).any(|shared| !within(&shared, &own))
 }
 
 impl RevokedPermission {
@@ -197,7 +161,7 @@ impl Book {
                 key: shown(&grant.range.key),
                 end: shown(&grant.range.end),
             };
-            let writes = grants.iter().filter(|grant| grant.writes(fenced.spans));
+            let writes = grants.iter().filter(|grant| can_write(grant, fenced.spans));
             writes.map(taken).collect::<Vec<_>>()
         };
         fenced.roles.iter().flat_map(of).collect()
@@ -210,7 +174,10 @@ impl Book {
                 "the role root cannot be restricted: name the roles of the writers instead".to_owned(),
             );
         }
-        if let Some(missing) = fenced.roles.iter().find(|role| !self.roles.contains_key(*role)) {
+        // The role of an EtcdUser, `namespace/name`, exists at one site only. If it is misspelt, its user is found as a writer below.
+        if let Some(missing) =
+            fenced.roles.iter().find(|role| !role.contains('/') && !self.roles.contains_key(*role))
+        {
             return Some(format!("there is no role {missing}"));
         }
         let of_own = fenced.own.and_then(|own| Some((own, self.users.get(own)?)));
@@ -236,7 +203,7 @@ impl Book {
         others.into_iter().find_map(|(user, roles)| {
             let writes = |role: &&String| {
                 let grants = self.roles.get(*role).map(Vec::as_slice).unwrap_or_default();
-                !but.contains(role) && grants.iter().any(|grant| grant.writes(fenced.spans))
+                !but.contains(role) && grants.iter().any(|grant| can_write(grant, fenced.spans))
             };
             roles.iter().find(writes).map(|role| (user.as_str(), role.as_str()))
         })

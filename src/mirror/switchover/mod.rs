@@ -1,6 +1,7 @@
 //! Makes the target the active site: the fence, the promotion, and the writes that a lost site did not hand over.
 
 pub mod fence;
+pub mod fenced_keys;
 pub mod lost_writes;
 pub mod permissions;
 pub mod promote;

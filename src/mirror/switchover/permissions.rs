@@ -7,13 +7,11 @@
 
 use std::time::Duration;
 
-use etcd_client::{
-    AuthClient, Client, Compare, CompareOp, Error, Permission, PermissionType, RoleRevokePermissionOptions,
-    Txn, TxnOp,
-};
+use etcd_client::{AuthClient, Client, Compare, CompareOp, Error, RoleRevokePermissionOptions, Txn, TxnOp};
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::auth::is_on;
 use quorate_client::error::{EtcdError, classify};
+use quorate_client::users::{grant_of, permission_of};
 
 use super::fence::{Book, FenceRecord, Fenced, Grant, PermissionKind, Range, RevokedPermission};
 use crate::client::connect::{Access, UserName, describe_error, line, reach, read};
@@ -250,19 +248,8 @@ async fn grants(auth: &mut AuthClient, role: &str) -> Result<Option<Vec<Grant>>,
     match within(auth.role_get(role)).await {
         Err(error) if classify(&error) == Some(EtcdError::RoleNotFound) => Ok(None),
         Err(error) => Err(error),
-        Ok(answer) => Ok(Some(answer.permissions().iter().map(grant).collect())),
+        Ok(answer) => Ok(Some(answer.permissions().iter().map(grant_of).collect())),
     }
-}
-
-fn grant(permission: &Permission) -> Grant {
-    let range = Range { key: permission.key().to_vec(), end: permission.range_end().to_vec() };
-    // Numbers from etcd's definition. An unknown kind counts as the strongest one.
-    let kind = match permission.get_type() {
-        0 => PermissionKind::Read,
-        1 => PermissionKind::Write,
-        _ => PermissionKind::ReadWrite,
-    };
-    Grant { kind, range }
 }
 
 /// Sets a permission; `None` removes it. Nothing is done if the role no longer exists.
@@ -298,13 +285,8 @@ async fn at(auth: &mut AuthClient, role: &str, range: &Range) -> Result<Option<V
 }
 
 async fn give(auth: &mut AuthClient, role: &str, range: &Range, kind: PermissionKind) -> Result<(), Error> {
-    let kind = match kind {
-        PermissionKind::Read => PermissionType::Read,
-        PermissionKind::Write => PermissionType::Write,
-        PermissionKind::ReadWrite => PermissionType::Readwrite,
-    };
-    let permission = Permission::new(kind, range.key.clone()).with_range_end(range.end.clone());
-    within(auth.role_grant_permission(role, permission)).await.map(drop)
+    let grant = Grant { kind, range: range.clone() };
+    within(auth.role_grant_permission(role, permission_of(&grant))).await.map(drop)
 }
 
 async fn revoke(auth: &mut AuthClient, role: &str, range: &Range) -> Result<(), Error> {

@@ -433,6 +433,14 @@ pub fn end_of(certificate: &str) -> Result<Timestamp, String> {
     })
 }
 
+/// The common name in a certificate's subject.
+pub(crate) fn common_name(certificate: &str) -> Option<String> {
+    let name = |certificate: &X509Certificate| {
+        Some(certificate.subject().iter_common_name().next()?.as_str().ok()?.to_owned())
+    };
+    with_certificate(certificate, |certificate| Ok(name(certificate))).ok()?
+}
+
 /// Checks that the text is a certificate that belongs to the key. Returns when it expires.
 fn check_pair(pair: &KeyPairPem, name: &str) -> Result<Timestamp, String> {
     let key =

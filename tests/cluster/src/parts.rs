@@ -19,6 +19,8 @@ use crate::{kind, setup, thorough, tiers, workspace};
 pub(crate) const BUCKETS: &str = "buckets::";
 /// These need programs that take long to build.
 pub(crate) const ADDONS: &str = "addons::";
+/// These need Python and PostgreSQL.
+pub(crate) const CLIENTS: &str = "users::clients::";
 
 /// The group of the parts that run every test once, with the usual numbers.
 pub(crate) const THOROUGH: &str = "thorough";
@@ -34,7 +36,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "thorough-stories",
-        shows: "all stories but those of buckets and addons, on Kubernetes 1.34 with IPv6 and on 1.36; the operator uses each of \
+        shows: "all stories but those of buckets, addons and clients, on Kubernetes 1.34 with IPv6 and on 1.36; the operator uses each of \
                 its permissions; the demo",
         run: Run::ThoroughStories,
         variables: &[],
@@ -58,6 +60,13 @@ pub(crate) const PARTS: &[Part] = &[
         name: "addons",
         shows: "Flux's controllers create, upgrade, restore and prune a cluster from commits; cert-manager's renew its certificates",
         run: Run::Stories(ADDONS),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "clients",
+        shows: "two kube-apiservers, Patroni, and the examples in Go and Python work with the Secret of an EtcdUser",
+        run: Run::Stories(CLIENTS),
         variables: &[],
         minutes: 30,
     },
@@ -244,6 +253,11 @@ impl Part {
                 if filter == ADDONS {
                     plan.variables
                         .push(("QUORATE_ADDONS".to_owned(), programs::addons()?.display().to_string()));
+                }
+                if filter == CLIENTS {
+                    setup::for_clients(&root)?;
+                    plan.variables
+                        .push(("QUORATE_CLIENTS".to_owned(), programs::clients()?.display().to_string()));
                 }
                 session::checks(&root, &Job::Stories(plan), stop, tally)
             }

@@ -264,6 +264,30 @@ pub(crate) fn addons() -> Result<PathBuf> {
     })
 }
 
+/// Builds the example in Go as `client`, and installs Patroni and etcd3gw into `python`. Returns their directory.
+pub(crate) fn clients() -> Result<PathBuf> {
+    const PACKAGES: [&str; 2] = ["patroni[etcd3,psycopg3]==4.1.5", "etcd3gw==2.8.0"];
+    let example = checkout()?.join("deploy/examples/users/client.go");
+    let key = short(Sha256::new_with_prefix(fs::read(&example)?).chain_update(PACKAGES.concat()));
+    once(cache()?.join(format!("programs/clients-{key}")), |directory| {
+        let mut build = Command::new("go");
+        build.current_dir(source(&etcd("etcd-3.6", ALWAYS))?).envs([("CGO_ENABLED", "0"), ("GOWORK", "off")]);
+        finish(
+            build
+                .args(["build", "-trimpath", "-gcflags=all=-dwarf=false", "-o"])
+                .arg(directory.join("client"))
+                .arg(&example),
+        )?;
+        finish(
+            Command::new("/usr/bin/pip3")
+                .args(["install", "--quiet", "--target"])
+                .arg(directory.join("python"))
+                .args(PACKAGES),
+        )
+        .map(drop)
+    })
+}
+
 /// The directory with etcds that are older than Quorate permits.
 pub(crate) fn old_etcds() -> Result<PathBuf> {
     once(cache()?.join("programs/old-etcds"), packages::old_etcds)

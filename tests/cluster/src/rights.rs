@@ -14,13 +14,14 @@ const ACCOUNT: &str = "system:serviceaccount:quorate-system:quorate-operator";
 /// The admission plugin OwnerReferencesPermissionEnforcement (`--strict-owners`) checks these rights; without them the
 /// operator could not create objects with an owner there. They belong to no request, so the audit log does not contain
 /// them.
-const ASKED_BY_ADMISSION: [[&str; 3]; 6] = [
+const ASKED_BY_ADMISSION: [[&str; 3]; 7] = [
     ["", "secrets", "delete"],
     ["quorate.dev", "etcdclusters/finalizers", "update"],
     ["quorate.dev", "etcdmirrors/finalizers", "update"],
     ["quorate.dev", "etcdbackups/finalizers", "update"],
     ["quorate.dev", "etcdbackupschedules/finalizers", "update"],
     ["quorate.dev", "etcdrestores/finalizers", "update"],
+    ["quorate.dev", "etcdusers/finalizers", "update"],
 ];
 
 #[derive(Deserialize)]

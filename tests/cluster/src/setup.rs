@@ -51,6 +51,11 @@ pub(crate) fn for_a_cluster() -> Result<Root> {
     Ok(root)
 }
 
+/// Installs what Patroni needs.
+pub(crate) fn for_clients(root: &Root) -> Result<()> {
+    install(root, &[("postgresql", &["/usr/lib/postgresql"]), ("python3-pip", &["/usr/bin/pip3"])])
+}
+
 pub(crate) fn is_on_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|directory| directory.join(program).is_file())

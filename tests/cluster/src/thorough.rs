@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::kubernetes::Kubernetes;
-use crate::parts::{ADDONS, BUCKETS};
+use crate::parts::{ADDONS, BUCKETS, CLIENTS};
 use crate::programs::{self, Extent};
 use crate::selection::Selection;
 use crate::state::Kind;
@@ -17,7 +17,7 @@ use crate::{network, process, verify, workspace};
 /// Stories for a cluster that requires more permissions, as OpenShift does: those that disturb the whole Kubernetes cluster,
 /// and those about how Quorate is installed, starts and heals. That cluster has the older Kubernetes and only IPv6,
 /// too. Many of them run alone and wait most of the time.
-const STRICT: [&str; 11] = [
+const STRICT: [&str; 12] = [
     "alone::",
     "alone_chart::",
     "backup::",
@@ -28,6 +28,7 @@ const STRICT: [&str; 11] = [
     "many::",
     "nodes::",
     "quiet::",
+    "users::a_cluster",
     "sizes::",
 ];
 
@@ -63,7 +64,7 @@ pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) ->
 /// The stories, on two clusters at the same time: where one waits for something, the other uses the processors.
 pub(crate) fn stories(keep: bool, deadline: Duration) -> Result<Plan> {
     let mut plan = Plan::build(keep, deadline)?;
-    let all = Selection::list(&plan.program)?.except(&[ADDONS, BUCKETS])?;
+    let all = Selection::list(&plan.program)?.except(&[ADDONS, BUCKETS, CLIENTS])?;
     let (some, others) = (all.only(&STRICT)?, all.except(&STRICT)?);
     let strict = Kind {
         strict_owners: true,

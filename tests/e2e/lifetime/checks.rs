@@ -9,6 +9,7 @@ use rand::seq::IndexedRandom as _;
 use super::journal::State;
 use super::steps::{Life, SECRET};
 use crate::support::eventually;
+use crate::users;
 
 /// Revisions and times that are fetched after a step.
 const SAMPLES: usize = 4;
@@ -21,6 +22,7 @@ impl Life<'_> {
         self.write(random).await;
         self.check_watch(watched).await;
         self.check_status().await;
+        self.check_user().await;
         self.check_store(random).await;
     }
 
@@ -57,6 +59,29 @@ impl Life<'_> {
             self.journal.last().cluster_id,
             "a watch goes on over a restore"
         );
+    }
+
+    /// The EtcdUser works with its Secret, and no earlier one is back.
+    async fn check_user(&self) {
+        let (story, name) = (self.story, format!("app-{}", self.user));
+        users::until(story, &name, if self.auth { "Healthy" } else { "NotEnforced" }).await;
+        eventually("etcd has the EtcdUser, and no other", async || {
+            let all = users::root(story, "main").await?.user_list().await.ok()?;
+            all.users()
+                .iter()
+                .filter(|user| user.contains('/'))
+                .eq([&format!("{}/{name}", story.namespace)])
+                .then_some(())
+        })
+        .await;
+        eventually("its Secret reaches its prefix, and with auth nothing else", async || {
+            let mut fields = users::secret(story, &format!("{name}-etcd")).await?;
+            fields.retain(|name, _| self.auth || name != "password");
+            let mut etcd = users::client(story, "main", &fields).await?;
+            etcd.get("/app/0", None).await.ok()?;
+            (etcd.get("/other", None).await.is_err() == self.auth).then_some(())
+        })
+        .await;
     }
 
     async fn check_status(&self) {

@@ -19,7 +19,7 @@ use super::store::StoreVolume;
 use crate::handover::move_cluster;
 use crate::support::{Story, eventually, in_namespace, kubectl, processes, quorate};
 
-pub(super) const STEPS: [&str; 25] = [
+pub(super) const STEPS: [&str; 26] = [
     "compact",
     "backup-now",
     "pause",
@@ -45,6 +45,7 @@ pub(super) const STEPS: [&str; 25] = [
     "orphan",
     "adopt",
     "handover",
+    "user",
 ];
 /// Begins every value that is written while the store has a key.
 pub(super) const SECRET: &str = "confidential";
@@ -57,6 +58,8 @@ pub(super) struct Life<'a> {
     pub(super) journal: Journal,
     pub(super) store: StoreVolume,
     pub(super) auth: bool,
+    /// The number in the name of the one EtcdUser. An odd one has a password.
+    pub(super) user: usize,
     /// Files that the schedule `main` has not written.
     pub(super) protected: BTreeSet<String>,
     minor: usize,
@@ -74,9 +77,19 @@ impl<'a> Life<'a> {
         let store = StoreVolume { path: std::path::PathBuf::new(), identities: Vec::new() };
         let minor = MINORS.iter().position(|known| *known == minor).unwrap();
         let (journal, protected) = (Journal::default(), BTreeSet::new());
-        let mut life =
-            Self { story, journal, store, auth: false, protected, minor, was_downgraded: false, replicas: 1 };
+        let mut life = Self {
+            story,
+            journal,
+            store,
+            auth: false,
+            user: 0,
+            protected,
+            minor,
+            was_downgraded: false,
+            replicas: 1,
+        };
         story.create(life.spec()).await;
+        life.apply_user().await;
         let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
         life.apply("v1", "PersistentVolumeClaim", "backups", "spec", &claim);
         life.apply("v1", "Secret", "keys", "stringData", &json!({}));
@@ -146,6 +159,11 @@ impl<'a> Life<'a> {
             "recreate" => self.recreate().await,
             "restart" => drop(self.quorate(&["restart", "main", "--wait"]).unwrap()),
             "handover" => self.hand_over().await,
+            "user" => {
+                self.kubectl(&["delete", "eu", &format!("app-{}", self.user), "--timeout=5m"]);
+                self.user += 1;
+                self.apply_user().await;
+            }
             "defragment" => self.defragment().await,
             "orphan" => self.apply_again("--cascade=orphan").await,
             "adopt" => self.apply_again("--cascade=foreground").await,
@@ -396,7 +414,13 @@ impl<'a> Life<'a> {
     }
 
     fn spec(&self) -> Value {
-        json!({"replicas": self.replicas, "version": MINORS[self.minor], "auth": {"enabled": self.auth}})
+        let access = json!({"namespaces": [{"name": self.story.namespace, "prefixes": ["/app/"]}]});
+        json!({"replicas": self.replicas, "version": MINORS[self.minor], "auth": {"enabled": self.auth}, "access": access})
+    }
+
+    async fn apply_user(&self) {
+        let spec = json!({"permissions": [{"prefix": "/app/"}], "password": self.user % 2 == 1});
+        crate::users::apply(self.story, self.story, &format!("app-{}", self.user), spec).await;
     }
 
     /// Waits until the cluster is as its spec says.

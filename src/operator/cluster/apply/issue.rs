@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
+use quorate_api::EtcdUser;
 use quorate_etcd::address::ClientIdentity;
 use quorate_plan::desired::Desired;
-use quorate_plan::names;
 use quorate_plan::tls::credentials::{CLOCK_SKEW, CertificateAuthority, KeyPairPem, Leaf, LeafKind, end_of};
 use quorate_plan::tls::rotation::RotationStep;
+use quorate_plan::{names, users};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType,
@@ -152,6 +153,26 @@ pub fn issue_leaf(
         fields.insert(key.to_owned(), issued.key);
     }
     Ok(fields)
+}
+
+/// Creates the certificate of an EtcdUser. Returns its fields in the Secret.
+pub(crate) fn issue_user(
+    desired: &Desired,
+    user: &EtcdUser,
+    authority: &CertificateAuthority,
+    now: Timestamp,
+) -> Result<BTreeMap<String, String>, IssueError> {
+    let (name, signer) = (user.user_name(), &authority.client);
+    let mut parameters = leaf_parameters(&name, now, desired.lives.leaf, &signer.pair)?;
+    if users::secret::common_name(user).is_none() {
+        // A subject must not be empty.
+        parameters.distinguished_name.remove(DnType::CommonName);
+        parameters.distinguished_name.push(DnType::OrganizationalUnitName, &name);
+    }
+    let issued = sign(&parameters, &name, &signer.pair)?;
+    let chain = issued.certificate + signer.old.as_ref().map_or("", |(_, cross)| cross);
+    let fields = [("ca.crt", signer.trust(authority.stage)), ("tls.crt", chain), ("tls.key", issued.key)];
+    Ok(fields.map(|(name, pem)| (name.to_owned(), pem)).into())
 }
 
 /// Creates a client certificate of the old authority that is valid for a minute. It only serves to find out which

@@ -818,7 +818,7 @@ async fn set_auth(
     let user = names::client_certificate(&desired.name);
     let (done, note) = if on {
         let note = format!(
-            "auth is on: a client's user is the common name of its certificate; {user} may use every key"
+            "auth is on: a client's user is the common name of its certificate; {user} may use every key; clients of the HTTP gateway need an EtcdUser with a password"
         );
         (auth::turn_on(address, identity, &user).await, (Reason::AuthEnabled, note))
     } else {

@@ -1,0 +1,207 @@
+//! `users`: the EtcdUsers of a cluster, and whom auth would lock out.
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use kube::api::{Api, ListParams};
+use quorate_api::cluster::{Plain, TlsMode};
+use quorate_api::condition::{READY, is_true};
+use quorate_api::user::{Access, Permission};
+use quorate_api::{EtcdCluster, EtcdUser};
+use serde_json::json;
+
+use crate::connect::{self, Host};
+use crate::output::Output;
+use crate::problem::{Problem, Request};
+use crate::style::{Ink, Style, printable, table};
+use crate::{Exit, ctl, status, terminal};
+
+/// Pods that are named in a sentence.
+const MOST_PODS: usize = 10;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Arguments {
+    /// Name of the EtcdCluster.
+    #[arg(value_name = "NAME")]
+    name: String,
+    #[command(flatten)]
+    connection: connect::Options,
+    #[command(flatten)]
+    output: Output,
+}
+
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+    let host = arguments.connection.open().await?;
+    let cluster = status::understand(&status::get(&host, &arguments.name).await?)?;
+    let users = users(&host, &cluster).await?;
+    let locked_out = if cluster.spec.auth.enabled {
+        Vec::new()
+    } else {
+        locked_out(&cluster, &users, &shared_by(&host, &cluster).await)
+    };
+    if arguments.output.is_json() {
+        let row = |user: &EtcdUser| json!({"namespace": user.namespace(), "name": user.name_any(), "spec": user.spec, "status": user.status});
+        let users: Vec<_> = users.iter().map(row).collect();
+        arguments.output.json(
+            &json!({"auth": cluster.spec.auth.enabled, "users": users, "lockedOutByAuth": locked_out}),
+        )?;
+    } else {
+        let style = Style {
+            color: terminal::Color::Auto.wanted(),
+            ascii: true,
+            width: terminal::width(),
+            now: Timestamp::now(),
+        };
+        terminal::print(&render(&cluster, &users, &locked_out, &style))?;
+    }
+    Ok(if users.iter().all(is_ready) { Exit::Done } else { Exit::Degraded })
+}
+
+fn is_ready(user: &EtcdUser) -> bool {
+    user.status.as_ref().is_some_and(|status| is_true(&status.conditions, READY))
+}
+
+/// From all namespaces, or else from those with consent that this user may read.
+async fn users(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<Vec<EtcdUser>> {
+    let list = async |namespace: Option<&str>| {
+        let api: Api<EtcdUser> = namespace.map_or_else(
+            || Api::all(host.client.clone()),
+            |namespace| Api::namespaced(host.client.clone(), namespace),
+        );
+        let request = Request { verb: "list", resource: "etcdusers.quorate.dev", name: None, namespace };
+        host.call(request, api.list(&ListParams::default())).await.map(|found| found.items)
+    };
+    let mut users = match list(None).await {
+        Err(Problem::Forbidden(_)) => {
+            let mut users = Vec::new();
+            for consent in cluster.spec.access.iter().flat_map(|access| &access.namespaces) {
+                match list(Some(&consent.name)).await {
+                    Err(Problem::Forbidden(_)) => {
+                        terminal::print_error(&format!(
+                            "You may not list the EtcdUsers in {}.",
+                            consent.name
+                        ));
+                    }
+                    found => users.extend(found?),
+                }
+            }
+            users
+        }
+        found => found?,
+    };
+    users.retain(|user| user.cluster() == (host.namespace.clone(), cluster.name_any()));
+    users.sort_by_cached_key(|user| (is_ready(user), user.user_name()));
+    Ok(users)
+}
+
+/// The Pods in the cluster's namespace that mount the Secret which all applications share; none if they cannot be listed.
+async fn shared_by(host: &Host, cluster: &EtcdCluster) -> Vec<String> {
+    let Ok(Some(secret)) = ctl::secret(cluster, &cluster.name_any(), false) else { return Vec::new() };
+    let request = Request { verb: "list", resource: "pods", name: None, namespace: Some(&host.namespace) };
+    let pods: Api<Pod> = Api::namespaced(host.client.clone(), &host.namespace);
+    // Mirrors and backups use gRPC.
+    let others = ListParams::default().labels("app.kubernetes.io/managed-by!=quorate");
+    let mounts = |pod: &Pod| {
+        let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        volumes.filter_map(|volume| volume.secret.as_ref()?.secret_name.as_ref()).any(|name| *name == secret)
+    };
+    host.call(request, pods.list(&others))
+        .await
+        .into_iter()
+        .flatten()
+        .filter(mounts)
+        .map(|pod| pod.name_any())
+        .collect()
+}
+
+/// etcd does not tell who its clients are, so this is what Kubernetes shows.
+fn locked_out(cluster: &EtcdCluster, users: &[EtcdUser], pods: &[String]) -> Vec<String> {
+    if cluster.spec.tls.mode == TlsMode::Disabled {
+        return vec!["All clients: auth needs TLS. Set spec.tls.mode first.".to_owned()];
+    }
+    let mut shared = "Clients of the HTTP gateway (Patroni, APISIX, etcd3gw, curl) whose certificate has a common name, as the shared one has. \
+        Give each an EtcdUser with password: true."
+        .to_owned();
+    if !pods.is_empty() {
+        let more = if pods.len() > MOST_PODS {
+            format!(" and {} more", pods.len() - MOST_PODS)
+        } else {
+            String::new()
+        };
+        shared += &format!(
+            " These Pods mount the shared one: {}{more}.",
+            pods.get(..MOST_PODS).unwrap_or(pods).join(", ")
+        );
+    }
+    let mut all = vec![shared];
+    if cluster.spec.tls.plain.contains(&Plain::Clients) {
+        all.push(
+            "Clients without TLS that do not log in. Give each an EtcdUser with password: true.".to_owned(),
+        );
+    }
+    all.extend(
+        users
+            .iter()
+            .filter(|user| !is_ready(user))
+            .map(|user| format!("The EtcdUser {}, from the keys that it is not granted.", user.user_name())),
+    );
+    let with_password: Vec<String> =
+        users.iter().filter(|user| user.spec.password).map(EtcdUser::user_name).collect();
+    if !with_password.is_empty() {
+        all.push(format!(
+            "Go clients with a password, until you restart them. These users have one: {}.",
+            with_password.join(", ")
+        ));
+    }
+    all.push("Certificates that you have issued, unless etcd has a user for their common name.".to_owned());
+    all.push(
+        "Compaction by clients, which only root may do. Give a kube-apiserver --etcd-compaction-interval=0."
+            .to_owned(),
+    );
+    all
+}
+
+fn permission(permission: &Permission) -> String {
+    let access = if permission.access == Access::Read { "r" } else { "rw" };
+    printable(&format!(
+        "{access} {}{}",
+        permission.start(),
+        if permission.prefix.is_some() { "*" } else { "" }
+    ))
+}
+
+fn render(cluster: &EtcdCluster, users: &[EtcdUser], locked_out: &[String], style: &Style) -> String {
+    let mut rows =
+        vec![["USER", "LOGIN", "STATUS", "REQUESTS"].map(|title| (title.to_owned(), Ink::Heading)).to_vec()];
+    let mut notes = String::new();
+    for user in users {
+        let status = user.status.clone().unwrap_or_default();
+        rows.push(vec![
+            (user.user_name(), Ink::Plain),
+            (if user.spec.password { "password" } else { "certificate" }.to_owned(), Ink::Plain),
+            (
+                printable(status.reason.as_deref().unwrap_or("Pending")),
+                if is_ready(user) { Ink::Good } else { Ink::Bad },
+            ),
+            (user.spec.permissions.iter().map(permission).collect::<Vec<_>>().join(", "), Ink::Plain),
+        ]);
+        if let Some(condition) = status.conditions.first().filter(|_| !is_ready(user)) {
+            notes += &format!(
+                "\n{}\n",
+                style.wrap(&printable(&format!("{}: {}", user.user_name(), condition.message)), 0)
+            );
+        }
+    }
+    let mut text = if users.is_empty() {
+        format!("{} has no EtcdUsers.\n", cluster.name_any())
+    } else {
+        table(&rows, style) + &notes
+    };
+    if !locked_out.is_empty() {
+        text += "\nAuth is off, so nothing is enforced. Turning it on locks out:\n";
+        for line in locked_out {
+            text += &format!("- {}\n", style.wrap(line, 2));
+        }
+    }
+    text
+}

@@ -1,0 +1,160 @@
+//! Reads and changes users and roles, as root. In etcd even a read of them goes through the log, so many are sent at once.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use etcd_client::{
+    Client, Error, GetOptions, Permission, PermissionType, RoleRevokePermissionOptions, UserAddOptions,
+};
+use futures::future::try_join_all;
+use quorate_etcd::ClusterId;
+use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::survey::Silence;
+use quorate_etcd::users::{AuthChange, AuthStore, Credential, Grant, PermissionKind, Range};
+use tokio::sync::Semaphore;
+
+use crate::auth::is_on;
+use crate::connect::connect;
+use crate::error::{EtcdError, chain, classify, error_message};
+use crate::http::read_from;
+
+/// Longer than etcd's own timeout.
+const DEADLINE: Duration = Duration::from_secs(10);
+/// A password costs the member a bcrypt hash. With one at a time it keeps a processor for its clients.
+const HASHES: usize = 1;
+
+/// A connection to one member.
+pub struct Admin {
+    client: Client,
+    address: Address,
+    identity: ClientIdentity,
+    hashes: Semaphore,
+}
+
+async fn ask<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Silence> {
+    let answer = tokio::time::timeout(DEADLINE, request).await;
+    answer
+        .map_err(|_| format!("no answer within {}s", DEADLINE.as_secs()))?
+        .map_err(|error| error_message(&error))
+}
+
+impl Admin {
+    pub async fn connect(address: &Address, identity: &ClientIdentity) -> Result<Self, Silence> {
+        let client = connect(address, Some(identity)).await.map_err(|error| chain(&error))?;
+        Ok(Self {
+            client,
+            address: address.clone(),
+            identity: identity.clone(),
+            hashes: Semaphore::new(HASHES),
+        })
+    }
+
+    /// The keys with a prefix and their values, by a linearizable read. It fails in another cluster than `expected`.
+    pub async fn keys(&self, expected: ClusterId, prefix: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Silence> {
+        let found = ask(self.client.kv_client().get(prefix, Some(GetOptions::new().with_prefix()))).await?;
+        if found.header().map(|header| ClusterId(header.cluster_id())) != Some(expected) {
+            return Err(format!("{} is not a member of cluster {expected}", self.address.name));
+        }
+        Ok(found.kvs().iter().map(|pair| (pair.key().to_vec(), pair.value().to_vec())).collect())
+    }
+
+    /// The number of changes of users and roles, from the member's metrics: etcd's `AuthStatus` would write to the log.
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "a counter, and the cast saturates"
+    )]
+    pub async fn auth_revision(&self) -> Option<u64> {
+        let metrics = read_from(&self.address, Some(&self.identity), "/metrics").await.ok()?;
+        let value = |line: &str| line.strip_prefix("etcd_debugging_auth_revision ")?.parse::<f64>().ok();
+        String::from_utf8_lossy(&metrics).lines().find_map(value).map(|revision| revision as u64)
+    }
+
+    pub async fn is_auth_on(&self) -> Result<bool, Silence> {
+        ask(is_on(&self.client)).await
+    }
+
+    /// All names, and the details of the users and roles with these names.
+    pub async fn read(&self, names: &BTreeSet<String>) -> Result<AuthStore, Silence> {
+        let auth = || self.client.auth_client();
+        let users: BTreeSet<String> = ask(auth().user_list()).await?.users().iter().cloned().collect();
+        let roles: BTreeSet<String> = ask(auth().role_list()).await?.roles().iter().cloned().collect();
+        let roles_of = names.intersection(&users).cloned().map(|user| async move {
+            let found = ask(auth().user_get(user.as_str())).await?;
+            Ok::<_, Silence>((user, found.roles().to_vec()))
+        });
+        let roles_of = try_join_all(roles_of.collect::<Vec<_>>()).await?.into_iter().collect();
+        let grants_of = names.intersection(&roles).cloned().map(|role| async move {
+            let found = ask(auth().role_get(role.as_str())).await?;
+            Ok::<_, Silence>((role, found.permissions().iter().map(grant_of).collect()))
+        });
+        let grants_of = try_join_all(grants_of.collect::<Vec<_>>()).await?.into_iter().collect();
+        Ok(AuthStore { users, roles, roles_of, grants_of })
+    }
+
+    /// Whether an existing user has this credential. Only a login shows that, so auth must be on. etcd refuses one for a user without
+    /// a password with another error than a wrong password.
+    pub async fn has_credential(&self, user: &str, credential: &Credential) -> Result<bool, Silence> {
+        let password = match credential {
+            Credential::Certificate => "",
+            Credential::Password(password) => password,
+        };
+        let _turn = if password.is_empty() { None } else { Some(self.hashes.acquire().await) };
+        ask(async {
+            match self.client.auth_client().authenticate(user.to_owned(), password.to_owned()).await {
+                Ok(_) => Ok(*credential != Credential::Certificate),
+                Err(error) if classify(&error) == Some(EtcdError::InvalidLogin) => Ok(false),
+                Err(error) if classify(&error) == Some(EtcdError::Unauthenticated) => {
+                    Ok(*credential == Credential::Certificate)
+                }
+                Err(error) => Err(error),
+            }
+        })
+        .await
+    }
+
+    pub async fn change(&self, change: &AuthChange) -> Result<(), Silence> {
+        let mut auth = self.client.auth_client();
+        match change.clone() {
+            AuthChange::AddUser(user, Credential::Certificate) => {
+                ask(auth.user_add(user, "", Some(UserAddOptions::new().with_no_pwd()))).await.map(drop)
+            }
+            AuthChange::AddUser(user, Credential::Password(password)) => {
+                let _turn = self.hashes.acquire().await;
+                ask(auth.user_add(user, password, Some(UserAddOptions::new()))).await.map(drop)
+            }
+            AuthChange::DeleteUser(user) => ask(auth.user_delete(user)).await.map(drop),
+            AuthChange::AddRole(role) => ask(auth.role_add(role)).await.map(drop),
+            AuthChange::DeleteRole(role) => ask(auth.role_delete(role)).await.map(drop),
+            AuthChange::GrantRole { user, role } => ask(auth.user_grant_role(user, role)).await.map(drop),
+            AuthChange::RevokeRole { user, role } => ask(auth.user_revoke_role(user, role)).await.map(drop),
+            AuthChange::Grant(role, grant) => {
+                ask(auth.role_grant_permission(role, permission_of(&grant))).await.map(drop)
+            }
+            AuthChange::Revoke(role, Range { key, end }) => {
+                let options = RoleRevokePermissionOptions::new().with_range_end(end);
+                ask(auth.role_revoke_permission(role, key, Some(options))).await.map(drop)
+            }
+        }
+    }
+}
+
+pub fn grant_of(permission: &Permission) -> Grant {
+    let range = Range { key: permission.key().to_vec(), end: permission.range_end().to_vec() };
+    // Numbers from etcd's definition. An unknown kind counts as the strongest one.
+    let kind = match permission.get_type() {
+        0 => PermissionKind::Read,
+        1 => PermissionKind::Write,
+        _ => PermissionKind::ReadWrite,
+    };
+    Grant { kind, range }
+}
+
+pub fn permission_of(Grant { kind, range }: &Grant) -> Permission {
+    let kind = match kind {
+        PermissionKind::Read => PermissionType::Read,
+        PermissionKind::Write => PermissionType::Write,
+        PermissionKind::ReadWrite => PermissionType::Readwrite,
+    };
+    Permission::new(kind, range.key.clone()).with_range_end(range.end.clone())
+}

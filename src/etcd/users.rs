@@ -1,0 +1,159 @@
+//! etcd's users, roles and permissions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+/// What a permission allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PermissionKind {
+    /// To read.
+    Read,
+    /// To write.
+    Write,
+    /// Both.
+    ReadWrite,
+}
+
+/// Key range of a permission in etcd's form: an empty end means a single key, the end `\0` means "to the last key".
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Range {
+    /// First key.
+    pub key: Vec<u8>,
+    /// End of the range, exclusive.
+    pub end: Vec<u8>,
+}
+
+/// A permission of a role.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grant {
+    /// What it allows.
+    pub kind: PermissionKind,
+    /// The keys that it applies to.
+    pub range: Range,
+}
+
+impl Range {
+    /// One key.
+    pub fn key(key: &str) -> Self {
+        Self { key: key.into(), end: Vec::new() }
+    }
+
+    /// All keys with a prefix. UTF-8 has no byte 0xff, so the last one can be raised.
+    pub fn prefix(prefix: &str) -> Self {
+        match prefix.as_bytes().split_last() {
+            Some((last, rest)) => Self { key: prefix.into(), end: [rest, &[last + 1]].concat() },
+            None => Self { key: vec![0], end: vec![0] },
+        }
+    }
+
+    /// Whether both have a key in common.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.has(&other.key) || other.has(&self.key)
+    }
+
+    fn has(&self, key: &[u8]) -> bool {
+        match self.end.as_slice() {
+            [] => self.key == key,
+            [0] => *self.key <= *key,
+            end => *self.key <= *key && key < end,
+        }
+    }
+}
+
+/// The names of all users and roles, and the details of those that were asked for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AuthStore {
+    pub users: BTreeSet<String>,
+    pub roles: BTreeSet<String>,
+    /// By user.
+    pub roles_of: BTreeMap<String, Vec<String>>,
+    /// By role.
+    pub grants_of: BTreeMap<String, Vec<Grant>>,
+}
+
+/// What mirrors have fenced in a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Fences {
+    /// Keys that are known to be mirrored.
+    pub mirrored: Vec<Range>,
+    /// Whether the keys of some fence are not known.
+    pub has_unknown: bool,
+    /// The roles and ranges that the fences revoke and restore themselves.
+    pub recorded: Vec<(String, Range)>,
+}
+
+impl Fences {
+    pub fn mirrors(&self, range: &Range) -> bool {
+        self.mirrored.iter().any(|mirrored| mirrored.overlaps(range))
+    }
+
+    /// Whether it might open a fence to grant this.
+    pub fn forbid(&self, grant: &Grant) -> bool {
+        grant.kind != PermissionKind::Read
+            && (self.has_unknown
+                || self.mirrors(&grant.range)
+                || self.recorded.iter().any(|(_, range)| *range == grant.range))
+    }
+}
+
+/// How a user proves who it is.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Credential {
+    /// By the common name of a certificate only.
+    Certificate,
+    Password(String),
+}
+
+impl std::fmt::Debug for Credential {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(if *self == Self::Certificate { "Certificate" } else { "Password" })
+    }
+}
+
+/// One request that changes users or roles. Each raises etcd's auth revision by one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AuthChange {
+    AddUser(String, Credential),
+    DeleteUser(String),
+    AddRole(String),
+    DeleteRole(String),
+    GrantRole {
+        user: String,
+        role: String,
+    },
+    RevokeRole {
+        user: String,
+        role: String,
+    },
+    /// To a role.
+    Grant(String, Grant),
+    /// From a role.
+    Revoke(String, Range),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Range;
+
+    #[test]
+    fn ranges_overlap_if_they_share_a_key() {
+        let (prefix, key) = (Range::prefix, Range::key);
+        for (one, other, expected) in [
+            (prefix("/a/"), prefix("/a/b"), true),
+            (prefix("/a/"), key("/a/"), true),
+            (prefix("/a/"), key("/a0"), false),
+            (prefix("/a/"), key("/a"), false),
+            (prefix("/ÿ"), key("/ÿÿ"), true),
+            (prefix(""), key("z"), true),
+            (key("a"), key("ab"), false),
+        ] {
+            assert_eq!(
+                (one.overlaps(&other), other.overlaps(&one)),
+                (expected, expected),
+                "{one:?} {other:?}"
+            );
+        }
+    }
+}

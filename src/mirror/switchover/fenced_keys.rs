@@ -1,0 +1,54 @@
+//! Which keys of a site are fenced, for others that manage its roles: a permission to write them would open the fence (F2).
+
+use quorate_etcd::users::{Fences, Range};
+
+use super::fence::FenceRecord;
+use crate::config::claims_key;
+use crate::keyspace::OWN_KEYS;
+use crate::store::checkpoint::parse_claims;
+
+/// The fences, from all keys below [`OWN_KEYS`] and their values. A record lists only what was revoked. The rest of the mirrored keys are
+/// known from the mirror's claim, and during a switch there may be none yet.
+pub fn fences(own_keys: &[(Vec<u8>, Vec<u8>)]) -> Fences {
+    let claims = own_keys.iter().find(|(key, _)| *key == claims_key());
+    let claims = claims.and_then(|(_, value)| parse_claims(value).ok()).unwrap_or_default();
+    let mut fences = Fences::default();
+    for (key, value) in own_keys {
+        let Some(id) = key.strip_prefix(OWN_KEYS).and_then(|rest| rest.strip_suffix(b"/fence")) else {
+            continue;
+        };
+        let (claim, record) = (claims.get(&*String::from_utf8_lossy(id)), FenceRecord::parse(value).ok());
+        fences.has_unknown |= claim.is_none() || record.is_none();
+        fences
+            .mirrored
+            .extend(claim.iter().flat_map(|claim| &claim.prefixes).map(|prefix| Range::prefix(prefix)));
+        fences.recorded.extend(
+            record
+                .iter()
+                .flat_map(|record| &record.taken)
+                .filter_map(|taken| Some((taken.role.clone(), taken.range()?))),
+        );
+    }
+    fences
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_of_a_fence_are_known_from_its_claim() {
+        let own = |key: &str, value: &str| ([OWN_KEYS, key.as_bytes()].concat(), value.as_bytes().to_vec());
+        let fence =
+            own("dc/fence", r#"{"taken": [{"role": "r", "kind": "readwrite", "key": "/b/", "end": "/b0"}]}"#);
+        let claims = own("claims", r#"{"dc": {"prefixes": ["/a/"], "source": "1f"}}"#);
+        assert_eq!(fences(&[claims.clone(), own("dc/owner", "{}")]), Fences::default());
+        let known = Fences {
+            mirrored: vec![Range::prefix("/a/")],
+            has_unknown: false,
+            recorded: vec![("r".to_owned(), Range::prefix("/b/"))],
+        };
+        assert_eq!(fences(&[claims.clone(), fence.clone()]), known);
+        assert!(fences(&[fence]).has_unknown && fences(&[claims, own("dc/fence", "damaged")]).has_unknown);
+    }
+}

@@ -1,0 +1,201 @@
+//! Brings the users in one etcd to what is wanted.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+use quorate_client::users::Admin;
+use quorate_etcd::ClusterId;
+use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::survey::Silence;
+use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences};
+use quorate_mirror::keyspace::OWN_KEYS;
+use quorate_mirror::switchover::fenced_keys::fences;
+use quorate_plan::users::changes::{Wanted, owned, read_only, removal, replacement, update};
+use quorate_plan::users::status::InEtcd;
+
+use crate::context::Context;
+
+/// How to reach a cluster as root.
+#[derive(Clone)]
+pub(super) struct Members {
+    pub(super) cluster_id: ClusterId,
+    pub(super) addresses: Vec<Address>,
+    pub(super) identity: ClientIdentity,
+}
+
+/// The state of etcd after the last sync.
+#[derive(Default)]
+pub(super) struct Known {
+    /// `None` if that did not reach etcd.
+    members: Option<Members>,
+    /// `None` if it is unknown.
+    auth_revision: Option<(ClusterId, u64)>,
+    fenced: Fences,
+    /// The credentials that users have at that revision. To find out costs a login.
+    credentials: BTreeMap<String, Credential>,
+}
+
+impl Members {
+    /// A member that reads with quorum, and the fenced keys.
+    async fn connect(&self) -> Result<(Admin, Fences), Silence> {
+        let mut why = "no member runs".to_owned();
+        for address in &self.addresses {
+            let asked = async {
+                let admin = Admin::connect(address, &self.identity).await?;
+                self.fenced(&admin).await.map(|fenced| (admin, fenced))
+            };
+            match asked.await {
+                Ok(found) => return Ok(found),
+                Err(error) => why = error,
+            }
+        }
+        Err(why)
+    }
+
+    async fn fenced(&self, admin: &Admin) -> Result<Fences, Silence> {
+        Ok(fences(&admin.keys(self.cluster_id, OWN_KEYS).await?))
+    }
+}
+
+/// One sync.
+struct Session<'a> {
+    context: &'a Context,
+    admin: Admin,
+    store: AuthStore,
+    fenced: Fences,
+    is_enforced: bool,
+}
+
+/// What was done for one user.
+struct Applied {
+    /// The changes that etcd has confirmed.
+    done: Vec<AuthChange>,
+    /// `Err` if it is not as wanted.
+    result: Result<(), InEtcd>,
+    /// Its credential, if that is certain now.
+    credential: Option<Credential>,
+}
+
+impl Known {
+    /// Whether no user, role or fence has changed since.
+    pub(super) async fn still_holds(&self) -> bool {
+        let Some(members) = &self.members else { return true };
+        let Ok((admin, fenced)) = members.connect().await else { return false };
+        fenced == self.fenced
+            && admin.auth_revision().await == self.auth_revision.map(|(_, revision)| revision)
+    }
+
+    /// There is nothing to check until the next sync.
+    pub(super) fn disconnect(&mut self) {
+        self.members = None;
+    }
+
+    /// Updates the wanted users, and removes all others of Quorate's except those in `kept`. Returns the state of each of both.
+    pub(super) async fn sync(
+        &mut self,
+        context: &Context,
+        members: Members,
+        wanted: &BTreeMap<String, Wanted>,
+        kept: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, InEtcd>, Silence> {
+        let (admin, _) = members.connect().await?;
+        let before = admin.auth_revision().await.map(|revision| (members.cluster_id, revision));
+        if before.is_none() || before != self.auth_revision.take() {
+            self.credentials.clear();
+        }
+        let is_enforced = !wanted.is_empty() && admin.is_auth_on().await?;
+        let store = admin.read(&wanted.keys().cloned().collect()).await?;
+        let session = Session { context, fenced: members.fenced(&admin).await?, admin, store, is_enforced };
+
+        let unwanted =
+            owned(&session.store).filter(|name| !wanted.contains_key(*name) && !kept.contains(*name));
+        let names: Vec<String> = wanted.keys().cloned().chain(unwanted.map(str::to_owned)).collect();
+        let each: Vec<_> = names
+            .iter()
+            .map(|name| session.user(name, wanted.get(name), self.credentials.get(name)))
+            .collect();
+        let mut applied = join_all(each).await;
+
+        // A fence that has closed meanwhile may not have seen the new permissions (U-4).
+        self.fenced = members.fenced(&session.admin).await?;
+        for Applied { done, result, .. } in &mut applied {
+            let undo = done.iter().filter_map(|change| {
+                let AuthChange::Grant(role, grant) = change else { return None };
+                self.fenced.forbid(grant).then(|| AuthChange::Grant(role.clone(), read_only(grant)))
+            });
+            let undo: Vec<AuthChange> = undo.collect();
+            let undone = session.apply(undo, done).await;
+            *result = result.clone().and(undone);
+        }
+
+        let changes: u64 = applied.iter().flat_map(|applied| &applied.done).map(|_| 1).sum();
+        self.auth_revision = before.map(|(id, revision)| (id, revision + changes));
+        let mut states = BTreeMap::new();
+        self.credentials.clear();
+        for (name, Applied { result, credential, .. }) in names.into_iter().zip(applied) {
+            self.credentials.extend(credential.map(|credential| (name.clone(), credential)));
+            let exists =
+                |wanted: &&Wanted| wanted.credential.is_some() || session.store.users.contains(&name);
+            let state = wanted.get(&name).filter(exists).map_or(InEtcd::Absent, |wanted| InEtcd::Present {
+                cluster_id: members.cluster_id.to_string(),
+                is_enforced,
+                is_fenced: wanted.grants.iter().any(|grant| self.fenced.forbid(grant)),
+            });
+            states.insert(name, result.err().unwrap_or(state));
+        }
+        self.members = Some(members);
+        Ok(states)
+    }
+}
+
+impl Session<'_> {
+    async fn user(&self, name: &str, wanted: Option<&Wanted>, known: Option<&Credential>) -> Applied {
+        let (mut done, mut credential) = (Vec::new(), None);
+        let result = async {
+            let Some(wanted) = wanted else { return self.apply(removal(&self.store, name), &mut done).await };
+            self.apply(
+                update(&self.store, name, wanted, &self.fenced).map_err(|_| InEtcd::Taken)?,
+                &mut done,
+            )
+            .await?;
+            // Logins take turns, so they come after the permissions.
+            let Some(wanted) = &wanted.credential else { return Ok(()) };
+            let is_right = self.has_credential(name, wanted, known).await.map_err(InEtcd::Failed)?;
+            if is_right == Some(false) {
+                self.apply(replacement(name, wanted.clone()), &mut done).await?;
+            }
+            credential = is_right.map(|_| wanted.clone());
+            Ok(())
+        };
+        let result = result.await;
+        Applied { done, result, credential }
+    }
+
+    /// `None` if that cannot be found out, and need not be.
+    async fn has_credential(
+        &self,
+        name: &str,
+        credential: &Credential,
+        known: Option<&Credential>,
+    ) -> Result<Option<bool>, Silence> {
+        Ok(match known {
+            // It has just been added.
+            _ if !self.store.users.contains(name) => Some(true),
+            Some(known) => Some(known == credential),
+            None if self.is_enforced => Some(self.admin.has_credential(name, credential).await?),
+            // Without auth a replacement disturbs no client, and the password is right when auth is turned on.
+            None => (*credential != Credential::Certificate).then_some(false),
+        })
+    }
+
+    /// Sends changes in order, until one fails.
+    async fn apply(&self, changes: Vec<AuthChange>, done: &mut Vec<AuthChange>) -> Result<(), InEtcd> {
+        for change in changes {
+            self.context.may_write().map_err(|error| InEtcd::Failed(error.to_string()))?;
+            self.admin.change(&change).await.map_err(InEtcd::Failed)?;
+            tracing::debug!(?change, "changed in etcd");
+            done.push(change);
+        }
+        Ok(())
+    }
+}

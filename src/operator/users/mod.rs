@@ -1,0 +1,147 @@
+//! The controller of EtcdUsers. `quorate_plan::users` has its decisions and invariants.
+//!
+//! Its unit of work is a cluster with all its users. Each change of a user makes etcd refuse the requests that are under way, so changes are
+//! collected and sent together. And a user that a restore has brought back has no object that could be reconciled.
+
+mod etcd;
+mod objects;
+mod sync;
+mod watch;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kube::ResourceExt;
+use quorate_api::{EtcdCluster, EtcdUser};
+use tokio::time::Instant;
+
+use self::etcd::Known;
+use crate::context::Context;
+use crate::control::{Controller, Shared, drive, installed};
+use crate::failure::ReconcileError;
+use crate::memory::lock;
+use crate::metrics::{ObjectGauge, Sample, truth};
+use crate::reconcile::Action;
+use crate::scope::{Scope, Seen};
+use crate::tracked::Cause;
+use crate::watch::Key;
+
+/// Changes are collected until none has come for the first time, and at most for the second.
+const COLLECTING: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+/// Interval at which one member is asked whether users or fences have changed. That costs the same for any number of users.
+const CHECK: Duration = Duration::from_secs(30);
+/// Shortest and longest pause before something that has failed is tried again.
+const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(5));
+
+/// The metrics of an EtcdUser.
+#[derive(Clone, Debug, PartialEq)]
+pub struct UserSample {
+    pub ready: bool,
+}
+
+impl Sample for UserSample {
+    const KIND: &'static str = "EtcdUser";
+    const GAUGES: &'static [ObjectGauge<Self>] =
+        &[("user_ready", "1 while an EtcdUser's permissions and Secret are as its spec says.", |sample| {
+            truth(sample.ready)
+        })];
+}
+
+struct Users {
+    scopes: Vec<Scope>,
+    /// By cluster.
+    states: Mutex<BTreeMap<Key, State>>,
+}
+
+/// What is remembered of one cluster. It only saves requests.
+#[derive(Default)]
+struct State {
+    /// The first change that was not acted on yet.
+    collecting: Option<Instant>,
+    /// Since when something fails.
+    failing: Option<Instant>,
+    /// When everything is read again, even if nothing is known to have changed.
+    due: Option<Instant>,
+    known: Known,
+    /// New passwords that etcd may have, and the Secret does not, by user.
+    unsaved: BTreeMap<String, String>,
+}
+
+/// What a sync has left.
+enum Outcome {
+    NoUsers,
+    /// Nothing is to do for this time.
+    Settled(Duration),
+    Failed,
+}
+
+/// Runs the controller. There is one for all scopes, because a cluster's users may be in any.
+pub(crate) async fn control(scopes: &[Scope], shared: &Arc<Shared>) {
+    shared.context.metrics.introduce::<UserSample>();
+    for scope in scopes {
+        installed::<EtcdUser>(scope, &shared.context).await;
+    }
+    let users = Users { scopes: scopes.to_vec(), states: Mutex::default() };
+    drive(users, watch::watch(scopes, &shared.watching).changes(), shared).await;
+}
+
+impl Controller for Users {
+    type Object = EtcdCluster;
+    const IS_CACHED: bool = false;
+
+    fn kind() -> String {
+        UserSample::KIND.to_owned()
+    }
+
+    async fn reconcile(
+        &self,
+        cluster: Arc<Seen<EtcdCluster>>,
+        cause: Cause,
+        context: Arc<Context>,
+    ) -> Result<Action, ReconcileError> {
+        let key = Key { namespace: cluster.namespace().unwrap_or_default(), name: cluster.name_any() };
+        let mut state = lock(&self.states).remove(&key).unwrap_or_default();
+        let action = self.step(&context, &key, cause, &mut state).await;
+        if !matches!(action, Ok(Action::Gone)) {
+            lock(&self.states).insert(key, state);
+        }
+        action
+    }
+}
+
+impl Users {
+    async fn step(
+        &self,
+        context: &Context,
+        key: &Key,
+        cause: Cause,
+        state: &mut State,
+    ) -> Result<Action, ReconcileError> {
+        if cause != Cause::Check {
+            (state.due, state.failing) = (None, None);
+            if state.collecting.get_or_insert_with(Instant::now).elapsed() < COLLECTING.1 {
+                return Ok(Action::Wait(COLLECTING.0));
+            }
+        }
+        let left = state.due.and_then(|due| due.checked_duration_since(Instant::now()));
+        if let Some(left) = left
+            && state.known.still_holds().await
+        {
+            return Ok(Action::Quiet(left.clamp(COLLECTING.0, CHECK)));
+        }
+        (state.collecting, state.due) = (None, None);
+        let pause = match sync::sync(context, &self.scopes, key, state).await? {
+            Outcome::NoUsers => return Ok(Action::Gone),
+            Outcome::Settled(pause) => {
+                state.failing = None;
+                pause.max(RETRY.0)
+            }
+            Outcome::Failed => {
+                (state.failing.get_or_insert_with(Instant::now).elapsed() / 4).clamp(RETRY.0, RETRY.1)
+            }
+        };
+        state.due = Some(Instant::now() + pause);
+        Ok(Action::Quiet(pause.min(CHECK)))
+    }
+}

@@ -1,0 +1,137 @@
+//! Wakes a cluster when one of its EtcdUsers is edited, or when it changes in a way that matters to them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use kube::ResourceExt;
+use kube::api::{ApiResource, DynamicObject};
+use kube::runtime::watcher::Config;
+use quorate_api::condition::READY;
+use quorate_api::{EtcdCluster, EtcdUser};
+use quorate_plan::manifests::common::fingerprint;
+use serde_json::{Value, json};
+
+use crate::context::Context;
+use crate::memory::lock;
+use crate::scope::Scope;
+use crate::watch::{Change, Key, Sight, Watches};
+
+/// A hash of what matters in each object, so that the operator's own statuses wake nothing.
+#[derive(Default)]
+struct Index {
+    /// With the cluster.
+    users: BTreeMap<Key, (u64, Key)>,
+    clusters: BTreeMap<Key, u64>,
+}
+
+pub(super) fn watch(scopes: &[Scope], context: &Arc<Context>) -> Watches<EtcdCluster> {
+    let index = Arc::new(Mutex::new(Index::default()));
+    let wake = |owner| Change::Child { kind: "EtcdUser".to_owned(), owner };
+    scopes.iter().fold(Watches::none(), |watches, scope| {
+        let (of_users, of_clusters, metrics) = (index.clone(), index.clone(), context.metrics.clone());
+        let users = scope.untyped(&context.client, &ApiResource::erase::<EtcdUser>(&()));
+        let clusters = scope.untyped(&context.client, &ApiResource::erase::<EtcdCluster>(&()));
+        watches
+            .and(("EtcdUser", users), Config::default(), move |user, sight| {
+                if sight == Sight::Deleted {
+                    metrics.forget("EtcdUser", &key(user).namespace, &user.name_any());
+                }
+                lock(&of_users).user(user, sight).into_iter().map(wake)
+            })
+            .and(("EtcdCluster", clusters), Config::default(), move |cluster, sight| {
+                lock(&of_clusters).cluster(cluster, sight).map(wake)
+            })
+    })
+}
+
+fn key(object: &DynamicObject) -> Key {
+    Key { namespace: object.namespace().unwrap_or_default(), name: object.name_any() }
+}
+
+/// The cluster that an EtcdUser names. The spec is not parsed, so one that cannot be does not hide others.
+pub(super) fn cluster_of(user: &DynamicObject) -> Option<Key> {
+    let field = |name: &str| Some(user.data.pointer("/spec/clusterRef")?.get(name)?.as_str()?.to_owned());
+    Some(Key { namespace: field("namespace").or_else(|| user.namespace())?, name: field("name")? })
+}
+
+impl Index {
+    /// The clusters that it has named before, and names now.
+    fn user(&mut self, user: &DynamicObject, sight: Sight) -> Vec<Key> {
+        let hash = fingerprint(&json!([user.uid(), user.metadata.generation, user.annotations()]));
+        let after = cluster_of(user).filter(|_| sight != Sight::Deleted).map(|cluster| (hash, cluster));
+        let before = self.users.remove(&key(user));
+        self.users.extend(after.clone().map(|after| (key(user), after)));
+        if before == after {
+            return Vec::new();
+        }
+        before.into_iter().chain(after).map(|(_, cluster)| cluster).collect()
+    }
+
+    fn cluster(&mut self, cluster: &DynamicObject, sight: Sight) -> Option<Key> {
+        let (key, field) = (key(cluster), |path: &str| cluster.data.pointer(path));
+        let mut conditions = field("/status/conditions").and_then(Value::as_array).into_iter().flatten();
+        let is_ready = conditions
+            .find(|condition| condition.get("type") == Some(&READY.into()))
+            .and_then(|ready| ready.get("status"));
+        let status =
+            ["/status/clusterID", "/status/auth", "/status/authority", "/status/plainPeerPort"].map(field);
+        let hash = fingerprint(&json!([
+            cluster.uid(),
+            cluster.metadata.generation,
+            cluster.annotations(),
+            status,
+            is_ready
+        ]));
+        let has_changed = if sight == Sight::Deleted {
+            self.clusters.remove(&key);
+            true
+        } else {
+            self.clusters.insert(key.clone(), hash) != Some(hash)
+        };
+        // A cluster without EtcdUsers may still have their users, from a backup. That matters only with auth.
+        let matters = || {
+            field("/spec/auth/enabled") == Some(&Value::Bool(true))
+                || self.users.values().any(|(_, named)| *named == key)
+        };
+        (has_changed && matters()).then_some(key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn object(name: &str, generation: i64, spec: &Value, status: &Value) -> DynamicObject {
+        let metadata = json!({"namespace": "db", "name": name, "generation": generation});
+        serde_json::from_value(json!({"metadata": metadata, "spec": spec, "status": status})).unwrap()
+    }
+
+    #[test]
+    fn an_edit_wakes_the_former_cluster_too_and_a_status_wakes_none() {
+        let mut index = Index::default();
+        let mut woken = |generation, cluster: &str, sight| {
+            let user = object("shop", generation, &json!({"clusterRef": {"name": cluster}}), &json!({}));
+            index.user(&user, sight).iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(woken(1, "a", Sight::Listed), "db/a");
+        assert_eq!(woken(1, "a", Sight::Changed), "");
+        assert_eq!(woken(2, "b", Sight::Changed), "db/a db/b");
+        assert_eq!(woken(2, "b", Sight::Deleted), "db/b");
+    }
+
+    #[test]
+    fn a_restore_wakes_a_cluster_with_auth_even_if_it_has_no_users() {
+        let mut index = Index::default();
+        let mut wakes = |name: &str, auth: bool, id: &str, revision: i64| {
+            let cluster = object(
+                name,
+                1,
+                &json!({"auth": {"enabled": auth}}),
+                &json!({"clusterID": id, "revision": revision}),
+            );
+            index.cluster(&cluster, Sight::Changed).is_some()
+        };
+        assert!(!wakes("open", false, "1", 1));
+        assert!(wakes("main", true, "1", 1) && !wakes("main", true, "1", 2) && wakes("main", true, "2", 2));
+    }
+}

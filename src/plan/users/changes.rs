@@ -1,0 +1,120 @@
+//! The requests that bring one user and its role to what is wanted (U-2, U-4). They are sent in order, and after any number of them the
+//! same function finds the rest.
+
+use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, Grant, PermissionKind, Range};
+
+/// The role with this prefix marks the user and the role that follow it as Quorate's.
+const MARKER: &str = "quorate.dev/owns/";
+
+/// A user that should exist.
+#[derive(Clone, Debug)]
+pub struct Wanted {
+    pub grants: Vec<Grant>,
+    /// `None` if its Secret cannot be used. Then no user is added or replaced.
+    pub credential: Option<Credential>,
+}
+
+/// etcd has a user or a role of this name that Quorate did not make.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Taken;
+
+/// The users that Quorate has made.
+pub fn owned(store: &AuthStore) -> impl Iterator<Item = &str> {
+    store.roles.iter().filter_map(|role| role.strip_prefix(MARKER)).filter(|name| name.contains('/'))
+}
+
+/// Removes one of [`owned`]. Its access ends with the first request.
+pub fn removal(store: &AuthStore, name: &str) -> Vec<AuthChange> {
+    let user = store.users.contains(name).then(|| AuthChange::DeleteUser(name.to_owned()));
+    let role = store.roles.contains(name).then(|| AuthChange::DeleteRole(name.to_owned()));
+    user.into_iter().chain(role).chain([AuthChange::DeleteRole(format!("{MARKER}{name}"))]).collect()
+}
+
+/// Adds a user, or repairs all but its credential.
+pub fn update(
+    store: &AuthStore,
+    name: &str,
+    wanted: &Wanted,
+
+    fences: &Fences,
+) -> Result<Vec<AuthChange>, Taken> {
+    let (own, marker, mut changes) = (|| name.to_owned(), format!("{MARKER}{name}"), Vec::new());
+    let (has_user, has_role) = (store.users.contains(name), store.roles.contains(name));
+    if !store.roles.contains(&marker) {
+        if has_user || has_role {
+            return Err(Taken);
+        }
+        if wanted.credential.is_none() {
+            return Ok(changes);
+        }
+        changes.push(AuthChange::AddRole(marker));
+    }
+    if !has_role {
+        changes.push(AuthChange::AddRole(own()));
+    }
+    changes.extend(permissions(
+        name,
+        store.grants_of.get(name).map_or(&[], Vec::as_slice),
+        &wanted.grants,
+        fences,
+    ));
+    let mut roles = store.roles_of.get(name).cloned();
+    if let Some(credential) = wanted.credential.clone().filter(|_| !has_user) {
+        changes.push(AuthChange::AddUser(own(), credential));
+        roles = Some(Vec::new());
+    }
+    if let Some(roles) = roles {
+        changes.extend((!roles.contains(&own())).then(|| AuthChange::GrantRole { user: own(), role: own() }));
+        changes.extend(
+            roles
+                .into_iter()
+                .filter(|role| role != name)
+                .map(|role| AuthChange::RevokeRole { user: own(), role }),
+        );
+    }
+    Ok(changes)
+}
+
+/// Gives an existing user another credential. etcd cannot give a password to a user without one, or take it away.
+pub fn replacement(name: &str, credential: Credential) -> Vec<AuthChange> {
+    let own = || name.to_owned();
+    vec![
+        AuthChange::DeleteUser(own()),
+        AuthChange::AddUser(own(), credential),
+        AuthChange::GrantRole { user: own(), role: own() },
+    ]
+}
+
+/// What is left of a permission behind a fence.
+pub fn read_only(grant: &Grant) -> Grant {
+    Grant { kind: PermissionKind::Read, range: grant.range.clone() }
+}
+
+/// New permissions are granted before old ones are revoked, so that keys in both stay usable.
+fn permissions(role: &str, found: &[Grant], wanted: &[Grant], fences: &Fences) -> Vec<AuthChange> {
+    let mut stays: Vec<Grant> = found.to_vec();
+    let (mut grants, mut revocations) = (Vec::new(), Vec::new());
+    let revoke = |range: &Range| AuthChange::Revoke(role.to_owned(), range.clone());
+    for grant in wanted {
+        // One that exists stays if the fence revokes and restores it, or if its keys may not be mirrored at all.
+        let is_recorded = fences.recorded.iter().any(|(other, range)| other == role && *range == grant.range);
+        let is_kept = found.contains(grant) && (is_recorded || !fences.mirrors(&grant.range));
+        let grant = if fences.forbid(grant) && !is_kept { read_only(grant) } else { grant.clone() };
+        let same: Vec<Grant> = stays.extract_if(.., |other| other.range == grant.range).collect();
+        if same.len() == 1 && same.contains(&grant) {
+            continue;
+        }
+        // etcd replaces a permission only if no other one has the same first key. Otherwise it may add a second one.
+        let is_ambiguous = same.len() > 1 || stays.iter().any(|other| other.range.key == grant.range.key);
+        if is_ambiguous && !same.is_empty() {
+            grants.push(revoke(&grant.range));
+        }
+        grants.push(AuthChange::Grant(role.to_owned(), grant));
+    }
+    for extra in &stays {
+        if !revocations.contains(&revoke(&extra.range)) {
+            revocations.push(revoke(&extra.range));
+        }
+    }
+    [grants, revocations].concat()
+}

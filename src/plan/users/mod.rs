@@ -1,0 +1,17 @@
+//! Decides about the EtcdUsers of one cluster: what each is granted ([`consent`]), how etcd gets there ([`changes`]), what its Secret
+//! holds ([`secret`]), and its [`status`].
+//!
+//! # Invariants
+//!
+//! - U-1: a permission is granted only within the consent of the cluster's owner, and never on Quorate's own keys.
+//! - U-2: a user or role is changed only if etcd has its marker: an empty role that is added first, while neither exists, and deleted
+//!   last. It is part of every backup, so a restore cannot bring back a deleted user for good.
+//! - U-3: a certificate is issued only for a user that was seen with its marker, in the cluster of the present ID.
+//! - U-4: no permission to write is granted on keys that a mirror has fenced. The fences are read after the roles, and again after the
+//!   changes.
+//! - U-5: nothing changes in etcd during a handover, because the other side may have EtcdUsers, too.
+
+pub mod changes;
+pub mod consent;
+pub mod secret;
+pub mod status;

@@ -1,0 +1,100 @@
+//! The Secret of an EtcdUser.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
+use quorate_api::EtcdUser;
+use quorate_etcd::flags::{CLIENT_PORT, url};
+use serde_json::{Value, json};
+
+use crate::desired::Desired;
+use crate::manifests::common::{labels, owner};
+use crate::names;
+use crate::tls::credentials::{self, CertificateAuthority, Leaf, LeafKind, LeafState, field};
+
+const CERTIFICATE: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
+const PASSWORD: &str = "password";
+/// bcrypt takes no more than 72 bytes.
+const PASSWORD_BYTES: std::ops::RangeInclusive<usize> = 16..=72;
+
+pub type Fields = BTreeMap<String, String>;
+
+/// Whether it was made for this EtcdUser, or for an earlier one of its name.
+pub fn is_of(user: &EtcdUser, secret: &Secret) -> bool {
+    secret.labels().get(names::USER) == Some(&user.name_any())
+        && secret
+            .owner_references()
+            .iter()
+            .filter(|owner| owner.controller == Some(true))
+            .all(|owner| owner.kind == "EtcdUser" && owner.name == user.name_any())
+}
+
+/// The password, if etcd can take it.
+pub fn password(secret: &Secret) -> Option<String> {
+    field(secret, PASSWORD).ok().filter(|password| PASSWORD_BYTES.contains(&password.len()))
+}
+
+/// The certificate's fields, unless it must be issued again.
+pub fn valid_certificate(
+    user: &EtcdUser,
+    secret: &Secret,
+    desired: &Desired,
+    authority: &CertificateAuthority,
+    now: Timestamp,
+) -> Option<Fields> {
+    let leaf = Leaf { secret: user.secret_name(), kind: LeafKind::Client };
+    let is_good = matches!(
+        credentials::leaf(&leaf, secret, authority, desired.lives.renew_before, now),
+        LeafState::Good(_)
+    );
+    let fields: Fields =
+        CERTIFICATE.iter().filter_map(|name| Some(((*name).to_owned(), field(secret, name).ok()?))).collect();
+    (is_good && credentials::common_name(fields.get("tls.crt")?) == common_name(user)).then_some(fields)
+}
+
+/// With auth, etcd's HTTP gateway refuses a certificate that has one.
+pub fn common_name(user: &EtcdUser) -> Option<String> {
+    (!user.spec.password).then(|| user.user_name())
+}
+
+/// All fields of the Secret.
+pub fn fields(user: &EtcdUser, desired: &Desired, certificate: Fields, password: Option<&str>) -> Fields {
+    let host = format!("{}.{}.svc", desired.name, desired.namespace);
+    let connection = [
+        ("endpoints", url(true, &host, CLIENT_PORT)),
+        ("host", host),
+        ("port", CLIENT_PORT.to_string()),
+        ("username", user.user_name()),
+    ];
+    let all = connection.into_iter().chain(password.map(|password| (PASSWORD, password.to_owned())));
+    all.map(|(name, value)| (name.to_owned(), value)).chain(certificate).collect()
+}
+
+/// A new Secret, or a merge patch for the observed one; `None` if that is as it should be.
+pub fn manifest(user: &EtcdUser, observed: Option<&Secret>, fields: &Fields) -> Option<Value> {
+    let (name, uid) = (user.name_any(), user.uid().unwrap_or_default());
+    let mut metadata = json!({
+        "name": user.secret_name(),
+        "labels": labels("etcd", (names::USER, &name), (names::USER_UID, &uid)),
+        "ownerReferences": owner::<EtcdUser>(&name, &uid),
+    });
+    let Some(secret) = observed else {
+        return Some(
+            json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": fields}),
+        );
+    };
+    let is_outdated = |name: &&str| !fields.contains_key(*name) && field(secret, name).is_ok();
+    let removed: serde_json::Map<String, Value> = CERTIFICATE
+        .into_iter()
+        .chain([PASSWORD])
+        .filter(is_outdated)
+        .map(|name| (name.to_owned(), Value::Null))
+        .collect();
+    let is_current = removed.is_empty()
+        && fields.iter().all(|(name, value)| field(secret, name).as_ref() == Ok(value))
+        && secret.owner_references().iter().any(|owner| owner.uid == uid);
+    metadata.as_object_mut()?.insert("resourceVersion".to_owned(), secret.resource_version().into());
+    (!is_current).then(|| json!({"metadata": metadata, "data": removed, "stringData": fields}))
+}

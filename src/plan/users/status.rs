@@ -1,0 +1,238 @@
+//! The status of an EtcdUser, and what keeps the operator from a cluster's users.
+
+use std::fmt;
+
+use jiff::Timestamp;
+use quorate_api::cluster::{ClusterState, TlsMode};
+use quorate_api::condition::{self, READY, RECONCILING, STALLED, Statement, headline, is_true};
+use quorate_api::reason::Reason;
+use quorate_api::user::UserStatus;
+use quorate_api::{EtcdCluster, EtcdUser};
+
+use super::consent::Refusal;
+use crate::desired::Desired;
+
+/// Why the users in etcd are neither read nor changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    Missing,
+    Unwatched,
+    Invalid(String),
+    NoTls,
+    Hibernated,
+    Paused,
+    Handover,
+    Starting,
+    Unreachable(String),
+}
+
+impl Obstacle {
+    /// What the EtcdCluster itself shows.
+    pub fn of(cluster: &EtcdCluster, desired: &Desired) -> Option<Self> {
+        let all = [
+            (cluster.served_tls() == TlsMode::Disabled, Self::NoTls),
+            (desired.spec.paused, Self::Paused),
+            (desired.spec.state == ClusterState::Hibernated, Self::Hibernated),
+            (desired.spec.handover.is_some(), Self::Handover),
+            (cluster.cluster_id().is_none(), Self::Starting),
+        ];
+        all.into_iter().find_map(|(applies, obstacle)| applies.then_some(obstacle))
+    }
+
+    /// Whether the user cannot be used either. Then its deletion does not wait: should the cluster serve again, the marker shows that the
+    /// user must go.
+    pub fn ends_access(&self) -> bool {
+        matches!(self, Self::Missing | Self::Unwatched | Self::NoTls | Self::Hibernated)
+    }
+
+    fn reason(&self) -> (Reason, &'static str) {
+        match self {
+            Self::Missing | Self::Unwatched => (Reason::ClusterMissing, STALLED),
+            Self::NoTls => (Reason::TlsDisabled, STALLED),
+            Self::Invalid(_)
+            | Self::Hibernated
+            | Self::Paused
+            | Self::Handover
+            | Self::Starting
+            | Self::Unreachable(_) => (Reason::ClusterNotReady, RECONCILING),
+        }
+    }
+}
+
+/// It continues a sentence that begins with the EtcdCluster.
+impl fmt::Display for Obstacle {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        match self {
+            Self::Missing => write!(
+                formatter,
+                "does not exist. Create it, or correct spec.clusterRef.name or spec.clusterRef.namespace."
+            ),
+            Self::Unwatched => {
+                write!(formatter, "is outside the operator's watchNamespaces. Correct spec.clusterRef.")
+            }
+            Self::Invalid(why) => write!(formatter, "is invalid: {why}. Its owner must correct that."),
+            Self::NoTls => {
+                write!(formatter, "has no TLS, which etcd's auth needs. Its owner must set spec.tls.mode.")
+            }
+            Self::Hibernated => {
+                write!(formatter, "is hibernated, or being restored. The user is updated when it runs again.")
+            }
+            Self::Paused => write!(formatter, "is paused. The user is updated when spec.paused is false."),
+            Self::Handover => {
+                write!(formatter, "is in a handover. The user is updated when spec.handover is removed.")
+            }
+            Self::Starting => write!(formatter, "is starting. The user is updated when it serves."),
+            Self::Unreachable(why) => write!(formatter, "does not serve: {why}. The operator retries."),
+        }
+    }
+}
+
+/// What has become of the user in etcd.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum InEtcd {
+    Present {
+        cluster_id: String,
+        is_enforced: bool,
+        is_fenced: bool,
+    },
+    Absent,
+    Taken,
+    /// A change has failed.
+    Failed(String),
+    Unknown(Obstacle),
+}
+
+/// What has become of its Secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum InSecret {
+    /// With the end of its certificate, if the operator issues one.
+    Written(Option<Timestamp>),
+    Untouched,
+    Taken,
+    Failed(String),
+}
+
+pub fn status(
+    user: &EtcdUser,
+    refusal: Option<&Refusal>,
+    etcd: &InEtcd,
+    secret: &InSecret,
+    now: Timestamp,
+) -> UserStatus {
+    let mut status = user.status.clone().unwrap_or_default();
+    match secret {
+        InSecret::Written(ends) => {
+            (status.secret, status.certificate_expires) =
+                (Some(user.secret_name()), ends.map(|ends| ends.to_string()));
+        }
+        InSecret::Taken => (status.secret, status.certificate_expires) = (None, None),
+        InSecret::Untouched | InSecret::Failed(_) => {}
+    }
+    match etcd {
+        InEtcd::Present { cluster_id, .. } => status.cluster_id = Some(cluster_id.clone()),
+        InEtcd::Absent | InEtcd::Taken => status.cluster_id = None,
+        // An outage of the cluster is no news about a user that has nothing to wait for.
+        InEtcd::Unknown(obstacle)
+            if !obstacle.ends_access()
+                && !matches!(obstacle, Obstacle::Invalid(_))
+                && refusal.is_none()
+                && matches!(secret, InSecret::Written(_) | InSecret::Untouched)
+                && status.observed_generation == user.metadata.generation
+                && is_true(&status.conditions, READY) =>
+        {
+            return status;
+        }
+        InEtcd::Unknown(_) | InEtcd::Failed(_) => {}
+    }
+    let ((reason, type_), message) = state(user, refusal, etcd, secret);
+    let statement = |type_, status| Statement { type_, status, reason, message: message.clone() };
+    let mut statements = vec![statement(type_, true)];
+    statements.extend((type_ != READY).then(|| statement(READY, false)));
+    let (generation, (reason, summary)) =
+        (user.metadata.generation.unwrap_or_default(), headline(statements.first()));
+    UserStatus {
+        observed_generation: Some(generation),
+        user: Some(user.user_name()),
+        reason: Some(reason),
+        summary: Some(summary),
+        conditions: condition::set(&status.conditions, &statements, generation, now),
+        ..status
+    }
+}
+
+/// The reason, the condition that is true, and the message.
+fn state(
+    user: &EtcdUser,
+    refusal: Option<&Refusal>,
+    etcd: &InEtcd,
+    secret: &InSecret,
+) -> ((Reason, &'static str), String) {
+    let (name, secret_name, (namespace, cluster)) = (user.user_name(), user.secret_name(), user.cluster());
+    let the_cluster = format!("The EtcdCluster {cluster} in {namespace}");
+    let stalled = |reason: Reason, message: String| ((reason, STALLED), message);
+    let retries = |message: String| {
+        ((Reason::ReconcileError, RECONCILING), format!("{message}. The operator retries."))
+    };
+    match (etcd, refusal, secret) {
+        (InEtcd::Unknown(obstacle), ..) if user.metadata.deletion_timestamp.is_some() => (
+            (Reason::Deleting, RECONCILING),
+            format!("The deletion waits until the user is removed from etcd. {the_cluster} {obstacle}"),
+        ),
+        (InEtcd::Unknown(obstacle), Some(refusal), _) if !obstacle.ends_access() => stalled(
+            refusal.reason(),
+            format!("{refusal} What etcd has granted before still holds. {the_cluster} {obstacle}"),
+        ),
+        (InEtcd::Unknown(obstacle), ..)
+            if obstacle.ends_access() || !matches!(secret, InSecret::Failed(_) | InSecret::Taken) =>
+        {
+            (obstacle.reason(), format!("{the_cluster} {obstacle}"))
+        }
+        (InEtcd::Failed(why), ..) => retries(format!("The user {name} cannot be changed in etcd: {why}")),
+        (InEtcd::Taken, ..) => stalled(
+            Reason::NameTaken,
+            format!(
+                "etcd has a user or role {name} that Quorate did not make. Give the EtcdUser another metadata.name, or have those deleted."
+            ),
+        ),
+        (_, Some(refusal), _) => stalled(refusal.reason(), refusal.to_string()),
+        (_, _, InSecret::Taken) => stalled(
+            Reason::NameTaken,
+            format!(
+                "The Secret {secret_name} belongs to another application. Give the EtcdUser another metadata.name, or delete that Secret."
+            ),
+        ),
+        (_, _, InSecret::Failed(why)) => {
+            retries(format!("The Secret {secret_name} is not up to date: {why}"))
+        }
+        (InEtcd::Absent | InEtcd::Unknown(_), ..) => {
+            ((Reason::Deleting, RECONCILING), format!("The user {name} is removed from etcd."))
+        }
+        (InEtcd::Present { is_enforced, is_fenced, .. }, None, _) => {
+            let (reason, state) = match (is_enforced, is_fenced) {
+                (false, _) => (
+                    Reason::NotEnforced,
+                    format!(
+                        "{the_cluster} has auth off, so no permission is enforced: every client can read and write all keys. Its owner must set spec.auth.enabled."
+                    ),
+                ),
+                (true, true) => (
+                    Reason::Fenced,
+                    format!(
+                        "The user {name} gets no permission to write mirrored keys until this site is active."
+                    ),
+                ),
+                (true, false) => (Reason::Healthy, format!("The user {name} has its permissions.")),
+            };
+            let own_certificate = match (secret, user.spec.password) {
+                (InSecret::Written(None), true) => {
+                    " The operator has no CA for this cluster: use a certificate of its owner's CA without a common name."
+                }
+                (InSecret::Written(None), false) => {
+                    " The operator has no CA for this cluster: use a certificate of its owner's CA with the user as common name."
+                }
+                _ => "",
+            };
+            ((reason, READY), state + own_certificate)
+        }
+    }
+}

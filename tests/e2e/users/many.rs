@@ -1,0 +1,94 @@
+//! Many users at once.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use futures::StreamExt;
+use kube::api::ListParams;
+use quorate::api::EtcdUser;
+use quorate_client::users::Admin;
+use serde_json::json;
+
+use super::{apply, client, secret, until};
+use crate::support::{Story, eventually, measured, story_alone};
+
+pub(super) const USERS: usize = 200;
+
+/// Applies them, every tenth with a password, and waits until all are Ready.
+pub(super) async fn apply_many(story: &Story) -> Duration {
+    let begun = Instant::now();
+    let one = async |number: usize| {
+        let spec = json!({"permissions": [{"prefix": format!("/shop/{number}/")}], "password": number.is_multiple_of(10)});
+        apply(story, story, &format!("many-{number}"), spec).await;
+    };
+    futures::stream::iter(0..USERS).for_each_concurrent(8, one).await;
+    eventually("all users are Ready", async || {
+        let users = story.api::<EtcdUser>().list(&ListParams::default()).await.ok()?;
+        users
+            .into_iter()
+            .all(|user| user.status.and_then(|status| status.reason).as_deref() == Some("Healthy"))
+            .then_some(())
+    })
+    .await;
+    begun.elapsed()
+}
+
+/// The operator's requests for EtcdUsers so far. Every sync lists them.
+fn requests() -> String {
+    let metrics = crate::support::kubectl(&["get", "--raw", "/metrics"]);
+    let counts = |line: &&str| {
+        line.starts_with("apiserver_request_total")
+            && line.contains("\"etcdusers\"")
+            && !line.contains("WATCH")
+    };
+    metrics.lines().filter(counts).collect()
+}
+
+#[tokio::test]
+async fn are_added_together_and_then_cost_no_request() {
+    story_alone("many-users", async |story| {
+        story.create(json!({"auth": {"enabled": true}, "access": {"namespaces": [{"name": story.namespace, "prefixes": ["/shop/"]}]}})).await;
+        story.healthy().await;
+        apply(story, story, "first", json!({"permissions": [{"prefix": "/shop/"}]})).await;
+        until(story, "first", "Healthy").await;
+        let admin = Admin::connect(story.addresses().await.values().next().unwrap(), &story.identity().await).await.unwrap();
+        let before = admin.auth_revision().await.unwrap();
+        let mut etcd = client(story, "main", &secret(story, "first-etcd").await.unwrap()).await.unwrap();
+        let (stop, mut written, mut refused) = (AtomicBool::new(false), 0, 0);
+        let writes = async {
+            while !stop.load(Ordering::Relaxed) {
+                match etcd.put("/shop/key", "", None).await {
+                    Ok(_) => written += 1,
+                    Err(error) => {
+                        assert!(error.to_string().contains("revision of auth store is old"), "{error}");
+                        refused += 1;
+                    }
+                }
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let users = async {
+            let took = apply_many(story).await;
+            stop.store(true, Ordering::Relaxed);
+            took
+        };
+        let ((), took) = tokio::join!(writes, users);
+        let changes = admin.auth_revision().await.unwrap() - before;
+        assert_eq!(changes, 5 * USERS as u64, "marker, role, permission, user and its role, and nothing twice");
+
+        let quiet = async |seconds| {
+            let before = requests();
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            requests() == before
+        };
+        eventually("the last statuses are written", async || quiet(5).await.then_some(())).await;
+        let index = async || super::root(story, "main").await.unwrap().status().await.unwrap().raft_index();
+        let entries = index().await;
+        assert!(quiet(65).await, "quiet users cost requests");
+        assert_eq!(index().await, entries, "quiet users make etcd's log grow");
+        measured(&format!(
+            "{USERS} users Ready after {took:.1?}, auth revision +{changes}; a client with a certificate had {written} writes, and had to repeat {refused}"
+        ));
+    })
+    .await;
+}

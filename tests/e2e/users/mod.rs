@@ -1,0 +1,162 @@
+//! EtcdUsers, judged by what etcd lets their Secrets do.
+
+mod clients;
+mod many;
+mod matrix;
+mod pod;
+
+use std::collections::BTreeMap;
+
+use etcd_client::Client;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{Patch, PatchParams};
+use quorate::api::EtcdUser;
+use quorate_client::connect::connect;
+use quorate_client::guest::with_login;
+use quorate_etcd::address::{ClientIdentity, Login};
+use serde_json::{Value, json};
+
+use crate::handover::old::shell;
+use crate::support::{Story, eventually, story};
+
+/// The fields of a Secret.
+pub(crate) type Fields = BTreeMap<String, String>;
+
+/// Creates or changes an EtcdUser in the namespace of `app`. By default it is of the cluster `main` in that of `home`.
+pub(crate) async fn apply(app: &Story, home: &Story, name: &str, mut spec: Value) {
+    spec["clusterRef"] =
+        json!({"name": spec["clusterRef"]["name"].as_str().unwrap_or("main"), "namespace": home.namespace});
+    let user = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdUser", "metadata": {"name": name}, "spec": spec});
+    app.api::<EtcdUser>().patch(name, &PatchParams::apply("e2e"), &Patch::Apply(user)).await.unwrap();
+}
+
+/// Waits for a reason about the present spec. Returns its message.
+pub(crate) async fn until(app: &Story, name: &str, reason: &str) -> String {
+    eventually(&format!("the EtcdUser {name} is {reason}"), async || {
+        let user = app.api::<EtcdUser>().get(name).await.ok()?;
+        let status = user.status.filter(|status| status.observed_generation == user.metadata.generation)?;
+        (status.reason? == reason).then(|| status.conditions[0].message.clone())
+    })
+    .await
+}
+
+pub(crate) async fn secret(app: &Story, name: &str) -> Option<Fields> {
+    let data = app.api::<Secret>().get(name).await.ok()?.data?;
+    Some(data.into_iter().map(|(name, value)| (name, String::from_utf8(value.0).unwrap())).collect())
+}
+
+/// A client with nothing but the fields of a Secret.
+pub(crate) async fn client(home: &Story, cluster: &str, fields: &Fields) -> Option<Client> {
+    let field = |name: &str| fields[name].clone().into_bytes();
+    let identity =
+        ClientIdentity { authority: field("ca.crt"), certificate: field("tls.crt"), key: field("tls.key") };
+    let login = fields
+        .get("password")
+        .map(|password| Login { user: fields["username"].clone(), password: password.clone() });
+    with_login(login, connect(home.addresses_of(cluster).await.values().next()?, Some(&identity))).await.ok()
+}
+
+pub(crate) async fn root(home: &Story, cluster: &str) -> Option<Client> {
+    client(home, cluster, &secret(home, &format!("{cluster}-operator")).await?).await
+}
+
+async fn auth_is_on(home: &Story, cluster: &str) {
+    eventually("auth is on", async || {
+        (home.cluster_named(cluster).await.status?.auth? == "Enabled").then_some(())
+    })
+    .await;
+}
+
+/// Whether a request was permitted. Any other failure than a refusal fails the story.
+fn is_permitted<T>(answer: Result<T, etcd_client::Error>) -> bool {
+    let is_refusal = |text: String| {
+        [
+            "permission denied",
+            "user name not found",
+            "user name is empty",
+            "invalid auth token",
+            "authentication failed",
+        ]
+        .iter()
+        .any(|words| text.contains(words))
+    };
+    answer.inspect_err(|error| assert!(is_refusal(error.to_string()), "{error}")).is_ok()
+}
+
+#[tokio::test]
+async fn users_at_both_sites_of_a_mirror_leave_its_fence_closed() {
+    story("fenced-users", async |story| {
+        let spec = json!({"replicas": 1, "auth": {"enabled": true}, "access": {"namespaces": [{"name": story.namespace, "prefixes": ["/app/"]}]}});
+        let user = |cluster: &str| json!({"clusterRef": {"name": cluster}, "permissions": [{"prefix": "/app/"}]});
+        for cluster in ["main", "second"] {
+            story.create_named(cluster, spec.clone()).await;
+            apply(story, story, cluster, user(cluster)).await;
+        }
+        let writes = async |cluster: &str, user: &str| {
+            let mut etcd = client(story, cluster, &secret(story, &format!("{user}-etcd")).await.unwrap()).await.unwrap();
+            is_permitted(etcd.put("/app/key", user, None).await)
+        };
+        for cluster in ["main", "second"] {
+            until(story, cluster, "Healthy").await;
+            // Otherwise the fence would have to name this role, too.
+            root(story, cluster).await.unwrap().user_delete(format!("{cluster}-client")).await.unwrap();
+        }
+        assert!(writes("main", "main").await);
+        let roles = ["main", "second", "late"].map(|name| format!("{}/{name}", story.namespace));
+        let root_of = |site: &str, cluster: &str| json!({"site": site, "tlsSecretRef": {"name": format!("{cluster}-operator")}});
+        let mirror = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdMirror", "metadata": {"name": "pair"}, "spec": {
+            "sites": [{"name": "a", "clusterRef": {"name": "main"}}, {"name": "b", "clusterRef": {"name": "second"}}],
+            "active": "a",
+            "fence": {"roles": roles, "root": [root_of("a", "main"), root_of("b", "second")]},
+        }});
+        let switch = "kubectl wait em/pair --for=condition=Ready --timeout=4m; quorate mirror switch pair --wait";
+        shell(story, &format!("echo '{mirror}' | kubectl apply -f -; {switch}")).await;
+        apply(story, story, "late", user("main")).await;
+        for user in ["late", "main"] {
+            until(story, user, "Fenced").await;
+            assert!(!writes("main", user).await, "{user} writes behind the fence");
+        }
+        assert!(writes("second", "second").await);
+        shell(story, switch).await;
+        for user in ["late", "main"] {
+            until(story, user, "Healthy").await;
+            assert!(writes("main", user).await);
+        }
+        until(story, "second", "Fenced").await;
+        assert!(!writes("second", "second").await);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_cluster_that_cannot_have_users_is_named_and_holds_no_deletion_up() {
+    story("no-users", async |story| {
+        let spec = json!({"permissions": [{"prefix": "/app/"}]});
+        apply(story, story, "app", spec.clone()).await;
+        assert!(until(story, "app", "ClusterMissing").await.contains("spec.clusterRef"));
+        let access = json!({"namespaces": [{"name": story.namespace, "prefixes": ["/app/"]}]});
+        story.create_named("plain", json!({"replicas": 1, "paused": true, "tls": {"mode": "Disabled"}, "access": access})).await;
+        apply(story, story, "plain", json!({"clusterRef": {"name": "plain"}, "permissions": spec["permissions"]})).await;
+        assert!(until(story, "plain", "TlsDisabled").await.contains("spec.tls.mode"));
+
+        let many = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdUser", "metadata": {"name": "many"}, "spec": {
+            "clusterRef": {"name": "main"}, "permissions": vec![json!({"key": "a"}); 10_000],
+        }});
+        let refused = story.api::<EtcdUser>().patch("many", &PatchParams::apply("e2e"), &Patch::Apply(many)).await.unwrap_err().to_string();
+        assert!(refused.contains("spec.permissions") && refused.contains("at most 32"), "{refused}");
+
+        story.create(json!({"replicas": 1, "auth": {"enabled": true}, "access": access})).await;
+        until(story, "app", "Healthy").await;
+        let fields = secret(story, "app-etcd").await.unwrap();
+        story.patch(json!({"state": "Hibernated"})).await;
+        assert!(until(story, "app", "ClusterNotReady").await.contains("hibernated"));
+        shell(story, "kubectl delete eu app plain --timeout=2m; kubectl wait ec/main --for=jsonpath='{.status.reason}'=Hibernated --timeout=3m").await;
+        story.patch(json!({"state": "Running"})).await;
+        eventually("the user that was deleted meanwhile is refused", async || {
+            let error = client(story, "main", &fields).await?.get("/app/", None).await.err()?;
+            error.to_string().contains("permission denied").then_some(())
+        })
+        .await;
+    })
+    .await;
+}

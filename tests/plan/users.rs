@@ -1,0 +1,217 @@
+//! What an EtcdUser is granted, and the changes in etcd that lead there.
+
+use quorate_api::EtcdUser;
+use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, Grant, PermissionKind, Range};
+use quorate_plan::users::changes::{Taken, Wanted, owned, removal, update};
+use quorate_plan::users::consent::{MOST_USERS, Refusal, Verdict, judge_all};
+use serde_json::{Value, json};
+
+const NAME: &str = "shop/app";
+
+fn user(namespace: &str, name: &str, permissions: &Value) -> EtcdUser {
+    let spec = json!({"clusterRef": {"name": "main", "namespace": "db"}, "permissions": permissions});
+    serde_json::from_value(json!({"metadata": {"namespace": namespace, "name": name}, "spec": spec})).unwrap()
+}
+
+fn judge(users: &[EtcdUser]) -> Vec<Verdict> {
+    let consents = json!([{"name": "shop", "prefixes": ["/shop/"], "readOnlyPrefixes": ["/config/"]}, {"name": "all", "prefixes": ["/"]}]);
+    judge_all(&serde_json::from_value::<Vec<_>>(consents).unwrap(), Some("1"), users)
+}
+
+#[test]
+fn only_what_the_owner_allows_is_granted_and_a_refusal_costs_no_other_permission() {
+    for (namespace, permissions, granted, words) in [
+        ("shop", json!([{"prefix": "/shop/"}, {"key": "/config/a", "access": "Read"}]), 2, ""),
+        ("shop", json!([{"prefix": "/shop/", "access": "Read"}, {"prefix": "/shop/cart/"}]), 2, ""),
+        (
+            "shop",
+            json!([{"prefix": "/shop/a"}, {"prefix": "/shop"}]),
+            1,
+            "[1] is not granted: the EtcdCluster main in db",
+        ),
+        ("shop", json!([{"key": "/config/a"}]), 0, "ReadWrite on \"/config/a\""),
+        (
+            "shop",
+            json!([{"key": "/shop/a"}, {"prefix": "/shop/"}]),
+            1,
+            "[0] is not granted: it overlaps spec.permissions[1]",
+        ),
+        (
+            "shop",
+            json!([{"prefix": "/shop/"}, {"prefix": "/shop/"}]),
+            1,
+            "[1] is not granted: it overlaps spec.permissions[0]",
+        ),
+        ("other", json!([{"prefix": "/shop/"}]), 0, "no users from the namespace other"),
+        ("all", json!([{"prefix": "/"}, {"prefix": "/a/"}]), 1, "own keys"),
+        ("all", json!([{"prefix": "/__", "access": "Read"}]), 0, "own keys"),
+        ("all", json!([{"key": "/__quorate/mirror/dc/fence"}]), 0, "own keys"),
+    ] {
+        let Verdict { grants, refusal } = judge(&[user(namespace, "app", &permissions)]).remove(0);
+        let message = refusal.map(|refusal| refusal.to_string()).unwrap_or_default();
+        assert!(
+            grants.len() == granted && message.contains(words) && message.is_empty() == words.is_empty(),
+            "{permissions}: {grants:?} {message}"
+        );
+    }
+}
+
+#[test]
+fn beyond_the_limit_a_new_user_is_refused_and_no_existing_one() {
+    let mut users: Vec<_> = (0..=MOST_USERS)
+        .map(|number| user("shop", &format!("u{number:04}"), &json!([{"prefix": "/shop/"}])))
+        .collect();
+    for user in &mut users[1..] {
+        user.status.get_or_insert_default().cluster_id = Some("1".to_owned());
+    }
+    let refused: Vec<_> = judge(&users)
+        .into_iter()
+        .enumerate()
+        .filter_map(|(at, verdict)| Some((at, verdict.refusal?)))
+        .collect();
+    assert_eq!(refused, [(0, Refusal::TooMany)]);
+}
+
+/// As in etcd's server/auth/store.go. A request that etcd would refuse fails the test.
+fn apply(store: &mut AuthStore, change: &AuthChange) {
+    match change.clone() {
+        AuthChange::AddUser(user, _) => {
+            assert!(store.users.insert(user.clone()) && store.roles_of.insert(user, Vec::new()).is_none());
+        }
+        AuthChange::DeleteUser(user) => {
+            assert!(store.users.remove(&user) && store.roles_of.remove(&user).is_some());
+        }
+        AuthChange::AddRole(role) => {
+            assert!(store.roles.insert(role.clone()) && store.grants_of.insert(role, Vec::new()).is_none());
+        }
+        AuthChange::DeleteRole(role) => {
+            assert!(store.roles.remove(&role) && store.grants_of.remove(&role).is_some());
+            store.roles_of.values_mut().for_each(|roles| roles.retain(|other| *other != role));
+        }
+        AuthChange::GrantRole { user, role } => store.roles_of.get_mut(&user).unwrap().push(role),
+        AuthChange::RevokeRole { user, role } => {
+            store.roles_of.get_mut(&user).unwrap().retain(|other| *other != role);
+        }
+        AuthChange::Grant(role, grant) => {
+            let grants = store.grants_of.get_mut(&role).unwrap();
+            match grants.iter_mut().find(|other| other.range.key == grant.range.key) {
+                Some(first) if first.range == grant.range => *first = grant,
+                Some(_) | None => grants.push(grant),
+            }
+        }
+        AuthChange::Revoke(role, range) => {
+            assert!(
+                store.grants_of.get_mut(&role).unwrap().extract_if(.., |grant| grant.range == range).count()
+                    > 0
+            );
+        }
+    }
+}
+
+fn wanted(grants: &[Grant]) -> Wanted {
+    Wanted { grants: grants.to_vec(), credential: Some(Credential::Certificate) }
+}
+
+fn converge(store: &mut AuthStore, grants: &[Grant], fenced: &Fences) {
+    for change in update(store, NAME, &wanted(grants), fenced).unwrap() {
+        apply(store, &change);
+    }
+    assert_eq!(update(store, NAME, &wanted(grants), fenced), Ok(Vec::new()), "nothing changes to and fro");
+}
+
+fn grant(kind: PermissionKind, range: Range) -> Grant {
+    Grant { kind, range }
+}
+
+#[test]
+fn from_any_drift_and_after_any_interruption_the_user_becomes_what_is_wanted() {
+    use PermissionKind::{Read, ReadWrite, Write};
+    let all = [
+        grant(Read, Range::key("/a")),
+        grant(ReadWrite, Range::prefix("/a")),
+        grant(Read, Range::prefix("/a")),
+        grant(Write, Range::prefix("/b")),
+        grant(ReadWrite, Range::prefix("")),
+    ];
+    let goals = [
+        vec![all[0].clone()],
+        vec![all[1].clone()],
+        vec![all[2].clone(), grant(ReadWrite, Range::prefix("/b"))],
+    ];
+    for (drift, goal) in (0..32).flat_map(|drift| goals.iter().map(move |goal| (drift, goal))) {
+        let mut begin = AuthStore::default();
+        if drift > 0 {
+            converge(&mut begin, &[], &Fences::default());
+            begin.grants_of.insert(
+                NAME.to_owned(),
+                (0..5).filter(|bit| drift >> bit & 1 == 1).map(|bit| all[bit].clone()).collect(),
+            );
+            begin.roles_of.insert(NAME.to_owned(), vec!["root".to_owned()]);
+        }
+        let changes = update(&begin, NAME, &wanted(goal), &Fences::default()).unwrap();
+        for sent in 0..=changes.len() {
+            let mut store = begin.clone();
+            changes[..sent].iter().for_each(|change| apply(&mut store, change));
+            converge(&mut store, goal, &Fences::default());
+            let found = &store.grants_of[NAME];
+            assert!(
+                found.len() == goal.len() && goal.iter().all(|grant| found.contains(grant)),
+                "{changes:?} gives {found:?}"
+            );
+            assert_eq!(store.roles_of[NAME], [NAME]);
+        }
+    }
+}
+
+#[test]
+fn a_removal_ends_the_access_first_and_can_be_interrupted() {
+    let mut store = AuthStore::default();
+    converge(&mut store, &[grant(PermissionKind::Read, Range::key("/a"))], &Fences::default());
+    while owned(&store).eq([NAME]) {
+        let first = removal(&store, NAME).remove(0);
+        apply(&mut store, &first);
+        assert!(store.users.is_empty());
+    }
+    assert_eq!(store, AuthStore::default());
+}
+
+#[test]
+fn a_user_or_role_without_the_marker_is_not_changed() {
+    for change in
+        [AuthChange::AddRole(NAME.to_owned()), AuthChange::AddUser(NAME.to_owned(), Credential::Certificate)]
+    {
+        let mut store = AuthStore::default();
+        apply(&mut store, &change);
+        apply(&mut store, &AuthChange::AddRole("quorate.dev/owns/root".to_owned()));
+        assert_eq!(
+            (update(&store, NAME, &wanted(&[]), &Fences::default()), owned(&store).count()),
+            (Err(Taken), 0)
+        );
+    }
+}
+
+#[test]
+fn a_fence_is_not_repaired_and_a_new_user_does_not_open_it() {
+    let both = |kind| {
+        [grant(kind, Range::prefix("/mirrored/")), grant(PermissionKind::ReadWrite, Range::prefix("/local/"))]
+    };
+    let (mut store, fenced) =
+        (AuthStore::default(), Fences { mirrored: vec![Range::prefix("/mirrored/a")], ..Fences::default() });
+    converge(&mut store, &both(PermissionKind::ReadWrite), &fenced);
+    assert_eq!(store.grants_of[NAME], both(PermissionKind::Read));
+    converge(&mut store, &both(PermissionKind::ReadWrite), &Fences::default());
+    assert_eq!(store.grants_of[NAME], both(PermissionKind::ReadWrite));
+
+    // What exists is revoked only if it is known to be mirrored, and the fence does not do that itself.
+    let recorded =
+        Fences { recorded: vec![(NAME.to_owned(), Range::prefix("/mirrored/"))], ..fenced.clone() };
+    let unknown = Fences { has_unknown: true, ..Fences::default() };
+    for (fences, kind) in [
+        (recorded, PermissionKind::ReadWrite),
+        (unknown, PermissionKind::ReadWrite),
+        (fenced, PermissionKind::Read),
+    ] {
+        converge(&mut store, &both(PermissionKind::ReadWrite), &fences);
+        assert_eq!(store.grants_of[NAME], both(kind));
+    }
+}
