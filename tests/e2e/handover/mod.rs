@@ -3,6 +3,7 @@
 mod hosts;
 pub(crate) mod old;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,10 +12,11 @@ use old::{
     adopt, as_root, clients_live, endpoints, goal, install, shell, start_clients, stop_guest, try_shell,
     under_load,
 };
+use quorate::api::EtcdCluster;
 use quorate_client::connect::connect;
 use serde_json::{Value, json};
 
-use crate::operator::kill_operators;
+use crate::operator::kill_operators_once;
 use crate::support::{Story, eventually, full, measured, story, story_alone};
 
 /// Edits the spec, and waits for the end of all roll-outs.
@@ -150,9 +152,27 @@ async fn a_handover_is_called_off_while_operators_are_killed() {
             shell(story, "kubectl wait ec main --for=delete --timeout=8m").await;
             stop.store(true, Ordering::Relaxed);
         });
-        // A guest is removed only after one operator has compared the keys, which takes several observations of 2 s.
-        let lives = Duration::from_secs(2)..=Duration::from_secs(20);
-        let (verdict, kills) = tokio::join!(handover, kill_operators(lives, &stop));
+        // Once at each step. By a timer, no operator might live as long as the comparison of keys before a guest's removal takes.
+        let killer = async {
+            let mut steps = BTreeSet::new();
+            while !stop.load(Ordering::Relaxed) {
+                let status =
+                    story.api::<EtcdCluster>().get("main").await.ok().and_then(|cluster| cluster.status);
+                let step = status.map(|status| {
+                    (
+                        status.summary,
+                        status.members.len(),
+                        status.handover.map(|handover| handover.guests.len()),
+                    )
+                });
+                if step.is_some() && !steps.contains(&step) && kill_operators_once().await > 0 {
+                    steps.insert(step);
+                }
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+            steps.len()
+        };
+        let (verdict, kills) = tokio::join!(handover, killer);
         let mut etcd = as_root(connect(endpoints(story).await.values().next().unwrap(), None)).await.unwrap();
         let members = etcd.member_list().await.unwrap();
         assert_eq!(
@@ -160,7 +180,7 @@ async fn a_handover_is_called_off_while_operators_are_killed() {
             [true; 3]
         );
         measured(&format!(
-            "called off from 1+3 by a deletion, {kills} operators killed; {}",
+            "called off from 1+3 by a deletion, operators killed at {kills} steps; {}",
             verdict.summary()
         ));
     })

@@ -15,7 +15,7 @@ use quorate_history::check::{Verdict, check};
 use quorate_history::record;
 use serde_json::json;
 
-use crate::support::{Story, eventually, pod_is_ready};
+use crate::support::{Story, eventually};
 
 const PASSWORD: &str = "open sesame";
 
@@ -153,7 +153,7 @@ pub(super) async fn clients_live(story: &Story, key: &str) {
             story.api::<Pod>().logs(name, &LogParams::default()).await.ok()?.contains(&key).then_some(())
         };
         eventually(&format!("the watch of {name} sees {key}"), has_seen).await;
-        assert!(pod_is_ready(&story.pod(name).await.unwrap()));
+        story.pod_ready(name).await;
         assert_eq!(
             etcd.get(format!("lease/{name}"), None).await.unwrap().count(),
             1,
