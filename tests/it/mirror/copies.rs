@@ -166,12 +166,12 @@ async fn distance_to_the_target_does_not_set_the_rate() {
     let Pair { source, target } = &Pair::of("3.6").await;
     target.distance(Duration::from_millis(30));
     source.etcd.fill("/k", 20_000, 100).await;
-    let begun = Instant::now();
     let done = ended(source, target, &["--once"]).await;
-    let rate = 20_000.0 / begun.elapsed().as_secs_f64();
     assert_eq!(done.code, Some(0), "{}", done.said);
-    println!("measured: {rate:.0} keys a second over 30 ms");
-    assert!(rate > 3_000.0, "one key a round trip would be 33; {rate:.0}");
+    // Each transaction costs a round trip, and raises the target's revision by one.
+    let round_trips = target.etcd.client().await.status().await.unwrap().header().unwrap().revision();
+    println!("measured: 20000 keys in {round_trips} transactions");
+    assert!(round_trips < 200, "{round_trips} transactions");
     alike(source, "", target, "").await;
 }
 
