@@ -13,7 +13,7 @@ use super::apiserver::text;
 use super::etcd::{Disk, Start};
 use super::invariants::Truth;
 use super::operator::{Fault, Moment, Operator, Shared, lock};
-use super::search::search;
+use super::search::{first_seed, search};
 use super::story::{Act, key, run_story, spec};
 use super::{CLUSTER, World, kubelet, strangers};
 
@@ -153,6 +153,10 @@ pub(crate) async fn perform(shared: &Shared, operators: &mut [Operator; 2], verb
 
 /// All faults end, and the user follows the status until one side has the cluster.
 async fn finish(shared: &Shared, operators: &mut [Operator; 2], goal: &str) {
+    // Otherwise the search would shorten every failing story to this act alone.
+    if lock(shared).cluster().is_none() {
+        return;
+    }
     super::rest::remove_faults(&mut lock(shared));
     edit(&mut lock(shared), goal);
     for operator in operators.iter_mut() {
@@ -252,7 +256,9 @@ fn no_handover_breaks_an_invariant() {
     let minutes = std::env::var("QUORATE_EXPLORE_MINUTES")
         .ok()
         .map(|minutes| std::time::Duration::from_mins(minutes.parse().unwrap()));
-    let seeds = minutes.map_or(0..quick_or_thorough(40, 600), |_| rand::random::<u32>().into()..u64::MAX);
+    let first = first_seed();
+    let seeds =
+        minutes.map_or(first..first + quick_or_thorough(40, 600), |_| rand::random::<u32>().into()..u64::MAX);
     let begun = std::time::Instant::now();
     let count =
         search(seeds, story, checked_plan, || minutes.is_some_and(|minutes| begun.elapsed() > minutes))
@@ -290,6 +296,13 @@ fn a_guest_that_only_the_operator_cannot_reach_stays() {
 fn beside_a_single_guest_a_member_stays_a_learner() {
     run(
         "guests begin 1; work 60; expect Handover Trying; expect voters 1; expect learners 1; guests finish Take; settle",
+    );
+}
+
+#[test]
+fn a_handover_from_a_single_guest_is_called_off_after_members_vote() {
+    run(
+        "guests begin 1; guests goal Take; work 80; put; expect voters 4; guests finish Give; expect members old-0",
     );
 }
 

@@ -328,7 +328,7 @@ pub(crate) fn first(
 }
 
 /// QUORATE_FIRST_SEED sets the first seed, to run some seeds again.
-fn first_seed() -> u64 {
+pub(crate) fn first_seed() -> u64 {
     std::env::var("QUORATE_FIRST_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 

@@ -144,8 +144,9 @@ pub(super) fn leaving<'a>(roster: &'a Roster<'a>) -> Option<&'a Member<'a>> {
     let gives = handover.goal == Goal::Give && roster.healthy_guests() >= usize::from(handover.voters);
     let leaves = |member: &&Member| {
         let is_lost = member.is_down() && member.defect().is_some();
-        (gives || is_lost)
-            && safety::allows(roster, Disruption::Leave { member, list: roster.size() }).is_ok()
+        // A healthy member that is needed for quorum runs until it is removed, as beside a single guest.
+        let list = roster.size().saturating_sub(usize::from(member.healthy));
+        (gives || is_lost) && safety::allows(roster, Disruption::Leave { member, list }).is_ok()
     };
     let order = |member: &&Member| {
         (member.healthy, Some(member.id) != observed.record.leaving, Some(member.id) == roster.leader)
