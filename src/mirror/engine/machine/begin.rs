@@ -272,6 +272,7 @@ impl Machine {
             // The first sample may be outdated by now.
             self.forget_watch();
         }
+        self.last_landed = stored.modified;
         self.stored = Some((checkpoint, stored.value));
         self.position = position;
         // Evaluated before the position changes: a plan's hash contains the checkpoint that the user has seen.

@@ -371,6 +371,8 @@ pub struct Machine {
     ticks: u32,
     scan: pages::Pages,
     foreign: foreign::Foreign,
+    /// Target revision of the last transaction with a checkpoint.
+    last_landed: i64,
     /// Why the scan began, and the counters at that time.
     scanning: (&'static str, Stats),
     resynced: Option<Resynced>,
@@ -513,6 +515,7 @@ impl Machine {
             ticks: 0,
             scan: pages::Pages::default(),
             foreign: foreign::Foreign::default(),
+            last_landed: 0,
             scanning: ("an interrupted scan was resumed", Stats::default()),
             resynced: None,
             counts: Counts::default(),

@@ -199,6 +199,11 @@ impl Machine {
         };
         let revision = page.revision;
         if self.stage == Stage::Running {
+            // Pages are read with quorum, so the source was restored. The next sample shows that, and stops the mirror.
+            if scan.cursor.is_some() && revision < scan.revision {
+                self.scan.forget();
+                return self.on_source_silent();
+            }
             if self.scan.target_keys.is_none() {
                 return self.ask(Asked::Count, Command::CountTarget);
             }

@@ -30,9 +30,23 @@ impl Machine {
                         (false, false, false) => "others wrote to the target",
                     };
                     let (config, began) = (self.settings.config.clone(), self.counter() + 1);
+                    self.return_to_stored_cursor();
                     self.scan_anew(&config, began, why);
                 }
                 if self.position.scan().is_some() { self.go_on_with_pages() } else { self.go_on_streaming() }
+            }
+        }
+    }
+
+    /// A first sync that begins again owns only what a checkpoint records, as after a crash. Behind a cursor that has moved in memory
+    /// only, another client may have created a key.
+    fn return_to_stored_cursor(&mut self) {
+        let (Position::First(scan), Some((stored, _))) = (&mut self.position, &self.stored) else { return };
+        let recorded = stored.position.scan().filter(|_| stored.config == self.settings.config);
+        scan.cursor = recorded.and_then(|recorded| recorded.cursor.clone());
+        for revision in recorded.iter().flat_map(|recorded| &recorded.written).chain([&self.last_landed]) {
+            if !scan.written.contains(revision) {
+                scan.written.push(*revision);
             }
         }
     }
@@ -181,6 +195,7 @@ impl Machine {
     fn landed(&mut self, answer: Option<&TxnAnswer>, revision: i64) {
         let Some(flight) = self.flight.take() else { return };
         self.foreign.wrote(revision);
+        self.last_landed = revision;
         self.stats.transactions += 1;
         self.stats.operations += flight.size.0 as u64;
         self.stats.bytes += flight.size.1 as u64;
