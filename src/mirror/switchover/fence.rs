@@ -66,6 +66,14 @@ pub struct Fenced<'a> {
     pub spans: &'a [Span],
 }
 
+/// Whether a role is named `namespace/name`.
+fn is_of_an_etcd_user(role: &str) -> bool {
+    let is_name = |name: &str| {
+        !name.is_empty() && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'))
+    };
+    role.split_once('/').is_some_and(|(namespace, name)| is_name(namespace) && is_name(name))
+}
+
 fn span_of(range: &Range) -> Span {
     let start = if range.key.is_empty() { vec![0] } else { range.key.clone() };
     let end = match range.end.as_slice() {
@@ -174,9 +182,11 @@ impl Book {
                 "the role root cannot be restricted: name the roles of the writers instead".to_owned(),
             );
         }
-        // The role of an EtcdUser, `namespace/name`, exists at one site only. If it is misspelt, its user is found as a writer below.
+        // The role of an EtcdUser exists at one site only. If it is misspelt, its user is found as a writer below.
+        let fences_any = fenced.roles.iter().any(|role| self.roles.contains_key(role));
+        let may_be_missing = |role: &str| fences_any && is_of_an_etcd_user(role);
         if let Some(missing) =
-            fenced.roles.iter().find(|role| !role.contains('/') && !self.roles.contains_key(*role))
+            fenced.roles.iter().find(|role| !self.roles.contains_key(*role) && !may_be_missing(role))
         {
             return Some(format!("there is no role {missing}"));
         }
@@ -260,6 +270,24 @@ mod tests {
         assert_eq!(refused(&mirror, Some("user-mirror"), &["/a/"]), holds);
         assert!(refused(&mirror, Some("user-writers"), &["/a/"]).contains("of its own"));
         assert!(refused(&book(&[]), None, &["/a/"]).contains("no role writers"));
+    }
+
+    #[test]
+    fn only_the_role_of_an_etcd_user_may_be_missing_beside_another() {
+        let writes = || vec![grant(PermissionKind::ReadWrite, "/a/", "/a0")];
+        let book = book(&[("shop/app", writes()), ("shop/batch", writes())]);
+        let refusal = |roles: &str| {
+            let roles: Vec<String> = roles.split(' ').map(str::to_owned).collect();
+            book.refusal(&Fenced { roles: &roles, own: None, spans: &[Span::of_prefix(b"/a/")] })
+        };
+        assert_eq!(refusal("shop/app shop/batch standby/app"), None);
+        assert_eq!(refusal("standby/app").unwrap(), "there is no role standby/app");
+        assert_eq!(refusal("shop/app shop/batch /a/writers").unwrap(), "there is no role /a/writers");
+        assert!(
+            refusal("shop/app shop/bacth")
+                .unwrap()
+                .contains("could still write mirrored keys through the role shop/batch")
+        );
     }
 
     #[test]
