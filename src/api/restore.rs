@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::backup::{BackupStore, has_day_and_zone, is_one_moment};
 use crate::crd;
 use crate::reference::ClusterRef;
+use crate::rules::name_fits_a_label;
 
 /// The backup to restore and the cluster to overwrite. It cannot be changed: create another EtcdRestore.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -204,12 +205,6 @@ pub(crate) fn definition() -> CustomResourceDefinition {
 fn stays() -> Rule {
     Rule::new("!has(oldSelf.spec) || self.spec == oldSelf.spec")
         .message("spec of an EtcdRestore cannot change, because it happens once. Create another EtcdRestore.")
-}
-
-fn name_fits_a_label() -> Rule {
-    Rule::new("self.metadata.name.size() <= 63").message(
-        "metadata.name must be at most 63 characters, because it becomes a label. Choose a shorter name.",
-    )
 }
 
 fn names_one_state() -> Rule {

@@ -113,6 +113,12 @@ const OWNED_FLAGS: &[(&str, &[&str])] = &[
     ),
 ];
 
+pub(crate) fn name_fits_a_label() -> Rule {
+    Rule::new("self.metadata.name.size() <= 63").message(
+        "metadata.name must be at most 63 characters, because it becomes a label. Choose a shorter name.",
+    )
+}
+
 /// A rule whose message is an expression too, so that it shows the refused values.
 pub(crate) fn explained(rule: String, message: &str) -> Rule {
     Rule { message: Some(Message::Expression(message.to_owned())), ..Rule::new(rule) }

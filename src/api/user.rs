@@ -15,6 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::crd;
+use crate::rules::name_fits_a_label;
 
 /// The cluster, and what the application may do there.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -150,12 +151,6 @@ impl Permission {
 /// The CRD.
 pub(crate) fn definition() -> CustomResourceDefinition {
     crd::definition::<EtcdUser>(|_| ())
-}
-
-fn name_fits_a_label() -> Rule {
-    Rule::new("self.metadata.name.size() <= 63").message(
-        "metadata.name must be at most 63 characters, because it becomes a label. Choose a shorter name.",
-    )
 }
 
 fn has_prefix_or_key() -> Rule {

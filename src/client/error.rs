@@ -4,20 +4,24 @@ pub use quorate_etcd::error::EtcdError;
 
 /// The kind of the error, if it is one that callers handle specially.
 pub fn classify(error: &etcd_client::Error) -> Option<EtcdError> {
-    EtcdError::of(&error_message(error))
+    EtcdError::of(&whole_message(error))
 }
 
 /// etcd's message, or the transport's. The `Display` of a gRPC status would add its code and nested causes.
 pub fn error_message(error: &etcd_client::Error) -> String {
+    readable(whole_message(error))
+}
+
+fn whole_message(error: &etcd_client::Error) -> String {
     if let etcd_client::Error::GRpcStatus(status) = error {
         return with_causes(status.message().to_owned(), status);
     }
-    chain(error)
+    with_causes(error.to_string(), error)
 }
 
 /// An error and its causes in one line.
 pub fn chain(error: &dyn std::error::Error) -> String {
-    with_causes(error.to_string(), error)
+    readable(with_causes(error.to_string(), error))
 }
 
 fn with_causes(mut text: String, error: &dyn std::error::Error) -> String {
@@ -29,7 +33,11 @@ fn with_causes(mut text: String, error: &dyn std::error::Error) -> String {
         }
         cause = source.source();
     }
-    // A connection that has failed before has tonic's error in its `Debug` form, which ends with the system's message.
+    text
+}
+
+/// A connection that has failed before has tonic's error in its `Debug` form, which ends with the system's message.
+fn readable(text: String) -> String {
     let readable = text.split_once("tonic::transport::Error(").and_then(|(before, debug)| {
         Some(format!("{before}{}", debug.rsplit_once("message: \"")?.1.split_once('"')?.0))
     });

@@ -12,6 +12,7 @@ use kube::{Api, Resource, ResourceExt};
 use quorate_api::condition::STALLED;
 use quorate_api::reason::Reason;
 use quorate_client::error::chain;
+use quorate_plan::names::is_name;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -179,11 +180,6 @@ pub async fn reconcile<K: Kind>(
         }
     }
     Ok(Action::Wait(PAUSE))
-}
-
-pub(crate) fn is_name(name: &str) -> bool {
-    name.starts_with(char::is_alphanumeric)
-        && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-.".contains(letter))
 }
 
 fn unless_cached(result: Result<Action, ReconcileError>) -> Result<Action, ReconcileError> {

@@ -117,6 +117,12 @@ pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// Field manager of the operator.
 pub const MANAGER: &str = "quorate";
 
+/// Whether text can be the name of an object, and so a part of a URL.
+pub fn is_name(name: &str) -> bool {
+    name.starts_with(char::is_alphanumeric)
+        && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-.".contains(letter))
+}
+
 /// Name of a member, its Pod and its volume.
 pub fn member(cluster: &str, serial: i32) -> String {
     format!("{cluster}-{serial}")

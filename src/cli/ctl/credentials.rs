@@ -13,6 +13,7 @@ use kube::api::Api;
 use quorate_api::EtcdUser;
 use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_plan::names::is_name;
 use tempfile::TempDir;
 
 use crate::connect::Host;
@@ -72,10 +73,6 @@ impl CertificateFiles {
     /// Stores the certificate of an EtcdUser of `cluster`, and keeps its password.
     pub(super) async fn of_user(host: &Host, cluster: &str, user: &str) -> anyhow::Result<Self> {
         let (namespace, name) = user.split_once('/').unwrap_or((&host.namespace, user));
-        let is_name = |name: &str| {
-            name.starts_with(char::is_alphanumeric)
-                && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-.".contains(letter))
-        };
         if !is_name(namespace) || !is_name(name) {
             return Err(Problem::Usage(format!(
                 "--as {user:?} is no EtcdUser: write NAME or NAMESPACE/NAME"

@@ -72,7 +72,7 @@ pub fn fields(user: &EtcdUser, desired: &Desired, certificate: Fields, password:
     all.map(|(name, value)| (name.to_owned(), value)).chain(certificate).collect()
 }
 
-/// A new Secret, or a merge patch for the observed one; `None` if that is as it should be.
+/// Returns the manifest to create the Secret, a merge patch to update it, or `None` if it is up to date.
 pub fn manifest(user: &EtcdUser, observed: Option<&Secret>, fields: &Fields) -> Option<Value> {
     let (name, uid) = (user.name_any(), user.uid().unwrap_or_default());
     let mut metadata = json!({

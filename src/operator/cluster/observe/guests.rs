@@ -16,13 +16,13 @@ use quorate_etcd::membership::Members;
 use quorate_etcd::survey::{Answer, ListedMember, Silence};
 use quorate_plan::desired::Desired;
 use quorate_plan::names;
+use quorate_plan::names::is_name;
 use quorate_plan::observed::Observed;
 use quorate_plan::observed::guests::{Access, AskedGuest, GuestPod, PodName, Route, client_url, host};
 use quorate_plan::tls::credentials::{SecretState, operator_identity};
 
 use crate::context::Context;
 use crate::read::{ObserveError, get, read};
-use crate::reconcile::is_name;
 
 const RECREATION: Duration = Duration::from_secs(2);
 
