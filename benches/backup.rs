@@ -10,6 +10,8 @@
 
 #[path = "shared/memory.rs"]
 mod memory;
+#[path = "shared/puts.rs"]
+mod puts;
 #[path = "shared/results.rs"]
 mod results;
 
@@ -18,11 +20,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use puts::puts;
 use quorate_pair::etcd::{Etcd, Settings};
 use quorate_pair::programs::{Running, program, until};
 use results::Spread;
 use tempfile::TempDir;
-use tokio::task::JoinSet;
 
 const MINOR: &str = "3.6";
 /// Size of a value in the large database.
@@ -176,27 +178,6 @@ async fn restores(plan: &Plan, folder: &Path, table: &mut Table) {
         runs.push((theirs, serves(fetch, &["--bump-revision=1000000000", "--mark-compacted"]).await));
     }
     table.compare("from that backup to a member that serves, s", &runs, TOOLS);
-}
-
-/// Puts at fixed times. Returns when each revision was sent, and the 99th percentile of the latencies in milliseconds.
-async fn puts(etcd: &Etcd, rate: u32, length: Duration) -> (Vec<(i64, Instant)>, f64) {
-    let (client, mut puts) = (etcd.client().await, JoinSet::new());
-    let all = rate * u32::try_from(length.as_secs()).unwrap();
-    let begun = Instant::now();
-    for number in 0..all {
-        tokio::time::sleep_until((begun + Duration::from_secs(1) * number / rate).into()).await;
-        let mut client = client.kv_client();
-        puts.spawn(async move {
-            let sent = Instant::now();
-            let answer = client.put(format!("/live/{:05}", number % 10_000), vec![b'v'; 100], None).await;
-            (answer.unwrap().header().unwrap().revision(), sent, sent.elapsed())
-        });
-    }
-    let mut done = puts.join_all().await;
-    done.sort_by_key(|(.., took)| *took);
-    let late = done.get(done.len() * 99 / 100).map_or(0.0, |(.., took)| took.as_secs_f64() * 1000.0);
-    done.sort_by_key(|(revision, ..)| *revision);
-    (done.into_iter().map(|(revision, sent, _)| (revision, sent)).collect(), late)
 }
 
 /// When each revision was the last one in the folder, until it has so many more.

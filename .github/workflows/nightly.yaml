@@ -21,6 +21,8 @@ jobs:
           - kubernetes-1.33
           - addons
           - clients
+          - dashboards
+          - diagnosis
           - kind
           - quiet-clusters
           - many-at-once

@@ -294,7 +294,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          description: 'The database of {{ $labels.pod }} of {{ $labels.cluster }} fills {{ $value }} % of its quota; at 100 % writes are refused.'
+          description: 'The database of {{ $labels.pod }} of {{ $labels.cluster }} fills {{ $value }} % of its quota; at 100 % writes are refused. `kubectl quorate du` shows what fills it.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcddatabasequotalowspace
       - alert: etcdExcessiveDatabaseGrowth
         expr: >-
@@ -304,7 +304,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          description: 'At this pace the database of {{ $labels.pod }} of {{ $labels.cluster }} reaches its quota within 4 hours.'
+          description: 'At this pace the database of {{ $labels.pod }} of {{ $labels.cluster }} reaches its quota within 4 hours. `kubectl quorate top` shows who writes.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdexcessivedatabasegrowth
       - alert: etcdDatabaseHighFragmentationRatio
         expr: >-

@@ -19,6 +19,9 @@ pub enum Damage {
     /// A page that the database needs.
     #[error("its page {0} is damaged")]
     Page(u64),
+    /// The file is shorter than its database.
+    #[error("it was cut")]
+    Cut,
     /// An entry that etcd would not have written.
     #[error("one of its records is damaged")]
     Record,
@@ -33,6 +36,7 @@ pub struct Database<P> {
     length: u64,
     page_size: u64,
     root: u64,
+    size: u64,
 }
 
 /// Called for each entry of a bucket, in the order of the keys.
@@ -55,6 +59,8 @@ const DEEPEST: usize = 32;
 struct Meta {
     page_size: u64,
     root: u64,
+    /// Number of pages, free ones included.
+    pages: u64,
     transaction: u64,
 }
 
@@ -65,7 +71,12 @@ impl Meta {
         let page_size = u64::from(u32_at(meta, 8)?);
         let valid =
             u32_at(meta, 0)? == MAGIC && u64_at(meta, META)? == sum && PAGE_SIZES.contains(&page_size);
-        valid.then_some(Self { page_size, root: u64_at(meta, 16)?, transaction: u64_at(meta, 48)? })
+        valid.then_some(Self {
+            page_size,
+            root: u64_at(meta, 16)?,
+            pages: u64_at(meta, 40)?,
+            transaction: u64_at(meta, 48)?,
+        })
     }
 }
 
@@ -101,8 +112,13 @@ impl<P: Pages> Database<P> {
             None => PAGE_SIZES.into_iter().find_map(meta),
         };
         let newest = first.into_iter().chain(second).max_by_key(|meta| meta.transaction);
-        let Meta { page_size, root, .. } = newest.ok_or(Damage::NoDatabase)?;
-        Ok(Self { pages, length, page_size, root })
+        let Meta { page_size, root, pages: count, .. } = newest.ok_or(Damage::NoDatabase)?;
+        Ok(Self { pages, length, page_size, root, size: count.saturating_mul(page_size) })
+    }
+
+    /// Bytes of all its pages. A member's file may be longer.
+    pub fn size(&self) -> u64 {
+        self.size
     }
 
     fn root(&self) -> Result<Bucket<'_, P>, Damage> {
@@ -168,13 +184,26 @@ struct Walk {
     left: u64,
     /// The last key. bbolt panics at keys that are out of order.
     last: Option<Vec<u8>>,
+    is_reversed: bool,
 }
 
 impl<P: Pages> Bucket<'_, P> {
     /// Calls `each` for every entry, in the order of the keys.
     pub fn for_each(&self, each: &mut Each) -> Result<(), Damage> {
-        let mut walk = Walk { left: self.database.length / self.database.page_size, last: None };
-        self.walk(&self.page, self.number, 0, &mut walk, each)
+        self.visit(false, each).map(drop)
+    }
+
+    /// The same from the last key to the first. Returns the bytes of the bucket's own pages.
+    pub fn for_each_reversed(&self, each: &mut Each) -> Result<u64, Damage> {
+        self.visit(true, each)
+    }
+
+    fn visit(&self, is_reversed: bool, each: &mut Each) -> Result<u64, Damage> {
+        let Database { length, page_size, .. } = *self.database;
+        let mut walk = Walk { left: length / page_size, last: None, is_reversed };
+        self.walk(&self.page, self.number, 0, &mut walk, each)?;
+        let first = if self.number == 0 { 0 } else { self.page.len() as u64 };
+        Ok(first + (length / page_size - walk.left) * page_size)
     }
 
     /// The value of a key.
@@ -215,11 +244,15 @@ impl<P: Pages> Bucket<'_, P> {
         each: &mut Each,
     ) -> Result<(), Damage> {
         let damaged = || Damage::Page(number);
-        let (kind, rows) = rows(page).ok_or_else(damaged)?;
-        for row in rows {
+        let (kind, mut rows) = rows(page).ok_or_else(damaged)?;
+        while let Some(row) = if walk.is_reversed { rows.next_back() } else { rows.next() } {
             if kind == LEAF {
                 let (key, value) = entry(page, row).ok_or_else(damaged)?;
-                if walk.last.as_deref().is_some_and(|last| last >= key) {
+                if walk
+                    .last
+                    .as_deref()
+                    .is_some_and(|last| if walk.is_reversed { last <= key } else { last >= key })
+                {
                     return Err(damaged());
                 }
                 key.clone_into(walk.last.get_or_insert_default());
@@ -237,7 +270,7 @@ impl<P: Pages> Bucket<'_, P> {
 }
 
 /// The kind of a page, and the places of its rows.
-fn rows(page: &[u8]) -> Option<(u16, impl Iterator<Item = usize> + use<>)> {
+fn rows(page: &[u8]) -> Option<(u16, impl DoubleEndedIterator<Item = usize> + use<>)> {
     let count = usize::from(u16_at(page, 10)?);
     let kind = u16_at(page, 8).filter(|kind| *kind == LEAF || (*kind == BRANCH && count > 0))?;
     Some((kind, (0..count).map(|row| HEADER + row * ROW)))

@@ -8,10 +8,10 @@ use crate::bolt::{Damage, Database, Pages};
 pub use crate::released::Keys;
 
 /// The bucket with a record for each change of a key.
-pub(crate) const KEYS: &[u8] = b"key";
-pub(crate) const META: &[u8] = b"meta";
+pub const KEYS: &[u8] = b"key";
+pub const META: &[u8] = b"meta";
 /// The revisions up to which history was compacted, and will be.
-pub(crate) const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
+pub const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 
 /// The version of the database's format, such as 3.6.0.
 const VERSION: &[u8] = b"storageVersion";
@@ -57,7 +57,7 @@ struct Versioned {
 }
 
 /// The revision of a record: that of its transaction, and its place in it.
-pub(crate) type Revision = (i64, i64);
+pub type Revision = (i64, i64);
 
 /// Stands for a key in memory. It has 128 bits, because a collision would drop a key from a rebuilt database.
 pub(crate) type KeyHash = (u64, u64);
@@ -105,7 +105,7 @@ pub(crate) fn record_name((revision, place): Revision, deleted: bool) -> Vec<u8>
 }
 
 /// Reads the name of a record: 8 bytes, `_`, 8 bytes, and `t` if the key was deleted.
-pub(crate) fn revision(name: &[u8]) -> Option<(Revision, bool)> {
+pub fn revision(name: &[u8]) -> Option<(Revision, bool)> {
     let number = |from: usize| Some(i64::from_be_bytes(name.get(from..from + 8)?.try_into().ok()?));
     let deleted = match name.get(17..)? {
         b"" => false,

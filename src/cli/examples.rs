@@ -14,6 +14,10 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         ],
     ),
     ("users", &["main"]),
+    ("du", &["main", "main --since 1d --prefix /registry/", "--from main.db --depth 5 -o json"]),
+    ("top", &["main", "--endpoints http://10.0.0.1:2379 --prefix /app/ --count 1"]),
+    ("history", &["main /app/config --values", "--from s3://backups/etcd /app/config"]),
+    ("doctor", &["main", "main --bundle main.zip"]),
     (
         "health",
         &["-A -o json", "--endpoints https://10.0.0.1:2379 --cacert ca.crt --cert tls.crt --key tls.key"],

@@ -8,6 +8,7 @@ mod completion;
 mod connect;
 mod crds;
 mod ctl;
+mod diagnosis;
 mod diff;
 mod etcdmirror;
 mod examples;
@@ -62,6 +63,22 @@ enum Command {
     /// Show in one line whether a cluster is healthy; also for an etcd that Quorate does not run.
     #[command(after_help = EXIT_CODES)]
     Health(health::Arguments),
+    /// Show what fills the database: live keys, history and free pages, by prefix. It sends no range request.
+    #[command(after_help = EXIT_CODES)]
+    Du(diagnosis::du::Arguments),
+    /// Show which prefixes and keys are written now, and each member's disk latency and watchers.
+    #[command(after_help = EXIT_CODES)]
+    Top(diagnosis::top::Arguments),
+    /// Show the changes of one key, the newest first.
+    #[command(
+        after_help = "Exit codes: 0 changes were found, 1 none is kept, 2 failed, 3 wrong usage, 4 forbidden, 5 timed out."
+    )]
+    History(diagnosis::history::Arguments),
+    /// Check disks, network, quota, memory, certificates, placement and backups, and say what to do.
+    #[command(
+        after_help = "Exit codes: 0 no finding, 1 warnings, 2 etcd refuses writes or failed, 3 wrong usage, 4 forbidden, 5 timed out."
+    )]
+    Doctor(diagnosis::doctor::Arguments),
     /// Check whether a running etcd can come under Quorate, and print the EtcdCluster for it; changes nothing.
     #[command(
         after_help = "Exit codes: 0 it can, 2 refused or failed, 3 wrong usage, 4 forbidden, 5 timed out."
@@ -242,6 +259,10 @@ async fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Status(arguments) => status::execute(arguments).await,
         Command::Ctl(arguments) => ctl::execute(arguments).await,
         Command::Health(arguments) => health::execute(arguments).await,
+        Command::Du(arguments) => diagnosis::du::execute(arguments).await,
+        Command::Top(arguments) => diagnosis::top::execute(arguments).await,
+        Command::History(arguments) => diagnosis::history::execute(arguments).await,
+        Command::Doctor(arguments) => diagnosis::doctor::execute(arguments).await,
         Command::Adopt(arguments) => adopt::execute(arguments).await,
         Command::Users(arguments) => users::execute(arguments).await,
         Command::Replace(arguments) => replace::execute(arguments).await,

@@ -6,7 +6,7 @@ use crate::terminal;
 
 #[derive(clap::Args, Clone, Copy, Debug, Default)]
 pub(crate) struct Output {
-    /// Output format. With json, standard output has one JSON object, and progress goes to standard error.
+    /// Output format. With json, standard output has one JSON object (from `top`, one for each interval), and progress goes to standard error.
     #[arg(short = 'o', long = "output", value_name = "FORMAT", default_value = "text")]
     format: Format,
 }

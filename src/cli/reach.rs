@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use kube::ResourceExt as _;
+use quorate_api::cluster::ClusterState;
 use quorate_client::connect::{ConnectError, connect as connect_to, log_in_as};
 use quorate_client::error::{EtcdError, classify, error_message};
 use quorate_client::survey::survey;
@@ -139,6 +140,9 @@ impl Target {
             }
         }
         match refused {
+            Some(_) if addresses.is_empty() && cluster.spec.state == ClusterState::Hibernated => {
+                Err(hibernated(name).into())
+            }
             Some(error) if addresses.is_empty() => Err(error),
             Some(_) | None => Ok(((addresses, identity), forwards)),
         }
@@ -179,6 +183,10 @@ impl Endpoints {
         }
         Ok(Some(ClientIdentity { authority, certificate: certificate.into_bytes(), key: key.into_bytes() }))
     }
+}
+
+pub(crate) fn hibernated(cluster: &str) -> Problem {
+    Problem::Other(format!("{cluster} is hibernated: set spec.state to Running"))
 }
 
 /// Reads a file with CAs. With none that can be used, every member would look down.

@@ -5,6 +5,9 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use jiff::Timestamp;
+
+use crate::style::Style;
 
 /// When to use colours.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +35,42 @@ impl Color {
     }
 }
 
+/// Flags for how text is drawn.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Appearance {
+    /// When to use colours; NO_COLOR is respected.
+    #[arg(long, value_name = "WHEN", default_value = "auto")]
+    color: Color,
+    /// Use only ASCII characters.
+    #[arg(long)]
+    ascii: bool,
+    /// Columns of the terminal that shows the output of a Pod.
+    #[arg(long, hide = true)]
+    columns: Option<usize>,
+}
+
+impl Appearance {
+    pub(crate) fn style(&self) -> Style {
+        Style {
+            color: self.color.wanted(),
+            ascii: self.ascii,
+            width: self.columns.or_else(width),
+            now: Timestamp::now(),
+        }
+    }
+
+    /// The flags with which a command in a Pod draws for this terminal.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let Style { color, ascii, width, .. } = self.style();
+        let flags = [
+            color.then(|| "--color=always".to_owned()),
+            ascii.then(|| "--ascii".to_owned()),
+            width.map(|width| format!("--columns={width}")),
+        ];
+        flags.into_iter().flatten().collect()
+    }
+}
+
 /// Whether standard output is a terminal.
 pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal()
@@ -40,6 +79,13 @@ pub(crate) fn is_terminal() -> bool {
 /// Columns of the terminal. `None` if there is no terminal: lines are not wrapped then.
 pub(crate) fn width() -> Option<usize> {
     terminal_size::terminal_size_of(io::stdout()).map(|(width, _)| usize::from(width.0))
+}
+
+/// Rows of the terminal. `None` if there is none that can be drawn on.
+pub(crate) fn height() -> Option<usize> {
+    let size = terminal_size::terminal_size_of(io::stdout())
+        .filter(|_| std::env::var_os("TERM").is_none_or(|term| term != "dumb"));
+    size.map(|(_, height)| usize::from(height.0))
 }
 
 /// The program that reads our output has ended, as with `| head`. That is no failure, but a reason to stop.

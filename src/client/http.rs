@@ -22,7 +22,7 @@ pub async fn read(host: &str, path: &str) -> Result<Vec<u8>, String> {
 }
 
 /// The same at a member's client port.
-pub(crate) async fn read_from(
+pub async fn read_from(
     address: &Address,
     identity: Option<&ClientIdentity>,
     path: &str,

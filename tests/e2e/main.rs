@@ -20,6 +20,7 @@ mod bad_input;
 mod bootstrap;
 mod buckets;
 mod certificates;
+mod diagnosis;
 mod existing_volumes;
 mod faults;
 mod gitops;

@@ -135,6 +135,7 @@ async fn using_a_cluster() {
             "docs/applications.md",
             "docs/monitoring.md",
             "docs/troubleshooting.md",
+            "docs/diagnosis.md",
             "docs/gitops.md",
             "docs/tls.md",
         ],

@@ -41,7 +41,7 @@ async fn the_status_shows_a_repair() {
 }
 
 /// Draws a terminal's text with its colours. Long lines are wrapped between words.
-fn svg(text: &str) -> String {
+pub(crate) fn svg(text: &str) -> String {
     let mut rows = Vec::new();
     for line in text.lines() {
         let (mut row, mut width) = (String::new(), 0);

@@ -83,8 +83,9 @@ fn alerts_and_dashboards_use_metrics_that_exist() {
         let agents = METRICS.iter().any(|(metric, ..)| name.strip_prefix("quorate_mirror_") == Some(metric));
         agents || operators.contains(&format!("# TYPE {} ", name.trim_end_matches("_total")))
     };
-    let dashboard = yaml(&read("deploy/chart/dashboard-mirrors.json"));
-    let panels = dashboard["panels"].as_array().unwrap().iter();
+    let dashboards = ["cluster", "fleet", "mirrors"]
+        .map(|name| yaml(&read(&format!("deploy/chart/dashboard-{name}.json"))));
+    let panels = dashboards.iter().flat_map(|dashboard| dashboard["panels"].as_array().unwrap());
     let queries = panels.flat_map(|panel| panel["targets"].as_array().unwrap()).map(|target| &target["expr"]);
     let expressions: Vec<Value> =
         alerts().iter().map(|alert| alert["expr"].clone()).chain(queries.cloned()).collect();

@@ -319,15 +319,17 @@ fn monitoring_objects_are_rendered_only_if_their_kinds_exist() {
 
 #[test]
 #[ignore = "needs Helm"]
-fn the_config_map_for_grafana_contains_the_whole_dashboard() {
+fn the_config_map_for_grafana_contains_the_whole_dashboards() {
     let name = "ConfigMap quorate-system quorate-dashboards";
     assert!(!objects(&[]).contains_key(name));
     assert!(!objects(&[POD_MONITOR, "--set=monitoring.dashboards=Disabled"]).contains_key(name));
     for arguments in [&[POD_MONITOR][..], &["--set=monitoring.dashboards=Enabled"]] {
         let dashboards = objects(arguments).remove(name).unwrap();
         assert_eq!(dashboards["metadata"]["labels"]["grafana_dashboard"], "1");
-        let rendered = dashboards["data"]["quorate-mirrors.json"].as_str().unwrap();
-        assert_eq!(yaml(rendered), yaml(&read("deploy/chart/dashboard-mirrors.json")));
+        for name in ["cluster", "fleet", "mirrors"] {
+            let rendered = dashboards["data"][format!("quorate-{name}.json")].as_str().unwrap();
+            assert_eq!(yaml(rendered), yaml(&read(&format!("deploy/chart/dashboard-{name}.json"))));
+        }
     }
 }
 

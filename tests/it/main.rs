@@ -13,6 +13,7 @@ mod bad_input;
 mod bad_input_files;
 mod chart;
 mod crds;
+mod diagnosis;
 mod examples;
 mod failures;
 mod fuzz;

@@ -211,7 +211,7 @@ async fn a_majority_that_comes_back_after_a_restore_does_not_mix_with_it() {
 }
 
 /// Starts a kube-apiserver on this etcd, with its files in `folder`.
-async fn apiserver(etcd: &str, folder: &Path) -> (Running, kube::Client) {
+pub(crate) async fn apiserver(etcd: &str, folder: &Path, flags: &[&str]) -> (Running, kube::Client) {
     let ([address, _], key) = (own_addresses(), rcgen::KeyPair::generate().unwrap());
     fs::write(folder.join("accounts.key"), key.serialize_pem()).unwrap();
     fs::write(folder.join("accounts.pub"), key.public_key_pem()).unwrap();
@@ -234,7 +234,7 @@ async fn apiserver(etcd: &str, folder: &Path) -> (Running, kube::Client) {
         // Endpoints cannot have a loopback address.
         "--endpoint-reconciler-type=none",
     ]);
-    let mut process = Running::start(&mut command);
+    let mut process = Running::start(command.args(flags));
     drop(rustls::crypto::ring::default_provider().install_default());
     let mut config = kube::Config::new(format!("https://{address}").parse().unwrap());
     config.accept_invalid_certs = true;
@@ -263,7 +263,7 @@ async fn an_informer_of_kubernetes_lists_again_after_a_restore() {
     let backups = store.path().to_str().unwrap();
     let source = Member::start("3.6", addresses, &addresses[1..], 0, None);
     source.client(None).await;
-    let (_apiserver, client) = apiserver(&source.url, folder.path()).await;
+    let (_apiserver, client) = apiserver(&source.url, folder.path(), &[]).await;
     let maps = Api::<ConfigMap>::namespaced(client, "default");
     let create = async |name: &str| {
         let metadata = ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() };

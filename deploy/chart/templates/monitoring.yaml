@@ -116,6 +116,8 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 data:
-  quorate-mirrors.json: |-
-{{ .Files.Get "dashboard-mirrors.json" | indent 4 }}
+  {{- range list "cluster" "fleet" "mirrors" }}
+  quorate-{{ . }}.json: |-
+{{ $.Files.Get (printf "dashboard-%s.json" .) | indent 4 }}
+  {{- end }}
 {{- end }}

@@ -28,8 +28,8 @@ pub(crate) struct StoreOptions {
 
 /// A directory or bucket, and the name of a file in it if one was given.
 pub(crate) struct Location {
-    pub(super) store: Store,
-    pub(super) name: Option<String>,
+    pub(crate) store: Store,
+    pub(crate) name: Option<String>,
 }
 
 impl StoreOptions {
@@ -84,7 +84,7 @@ impl StoreOptions {
 
 impl Location {
     /// The place without a slash at the end.
-    pub(super) fn here(&self) -> String {
+    pub(crate) fn here(&self) -> String {
         self.store.place("").trim_end_matches('/').to_owned()
     }
 

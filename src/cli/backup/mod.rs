@@ -8,7 +8,7 @@ pub(super) mod location;
 mod save;
 pub(super) mod schedule;
 mod state;
-mod time;
+pub(super) mod time;
 mod timeline;
 pub(super) mod when;
 

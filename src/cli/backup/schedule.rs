@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::connect::{Host, Options};
 use crate::output::Output;
 use crate::problem::{Problem, Request, sentences};
+use crate::reach::hibernated;
 use crate::{Exit, status, terminal};
 
 /// The Pod may wait so long for a node, its volume and its image.
@@ -124,6 +125,20 @@ impl ScheduleChoice {
         Ok(Schedule { task: self.among(&all, &host, cluster)?.task(), host })
     }
 
+    /// The named one of a cluster's schedules, or one that keeps every change.
+    pub(crate) fn continuous(
+        &self,
+        mut all: Vec<EtcdBackupSchedule>,
+        host: Host,
+        cluster: &str,
+    ) -> Result<Option<Schedule>, Problem> {
+        all.retain(|schedule| schedule.spec.continuous || self.schedule.is_some());
+        if all.is_empty() && self.schedule.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(Schedule { task: self.among(&all, &host, cluster)?.task(), host }))
+    }
+
     /// The named one of a cluster's schedules; or any, if all have the same store.
     pub(crate) fn among<'a>(
         &self,
@@ -152,19 +167,20 @@ impl ScheduleChoice {
 }
 
 impl Schedule {
+    /// Runs a command that reads only the store.
+    pub(crate) async fn run_alone(&self, verb: &[&str], flags: Vec<String>) -> anyhow::Result<Exit> {
+        self.run(verb, flags, Role::Command, terminal::print).await
+    }
+
     /// Runs a command that also talks to the members.
     pub(crate) async fn run_with_etcd(&self, verb: &[&str], flags: Vec<String>) -> anyhow::Result<Exit> {
-        self.run(verb, self.with_endpoints(flags).await?, Role::Command, terminal::print).await
+        self.run_alone(verb, self.with_endpoints(flags).await?).await
     }
 
     async fn with_endpoints(&self, mut flags: Vec<String>) -> anyhow::Result<Vec<String>> {
         let cluster = status::understand(&status::get(&self.host, &self.task.cluster).await?)?;
         if cluster.spec.state == ClusterState::Hibernated {
-            return Err(Problem::Other(format!(
-                "{} is hibernated: set spec.state to Running",
-                self.task.cluster
-            ))
-            .into());
+            return Err(hibernated(&self.task.cluster).into());
         }
         flags.extend(endpoints(&self.task, &cluster));
         Ok(flags)

@@ -12,7 +12,7 @@ use quorate_backup::follow::NOTE_INTERVAL;
 use quorate_backup::inspect::{Snapshot, inspect};
 use quorate_backup::rebuild::{Edits, Moment, Rebuild, RebuildError, has_all_leases};
 use quorate_backup::series;
-use quorate_backup::store::Local;
+use quorate_backup::store::{Local, StoreError};
 use quorate_backup::timeline::Stretch;
 
 use super::location::Location;
@@ -38,8 +38,7 @@ impl Location {
         let request =
             &Request { file: self.name.clone().or_else(|| request.file.clone()), ..request.clone() };
         loop {
-            let catalog = Catalog::read(&self.store, |cluster| request.concerns(cluster)).await;
-            let catalog = match catalog.and_then(Catalog::complete) {
+            let catalog = match self.catalog_for(request).await {
                 // A named file needs no permission for others.
                 Err(error)
                     if error.is_denied() && request.file.is_some() && request.target == Target::Backup =>
@@ -71,8 +70,21 @@ impl Location {
         Ok((catalog, choice))
     }
 
+    /// The named file, or the newest backup.
+    pub(crate) async fn newest(&self, request: &Request) -> anyhow::Result<String> {
+        match &self.name {
+            Some(name) => Ok(name.clone()),
+            None => Ok(self.choose(request).await?.1.file),
+        }
+    }
+
+    /// What the store has of the clusters that may be meant.
+    pub(crate) async fn catalog_for(&self, request: &Request) -> Result<Catalog, StoreError> {
+        Catalog::read(&self.store, |cluster| request.concerns(cluster)).await?.complete()
+    }
+
     /// A refusal, with what can be had instead.
-    pub(super) fn refused(&self, catalog: &Catalog, request: &Request, refusal: Refusal) -> anyhow::Error {
+    pub(crate) fn refused(&self, catalog: &Catalog, request: &Request, refusal: Refusal) -> anyhow::Error {
         let kept = || {
             let timelines = timelines(catalog, request).unwrap_or_default();
             let stretches: Vec<Stretch> =
@@ -136,7 +148,7 @@ impl Location {
         format!("Revision {revision}{more}, from {file}")
     }
 
-    pub(super) async fn fetch(&self, name: &str) -> anyhow::Result<Local> {
+    pub(crate) async fn fetch(&self, name: &str) -> anyhow::Result<Local> {
         let progress = Progress::new("read");
         Ok(self.store.fetch(name, |done, all| progress.report(done, all)).await?)
     }

@@ -1,6 +1,7 @@
 //! A port of this machine that is forwarded to one member's client port, through the Kubernetes API.
 
 use std::net::Ipv4Addr;
+use std::sync::{Arc, Once};
 
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Pod;
@@ -58,6 +59,8 @@ async fn dial(host: &Host, pod: &str) -> Result<Portforwarder, Problem> {
 async fn serve(listener: TcpListener, first: Portforwarder, host: Host, pod: String) {
     let mut ready = Some(first);
     let mut connections = JoinSet::new();
+    // A client that retries would repeat the message without end.
+    let reported = Arc::new(Once::new());
     loop {
         while connections.len() >= CONNECTIONS {
             connections.join_next().await;
@@ -66,7 +69,7 @@ async fn serve(listener: TcpListener, first: Portforwarder, host: Host, pod: Str
             terminal::print_error("The local port was closed.");
             return;
         };
-        let (ready, host, pod) = (ready.take(), host.clone(), pod.clone());
+        let (ready, host, pod, reported) = (ready.take(), host.clone(), pod.clone(), Arc::clone(&reported));
         connections.spawn(async move {
             let opened = match ready {
                 Some(ready) => Ok(ready),
@@ -77,7 +80,14 @@ async fn serve(listener: TcpListener, first: Portforwarder, host: Host, pod: Str
                 Err(problem) => Some(problem.to_string()),
             };
             if let Some(failure) = failure {
-                terminal::print_error(&format!("The connection to {pod} failed: {failure}."));
+                let failure = if failure.contains("connection refused") {
+                    "nothing listens on its client port"
+                } else {
+                    &failure
+                };
+                reported.call_once(|| {
+                    terminal::print_error(&format!("The connection to {pod} failed: {failure}."));
+                });
             }
         });
     }

@@ -9,7 +9,6 @@ mod watch;
 use anyhow::Context as _;
 use backups::Backups;
 use fleet::Fleet;
-use jiff::Timestamp;
 use kube::api::{Api, DynamicObject, ListParams};
 use kube::core::ApiResource;
 use kube::{Resource as _, ResourceExt as _};
@@ -18,8 +17,7 @@ use serde_json::{Value, json};
 
 use crate::connect::Host;
 use crate::problem::{Problem, Request};
-use crate::style::Style;
-use crate::terminal::Color;
+use crate::terminal::Appearance;
 use crate::{Exit, connect, terminal};
 
 /// Plural name and group, in the terms of RBAC.
@@ -42,12 +40,8 @@ pub(crate) struct Arguments {
     /// Show every change until Ctrl-C.
     #[arg(short, long)]
     watch: bool,
-    /// When to use colours; NO_COLOR is respected.
-    #[arg(long, value_name = "WHEN", default_value = "auto")]
-    color: Color,
-    /// Use only ASCII characters.
-    #[arg(long)]
-    ascii: bool,
+    #[command(flatten)]
+    appearance: Appearance,
 }
 
 /// Format of the output.
@@ -99,27 +93,18 @@ impl Arguments {
         (!self.all_namespaces).then_some(host.namespace.as_str())
     }
 
-    fn style(&self) -> Style {
-        Style {
-            color: self.color.wanted(),
-            ascii: self.ascii,
-            width: terminal::width(),
-            now: Timestamp::now(),
-        }
-    }
-
     async fn backups(&self, host: &Host, name: &str) -> Option<Backups> {
         if self.output != Output::Table {
             return None;
         }
-        backups::read(host, name, &self.style()).await
+        backups::read(host, name, &self.appearance.style()).await
     }
 
     /// Shows one cluster.
     fn show(&self, object: &DynamicObject, backups: Option<&Backups>) -> anyhow::Result<Exit> {
         let cluster = understand(object)?;
         let text = match self.output {
-            Output::Table => render::details(&cluster, backups, &self.style()),
+            Output::Table => render::details(&cluster, backups, &self.appearance.style()),
             Output::Json => json_text(&plain(object)?)?,
             Output::Yaml => yaml_text(&plain(object)?)?,
             Output::Name => name_text(object),
@@ -143,13 +128,13 @@ impl Arguments {
 
     fn table(&self, clusters: &[EtcdCluster], backups: Option<&Backups>) -> String {
         match clusters {
-            [only] if !self.all_namespaces => render::details(only, backups, &self.style()),
+            [only] if !self.all_namespaces => render::details(only, backups, &self.appearance.style()),
             clusters => {
                 let Fleet { listed, count } = Fleet::of(clusters, terminal::is_terminal());
                 let rows = if listed.is_empty() {
                     String::new()
                 } else {
-                    render::overview(&listed, self.all_namespaces, &self.style())
+                    render::overview(&listed, self.all_namespaces, &self.appearance.style())
                 };
                 match count {
                     Some(count) if terminal::is_terminal() => format!("{rows}{count}\n"),

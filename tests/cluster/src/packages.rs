@@ -91,25 +91,27 @@ pub(crate) const ACTIONLINT: &[Package] = &[Package {
 /// conda-forge has no promtool, and to build it takes longer than all tests. So apt downloads it, with package lists of
 /// its own, and checks it against the distribution's signature. Nothing is installed, which would also start a
 /// Prometheus. Since Debian 13 promtool has a package of its own. Hooks of `update` may fail without root.
-const PROMTOOL: &str = r#"
+const FROM_PROMETHEUS: &str = r#"
 mkdir -p apt/lists/partial
 cd apt
 get() { timeout 300 apt-get -qq -o "Dir::State::lists=$PWD/lists" -o "Dir::Cache=$PWD" "$@"; }
 get update || true
-get download promtool || get download prometheus
+get download "$0" || get download prometheus
 dpkg-deb --extract ./*.deb files
-mv files/usr/bin/promtool ..
+mv "files/usr/bin/$0" ..
 cd ..
 rm -r apt
 "#;
 
-/// Downloads promtool into a directory.
-pub(crate) fn promtool(directory: &Path) -> Result<()> {
+/// Downloads promtool or prometheus into a directory.
+pub(crate) fn from_prometheus(program: &str, directory: &Path) -> Result<()> {
     if !Path::new("/usr/bin/apt-get").exists() {
         bail!("this machine has no apt-get");
     }
-    eprintln!("downloading promtool …");
-    aloud("downloading", || finish(Command::new("sh").args(["-ec", PROMTOOL]).current_dir(directory)))?;
+    eprintln!("downloading {program} …");
+    aloud("downloading", || {
+        finish(Command::new("sh").args(["-ec", FROM_PROMETHEUS, program]).current_dir(directory))
+    })?;
     Ok(())
 }
 

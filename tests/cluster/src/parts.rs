@@ -22,6 +22,9 @@ pub(crate) const ADDONS: &str = "addons::";
 /// These need Python and PostgreSQL.
 pub(crate) const CLIENTS: &str = "users::clients::";
 
+/// These need Prometheus.
+pub(crate) const DASHBOARDS: &str = "diagnosis::dashboards::";
+
 /// The group of the parts that run every test once, with the usual numbers.
 pub(crate) const THOROUGH: &str = "thorough";
 
@@ -36,7 +39,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "thorough-stories",
-        shows: "all stories but those of buckets, addons and clients, on Kubernetes 1.34 with IPv6 and on 1.36; the operator uses each of \
+        shows: "all stories but those of buckets, addons, clients and dashboards, on Kubernetes 1.34 with IPv6 and on 1.36; the operator uses each of \
                 its permissions; the demo",
         run: Run::ThoroughStories,
         variables: &[],
@@ -67,6 +70,20 @@ pub(crate) const PARTS: &[Part] = &[
         name: "clients",
         shows: "two kube-apiservers, Patroni, and the examples in Go and Python work with the Secret of an EtcdUser",
         run: Run::Stories(CLIENTS),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "dashboards",
+        shows: "every query of the dashboards for a cluster and the fleet returns data from a real Prometheus",
+        run: Run::Stories(DASHBOARDS),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "diagnosis",
+        shows: "`du`, `top` and `history` agree with the etcd of a kube-apiserver with 200,000 objects",
+        run: Run::Tests("it", &["diagnosis::kubernetes::"]),
         variables: &[],
         minutes: 30,
     },
@@ -253,6 +270,12 @@ impl Part {
                 if filter == ADDONS {
                     plan.variables
                         .push(("QUORATE_ADDONS".to_owned(), programs::addons()?.display().to_string()));
+                }
+                if filter == DASHBOARDS {
+                    plan.variables.push((
+                        "QUORATE_PROMETHEUS".to_owned(),
+                        programs::prometheus()?.display().to_string(),
+                    ));
                 }
                 if filter == CLIENTS {
                     setup::for_clients(&root)?;

@@ -217,7 +217,9 @@ pub(crate) fn ensure(kubernetes: Option<Kubernetes>, extent: Extent) -> Result<P
         parts.push((if module.apart { module.name } else { "" }, programs));
     }
     if MAIN_TESTS.contains(&extent) && !setup::is_on_path("promtool") {
-        match once(cache.join("programs/promtool"), packages::promtool) {
+        match once(cache.join("programs/promtool"), |directory| {
+            packages::from_prometheus("promtool", directory)
+        }) {
             Ok(programs) => parts.push(("", programs)),
             Err(error) => eprintln!(
                 "promtool cannot be downloaded, and the tests of alerts fail without it; install Prometheus: {error:#}"
@@ -225,6 +227,14 @@ pub(crate) fn ensure(kubernetes: Option<Kubernetes>, extent: Extent) -> Result<P
         }
     }
     view(&cache, &parts)
+}
+
+/// Downloads Prometheus, and returns its path.
+pub(crate) fn prometheus() -> Result<PathBuf> {
+    Ok(once(cache()?.join("programs/prometheus"), |directory| {
+        packages::from_prometheus("prometheus", directory)
+    })?
+    .join("prometheus"))
 }
 
 /// Provides the programs for tests without a cluster, in the directory where these look for them. Returns it.

@@ -22,6 +22,8 @@ pub(crate) const TESTS: &[Tests] = &[
             // Compare and monitor members
             "hashes::",
             "heartbeat::",
+            // Look inside
+            "diagnosis::",
             // Back up and restore
             "backup::",
             "hosts::",
@@ -36,7 +38,11 @@ pub(crate) const TESTS: &[Tests] = &[
             "mirror::kills::kills_at_any_moment",
             "mirror::switch::sites_are_switched_under_load",
         ],
-        except: &["backup::a_bucket_", "backup::a_backup_that_is_killed_after_any_request"],
+        except: &[
+            "diagnosis::kubernetes::",
+            "backup::a_bucket_",
+            "backup::a_backup_that_is_killed_after_any_request",
+        ],
     },
     Tests { target: "guard", only: &["refusals::", "rollback::", "wipes::"], except: &[] },
 ];

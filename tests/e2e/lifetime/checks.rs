@@ -23,6 +23,7 @@ impl Life<'_> {
         self.check_watch(watched).await;
         self.check_status().await;
         self.check_user().await;
+        self.check_usage().await;
         self.check_store(random).await;
     }
 
@@ -33,6 +34,17 @@ impl Life<'_> {
         let state =
             found.kvs().iter().map(|one| (text(one.key()), (text(one.value()), one.lease() != 0))).collect();
         (found.header().map(|header| (header.cluster_id(), header.revision())).unwrap(), state)
+    }
+
+    /// `du` counts what a read finds, in whatever database the steps have left.
+    async fn check_usage(&self) {
+        let usage = crate::diagnosis::report(self.story, "du main --prefix /").await;
+        let rows = usage["prefixes"].as_array().unwrap().iter().filter(|row| row["level"] == 0);
+        assert_eq!(
+            rows.map(|row| row["keys"].as_u64().unwrap()).sum::<u64>(),
+            self.journal.last().state.len() as u64,
+            "{usage:#}"
+        );
     }
 
     /// A watch that resumes gets every revision or an error.

@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType};
 
@@ -39,14 +40,20 @@ impl Certificates {
 
     /// Replaces the certificates of members and clients.
     pub fn renew(&self) {
-        self.leaf("server", self.addresses.iter().copied().map(SanType::IpAddress).collect());
-        self.leaf("client", Vec::new());
+        self.renew_for(Duration::from_hours(365 * 24));
     }
 
-    fn leaf(&self, name: &str, names: Vec<SanType>) {
+    /// The same with this life.
+    pub fn renew_for(&self, life: Duration) {
+        self.leaf("server", self.addresses.iter().copied().map(SanType::IpAddress).collect(), life);
+        self.leaf("client", Vec::new(), life);
+    }
+
+    fn leaf(&self, name: &str, names: Vec<SanType>, life: Duration) {
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name.push(DnType::CommonName, name);
         parameters.subject_alt_names = names;
+        parameters.not_after = (SystemTime::now() + life).into();
         let key = KeyPair::generate().unwrap();
         self.write(&format!("{name}.pem"), &parameters.signed_by(&key, &self.authority).unwrap().pem());
         self.write(&format!("{name}.key"), &key.serialize_pem());

@@ -300,7 +300,7 @@ impl fmt::Display for ClusterProblem<'_> {
             }
             Self::QuotaBelowData(desired) => write!(
                 formatter,
-                "The members keep a quota of {}: the database needs more than nine tenths of spec.quotaBackend ({}), and etcd refuses writes at the quota. Raise spec.quotaBackend, or free space: `kubectl quorate explain NoSpaceAlarm` has the commands.",
+                "The members keep a quota of {}: the database needs more than nine tenths of spec.quotaBackend ({}), and etcd refuses writes at the quota. Raise spec.quotaBackend, or free space: `kubectl quorate du` shows what fills it, and `kubectl quorate explain NoSpaceAlarm` has the commands.",
                 desired.quota(),
                 desired.spec.quota_backend
             ),
@@ -375,12 +375,12 @@ impl fmt::Display for AlarmReport<'_> {
             ),
             AlarmState::QuotaAtLimit => write!(
                 formatter,
-                "{member} has raised the alarm NOSPACE: the database has reached its quota of {}, the most that spec.maintenance.growQuotaTo allows, and etcd refuses writes. Raise that, or free space: `kubectl quorate explain NoSpaceAlarm` has the commands. The operator disarms the alarm when all databases are below the quota.",
+                "{member} has raised the alarm NOSPACE: the database has reached its quota of {}, the most that spec.maintenance.growQuotaTo allows, and etcd refuses writes. Raise that, or free space: `kubectl quorate du` shows what fills it, and `kubectl quorate explain NoSpaceAlarm` has the commands. The operator disarms the alarm when all databases are below the quota.",
                 format_bytes(desired.quota_bytes)
             ),
             AlarmState::QuotaReached => write!(
                 formatter,
-                "{member} has raised the alarm NOSPACE: the database has reached spec.quotaBackend, and etcd refuses writes. Raise spec.quotaBackend, or free space: `kubectl quorate explain NoSpaceAlarm` has the commands. The operator disarms the alarm when all databases are below the quota."
+                "{member} has raised the alarm NOSPACE: the database has reached spec.quotaBackend, and etcd refuses writes. Raise spec.quotaBackend, or free space: `kubectl quorate du` shows what fills it, and `kubectl quorate explain NoSpaceAlarm` has the commands. The operator disarms the alarm when all databases are below the quota."
             ),
             AlarmState::CorruptUnnamed => write!(
                 formatter,

@@ -1,0 +1,192 @@
+//! `doctor --bundle`: a ZIP file for a bug report.
+//!
+//! **Invariant:** no Secret, no ConfigMap and no key of etcd is read for it. Objects and members' logs pass `redact`.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt as _;
+use kube::api::{Api, ApiResource, DynamicObject, ListParams, LogParams};
+use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdMemberReplacement, EtcdRestore};
+use quorate_diagnosis::redact;
+use quorate_plan::names;
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+use zip::ZipWriter;
+use zip::write::SimpleFileOptions;
+
+use crate::connect::Host;
+use crate::problem::{Problem, Request};
+
+/// Most lines and bytes of a log, and most objects of a kind.
+const LINES: i64 = 5000;
+const BYTES: i64 = 16 << 20;
+const OBJECTS: u32 = 5000;
+const PODS: u32 = 20;
+const OPERATOR: &str = "app.kubernetes.io/name=quorate,app.kubernetes.io/component=operator";
+
+pub(super) struct Bundle {
+    path: PathBuf,
+    zip: ZipWriter<NamedTempFile>,
+    /// What could not be read.
+    missing: Vec<String>,
+}
+
+impl Bundle {
+    pub(super) fn new(path: &Path) -> anyhow::Result<Self> {
+        if path.exists() {
+            return Err(
+                Problem::Usage(format!("{} exists: name a new file for --bundle", path.display())).into()
+            );
+        }
+        let file = NamedTempFile::new_in(path.parent().unwrap_or(path))
+            .with_context(|| format!("could not write {}", path.display()))?;
+        let mut bundle = Self { path: path.to_owned(), zip: ZipWriter::new(file), missing: Vec::new() };
+        bundle.add("version.txt", concat!("quorate ", env!("CARGO_PKG_VERSION"), "\n"))?;
+        Ok(bundle)
+    }
+
+    pub(super) fn add(&mut self, name: &str, text: &str) -> anyhow::Result<()> {
+        let now = TimeZone::UTC.to_datetime(Timestamp::now()).try_into().unwrap_or_default();
+        self.zip.start_file(name, SimpleFileOptions::default().last_modified_time(now))?;
+        self.zip
+            .write_all(text.as_bytes())
+            .with_context(|| format!("could not write {}", self.path.display()))
+    }
+
+    /// The answer, or a note that it is missing.
+    fn found<T>(&mut self, answer: Result<T, Problem>) -> Option<T> {
+        answer.inspect_err(|problem| self.missing.push(problem.to_string())).ok()
+    }
+
+    pub(super) async fn add_cluster(
+        &mut self,
+        host: &Host,
+        name: &str,
+        members: &[Pod],
+    ) -> anyhow::Result<()> {
+        let kinds = [
+            ApiResource::erase::<EtcdCluster>(&()),
+            ApiResource::erase::<EtcdMemberReplacement>(&()),
+            ApiResource::erase::<EtcdBackupSchedule>(&()),
+            ApiResource::erase::<EtcdBackup>(&()),
+            ApiResource::erase::<EtcdRestore>(&()),
+            ApiResource::erase::<Pod>(&()),
+            ApiResource::erase::<PersistentVolumeClaim>(&()),
+            ApiResource::erase::<Service>(&()),
+            ApiResource::erase::<PodDisruptionBudget>(&()),
+            ApiResource::erase::<Event>(&()),
+        ];
+        // The events come last, and are those of the objects before them.
+        let (mut uids, mut schedules): (Vec<Value>, _) = (Vec::new(), Vec::new());
+        for kind in kinds {
+            let api: Api<DynamicObject> = Api::namespaced_with(host.client.clone(), &host.namespace, &kind);
+            let (is_own, mut all) = (kind.group == quorate_api::GROUP, ListParams::default().limit(OBJECTS));
+            all.label_selector =
+                (!is_own && kind.kind != "Event").then(|| format!("{}={name}", names::CLUSTER));
+            let request = Request {
+                verb: "list",
+                resource: &kind.plural,
+                name: None,
+                namespace: Some(&host.namespace),
+            };
+            let Some(list) = self.found(host.call(request, api.list(&all)).await) else { continue };
+            let belongs = |object: &DynamicObject| match kind.kind.as_str() {
+                "EtcdCluster" => object.name_any() == name,
+                "Event" => object.data.pointer("/involvedObject/uid").is_some_and(|uid| uids.contains(uid)),
+                _ => {
+                    !is_own
+                        || object.data.pointer("/spec/clusterRef/name").is_some_and(|cluster| cluster == name)
+                }
+            };
+            let objects: Vec<DynamicObject> = list.items.into_iter().filter(belongs).collect();
+            uids.extend(objects.iter().filter_map(|object| object.uid().map(Value::from)));
+            if kind.kind == "EtcdBackupSchedule" {
+                schedules.extend(objects.iter().filter_map(DynamicObject::uid));
+            }
+            let mut objects = json!(objects);
+            redact::object(&mut objects);
+            self.add(&format!("objects/{}.json", kind.plural), &format!("{objects:#}\n"))?;
+        }
+        for pod in members {
+            let statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+            let has_restarted =
+                statuses.filter(|status| status.name == "etcd").any(|status| status.restart_count > 0);
+            for previous in [false, true].into_iter().take(1 + usize::from(has_restarted)) {
+                let parameters =
+                    LogParams { container: Some("etcd".to_owned()), previous, ..LogParams::default() };
+                self.add_log(host, pod, parameters, |line| Some(redact::log_line(line))).await?;
+            }
+        }
+        // The other Pods of a schedule may run `du` or `history`, whose output has keys.
+        for uid in schedules {
+            let labels = format!("{}={uid},app.kubernetes.io/component=backup-changes", names::BACKUP_UID);
+            for pod in self.found(pods(host, Some(&host.namespace), &labels).await).unwrap_or_default() {
+                self.add_log(host, &pod, LogParams::default(), |line| Some(line.to_owned())).await?;
+            }
+        }
+        // Its other lines are about the clusters of other teams.
+        let namespace = &host.namespace;
+        let words = |line: &str, word: &str| {
+            line.split(|letter: char| !letter.is_alphanumeric() && !"-.".contains(letter))
+                .any(|found| found == word)
+        };
+        for pod in self.found(pods(host, None, OPERATOR).await).unwrap_or_default() {
+            self.add_log(host, &pod, LogParams::default(), |line| {
+                (words(line, namespace) && words(line, name)).then(|| line.to_owned())
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    async fn add_log(
+        &mut self,
+        host: &Host,
+        pod: &Pod,
+        parameters: LogParams,
+        keep: impl Fn(&str) -> Option<String>,
+    ) -> anyhow::Result<()> {
+        let (name, namespace) = (pod.name_any(), pod.namespace().unwrap_or_default());
+        let (api, parameters) = (
+            Api::<Pod>::namespaced(host.client.clone(), &namespace),
+            LogParams { tail_lines: Some(LINES), limit_bytes: Some(BYTES), ..parameters },
+        );
+        let request =
+            Request { verb: "get", resource: "pods/log", name: Some(&name), namespace: Some(&namespace) };
+        let Some(log) = self.found(host.call(request, api.logs(&name, &parameters)).await) else {
+            return Ok(());
+        };
+        let lines: String = log.lines().filter_map(keep).map(|line| line + "\n").collect();
+        self.add(&format!("logs/{name}{}.log", if parameters.previous { "-previous" } else { "" }), &lines)
+    }
+
+    /// Returns what to tell the user.
+    pub(super) fn finish(mut self) -> anyhow::Result<String> {
+        let lacks = if self.missing.is_empty() {
+            ""
+        } else {
+            self.add("missing.txt", &(self.missing.join("\n") + "\n"))?;
+            " Its missing.txt lists what could not be read."
+        };
+        let written = || format!("could not write {}", self.path.display());
+        self.zip.finish().with_context(written)?.persist_noclobber(&self.path).with_context(written)?;
+        Ok(format!(
+            "Wrote {}. It has names and addresses of your systems; read it before you share it.{lacks}",
+            self.path.display()
+        ))
+    }
+}
+
+pub(super) async fn pods(host: &Host, namespace: Option<&str>, labels: &str) -> Result<Vec<Pod>, Problem> {
+    let client = host.client.clone();
+    let api: Api<Pod> =
+        namespace.map_or_else(|| Api::all(client.clone()), |name| Api::namespaced(client.clone(), name));
+    let request = Request { verb: "list", resource: "pods", name: None, namespace };
+    Ok(host.call(request, api.list(&ListParams::default().labels(labels).limit(PODS))).await?.items)
+}

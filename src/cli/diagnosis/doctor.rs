@@ -1,0 +1,227 @@
+//! `doctor`: what is wrong with an etcd, with the evidence and the remedy.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures::future::join_all;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use quorate_api::quantity::parse_billionths;
+use quorate_client::handshake::{Handshake, probe};
+use quorate_client::survey::survey;
+use quorate_diagnosis::doctor::{Facts, Finding, Member, Report};
+use quorate_plan::names;
+use serde_json::{Value, json};
+
+use super::bundle::{self, Bundle};
+use super::screen::paragraph;
+use super::source::{Failure, metrics, parsed};
+use crate::output::Output;
+use crate::problem::{self, Problem};
+use crate::reach::{Members, Target};
+use crate::style::{Ink, Style, printable};
+use crate::terminal::Appearance;
+use crate::{Exit, status, terminal};
+
+/// Arguments of `doctor`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Arguments {
+    /// Name of the EtcdCluster; left out with --endpoints.
+    #[arg(value_name = "NAME", required_unless_present = "endpoints", conflicts_with = "endpoints")]
+    name: Option<String>,
+    /// How long to measure; from 1s to 1h. etcd probes its peers every 30 s.
+    #[arg(long, value_name = "DURATION", default_value = "35s", value_parser = super::top::interval)]
+    interval: Duration,
+    /// Also write a new ZIP file for a bug report: findings, objects, events, logs and metrics, without Secrets or etcd's values.
+    #[arg(long, value_name = "FILE")]
+    bundle: Option<PathBuf>,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    appearance: Appearance,
+    #[command(flatten)]
+    target: Target,
+}
+
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+    let Arguments { name, interval, output, target, .. } = &arguments;
+    let mut bundle = arguments.bundle.as_deref().map(Bundle::new).transpose()?;
+    let mut facts = Facts {
+        now: Timestamp::now(),
+        interval: *interval,
+        members: Vec::new(),
+        cluster: None,
+        schedules: None,
+    };
+    let (mut unchecked, mut pods, mut kubernetes) = (Vec::new(), Vec::new(), None);
+    if let Some(name) = name {
+        let host = target.connection.open().await?;
+        let cluster = status::understand(&status::get(&host, name).await?)?;
+        facts.schedules = status::backups::schedules(&host, name).await.ok();
+        let members =
+            format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
+        pods = bundle::pods(&host, Some(&host.namespace), &members).await.unwrap_or_else(|problem| {
+            unchecked.push(format!("the members' memory: {problem}"));
+            Vec::new()
+        });
+        (facts.cluster, kubernetes) = (Some(cluster), Some((host, name)));
+    }
+    let mut unreached = None;
+    match target.open(name.as_deref()).await {
+        Ok(members) => facts.members = observe(&members, &arguments, &pods, bundle.as_mut()).await?,
+        // The status and the bundle matter most when no member runs.
+        Err(error) if name.is_some() => {
+            unchecked.push(format!("the members: {error:#}"));
+            unreached = Some(problem::exit(&error));
+        }
+        Err(error) => return Err(error),
+    }
+    facts.now = Timestamp::now();
+    let mut report = Report::of(&facts);
+    report.unchecked.extend(unchecked);
+    let named =
+        kubernetes.as_ref().map(|(host, name)| format!("{name} {}", target.connection.arguments(host)));
+    let json = as_json(&report, named.as_deref());
+    if output.is_json() {
+        output.json(&json)?;
+    } else {
+        terminal::print(&as_text(&report, named.as_deref(), &arguments.appearance.style()))?;
+    }
+    if let Some(mut bundle) = bundle {
+        bundle.add("doctor.json", &format!("{json:#}\n"))?;
+        if let Some((host, name)) = &kubernetes {
+            bundle.add_cluster(host, name, &pods).await?;
+        }
+        terminal::print_error(&bundle.finish()?);
+    }
+    let is_critical = report.findings.iter().any(|finding| finding.check.is_critical());
+    Ok(match () {
+        () if is_critical
+            || !facts.members.is_empty() && facts.members.iter().all(|member| member.answer.is_err()) =>
+        {
+            Exit::Unavailable
+        }
+        () if report.findings.is_empty() => unreached.unwrap_or(Exit::Done),
+        () => Exit::Degraded,
+    })
+}
+
+async fn observe(
+    members: &Members,
+    arguments: &Arguments,
+    pods: &[Pod],
+    mut bundle: Option<&mut Bundle>,
+) -> anyhow::Result<Vec<Member>> {
+    if let Some(Failure::Denied(why)) =
+        members.survey.values().find_map(|answer| answer.as_ref().err()).map(|why| Failure::of(why))
+    {
+        return Err(
+            Problem::Forbidden(format!("etcd refuses to tell its status ({why}). Log in as root")).into()
+        );
+    }
+    let before = metrics(members).await;
+    if before.iter().any(Result::is_ok) {
+        terminal::print_error(&format!("Measuring for {} s.", arguments.interval.as_secs()));
+        tokio::time::sleep(arguments.interval).await;
+    }
+    // A member may have ended meanwhile.
+    let (after, answers) =
+        tokio::join!(metrics(members), survey(members.addresses.clone(), members.identity.as_ref()));
+    let certificates = join_all(members.addresses.values().map(async |address| {
+        match probe(address, members.identity.as_ref().filter(|_| arguments.name.is_none())?).await {
+            Handshake::Accepted(certificate) => Some(certificate),
+            Handshake::UnknownAuthority | Handshake::Failed(_) => None,
+        }
+    }));
+    let mut all = Vec::new();
+    for (((name, answer), (before, after)), certificate) in
+        answers.iter().zip(before.iter().zip(&after)).zip(certificates.await)
+    {
+        for (when, page) in [("before", before), ("after", after)] {
+            if let (Some(bundle), Ok(page)) = (&mut bundle, page) {
+                bundle.add(&format!("metrics/{}-{when}.txt", name.replace(['/', ':'], "_")), page)?;
+            }
+        }
+        let (metrics, pod) = (
+            parsed(before).and_then(|before| Ok((before, parsed(after)?))),
+            pods.iter().find(|pod| pod.name_any() == *name),
+        );
+        all.push(Member {
+            name: name.clone(),
+            answer: answer.clone(),
+            metrics,
+            memory: pod.and_then(memory),
+            killed: pod.and_then(killed),
+            certificate,
+        });
+    }
+    for pod in pods.iter().filter(|pod| !members.survey.contains_key(&pod.name_any())) {
+        let silence = || "no port can be forwarded to its Pod".to_owned();
+        all.push(Member {
+            name: pod.name_any(),
+            answer: Err(silence()),
+            metrics: Err(silence()),
+            memory: None,
+            killed: killed(pod),
+            certificate: None,
+        });
+    }
+    Ok(all)
+}
+
+fn memory(pod: &Pod) -> Option<u64> {
+    let etcd = pod.spec.as_ref()?.containers.iter().find(|container| container.name == "etcd")?;
+    (parse_billionths(&etcd.resources.as_ref()?.limits.as_ref()?.get("memory")?.0)? / 1_000_000_000)
+        .try_into()
+        .ok()
+}
+
+fn killed(pod: &Pod) -> Option<Timestamp> {
+    let etcd =
+        pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|status| status.name == "etcd")?;
+    let ends =
+        [&etcd.state, &etcd.last_state].into_iter().filter_map(|state| state.as_ref()?.terminated.as_ref());
+    ends.filter(|end| end.reason.as_deref() == Some("OOMKilled"))
+        .find_map(|end| Some(end.finished_at.as_ref()?.0))
+}
+
+fn as_json(report: &Report, cluster: Option<&str>) -> Value {
+    let finding = |Finding { check, evidence }: &Finding| {
+        let severity = if check.is_critical() { "critical" } else { "warning" };
+        let evidence: Value = evidence.iter().map(|text| printable(text)).collect();
+        json!({"finding": check.name(), "severity": severity, "evidence": evidence, "remedy": check.remedy(cluster)})
+    };
+    let unchecked: Value = report.unchecked.iter().map(|text| printable(text)).collect();
+    json!({"findings": report.findings.iter().map(finding).collect::<Value>(), "notChecked": unchecked})
+}
+
+fn as_text(report: &Report, cluster: Option<&str>, style: &Style) -> String {
+    let mut parts = Vec::new();
+    for Finding { check, evidence } in &report.findings {
+        let (severity, ink) =
+            if check.is_critical() { ("CRITICAL", Ink::Bad) } else { ("WARNING", Ink::Warning) };
+        let mut text =
+            format!("{} {}\n", style.paint(severity, ink), style.paint(&check.name(), Ink::Heading));
+        text.extend(evidence.iter().map(|line| format!("  {}\n", style.wrap(&printable(line), 2))));
+        parts.push(format!("{text}  {} {}\n", style.symbol("→", ">"), style.wrap(&check.remedy(cluster), 4)));
+    }
+    if report.findings.is_empty() {
+        let text = if report.unchecked.is_empty() {
+            "No problem was found."
+        } else {
+            "No problem was found in what could be checked."
+        };
+        parts.push(style.paint(text, Ink::Good) + "\n");
+    }
+    if !report.unchecked.is_empty() {
+        parts.push(
+            report
+                .unchecked
+                .iter()
+                .map(|what| paragraph(&format!("Not checked: {}.", printable(what)), style))
+                .collect(),
+        );
+    }
+    parts.join("\n")
+}

@@ -1,0 +1,309 @@
+//! `du`: what fills a database.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_backup::choose::{Request, timelines};
+use quorate_diagnosis::metrics::QUOTA;
+use quorate_diagnosis::text::escaped;
+use quorate_diagnosis::tree::{Row, RowKind};
+use quorate_diagnosis::usage::{Size, Usage};
+use serde_json::{Value, json};
+
+use super::Prefixes;
+use super::screen::{count, headings, name, paragraph, plain, row_json, section, share, size};
+use super::source::{Source, is_outage, metrics_of, parsed};
+use crate::backup::location::{Location, StoreOptions};
+use crate::backup::schedule::ScheduleChoice;
+use crate::backup::time::utc;
+use crate::output::Output;
+use crate::problem::Problem;
+use crate::reach::{Members, Target};
+use crate::style::{Style, grouped};
+use crate::terminal::Appearance;
+use crate::{Exit, connect, terminal};
+
+const NEEDS: &str = "A snapshot needs the role root. Log in as root, or read a backup with --from";
+/// Rows of the keys with most history.
+const KEYS: usize = 5;
+
+/// Arguments of `du`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Arguments {
+    /// Name of the EtcdCluster. A follower sends a snapshot, which needs room in the temporary directory.
+    #[arg(value_name = "NAME", required_unless_present_any = ["from", "endpoints"], conflicts_with = "endpoints")]
+    name: Option<String>,
+    /// Read this snapshot or copy of member/snap/db instead; or the newest backup in this directory or bucket.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["schedule", "backup"])]
+    from: Option<PathBuf>,
+    /// Read the newest backup of the cluster's EtcdBackupSchedule instead, in a Pod. It asks no member.
+    #[arg(long, requires = "name")]
+    backup: bool,
+    /// Show the growth since the last backup that is this old, such as 6h or 1d. It is in --from, or else in the schedule's store.
+    #[arg(long, value_name = "DURATION", value_parser = age)]
+    since: Option<Duration>,
+    /// Name of the cluster whose backups are read, if the store has those of several.
+    #[arg(long, value_name = "NAME", requires = "from")]
+    cluster: Option<String>,
+    #[command(flatten)]
+    prefixes: Prefixes,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    appearance: Appearance,
+    #[command(flatten)]
+    choice: ScheduleChoice,
+    #[command(flatten)]
+    access: StoreOptions,
+    #[command(flatten)]
+    target: Target,
+}
+
+fn age(text: &str) -> Result<Duration, String> {
+    match text.strip_suffix('d').and_then(|days| days.parse::<u16>().ok()) {
+        Some(days @ 1..) => Ok(Duration::from_hours(24 * u64::from(days))),
+        Some(0) | None => connect::positive(text).map_err(|_| "give a time such as 30m, 6h or 1d".to_owned()),
+    }
+}
+
+/// The result, with where it is from.
+struct Report {
+    source: String,
+    /// The backup with which it is compared, and its time.
+    earlier: Option<(String, i64)>,
+    usage: Usage,
+    rows: Vec<Row<Size>>,
+    quota: Option<Quota>,
+}
+
+/// Known only of a running member.
+#[derive(Clone, Copy)]
+struct Quota {
+    bytes: u64,
+    has_alarm: bool,
+}
+
+async fn quota(members: &Members, member: &str) -> Option<Quota> {
+    let bytes = parsed(&metrics_of(members, members.addresses.get(member)?).await).ok()?.whole(QUOTA)?;
+    let has_alarm = members
+        .survey
+        .values()
+        .flatten()
+        .flat_map(|answer| &answer.errors)
+        .any(|error| error.contains("alarm:NOSPACE"));
+    (bytes > 0).then_some(Quota { bytes, has_alarm })
+}
+
+async fn running(arguments: &Arguments) -> anyhow::Result<(Source, Option<Quota>)> {
+    let hint = "the members cannot be reached; --backup and --from need none";
+    let members = arguments
+        .target
+        .open(arguments.name.as_deref())
+        .await
+        .map_err(|error| if is_outage(&error) { error.context(hint) } else { error })?;
+    let source = Source::snapshot(&members, NEEDS).await?;
+    let quota = quota(&members, &source.name).await;
+    Ok((source, quota))
+}
+
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+    let Arguments { name, from, since, prefixes, output, target, .. } = &arguments;
+    if from.is_none() && (arguments.backup || since.is_some()) {
+        return in_a_pod(&arguments).await;
+    }
+    let is_live = name.is_some() || target.is_foreign();
+    if is_live && from.is_some() && since.is_none() {
+        return Err(Problem::Usage(
+            "--from is read instead of a running etcd: give only one of them, or compare them with --since"
+                .to_owned(),
+        )
+        .into());
+    }
+    let request =
+        Request { cluster: arguments.cluster.clone(), for_cluster: name.clone(), ..Request::default() };
+    let place = from.as_ref().map(|from| arguments.access.open(from)).transpose()?;
+    let earlier = match (&place, since) {
+        (Some(place), Some(since)) => Some(earlier_backup(place, &request, *since).await?),
+        _ => None,
+    };
+    let (source, quota) = match place.as_ref().filter(|_| !is_live) {
+        Some(place) => (Source::backup(place, &place.newest(&request).await?).await?, None),
+        None => running(&arguments).await?,
+    };
+    let grouping = prefixes.grouping();
+    let mut usage = source.read(|file| Usage::of(file, &grouping))?;
+    // Only one database needs room at a time.
+    let Source { name: source, file } = source;
+    drop(file);
+    let mut selection = prefixes.selection(Size::bytes, usage.prefixes.sum().bytes());
+    if let (Some(place), Some((file, _))) = (&place, &earlier) {
+        Source::backup(place, file).await?.read(|file| usage.compare_with(file, &grouping))?;
+        let growth = |size: Size| size.growth().unsigned_abs();
+        selection = prefixes.selection(growth, growth(usage.prefixes.sum()));
+    }
+    let report =
+        Report { source, earlier, rows: usage.prefixes.rows(&grouping.prefix, selection), usage, quota };
+    if output.is_json() {
+        output.json(&report.json())?;
+    } else {
+        terminal::print(&report.text(&arguments.appearance.style()))?;
+    }
+    Ok(Exit::Done)
+}
+
+async fn in_a_pod(arguments: &Arguments) -> anyhow::Result<Exit> {
+    let Arguments { name, since, target, .. } = arguments;
+    let what = "--since needs backups: give their directory or bucket with --from";
+    let name = name.as_ref().ok_or_else(|| Problem::Usage(what.to_owned()))?;
+    let mut flags =
+        [arguments.prefixes.arguments(), arguments.output.arguments(), arguments.appearance.arguments()]
+            .concat();
+    flags.push(format!("--cluster={name}"));
+    flags.extend(since.map(|since| format!("--since={}s", since.as_secs().max(1))));
+    let schedule = arguments.choice.find(&target.connection, name).await?;
+    if arguments.backup {
+        schedule.run_alone(&["du", "--from"], flags).await
+    } else {
+        schedule.run_with_etcd(&["du", "--from"], flags).await
+    }
+}
+
+/// The last backup that is at least so old, and its time.
+async fn earlier_backup(place: &Location, request: &Request, age: Duration) -> anyhow::Result<(String, i64)> {
+    if place.name.is_some() {
+        return Err(
+            Problem::Usage("--since needs a directory or bucket in --from, not a file".to_owned()).into()
+        );
+    }
+    let catalog = place.catalog_for(request).await?;
+    let timelines =
+        timelines(&catalog, request).map_err(|refusal| place.refused(&catalog, request, refusal))?;
+    let backups = || timelines.iter().flat_map(|timeline| &timeline.backups);
+    let then =
+        Timestamp::now().as_millisecond().saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX));
+    let found =
+        backups().filter(|backup| backup.made <= then).max_by_key(|backup| backup.made).ok_or_else(|| {
+            let oldest = backups().map(|backup| backup.made).min();
+            let oldest =
+                oldest.map(|made| format!("; the oldest is of {} UTC. Give a shorter --since", utc(made)));
+            Problem::Other(format!(
+                "{} has no backup of Quorate from before {} UTC{}",
+                place.here(),
+                utc(then),
+                oldest.unwrap_or_default()
+            ))
+        })?;
+    Ok((found.file.clone(), found.made))
+}
+
+fn signed(bytes: i64) -> String {
+    format!("{}{}", if bytes < 0 { '-' } else { '+' }, size(bytes.unsigned_abs()))
+}
+
+impl Report {
+    /// Revisions, page headers, the unused ends of pages, leases and users.
+    fn overhead(&self) -> u64 {
+        self.usage.bytes.saturating_sub(self.usage.free + self.usage.all.bytes())
+    }
+
+    fn text(&self, style: &Style) -> String {
+        let Self { source, earlier, usage, .. } = self;
+        let [whole, live, history, overhead, free] =
+            [usage.bytes, usage.all.live, usage.all.history, self.overhead(), usage.free].map(size);
+        let mut text = paragraph(
+            &format!(
+                "{source} at revision {}: {} key{}",
+                grouped(usage.revision),
+                count(usage.all.keys),
+                if usage.all.keys == 1 { "" } else { "s" }
+            ),
+            style,
+        );
+        text += &paragraph(
+            &format!("{whole} = {live} live + {history} history + {overhead} overhead + {free} free pages"),
+            style,
+        );
+        if let Some(Quota { bytes, has_alarm }) = self.quota {
+            let alarm = if has_alarm { " etcd refuses writes: it has raised the alarm NOSPACE." } else { "" };
+            let percent = usage.bytes.saturating_mul(100) / bytes;
+            text += &paragraph(&format!("That is {percent}% of the quota of {}.{alarm}", size(bytes)), style);
+        }
+        if let Some((_, made)) = earlier {
+            text += &paragraph(
+                &format!(
+                    "Live and history: {} since the backup of {} UTC",
+                    signed(usage.all.growth()),
+                    utc(*made)
+                ),
+                style,
+            );
+        }
+        let head = headings(&[
+            if earlier.is_some() { "GROWTH" } else { "SHARE" },
+            "LIVE",
+            "HISTORY",
+            "KEYS",
+            "PREFIX",
+        ]);
+        let row = |row: &Row<Size>| {
+            let Size { keys, live, history, .. } = row.sum;
+            let first = if earlier.is_some() {
+                plain(signed(row.sum.growth()))
+            } else {
+                share(row.sum.bytes(), usage.prefixes.sum().bytes(), style)
+            };
+            vec![first, plain(size(live)), plain(size(history)), plain(count(keys)), name(row)]
+        };
+        text += &section(&[head].into_iter().chain(self.rows.iter().map(row)).collect::<Vec<_>>(), style);
+        let key = |bytes: u64, key: &[u8]| vec![plain(size(bytes)), plain(escaped(key))];
+        let largest = usage.largest.iter().map(|(bytes, name)| key(*bytes, name));
+        text += &section(
+            &[headings(&["   LIVE", "LARGEST KEYS"])].into_iter().chain(largest).collect::<Vec<_>>(),
+            style,
+        );
+        let most = usage.history.heaviest(KEYS).into_iter().map(|row| vec![plain(size(row.sum)), name(&row)]);
+        text += &section(
+            &[headings(&["HISTORY", "KEYS WITH MOST HISTORY"])].into_iter().chain(most).collect::<Vec<_>>(),
+            style,
+        );
+        let note = match self.rows.as_slice() {
+            [] if usage.all.bytes() == 0 => return text,
+            [] if earlier.is_some() => "No key with this prefix has changed its size.",
+            [] => "No key has this prefix.",
+            _ if usage.prefixes.is_folded => {
+                "There are too many prefixes: small ones were folded into \"other keys\". A lower --depth or a longer --prefix avoids that."
+            }
+            [Row { kind: RowKind::Rest, .. }] => {
+                "No prefix stands out. --limit shows small ones, and --separator divides keys at another byte."
+            }
+            _ => return text,
+        };
+        format!("{text}\n{}", paragraph(note, style))
+    }
+
+    fn json(&self) -> Value {
+        let Self { source, earlier, usage, rows, quota } = self;
+        let sums = |size: Size| json!({"keys": size.keys, "liveBytes": size.live, "historyBytes": size.history, "growthBytes": earlier.as_ref().map(|_| size.growth())});
+        let most_history = usage
+            .history
+            .heaviest(KEYS)
+            .into_iter()
+            .map(|row| json!({"key": escaped(&row.prefix), "historyBytes": row.sum}));
+        json!({
+            "source": source,
+            "since": earlier.as_ref().map(|(file, made)| json!({"file": file, "time": Timestamp::from_millisecond(*made).ok()})),
+            "revision": usage.revision,
+            "databaseBytes": usage.bytes,
+            "quotaBytes": quota.map(|quota| quota.bytes),
+            "noSpaceAlarm": quota.map(|quota| quota.has_alarm),
+            "freeBytes": usage.free,
+            "overheadBytes": self.overhead(),
+            "all": sums(usage.all),
+            "folded": usage.prefixes.is_folded,
+            "prefixes": rows.iter().map(|row| row_json(row, sums(row.sum))).collect::<Value>(),
+            "largestKeys": usage.largest.iter().map(|(bytes, key)| json!({"key": escaped(key), "liveBytes": bytes})).collect::<Value>(),
+            "mostHistory": most_history.collect::<Value>(),
+        })
+    }
+}

@@ -1,0 +1,351 @@
+//! `history`: what has happened to one key.
+//!
+//! The cheapest source is asked first: etcd for each version of a key that exists, then a continuous backup, which also has the times.
+//! Only a database has every record that etcd still keeps of a deleted key.
+
+use std::path::PathBuf;
+use std::pin::pin;
+
+use anyhow::Context as _;
+use etcd_client::GetOptions;
+use futures::TryStreamExt as _;
+use jiff::Timestamp;
+use quorate_api::cluster::ClusterState;
+use quorate_backup::change_log::Piece;
+use quorate_backup::choose::{Request, timelines};
+use quorate_diagnosis::history::{Change, History};
+use quorate_diagnosis::text::{difference, escaped};
+use serde_json::{Value, json};
+
+use super::screen::{WIDEST, cut, headings, lines, paragraph, plain, size};
+use super::source::{Source, answer, at_any, is_outage};
+use super::{Key, key};
+use crate::backup::location::{Location, StoreOptions};
+use crate::backup::schedule::ScheduleChoice;
+use crate::backup::time::utc;
+use crate::output::Output;
+use crate::problem::Problem;
+use crate::reach::{Members, Target};
+use crate::style::{Ink, Style, grouped};
+use crate::terminal::Appearance;
+use crate::{Exit, status, terminal};
+
+const NEEDS_KEY: &str = "This needs the permission to read the key";
+const NEEDS_ROOT: &str = "A key that does not exist, and --all, are searched in a snapshot, which needs the role root. Log in as root, or read only backups, with --from instead of the cluster";
+
+/// Arguments of `history`.
+#[derive(clap::Args, Debug)]
+#[command(
+    override_usage = "quorate history [OPTIONS] <NAME> <KEY>\n       quorate history [OPTIONS] <--endpoints <URLS>|--from <FILE>> <KEY>"
+)]
+pub(crate) struct Arguments {
+    /// Name of the EtcdCluster, which is left out with --endpoints or --from; and the key, in which any byte can be written as \xNN.
+    #[arg(value_names = ["NAME", "KEY"], num_args = 1..=2, required = true)]
+    what: Vec<String>,
+    /// Show how each value differs from the one before. Without --from, only what etcd itself keeps is read then.
+    #[arg(long)]
+    values: bool,
+    /// Also search the time before the key was last created. For that a follower sends a snapshot, as for a key that does not exist.
+    #[arg(long)]
+    all: bool,
+    /// Show at most this many changes.
+    #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    limit: u16,
+    /// Read this snapshot, or the continuous backup in this directory or bucket. Default: that of the cluster's schedule, in a Pod.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["schedule", "no_backup"])]
+    from: Option<PathBuf>,
+    /// Read only what etcd itself keeps.
+    #[arg(long, conflicts_with = "schedule")]
+    no_backup: bool,
+    /// Name of the cluster whose backups are read, if the store has those of several.
+    #[arg(long, value_name = "NAME", requires = "from")]
+    cluster: Option<String>,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    appearance: Appearance,
+    #[command(flatten)]
+    choice: ScheduleChoice,
+    #[command(flatten)]
+    access: StoreOptions,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// What etcd says of the key now.
+#[derive(Clone, Copy)]
+struct Present {
+    cluster_id: u64,
+    /// Its last change; `None` if it does not exist.
+    modified: Option<i64>,
+}
+
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+    let Arguments { from, target, all, .. } = &arguments;
+    let (name, text) = match arguments.what.as_slice() {
+        [name, key] if !target.is_foreign() => (Some(name), key),
+        [key] if target.is_foreign() || from.is_some() => (None, key),
+        _ => {
+            return Err(Problem::Usage(
+                "give the NAME of an EtcdCluster and a KEY; or only a KEY with --endpoints or --from"
+                    .to_owned(),
+            )
+            .into());
+        }
+    };
+    let Key(key) = key(text).map_err(|why| Problem::Usage(format!("the key cannot be read: {why}")))?;
+    if key.is_empty() {
+        return Err(Problem::Usage("the key is empty".to_owned()).into());
+    }
+    if let Some(name) = name
+        && let Some(exit) = in_a_pod(&arguments, name, &key).await?
+    {
+        return Ok(exit);
+    }
+    let mut history = History::new(key, arguments.limit.into(), arguments.values);
+    let place = from.as_ref().map(|from| arguments.access.open(from)).transpose()?;
+    let asked = async {
+        if name.is_none() && !target.is_foreign() {
+            return Ok(None);
+        }
+        let members = target.open(name.map(String::as_str)).await?;
+        anyhow::Ok(Some((ask_etcd(&members, &mut history).await?, members)))
+    };
+    let (present, members) = match asked.await {
+        Ok(asked) => asked.unzip(),
+        Err(error) if !is_outage(&error) => return Err(error),
+        Err(error) if place.is_none() => {
+            return Err(error.context("etcd was not read; --from reads a backup without it"));
+        }
+        Err(error) => {
+            // The output of a Pod has both streams.
+            if !arguments.output.is_json() {
+                terminal::print_error(&format!("Only the backup is read, because {error}."));
+            }
+            (None, None)
+        }
+    };
+    let request =
+        Request { cluster: arguments.cluster.clone(), for_cluster: name.cloned(), ..Request::default() };
+    if let Some(place) = place.as_ref().filter(|place| place.name.is_none()) {
+        read_changes(place, &request, present, *all, &mut history).await?;
+    }
+    let is_complete = history.ends_after(0, *all);
+    if let Some(place) =
+        place.as_ref().filter(|place| place.name.is_some() || present.is_none() && !is_complete)
+    {
+        Source::backup(place, &place.newest(&request).await?)
+            .await?
+            .read(|file| history.add_database(file))?;
+    }
+    // A backup lacks the last seconds, in which a key may have been created and deleted again.
+    let is_absent = present.is_some_and(|now| now.modified.is_none());
+    if let Some(members) = members.as_ref().filter(|_| is_absent || *all && !is_complete) {
+        Source::snapshot(members, NEEDS_ROOT).await?.read(|file| history.add_database(file))?;
+    }
+    if arguments.output.is_json() {
+        arguments.output.json(&as_json(&history, &arguments, present))?;
+    } else {
+        terminal::print(&as_text(&history, &arguments, present, &arguments.appearance.style()))?;
+    }
+    Ok(if history.changes().next().is_some() { Exit::Done } else { Exit::Degraded })
+}
+
+/// Runs the command where the cluster's continuous backup is, if it has one. Values would be in the Pod's log.
+async fn in_a_pod(arguments: &Arguments, name: &str, key: &[u8]) -> anyhow::Result<Option<Exit>> {
+    const VERB: &[&str] = &["history", "--from"];
+    if arguments.from.is_some() || arguments.no_backup || arguments.values {
+        return Ok(None);
+    }
+    let host = arguments.target.connection.open().await?;
+    // Without the permission to list them, etcd's own history is left.
+    let schedules = status::backups::schedules(&host, name).await.unwrap_or_default();
+    let is_hibernated =
+        status::understand(&status::get(&host, name).await?)?.spec.state == ClusterState::Hibernated;
+    let Some(schedule) = arguments.choice.continuous(schedules, host, name)? else { return Ok(None) };
+    let mut flags = [arguments.output.arguments(), arguments.appearance.arguments()].concat();
+    flags.extend([format!("--cluster={name}"), format!("--limit={}", arguments.limit)]);
+    flags.extend(arguments.all.then(|| "--all".to_owned()));
+    // Written like this, no key is taken for a flag.
+    flags.push(escaped(key).replacen('-', r"\x2d", 1));
+    let exit = if is_hibernated {
+        schedule.run_alone(VERB, flags).await
+    } else {
+        schedule.run_with_etcd(VERB, flags).await
+    };
+    Ok(Some(exit.context("the continuous backup was not read; --no-backup asks only etcd")?))
+}
+
+/// Reads the key at the revision before each of its changes, back to its creation or to the last compaction.
+async fn ask_etcd(members: &Members, history: &mut History) -> anyhow::Result<Present> {
+    let asked = at_any(members, NEEDS_KEY, async |client| {
+        let (mut keys, mut options) =
+            (client.kv_client().max_decoding_message_size(64 << 20), GetOptions::new());
+        let (mut present, mut before) = (Present { cluster_id: 0, modified: None }, i64::MAX);
+        while let Some(found) = answer(keys.get(history.key(), Some(options))).await? {
+            present.cluster_id = found.header().map_or(0, etcd_client::ResponseHeader::cluster_id);
+            let Some(pair) = found.kvs().first().filter(|pair| (2..before).contains(&pair.mod_revision()))
+            else {
+                break;
+            };
+            before = pair.mod_revision();
+            present.modified.get_or_insert(before);
+            history.add_answer(pair);
+            if history.ends_after(before - 1, false) {
+                break;
+            }
+            options = GetOptions::new().with_revision(before - 1).with_serializable();
+        }
+        Ok(present)
+    });
+    Ok(asked.await?.1)
+}
+
+/// Reads the files of a continuous backup from the newest to the oldest, as far as they can add anything.
+async fn read_changes(
+    place: &Location,
+    request: &Request,
+    present: Option<Present>,
+    all: bool,
+    history: &mut History,
+) -> anyhow::Result<()> {
+    let catalog = place.catalog_for(request).await?;
+    let timelines =
+        timelines(&catalog, request).map_err(|refusal| place.refused(&catalog, request, refusal))?;
+    // After a restore the cluster has another ID, and the later changes of the old one have not happened to it.
+    let timeline = timelines
+        .iter()
+        .rfind(|timeline| present.is_none_or(|now| timeline.id == format!("{:x}", now.cluster_id)));
+    let (mut pieces, mut before): (Vec<Piece>, _) =
+        (Vec::new(), present.and_then(|now| now.modified).unwrap_or(i64::MAX));
+    for stretch in timeline.iter().flat_map(|timeline| timeline.stretches()).rev() {
+        pieces.extend(stretch.between(stretch.window.first, before).into_iter().rev());
+        before = before.min(stretch.window.first);
+    }
+    let mut files = pin!(place.store.pieces(&pieces));
+    for piece in &pieces {
+        if history.ends_after(*piece.revisions.end(), all) {
+            break;
+        }
+        let Some((name, bytes)) = files.try_next().await? else { break };
+        history
+            .add_piece(piece, &bytes)
+            .with_context(|| format!("{} cannot be used", place.store.place(&name)))?;
+    }
+    Ok(())
+}
+
+fn word(change: &Change) -> &'static str {
+    match change.version {
+        0 => "deleted",
+        1 => "created",
+        _ => "changed",
+    }
+}
+
+/// The changes that are shown, each with the one before it if that is known.
+fn shown<'a>(history: &'a History, arguments: &Arguments) -> Vec<(&'a Change, Option<&'a Change>)> {
+    let earlier = history.changes().skip(1).map(Some).chain([None]);
+    history.changes().zip(earlier).take(arguments.limit.into()).collect()
+}
+
+fn as_json(history: &History, arguments: &Arguments, present: Option<Present>) -> Value {
+    let change = |(change, _): (&Change, _)| {
+        json!({
+            "revision": change.revision,
+            "change": word(change),
+            "version": change.version,
+            "bytes": change.bytes,
+            "lease": (change.lease != 0).then(|| format!("{:016x}", change.lease)),
+            "time": change.seen.and_then(|seen| Timestamp::from_millisecond(seen.at).ok()),
+            "timeIsUpperBound": change.seen.map(|seen| seen.is_late),
+            "value": (arguments.values && change.version > 0).then(|| escaped(&change.value)),
+        })
+    };
+    let changes: Value = shown(history, arguments).into_iter().map(change).collect();
+    json!({"key": escaped(history.key()), "exists": present.map(|now| now.modified.is_some()), "changes": changes, "more": history.is_full()})
+}
+
+fn as_text(history: &History, arguments: &Arguments, present: Option<Present>, style: &Style) -> String {
+    let changes = shown(history, arguments);
+    let Some((oldest, _)) = changes.last() else {
+        let absent = if present.is_some() { "The key does not exist, and no" } else { "No" };
+        return paragraph(
+            &format!(
+                "{absent} change of {} is kept. If it was deleted before the last compaction, an earlier backup has it: give that with --from.",
+                escaped(history.key())
+            ),
+            style,
+        );
+    };
+    let has_times = changes.iter().any(|(change, _)| change.seen.is_some());
+    let row = |(change, _): &(&Change, _)| {
+        let time = change.seen.map(|seen| format!("{}{}", if seen.is_late { "<" } else { "" }, utc(seen.at)));
+        let put = |text: String| plain(if change.version > 0 { text } else { "-".to_owned() });
+        let lease = if change.lease == 0 { String::new() } else { format!(", lease {:016x}", change.lease) };
+        let cells = [
+            plain(time.unwrap_or_else(|| "?".to_owned())),
+            plain(grouped(change.revision)),
+            put(grouped(change.version)),
+            put(size(change.bytes as u64)),
+            (format!("{}{lease}", word(change)), if change.version > 0 { Ink::Plain } else { Ink::Warning }),
+        ];
+        cells.into_iter().skip(usize::from(!has_times)).collect()
+    };
+    let head =
+        headings(&["TIME (UTC)", "REVISION", "VERSION", "SIZE", "CHANGE"]).split_off(usize::from(!has_times));
+    // A lease's ID is useless if it is cut.
+    let table = lines(
+        &[head].into_iter().chain(changes.iter().map(row)).collect::<Vec<_>>(),
+        &Style { width: None, ..*style },
+    );
+    let (mut table, mut text) = (table.into_iter(), Vec::new());
+    text.extend(table.next());
+    for ((change, earlier), line) in changes.iter().zip(table) {
+        text.push(line);
+        let before = earlier.filter(|earlier| change.follows(earlier));
+        if arguments.values && change.version > 0 {
+            let painted = |line: String| {
+                let ink =
+                    [('+', Ink::Good), ('-', Ink::Bad)].into_iter().find(|(sign, _)| line.starts_with(*sign));
+                style.paint(
+                    &cut(&format!("    {line}"), style.width.unwrap_or(WIDEST), style),
+                    ink.map_or(Ink::Faint, |(_, ink)| ink),
+                )
+            };
+            text.extend(
+                difference(before.map_or(&[], |before| &before.value), &change.value)
+                    .into_iter()
+                    .map(painted),
+            );
+        }
+        text.extend(
+            (earlier.is_some() && before.is_none())
+                .then(|| style.paint("(changes in between are not kept)", Ink::Faint)),
+        );
+    }
+    let mut notes = Vec::new();
+    if history.is_full() {
+        notes.push("There are earlier changes: raise --limit.");
+    } else if oldest.version != 1 {
+        notes.push("Earlier changes are not kept.");
+    } else if !arguments.all {
+        notes.push("--all searches the time before that, too.");
+    }
+    let no_times = if arguments.values && arguments.from.is_none() {
+        "With --values, times need a continuous backup in --from."
+    } else {
+        "Only a continuous backup has the times."
+    };
+    notes.extend((!has_times).then_some(no_times));
+    if present.is_some_and(|now| now.modified.is_none())
+        && history.changes().next().is_some_and(|last| last.version > 0)
+    {
+        notes.insert(0, "The key does not exist any more.");
+    }
+    format!(
+        "{}\n{}",
+        text.join("\n"),
+        if notes.is_empty() { String::new() } else { format!("\n{}", paragraph(&notes.join(" "), style)) }
+    )
+}

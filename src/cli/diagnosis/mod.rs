@@ -1,0 +1,68 @@
+//! `du`, `top`, `history` and `doctor`. `quorate_diagnosis` has their counting and judging.
+
+mod bundle;
+pub(super) mod doctor;
+pub(super) mod du;
+pub(super) mod history;
+mod screen;
+mod source;
+pub(super) mod top;
+
+use quorate_diagnosis::text::{escaped, unescaped};
+use quorate_diagnosis::tree::{Grouping, Selection};
+
+/// A key or prefix on the command line.
+#[derive(Clone, Debug)]
+struct Key(Vec<u8>);
+
+fn key(text: &str) -> Result<Key, &'static str> {
+    unescaped(text).map(Key).ok_or(r"write a backslash as \\, and any byte as \xNN")
+}
+
+fn separator(text: &str) -> Result<u8, &'static str> {
+    match key(text)?.0.as_slice() {
+        [byte] => Ok(*byte),
+        _ => Err(r"give one byte, such as : or \x00"),
+    }
+}
+
+/// How keys are grouped.
+#[derive(clap::Args, Debug)]
+struct Prefixes {
+    /// Only keys with this prefix, such as /registry/pods/. Any byte can be written as \xNN.
+    #[arg(long, value_name = "PREFIX", value_parser = key)]
+    prefix: Option<Key>,
+    /// Levels of prefixes below that.
+    #[arg(long, value_name = "LEVELS", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=16))]
+    depth: u8,
+    /// The byte with which a level ends.
+    #[arg(long, value_name = "BYTE", default_value = "/", value_parser = separator)]
+    separator: u8,
+    /// Show this many rows below each prefix, however small; default: up to 8 that have at least 1 % of all.
+    #[arg(long, value_name = "ROWS", value_parser = clap::value_parser!(u16).range(1..))]
+    limit: Option<u16>,
+}
+
+impl Prefixes {
+    fn grouping(&self) -> Grouping {
+        let prefix = self.prefix.clone().map(|Key(prefix)| prefix).unwrap_or_default();
+        Grouping { prefix, separator: self.separator, depth: self.depth }
+    }
+
+    /// Which rows are shown, if the whole has the rank `all`.
+    fn selection<T>(&self, rank: fn(T) -> u64, all: u64) -> Selection<T> {
+        let (least, most) = self.limit.map_or(((all / 100).max(1), 8), |limit| (0, limit.into()));
+        Selection { rank, least, most }
+    }
+
+    /// The same flags for a command in a Pod.
+    fn arguments(&self) -> Vec<String> {
+        let Grouping { prefix, separator, depth } = self.grouping();
+        let flags = [
+            format!("--prefix={}", escaped(&prefix)),
+            format!("--separator={}", escaped(&[separator])),
+            format!("--depth={depth}"),
+        ];
+        flags.into_iter().chain(self.limit.map(|limit| format!("--limit={limit}"))).collect()
+    }
+}

@@ -1,0 +1,165 @@
+//! What the commands read: a member that has little else to do, its metrics, its snapshot, or a backup.
+
+use std::fs::File;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use etcd_client::Client;
+use futures::future::join_all;
+use quorate_backup::bolt::Damage;
+use quorate_backup::save::{SaveError, save};
+use quorate_client::connect::connect;
+use quorate_client::error::{EtcdError, classify, error_message};
+use quorate_client::http::read_from;
+use quorate_diagnosis::DatabaseFile;
+use quorate_diagnosis::metrics::Metrics;
+use quorate_etcd::address::Address;
+use quorate_etcd::survey::Silence;
+
+use crate::backup::location::Location;
+use crate::problem::Problem;
+use crate::reach::Members;
+use crate::style::printable;
+use crate::terminal::Progress;
+
+/// How long a member may take for one small request.
+const DEADLINE: Duration = Duration::from_secs(5);
+
+/// Why a member has not done a request.
+pub(super) enum Failure {
+    /// Another member may.
+    Member(Silence),
+    Denied(Silence),
+    /// It is no fault of etcd.
+    Local(anyhow::Error),
+}
+
+impl Failure {
+    pub(super) fn of(message: &str) -> Self {
+        match EtcdError::of(message) {
+            Some(EtcdError::PermissionDenied | EtcdError::Unauthenticated) => {
+                Self::Denied(printable(message))
+            }
+            _ => Self::Member(printable(message)),
+        }
+    }
+}
+
+impl From<etcd_client::Error> for Failure {
+    fn from(error: etcd_client::Error) -> Self {
+        Self::of(&error_message(&error))
+    }
+}
+
+/// Waits for an answer. `None` if the revision that was asked for is compacted.
+pub(super) async fn answer<T>(
+    request: impl Future<Output = Result<T, etcd_client::Error>>,
+) -> Result<Option<T>, Failure> {
+    match tokio::time::timeout(DEADLINE, request).await {
+        Err(_) => Err(Failure::Member(format!("no answer within {}s", DEADLINE.as_secs()))),
+        Ok(Err(error)) if classify(&error) == Some(EtcdError::Compacted) => Ok(None),
+        Ok(answer) => Ok(Some(answer?)),
+    }
+}
+
+/// Tries one member after the other, followers first. `needs` says which permission the request needs. Also returns the member's name.
+pub(super) async fn at_any<T>(
+    members: &Members,
+    needs: &str,
+    mut request: impl AsyncFnMut(Client) -> Result<T, Failure>,
+) -> anyhow::Result<(String, T)> {
+    let mut order: Vec<_> = members.addresses.iter().collect();
+    order.sort_by_key(|(name, _)| {
+        let answer = members.survey.get(*name).and_then(|answer| answer.as_ref().ok());
+        answer.map_or((true, true, true), |answer| {
+            (answer.learner, answer.quorum.is_none(), answer.leader == Some(answer.member_id))
+        })
+    });
+    let mut failures = Vec::new();
+    for (name, address) in order {
+        let done = match connect(address, members.identity.as_ref()).await {
+            Ok(client) => request(client).await,
+            Err(error) => Err(Failure::of(&quorate_client::error::chain(&error))),
+        };
+        match done {
+            Ok(done) => return Ok((name.clone(), done)),
+            Err(Failure::Member(why)) => failures.push(format!("{name}: {why}")),
+            Err(Failure::Denied(why)) => {
+                return Err(Problem::Forbidden(format!("etcd refuses the request ({why}). {needs}")).into());
+            }
+            Err(Failure::Local(error)) => return Err(error),
+        }
+    }
+    let seen = if failures.is_empty() {
+        "the cluster has no running member".to_owned()
+    } else {
+        failures.join("; ")
+    };
+    Err(Problem::Other(format!("no member serves the request ({seen}); `doctor` shows what is wrong")).into())
+}
+
+pub(super) async fn metrics_of(members: &Members, address: &Address) -> Result<String, Silence> {
+    let page =
+        read_from(address, members.identity.as_ref(), "/metrics").await.map_err(|why| printable(&why))?;
+    Ok(String::from_utf8_lossy(&page).into_owned())
+}
+
+/// The metrics of all members, in the order of their addresses.
+pub(super) async fn metrics(members: &Members) -> Vec<Result<String, Silence>> {
+    join_all(members.addresses.values().map(|address| metrics_of(members, address))).await
+}
+
+/// Whether etcd could not be reached or did not serve, so that a backup may still tell.
+pub(super) fn is_outage(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(Problem::Other(_)))
+}
+
+pub(super) fn parsed(page: &Result<String, Silence>) -> Result<Metrics, Silence> {
+    page.as_deref().map(Metrics::parse).map_err(Clone::clone)
+}
+
+/// A database, and where it is from.
+pub(super) struct Source {
+    pub(super) name: String,
+    pub(super) file: DatabaseFile,
+}
+
+impl Source {
+    fn open(name: String, file: File) -> anyhow::Result<Self> {
+        let file = DatabaseFile::open(file).with_context(|| format!("{name} cannot be used"))?;
+        Ok(Self { name, file })
+    }
+
+    /// A member streams its snapshot from the disk, while an answer to a range or to a watch of old revisions is built in its memory.
+    /// The file here has no name, so it goes with this process.
+    pub(super) async fn snapshot(members: &Members, needs: &str) -> anyhow::Result<Self> {
+        let local = |error: std::io::Error| {
+            let directory = std::env::temp_dir();
+            Failure::Local(Problem::Other(format!("the snapshot cannot be written to {}: {error}. Set TMPDIR to a directory with room for the database", directory.display())).into())
+        };
+        let (member, file) = at_any(members, needs, async |mut client| {
+            let (mut file, progress) =
+                (tempfile::tempfile().map_err(local)?, Progress::new("of a snapshot read"));
+            match save(&mut client, &mut file, |written, missing| progress.report(written, written + missing))
+                .await
+            {
+                Ok(_) => Ok(file),
+                Err(SaveError::Stream(error)) => Err(error.into()),
+                Err(SaveError::Write(error)) => Err(local(error)),
+                Err(error @ SaveError::Silent) => Err(Failure::Member(error.to_string())),
+            }
+        })
+        .await?;
+        Self::open(member, file)
+    }
+
+    pub(super) async fn backup(place: &Location, name: &str) -> anyhow::Result<Self> {
+        let (local, name) = (place.fetch(name).await?, printable(&place.store.place(name)));
+        let file = File::open(&local.path).with_context(|| format!("could not read {name}"))?;
+        Self::open(name, file)
+    }
+
+    pub(super) fn read<T>(&self, read: impl FnOnce(&DatabaseFile) -> Result<T, Damage>) -> anyhow::Result<T> {
+        read(&self.file).with_context(|| format!("{} cannot be used", self.name))
+    }
+}

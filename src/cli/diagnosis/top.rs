@@ -1,0 +1,412 @@
+//! `top`: what is written now, and how the members bear it.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use etcd_client::{Client, GetOptions, WatchOptions, WatchResponse, WatchStream};
+use jiff::Timestamp;
+use quorate_client::connect::connect;
+use quorate_diagnosis::activity::{Activity, Writes};
+use quorate_diagnosis::metrics::{
+    COMMIT, FSYNC, IS_LEADER, LEASES_GRANTED, Metrics, SLOW_WATCHERS, WATCHERS,
+};
+use quorate_diagnosis::text::escaped;
+use quorate_diagnosis::tree::{Amount, Grouping, Row, RowKind};
+use quorate_etcd::survey::Silence;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep_until};
+
+use super::Prefixes;
+use super::screen::{count, cut, headings, lines, name, plain, row_json, share, size};
+use super::source::{Failure, answer, at_any, metrics, parsed};
+use crate::output::Output;
+use crate::problem::sentences;
+use crate::reach::{Members, Target};
+use crate::style::{Cell, Ink, Style};
+use crate::terminal::Appearance;
+use crate::{Exit, terminal};
+
+const NEEDS: &str = "A watch needs the permission to read its keys. Give a --prefix that this user may read";
+/// etcd divides its answers at its request limit, but not within one event.
+const LARGEST_ANSWER: usize = 64 << 20;
+const HOTTEST: usize = 5;
+/// The watch is behind if its last event of an interval is so many revisions older than the beginning.
+const BEHIND: i64 = 20;
+
+/// Arguments of `top`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Arguments {
+    /// Name of the EtcdCluster; left out with --endpoints.
+    #[arg(value_name = "NAME")]
+    name: Option<String>,
+    /// Time over which each screen counts; from 1s to 1h.
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = interval)]
+    interval: Duration,
+    /// End after this many intervals; default: at Ctrl-C.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    #[command(flatten)]
+    prefixes: Prefixes,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    appearance: Appearance,
+    #[command(flatten)]
+    target: Target,
+}
+
+pub(super) fn interval(text: &str) -> Result<Duration, String> {
+    let time = crate::connect::positive(text)?;
+    (1..=3600).contains(&time.as_secs()).then_some(time).ok_or_else(|| "give a time from 1s to 1h".to_owned())
+}
+
+/// A watch of all keys, or of a prefix, from now on.
+struct Watch {
+    member: String,
+    stream: WatchStream,
+    /// A connection of its own, which a backlog of events does not delay, and a key that the user may read.
+    probe: Client,
+    key: Vec<u8>,
+    /// The revision at the beginning of the interval.
+    head: i64,
+}
+
+/// One interval.
+struct Frame {
+    time: Timestamp,
+    length: Duration,
+    /// The member that was watched.
+    source: String,
+    /// Why not all writes of the interval were seen.
+    gap: Option<String>,
+    all: Writes,
+    prefixes: Vec<Row<Writes>>,
+    keys: Vec<Row<Writes>>,
+    members: Vec<(String, Result<Load, Silence>)>,
+}
+
+/// What the metrics of a member say of an interval.
+struct Load {
+    is_leader: bool,
+    /// Seconds that 99 % did not exceed.
+    fsync: Option<f64>,
+    commit: Option<f64>,
+    watchers: f64,
+    slow_watchers: f64,
+    leases: f64,
+}
+
+impl Watch {
+    async fn open(members: &Members, prefix: &[u8]) -> anyhow::Result<Self> {
+        let options = WatchOptions::new().with_fragment();
+        let (key, options) = if prefix.is_empty() {
+            (&[0][..], options.with_from_key())
+        } else {
+            (prefix, options.with_prefix())
+        };
+        let (member, (stream, head)) = at_any(members, NEEDS, async |client| {
+            let mut watches = client.watch_client().max_decoding_message_size(LARGEST_ANSWER);
+            let opened = answer(async {
+                let mut stream = watches.watch(key, Some(options.clone())).await?;
+                Ok((stream.message().await?, stream))
+            });
+            let (first, stream) = opened.await?.ok_or_else(|| Failure::of("the watch has ended"))?;
+            running(first)?;
+            Ok((stream, head(&client, key).await?))
+        })
+        .await?;
+        let address = members.addresses.get(&member).context("its address is not known")?;
+        let probe = connect(address, members.identity.as_ref()).await?;
+        Ok(Self { member, stream, probe, key: key.to_vec(), head })
+    }
+
+    /// Counts until `end`. An error says why writes are missing, and ends the watch.
+    async fn count(
+        &mut self,
+        activity: &mut Activity,
+        grouping: &Grouping,
+        end: impl Future<Output = ()>,
+    ) -> Result<(), String> {
+        let Self { member, stream, probe, key, head: before } = self;
+        let (mut last, mut has_ended) = (None, false);
+        let mut end = pin!(async {
+            end.await;
+            head(probe, key).await
+        });
+        let now = loop {
+            tokio::select! {
+                biased;
+                now = &mut end => break now,
+                message = stream.message(), if !has_ended => match message.map_err(Failure::from).and_then(running) {
+                    Ok(response) => {
+                        last = response.events().last().and_then(|event| Some(event.kv()?.mod_revision())).or(last);
+                        activity.add(&response, grouping);
+                    }
+                    Err(_) => has_ended = true,
+                },
+            }
+        };
+        let (Ok(now), false) = (now, has_ended) else {
+            return Err(format!("The watch of {member} has ended, so writes are missing."));
+        };
+        // For a watcher that is behind, etcd reads its whole backlog again and again, while its writes wait.
+        let before = std::mem::replace(before, now);
+        if last.is_some_and(|last| last < before.saturating_sub(BEHIND)) {
+            return Err("The watch is too slow, so writes are missing: give a --prefix.".to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// The cluster's revision. A member that hangs or has no quorum does not tell it, and its watch would show a quiet cluster.
+async fn head(client: &Client, key: &[u8]) -> Result<i64, Failure> {
+    let found = answer(client.kv_client().get(key, Some(GetOptions::new().with_count_only()))).await?;
+    Ok(found.as_ref().and_then(|found| found.header()).map_or(0, etcd_client::ResponseHeader::revision))
+}
+
+fn running(message: Option<WatchResponse>) -> Result<WatchResponse, Failure> {
+    match message {
+        Some(response) if response.canceled() => Err(Failure::of(response.cancel_reason())),
+        Some(response) => Ok(response),
+        None => Err(Failure::of("the watch has ended")),
+    }
+}
+
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+    tokio::select! {
+        ended = follow(&arguments) => ended,
+        _ = tokio::signal::ctrl_c() => Ok(Exit::Done),
+    }
+}
+
+/// The members may be others each time.
+async fn begin(
+    arguments: &Arguments,
+    prefix: &[u8],
+) -> anyhow::Result<(Members, Vec<Result<Metrics, Silence>>, Watch)> {
+    let members = arguments.target.open(arguments.name.as_deref()).await?;
+    let before = metrics(&members).await.iter().map(parsed).collect();
+    let watch = Watch::open(&members, prefix).await?;
+    Ok((members, before, watch))
+}
+
+async fn follow(arguments: &Arguments) -> anyhow::Result<Exit> {
+    let Arguments { interval, prefixes, output, .. } = arguments;
+    let grouping = prefixes.grouping();
+    let (mut running, mut begun) = (Some(begin(arguments, &grouping.prefix).await?), Instant::now());
+    for number in 0..arguments.count.unwrap_or(u64::MAX) {
+        let (members, before, mut watch) = match running.take() {
+            Some(running) => running,
+            None => match begin(arguments, &grouping.prefix).await {
+                Err(error) if arguments.count.is_some() => return Err(error),
+                Err(error) => {
+                    terminal::print_error(&format!("{} Retrying.", sentences(&error)));
+                    tokio::time::sleep(*interval).await;
+                    continue;
+                }
+                Ok(running) => {
+                    begun = Instant::now();
+                    running
+                }
+            },
+        };
+        let (mut activity, mut now) = (Activity::default(), Vec::new());
+        let end = async {
+            sleep_until(begun + *interval).await;
+            now = metrics(&members).await.iter().map(parsed).collect();
+        };
+        let gap = watch.count(&mut activity, &grouping, end).await.err();
+        let (length, all) =
+            (std::mem::replace(&mut begun, Instant::now()).elapsed(), activity.prefixes.sum());
+        let loads = now.iter().zip(&before).map(|(now, before)| {
+            now.as_ref().map(|now| Load::of(now, before.as_ref().unwrap_or(now))).map_err(Clone::clone)
+        });
+        let frame = Frame {
+            time: Timestamp::now(),
+            length,
+            source: watch.member.clone(),
+            gap,
+            all,
+            prefixes: activity
+                .prefixes
+                .rows(&grouping.prefix, prefixes.selection(Writes::weight, all.weight())),
+            keys: activity.keys.heaviest(HOTTEST),
+            members: members.addresses.keys().cloned().zip(loads).collect(),
+        };
+        running = frame.gap.is_none().then_some((members, now, watch));
+        terminal::print(&match terminal::height() {
+            _ if output.is_json() => format!("{}\n", frame.json()),
+            Some(height) => frame.screen(&arguments.appearance.style(), height, number == 0),
+            None => frame.lines(),
+        })?;
+    }
+    Ok(Exit::Done)
+}
+
+impl Load {
+    fn of(now: &Metrics, before: &Metrics) -> Self {
+        let interval = now.since(before);
+        let [fsync, commit] = [FSYNC, COMMIT].map(|name| interval.histogram(name, "").quantile(0.99));
+        let [watchers, slow_watchers, leads] =
+            [WATCHERS, SLOW_WATCHERS, IS_LEADER].map(|name| now.get(name).unwrap_or_default());
+        Self {
+            is_leader: leads > 0.0,
+            fsync,
+            commit,
+            watchers,
+            slow_watchers,
+            leases: interval.get(LEASES_GRANTED).unwrap_or_default(),
+        }
+    }
+}
+
+fn latency(seconds: Option<f64>) -> Cell {
+    match seconds {
+        None => plain("-".to_owned()),
+        Some(f64::INFINITY) => (">8s".to_owned(), Ink::Bad),
+        Some(seconds) => {
+            (format!("{:.0}ms", seconds * 1000.0), if seconds > 0.128 { Ink::Warning } else { Ink::Plain })
+        }
+    }
+}
+
+impl Frame {
+    /// Every member applies every grant.
+    fn leases(&self) -> f64 {
+        let most =
+            self.members.iter().filter_map(|(_, load)| Some(load.as_ref().ok()?.leases)).fold(0.0, f64::max);
+        most / self.length.as_secs_f64()
+    }
+
+    /// Puts, deletes and bytes a second. They are rounded up, so that a rare write is not shown as none.
+    fn rates(&self, Writes { puts, deletes, bytes }: Writes) -> [u64; 3] {
+        let milliseconds = u64::try_from(self.length.as_millis()).unwrap_or(u64::MAX).max(1);
+        [puts, deletes, bytes].map(|number| number.saturating_mul(1000).div_ceil(milliseconds))
+    }
+
+    /// Draws over the last screen. Its last row stays free for the cursor.
+    fn screen(&self, style: &Style, height: usize, is_first: bool) -> String {
+        let line = |text: &str, ink| style.paint(&cut(text, style.width.unwrap_or(usize::MAX), style), ink);
+        let [puts, deletes, bytes] = self.rates(self.all);
+        let mut above = vec![
+            line(&format!("{} UTC, watching {}", self.time.strftime("%T"), self.source), Ink::Faint),
+            line(
+                &format!(
+                    "Per second: {} puts, {} deletes, {}, {:.1} new leases",
+                    count(puts),
+                    count(deletes),
+                    size(bytes),
+                    self.leases()
+                ),
+                Ink::Plain,
+            ),
+            line(self.gap.as_deref().unwrap_or_default(), Ink::Warning),
+        ];
+        let member = |(name, load): &(String, Result<Load, Silence>)| match load {
+            Ok(load) => {
+                let slow = (
+                    load.slow_watchers.to_string(),
+                    if load.slow_watchers > 0.0 { Ink::Warning } else { Ink::Plain },
+                );
+                let name = plain(format!("{} {name}", if load.is_leader { '*' } else { ' ' }));
+                vec![latency(load.fsync), latency(load.commit), plain(load.watchers.to_string()), slow, name]
+            }
+            Err(_) => [
+                vec![("no metrics".to_owned(), Ink::Bad)],
+                vec![latency(None); 3],
+                vec![(format!("  {name}"), Ink::Bad)],
+            ]
+            .concat(),
+        };
+        let head = headings(&["FSYNC p99", "COMMIT p99", "WATCHERS", "SLOW", "MEMBER (* leader)"]);
+        above.extend(lines(
+            &[head].into_iter().chain(self.members.iter().map(member)).collect::<Vec<_>>(),
+            style,
+        ));
+        // Whole keys need the room of the bars.
+        let without_bars = Style { width: Some(0), ..*style };
+        let row = |row: &Row<Writes>, bars: &Style| {
+            let [puts, deletes, bytes] = self.rates(row.sum);
+            vec![
+                share(row.sum.weight(), self.all.weight(), bars),
+                plain(count(puts)),
+                plain(count(deletes)),
+                plain(size(bytes)),
+                name(row),
+            ]
+        };
+        // The prefixes have the room that is left, but at least half of it.
+        let room = height.saturating_sub(above.len() + 5);
+        let keys = self.keys.len().min(room / 2);
+        let table = |last: &str, rows: &[Row<Writes>], most: usize, bars: &Style| {
+            let head = headings(&["SHARE", "PUTS/s", "DELS/s", "BYTES/s", last]);
+            let rows: Vec<_> =
+                [head].into_iter().chain(rows.iter().take(most).map(|one| row(one, bars))).collect();
+            [vec![String::new()], lines(&rows, style)].concat()
+        };
+        let all = [
+            above,
+            table("PREFIX", &self.prefixes, room - keys, style),
+            table("HOTTEST KEYS", &self.keys, keys, &without_bars),
+        ]
+        .concat();
+        let drawn = all
+            .iter()
+            .take(height.saturating_sub(1))
+            .map(|line| ["\x1b[2K", line, "\n"].concat())
+            .collect::<String>();
+        format!("{}\x1b[H{drawn}\x1b[J", if is_first { "\x1b[2J" } else { "" })
+    }
+
+    /// Each line has the time, its kind, and the name last, for `grep` and `awk`.
+    fn lines(&self) -> String {
+        let writes = |kind: &str, sum: Writes, rest: &str| {
+            let [puts, deletes, bytes] = self.rates(sum);
+            format!("{kind} puts/s={puts} deletes/s={deletes} bytes/s={bytes} {rest}")
+        };
+        let mut all = vec![writes("all", self.all, &format!("leases/s={:.1}", self.leases()))];
+        all.extend(self.gap.iter().map(|gap| format!("warning {gap}")));
+        for (kind, rows) in [("prefix", &self.prefixes), ("key", &self.keys)] {
+            all.extend(
+                rows.iter()
+                    .filter(|row| row.kind != RowKind::Rest)
+                    .map(|row| writes(kind, row.sum, &escaped(&row.prefix))),
+            );
+        }
+        all.extend(self.members.iter().map(|(name, load)| match load {
+            Ok(load) => format!(
+                "member fsync={} commit={} watchers={} slow={} {name}",
+                latency(load.fsync).0,
+                latency(load.commit).0,
+                load.watchers,
+                load.slow_watchers
+            ),
+            Err(why) => format!("warning The metrics of {name} cannot be read: {why}."),
+        }));
+        let time = format!("{:.0} ", self.time);
+        all.iter().map(|line| [&time, line, "\n"].concat()).collect()
+    }
+
+    fn json(&self) -> Value {
+        let sums =
+            |Writes { puts, deletes, bytes }| json!({"puts": puts, "deletes": deletes, "bytes": bytes});
+        let key = |row: &Row<Writes>| json!({"key": escaped(&row.prefix), "puts": row.sum.puts, "deletes": row.sum.deletes, "bytes": row.sum.bytes});
+        let member = |(name, load): &(String, Result<Load, Silence>)| match load {
+            Ok(load) => json!({
+                "name": name, "leader": load.is_leader, "watchers": load.watchers, "slowWatchers": load.slow_watchers, "leasesGranted": load.leases,
+                "fsyncP99Seconds": load.fsync.map(|seconds| seconds.min(f64::MAX)), "commitP99Seconds": load.commit.map(|seconds| seconds.min(f64::MAX)),
+            }),
+            Err(why) => json!({"name": name, "error": why}),
+        };
+        json!({
+            "time": self.time,
+            "seconds": self.length.as_secs_f64(),
+            "warning": self.gap,
+            "all": sums(self.all),
+            "prefixes": self.prefixes.iter().map(|row| row_json(row, sums(row.sum))).collect::<Value>(),
+            "hottestKeys": self.keys.iter().map(key).collect::<Value>(),
+            "members": self.members.iter().map(member).collect::<Value>(),
+        })
+    }
+}

@@ -1,0 +1,82 @@
+//! The checks of a cluster as a whole.
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::condition::{ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, QUORUM_SAFE, READY, STALLED};
+use quorate_api::reason::Reason;
+use quorate_api::{EtcdBackupSchedule, EtcdCluster};
+
+use super::{Check, Facts, Report};
+
+/// A backup may take this long, as in the alert EtcdBackupOverdue.
+const OVERDUE: SignedDuration = SignedDuration::from_hours(1);
+
+pub(super) fn check(facts: &Facts, report: &mut Report) {
+    let Some(cluster) = &facts.cluster else { return foreign(facts, report) };
+    conditions(cluster, report);
+    match facts.schedules.as_deref() {
+        None => report.unchecked.push("backups, because the EtcdBackupSchedules cannot be listed".to_owned()),
+        Some([]) => report.add(Check::NoBackup, "The cluster has no EtcdBackupSchedule.".to_owned()),
+        Some(schedules) => {
+            let problems: Option<Vec<String>> =
+                schedules.iter().map(|schedule| problem(schedule, facts.now)).collect();
+            problems.into_iter().flatten().for_each(|problem| report.add(Check::NoBackup, problem));
+        }
+    }
+}
+
+fn conditions(cluster: &EtcdCluster, report: &mut Report) {
+    let Some(status) = &cluster.status else {
+        return report.unchecked.push(
+            "everything, because no operator has written a status: see `kubectl quorate version`".to_owned(),
+        );
+    };
+    for condition in &status.conditions {
+        let is_wrong = match condition.type_.as_str() {
+            READY | ALL_MEMBERS_HEALTHY | QUORUM_SAFE | CERTIFICATES_VALID => condition.status == "False",
+            STALLED => condition.status == "True",
+            _ => false,
+        };
+        if let Some(reason) = Reason::parse(&condition.reason).filter(|_| is_wrong) {
+            report.add(Check::Status(reason), condition.message.clone());
+        }
+    }
+}
+
+fn problem(schedule: &EtcdBackupSchedule, now: Timestamp) -> Option<String> {
+    let (name, status) = (schedule.metadata.name.as_deref().unwrap_or_default(), schedule.status.as_ref());
+    let due = status.and_then(|status| status.due.as_ref()?.parse::<Timestamp>().ok());
+    let problem = if schedule.spec.paused {
+        "is paused".to_owned()
+    } else if status.is_none_or(|status| status.last.is_none()) {
+        "has made no backup yet".to_owned()
+    } else {
+        format!("lacks the backup that was due at {}", due.filter(|due| now.duration_since(*due) > OVERDUE)?)
+    };
+    Some(format!("The EtcdBackupSchedule {name} {problem}."))
+}
+
+fn foreign(facts: &Facts, report: &mut Report) {
+    report
+        .unchecked
+        .push("backups, placement and the limits of containers, which only an EtcdCluster shows".to_owned());
+    let answers = || facts.members.iter().filter_map(|member| member.answer.as_ref().ok());
+    let Some(listed) = answers().find_map(|answer| answer.quorum.as_ref()).map(|quorum| &quorum.members)
+    else {
+        return report.unchecked.push(
+            "the member list and the network, which need quorum and the permission to read all keys"
+                .to_owned(),
+        );
+    };
+    match listed.iter().filter(|member| !member.learner).count() {
+        1 => report.add(Check::FewVoters, "The only voter is a single point of failure.".to_owned()),
+        voters if voters % 2 == 0 => report
+            .add(Check::FewVoters, format!("{voters} voters survive no more failures than {}.", voters - 1)),
+        _ => {}
+    }
+    if facts.members.len() < listed.len() {
+        let others = listed.iter().filter(|member| answers().all(|answer| answer.member_id != member.id));
+        let others: Vec<&str> =
+            others.map(|member| member.client_urls.first().unwrap_or(&member.name).as_str()).collect();
+        report.unchecked.push(format!("{}: add them to --endpoints", others.join(", ")));
+    }
+}

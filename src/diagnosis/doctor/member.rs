@@ -1,0 +1,251 @@
+//! The checks of one member.
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::cluster::CompactionMode;
+use quorate_api::quantity::format_bytes;
+use quorate_etcd::flags::much_free_space;
+use quorate_etcd::survey::Answer;
+use quorate_etcd::version::{InvalidVersion, Minor, Version};
+
+use super::{Check, Facts, Member, Report};
+use crate::metrics::{
+    COMMIT, FSYNC, HAS_LEADER, Histogram, Metrics, QUOTA, ROUND_TRIP, SLOW_WATCHERS, STARTED,
+};
+
+const HOUR: f64 = 3600.0;
+/// Fewer slow operations may be chance.
+const FEWEST_SLOW: f64 = 5.0;
+/// Seconds that half of the operations must not exceed, and that one in a hundred must not. These are bounds of etcd's histograms. A sync
+/// above its heartbeat interval of 100 ms delays heartbeats.
+const DISK: [(&str, &str, f64, f64); 2] =
+    [(FSYNC, "WAL syncs", 0.016, 0.128), (COMMIT, "database commits", 0.064, 0.256)];
+/// Half of the heartbeat interval.
+const SLOW_ROUND_TRIP: f64 = 0.0512;
+const CERTIFICATE_WARNING: SignedDuration = SignedDuration::from_hours(14 * 24);
+/// An older kill for lack of memory is not reported.
+const RECENT_KILL: SignedDuration = SignedDuration::from_hours(24);
+
+/// A member that has answered.
+struct Checks<'a> {
+    facts: &'a Facts,
+    name: &'a str,
+    answer: &'a Answer,
+    report: &'a mut Report,
+}
+
+pub(super) fn check(facts: &Facts, member: &Member, report: &mut Report) {
+    let name = &member.name;
+    if let Some(killed) = member.killed.filter(|killed| facts.now.duration_since(*killed) < RECENT_KILL) {
+        report.add(Check::LowMemory, format!("{name} was killed for lack of memory at {killed}."));
+    }
+    let answer = match &member.answer {
+        Ok(answer) => answer,
+        // Without a leader, a login and the survey's read wait for one.
+        Err(_) if member.metrics.as_ref().is_ok_and(|(_, now)| now.whole(HAS_LEADER) == Some(0)) => {
+            return report.add(Check::NoLeader, format!("{name}: it has no leader."));
+        }
+        Err(silence) => {
+            return report.add(Check::SilentMember, format!("{name} does not answer: {silence}."));
+        }
+    };
+    let mut checks = Checks { facts, name, answer, report };
+    checks.status();
+    checks.memory(member.memory);
+    member.certificate.as_deref().and_then(end_of).inspect(|ends| checks.certificate(*ends));
+    match &member.metrics {
+        Ok((before, now)) => {
+            let interval = now.since(before);
+            checks.disk(now, &interval);
+            checks.peers(now, &interval);
+            checks.load(before, now, &interval);
+            checks.space(before, now);
+            checks.compaction(now);
+        }
+        Err(why) => report
+            .unchecked
+            .push(format!("disk, network and quota of {name}, whose metrics cannot be read: {why}")),
+    }
+}
+
+fn end_of(certificate: &[u8]) -> Option<Timestamp> {
+    Timestamp::from_second(
+        x509_parser::parse_x509_certificate(certificate).ok()?.1.validity().not_after.timestamp(),
+    )
+    .ok()
+}
+
+impl Checks<'_> {
+    fn add(&mut self, check: Check, evidence: &str) {
+        self.report.add(check, format!("{}: {evidence}.", self.name));
+    }
+
+    fn status(&mut self) {
+        let Answer { leader, version, errors, .. } = self.answer;
+        if leader.is_none() {
+            self.add(Check::NoLeader, "it has no leader");
+        }
+        for (alarm, check) in [("NOSPACE", Check::NoSpaceAlarm), ("CORRUPT", Check::CorruptAlarm)] {
+            if errors.iter().any(|error| error.contains(&format!("alarm:{alarm}"))) {
+                self.report.add(check, format!("etcd has raised the alarm {alarm}, and refuses writes."));
+            }
+        }
+        let minor = version.strip_prefix("3.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());
+        if let Err(InvalidVersion::BelowFloor { floor, .. }) = Version::resolve(version) {
+            self.add(
+                Check::OldRelease,
+                &format!("etcd {version} has known data loss or security holes, which {floor} has not"),
+            );
+        } else if minor.is_some_and(|minor| minor < 5) {
+            self.add(
+                Check::OldRelease,
+                &format!("etcd {version} is older than {}, and gets no fixes", Minor::V3_5.text()),
+            );
+        }
+    }
+
+    fn memory(&mut self, limit: Option<u64>) {
+        let used = u64::try_from(self.answer.db_used_bytes).unwrap_or_default();
+        if let Some(limit) = limit.filter(|limit| *limit < used) {
+            self.add(
+                Check::LowMemory,
+                &format!("it has {} of memory for {} of data", format_bytes(limit), format_bytes(used)),
+            );
+        }
+    }
+
+    fn certificate(&mut self, ends: Timestamp) {
+        if ends.duration_since(self.facts.now) < CERTIFICATE_WARNING {
+            self.add(Check::CertificateEnds, &format!("its certificate expires at {ends}"));
+        }
+    }
+
+    /// The observations of the interval if they are enough, else all of the process; and words for that period.
+    fn recent(&self, all: Histogram, interval: Histogram, enough: f64) -> (Histogram, String) {
+        if interval.count() >= enough {
+            (interval, format!("in {} s", self.facts.interval.as_secs()))
+        } else {
+            (all, "since its start".to_owned())
+        }
+    }
+
+    fn disk(&mut self, now: &Metrics, interval: &Metrics) {
+        for (metric, what, usual, rare) in DISK {
+            let (times, period) =
+                self.recent(now.histogram(metric, ""), interval.histogram(metric, ""), 2.0 * FEWEST_SLOW);
+            let is_exceeded =
+                |(bound, share): &(f64, f64)| times.above(*bound) >= FEWEST_SLOW.max(share * times.count());
+            if let Some((bound, _)) = [(rare, 0.01), (usual, 0.5)].into_iter().find(is_exceeded) {
+                let (slow, all) = (times.above(bound), times.count());
+                self.add(
+                    Check::SlowDisk,
+                    &format!("{slow} of {all} {what} {period} took over {:.0} ms", bound * 1000.0),
+                );
+            }
+        }
+    }
+
+    /// etcd measures each peer twice every 30 s, and records a moving average.
+    fn peers(&mut self, now: &Metrics, interval: &Metrics) {
+        for peer in self.answer.quorum.iter().flat_map(|quorum| &quorum.members) {
+            let label = format!("To=\"{}\",", peer.id);
+            let (times, period) =
+                self.recent(now.histogram(ROUND_TRIP, &label), interval.histogram(ROUND_TRIP, &label), 2.0);
+            if times.above(SLOW_ROUND_TRIP) >= 2.0_f64.max(times.count() / 2.0) {
+                let (slow, all, to) = (times.above(SLOW_ROUND_TRIP), times.count(), &peer.name);
+                self.add(
+                    Check::SlowPeer,
+                    &format!("{slow} of {all} round trips to {to} {period} took over 51 ms"),
+                );
+            }
+        }
+    }
+
+    fn uptime(&self, now: &Metrics) -> f64 {
+        now.get(STARTED).map_or(0.0, |started| self.facts.now.as_duration().as_secs_f64() - started)
+    }
+
+    fn load(&mut self, before: &Metrics, now: &Metrics, interval: &Metrics) {
+        const LEADERS: &str = "etcd_server_leader_changes_seen_total";
+        let (seconds, of) =
+            (self.facts.interval.as_secs(), |metrics: &Metrics, name| metrics.get(name).unwrap_or_default());
+        // The first leader of a process counts as a change, and a roll-out causes up to three more.
+        let (changes, uptime) = (of(now, LEADERS) - 1.0, self.uptime(now));
+        let recent = of(interval, LEADERS).min(changes);
+        if recent >= 3.0 {
+            self.add(Check::LeaderChanges, &format!("the leader changed {recent} times in {seconds} s"));
+        } else if changes >= 5.0_f64.max(uptime / HOUR) {
+            self.add(
+                Check::LeaderChanges,
+                &format!("the leader changed {changes} times in {:.0} minutes", (uptime / 60.0).ceil()),
+            );
+        }
+        let slow = of(interval, "etcd_server_slow_apply_total");
+        if slow >= 2.0 * FEWEST_SLOW {
+            self.add(Check::SlowRequests, &format!("{slow} requests in {seconds} s were slow to apply"));
+        }
+        if of(before, SLOW_WATCHERS) > 0.0 && of(now, SLOW_WATCHERS) > 0.0 {
+            self.add(Check::SlowWatchers, &format!("{} watchers are behind", of(now, SLOW_WATCHERS)));
+        }
+    }
+
+    fn space(&mut self, before: &Metrics, now: &Metrics) {
+        const SIZE: &str = "etcd_mvcc_db_total_size_in_bytes";
+        let of = |name| now.whole(name);
+        let (Some(size), Some(used), Some(quota @ 1..)) =
+            (of(SIZE), of("etcd_mvcc_db_total_size_in_use_in_bytes"), of(QUOTA))
+        else {
+            return self
+                .report
+                .unchecked
+                .push(format!("the quota of {}, which its metrics do not have", self.name));
+        };
+        let (bytes, free) = (format_bytes, size.saturating_sub(used));
+        if size >= quota / 5 * 4 {
+            self.add(Check::NearQuota, &format!("its database has {} of {}", bytes(size), bytes(quota)));
+        }
+        if free > used && free >= much_free_space(quota) {
+            self.add(
+                Check::FreePages,
+                &format!("{} of its database's {} are free pages", bytes(free), bytes(size)),
+            );
+        }
+        let (grown, seconds) =
+            (size.saturating_sub(before.whole(SIZE).unwrap_or(size)), self.facts.interval.as_secs());
+        let minutes = quota
+            .saturating_sub(size)
+            .saturating_mul(seconds)
+            .checked_div(grown)
+            .map(|left| left.div_ceil(60));
+        if let Some(minutes) = minutes.filter(|minutes| (1..=60).contains(minutes) && grown >= 1 << 20) {
+            self.add(
+                Check::FastGrowth,
+                &format!(
+                    "its database grew by {} in {seconds} s, and would reach the quota in {minutes} min",
+                    bytes(grown)
+                ),
+            );
+        }
+    }
+
+    fn compaction(&mut self, now: &Metrics) {
+        let of = |name: &str| now.get(&format!("etcd_debugging_mvcc_{name}"));
+        let is_automatic = self
+            .facts
+            .cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.spec.compaction.mode != CompactionMode::Disabled);
+        let (Some(last), Some(compacted), Some(revision), false) =
+            (of("db_compaction_last"), of("compact_revision"), of("current_revision"), is_automatic)
+        else {
+            return;
+        };
+        let hours = self.uptime(now).min(self.facts.now.as_duration().as_secs_f64() - last) / HOUR;
+        let revisions = revision - compacted.max(0.0);
+        if hours > 24.0 && revisions > 100_000.0 {
+            self.add(
+                Check::NoCompaction,
+                &format!("it keeps {revisions} revisions, and has not compacted for {hours:.0} hours"),
+            );
+        }
+    }
+}

@@ -1,0 +1,131 @@
+use quorate_etcd::survey::{ListedMember, QuorumAnswer};
+use quorate_etcd::{ClusterId, MemberId};
+
+use super::*;
+use crate::metrics::{FSYNC, ROUND_TRIP, SLOW_WATCHERS};
+
+/// A healthy member that has run for two days. Later lines replace these.
+const HEALTHY: &str = "process_start_time_seconds 827200\netcd_server_leader_changes_seen_total 4\netcd_debugging_mvcc_current_revision 5e+06\n\
+    etcd_debugging_mvcc_compact_revision 7\netcd_server_quota_backend_bytes 2e+09\netcd_mvcc_db_total_size_in_bytes 5e+08\n\
+    etcd_mvcc_db_total_size_in_use_in_bytes 4e+08\netcd_debugging_mvcc_db_compaction_last 999000\n";
+
+fn facts(before: &str, after: &str) -> Facts {
+    let listed = |id| ListedMember {
+        id: MemberId(id),
+        name: format!("m{id}"),
+        peer_urls: Vec::new(),
+        client_urls: Vec::new(),
+        learner: false,
+    };
+    let answer = Answer {
+        cluster_id: ClusterId(1),
+        member_id: MemberId(1),
+        leader: Some(MemberId(1)),
+        learner: false,
+        raft_term: 2,
+        applied_index: 9,
+        revision: 9,
+        db_size_bytes: 500_000_000,
+        db_used_bytes: 400_000_000,
+        version: "3.6.16".to_owned(),
+        format: None,
+        downgrade: None,
+        errors: Vec::new(),
+        quorum: Some(QuorumAnswer { members: (1..=3).map(listed).collect(), alarms: Vec::new() }),
+    };
+    let metrics =
+        Ok((Metrics::parse(&format!("{HEALTHY}{before}")), Metrics::parse(&format!("{HEALTHY}{after}"))));
+    let member = Member {
+        name: "m1".to_owned(),
+        answer: Ok(answer),
+        metrics,
+        memory: None,
+        killed: None,
+        certificate: None,
+    };
+    Facts {
+        now: Timestamp::from_second(1_000_000).unwrap(),
+        interval: Duration::from_secs(35),
+        members: vec![member],
+        cluster: None,
+        schedules: None,
+    }
+}
+
+fn found(facts: &Facts) -> String {
+    Report::of(facts).findings.iter().map(|finding| finding.check.name()).collect::<Vec<_>>().join(" ")
+}
+
+fn syncs([fast, usual, all]: [u32; 3]) -> String {
+    format!(
+        "{FSYNC}_bucket{{le=\"0.016\"}} {fast}\n{FSYNC}_bucket{{le=\"0.128\"}} {usual}\n{FSYNC}_bucket{{le=\"+Inf\"}} {all}"
+    )
+}
+
+#[test]
+fn each_problem_in_the_metrics_is_found_and_no_other() {
+    let trips = |fast: u32| {
+        format!(
+            "{ROUND_TRIP}_bucket{{To=\"2\",le=\"0.0512\"}} {fast}\n{ROUND_TRIP}_bucket{{To=\"2\",le=\"+Inf\"}} 4"
+        )
+    };
+    let size = |size: &str, used: &str| {
+        format!("etcd_mvcc_db_total_size_in_bytes {size}\netcd_mvcc_db_total_size_in_use_in_bytes {used}")
+    };
+    let lasting = [
+        (String::new(), ""),
+        (syncs([990, 996, 1000]), ""),
+        (syncs([900, 980, 1000]), "SlowDisk"),
+        (syncs([400, 1000, 1000]), "SlowDisk"),
+        (trips(3), ""),
+        (trips(1), "SlowPeer"),
+        (size("1.7e9", "1.6e9"), "NearQuota"),
+        (size("1e9", "2e8"), "FreePages"),
+        (size("9e6", "1e6"), ""),
+        ("etcd_server_leader_changes_seen_total 60".to_owned(), "LeaderChanges"),
+        ("etcd_debugging_mvcc_db_compaction_last 0".to_owned(), "NoCompaction"),
+        (format!("{SLOW_WATCHERS} 2"), "SlowWatchers"),
+    ];
+    for (metrics, expected) in lasting {
+        assert_eq!(found(&facts(&metrics, &metrics)), expected, "{metrics}");
+    }
+    for (after, expected) in [
+        (size("5.5e8", "5e8"), "FastGrowth"),
+        (size("5.05e8", "5e8"), ""),
+        ("etcd_server_leader_changes_seen_total 7".to_owned(), "LeaderChanges"),
+        ("etcd_server_slow_apply_total 30".to_owned(), "SlowRequests"),
+        (format!("{SLOW_WATCHERS} 2"), ""),
+    ] {
+        assert_eq!(found(&facts("", &after)), expected, "{after}");
+    }
+}
+
+#[test]
+fn a_disk_is_judged_by_the_interval_if_that_has_enough_syncs() {
+    assert_eq!(found(&facts(&syncs([100_000; 3]), &syncs([100_000, 100_000, 100_020]))), "SlowDisk");
+    assert_eq!(found(&facts(&syncs([0, 0, 900]), &syncs([50, 50, 950]))), "");
+}
+
+#[test]
+fn answers_are_judged_without_metrics_and_the_gap_is_reported() {
+    let mut facts = facts("", "");
+    facts.members[0].metrics = Err("refused".to_owned());
+    let answer = facts.members[0].answer.as_mut().unwrap();
+    (answer.version, answer.errors) = ("3.4.3".to_owned(), vec!["memberID:1 alarm:NOSPACE ".to_owned()]);
+    assert_eq!(found(&facts), "NoSpaceAlarm OldRelease");
+    assert!(Report::of(&facts).unchecked[0].contains("metrics cannot be read: refused"));
+    facts.members[0].answer.as_mut().unwrap().version = "3.5.2".to_owned();
+    facts.members[0].memory = Some(300_000_000);
+    assert_eq!(found(&facts), "NoSpaceAlarm OldRelease LowMemory");
+    (facts.members[0].answer, facts.members[0].killed) = (Err("refused".to_owned()), Some(facts.now));
+    assert_eq!(found(&facts), "LowMemory SilentMember");
+}
+
+#[test]
+fn a_member_that_waits_for_a_leader_is_not_called_silent() {
+    for (has_leader, expected) in [(0, "NoLeader"), (1, "SilentMember")] {
+        let mut facts = facts("", &format!("etcd_server_has_leader {has_leader}"));
+        facts.members[0].answer = Err("no answer within 3s".to_owned());
+        assert_eq!(found(&facts), expected);
+    }
+}

@@ -1,0 +1,114 @@
+//! A member's metrics, from Prometheus' text format as etcd writes it.
+
+use std::collections::BTreeMap;
+
+pub const FSYNC: &str = "etcd_disk_wal_fsync_duration_seconds";
+pub const COMMIT: &str = "etcd_disk_backend_commit_duration_seconds";
+pub const ROUND_TRIP: &str = "etcd_network_peer_round_trip_time_seconds";
+pub const WATCHERS: &str = "etcd_debugging_mvcc_watcher_total";
+pub const SLOW_WATCHERS: &str = "etcd_debugging_mvcc_slow_watcher_total";
+pub const LEASES_GRANTED: &str = "etcd_debugging_lease_granted_total";
+pub const IS_LEADER: &str = "etcd_server_is_leader";
+pub const HAS_LEADER: &str = "etcd_server_has_leader";
+pub const QUOTA: &str = "etcd_server_quota_backend_bytes";
+pub const STARTED: &str = "process_start_time_seconds";
+
+/// Values by name and labels.
+#[derive(Clone, Debug, Default)]
+pub struct Metrics(BTreeMap<String, f64>);
+
+/// Upper bounds, in ascending order, with the number of observations up to each.
+#[derive(Clone, Debug, Default)]
+pub struct Histogram(Vec<(f64, f64)>);
+
+impl Metrics {
+    pub fn parse(text: &str) -> Self {
+        let sample = |line: &str| {
+            let (series, value) = line.rsplit_once(' ').filter(|_| !line.starts_with('#'))?;
+            Some((series.to_owned(), value.parse().ok().filter(|value: &f64| value.is_finite())?))
+        };
+        Self(text.lines().filter_map(sample).collect())
+    }
+
+    /// The value of a metric without labels.
+    pub fn get(&self, name: &str) -> Option<f64> {
+        self.0.get(name).copied()
+    }
+
+    /// The same for a count or a size.
+    pub fn whole(&self, name: &str) -> Option<u64> {
+        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+        self.get(name).map(|number| number as u64)
+    }
+
+    /// By how much each value has changed. If the process has restarted, that is the value itself.
+    #[must_use]
+    pub fn since(&self, earlier: &Self) -> Self {
+        if self.get(STARTED).map(f64::to_bits) != earlier.get(STARTED).map(f64::to_bits) {
+            return self.clone();
+        }
+        Self(
+            self.0
+                .iter()
+                .map(|(series, value)| (series.clone(), value - earlier.get(series).unwrap_or(0.0)))
+                .collect(),
+        )
+    }
+
+    /// `labels` are those before `le`, such as `To="a",`.
+    pub fn histogram(&self, name: &str, labels: &str) -> Histogram {
+        let begin = format!("{name}_bucket{{{labels}le=\"");
+        let bucket = |(series, count): (&String, &f64)| {
+            Some((series.strip_prefix(&begin)?.strip_suffix("\"}")?.parse().ok()?, *count))
+        };
+        let mut buckets: Vec<(f64, f64)> = self.0.range(begin.clone()..).map_while(bucket).collect();
+        buckets.sort_by(|one, other| one.0.total_cmp(&other.0));
+        Histogram(buckets)
+    }
+}
+
+impl Histogram {
+    pub fn count(&self) -> f64 {
+        self.0.last().map_or(0.0, |(_, count)| *count)
+    }
+
+    /// How many observations are known to be above a value.
+    pub fn above(&self, value: f64) -> f64 {
+        self.0.iter().find(|(bound, _)| *bound >= value).map_or(0.0, |(_, count)| self.count() - count)
+    }
+
+    /// The bound below which this share of the observations is; infinite beyond the last one. `None` without observations.
+    pub fn quantile(&self, share: f64) -> Option<f64> {
+        self.0
+            .iter()
+            .find(|(_, count)| *count > 0.0 && *count >= share * self.count())
+            .map(|(bound, _)| *bound)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample(started: u32, [fast, slow, all]: [u32; 3]) -> Metrics {
+        Metrics::parse(&format!(
+            "# HELP d 1\n{STARTED} {started}e+00\nd_bucket{{le=\"0.001\"}} {fast}\nd_bucket{{le=\"0.128\"}} {slow}\nd_bucket{{le=\"+Inf\"}} {all}\nbad NaN\n\u{1}"
+        ))
+    }
+
+    #[test]
+    fn an_interval_has_only_its_own_observations() {
+        let (before, after) = (sample(1, [1000, 1000, 1000]), sample(1, [1001, 1009, 1010]));
+        let interval = after.since(&before).histogram("d", "");
+        assert_eq!((interval.quantile(0.5), interval.quantile(0.99)), (Some(0.128), Some(f64::INFINITY)));
+        assert_eq!([interval.above(0.001), interval.above(0.1)].map(Some), [Some(9.0), Some(1.0)]);
+        assert_eq!(after.histogram("d", "").quantile(0.99), Some(0.001));
+        assert_eq!(before.since(&before).histogram("d", "").quantile(0.5), None);
+        assert_eq!(
+            sample(2, [3, 3, 3]).since(&after).histogram("d", "").quantile(1.0),
+            Some(0.001),
+            "it has restarted"
+        );
+        assert_eq!(after.get("bad"), None);
+    }
+}

@@ -1,0 +1,135 @@
+//! Reads the records of a database file, the newest first, without copying their values.
+
+use std::cell::RefCell;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+
+use prost::encoding::decode_varint;
+use quorate_backup::bolt::{Damage, Database, Pages};
+use quorate_backup::contents::{COMPACTED, KEYS, META, revision};
+
+/// Bytes of one read while the walk moves backwards through the file, and the longest step that counts as such a move.
+const WINDOW: u64 = 256 << 10;
+const STEP: u64 = 32 << 10;
+
+/// One version of a key (`mvccpb.KeyValue`), or its deletion.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Record<'a> {
+    pub(crate) revision: i64,
+    pub(crate) key: &'a [u8],
+    pub(crate) value: &'a [u8],
+    /// 1 for the put that has created the key; 0 for a deletion.
+    pub(crate) version: i64,
+    pub(crate) lease: i64,
+}
+
+impl<'a> Record<'a> {
+    pub(crate) fn parse(revision: i64, mut bytes: &'a [u8]) -> Option<Self> {
+        let mut record = Self { revision, ..Self::default() };
+        while !bytes.is_empty() {
+            let (tag, number) = (decode_varint(&mut bytes).ok()?, decode_varint(&mut bytes).ok()?);
+            let mut field: &[u8] = &[];
+            match tag & 7 {
+                0 => {}
+                2 => (field, bytes) = bytes.split_at_checked(number.try_into().ok()?)?,
+                _ => return None,
+            }
+            match tag >> 3 {
+                1 => record.key = field,
+                4 => record.version = number.cast_signed(),
+                5 => record.value = field,
+                6 => record.lease = number.cast_signed(),
+                _ => {}
+            }
+        }
+        Some(record)
+    }
+}
+
+/// A file that is read from its end. The kernel reads ahead only forwards, and a system call for each page costs more than the copy.
+struct Backwards {
+    file: File,
+    window: RefCell<Window>,
+}
+
+#[derive(Default)]
+struct Window {
+    start: u64,
+    bytes: Vec<u8>,
+    /// Offset of the last read outside of it.
+    missed: u64,
+}
+
+impl Window {
+    fn get(&self, offset: u64, length: usize) -> Option<&[u8]> {
+        self.bytes.get(usize::try_from(offset.checked_sub(self.start)?).ok()?..)?.get(..length)
+    }
+}
+
+impl Pages for Backwards {
+    fn part(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        let window = &mut *self.window.borrow_mut();
+        if window.get(offset, length).is_none() {
+            let precedes = |place: u64| (offset + 1..=offset + STEP).contains(&place);
+            if precedes(window.start) || precedes(std::mem::replace(&mut window.missed, offset)) {
+                let end = offset + length as u64;
+                window.start = end.saturating_sub(WINDOW);
+                window.bytes.resize(usize::try_from(end - window.start).unwrap_or_default(), 0);
+                self.file.read_exact_at(&mut window.bytes, window.start)?;
+            }
+        }
+        window.get(offset, length).map_or_else(|| self.file.part(offset, length), |bytes| Ok(bytes.to_vec()))
+    }
+}
+
+/// A snapshot, or a copy of a member's database. Its structure is checked as it is read; its checksum is not.
+pub struct DatabaseFile {
+    database: Database<Backwards>,
+    /// Before this revision each key has at most one record.
+    pub(crate) compacted: i64,
+    /// The revision is at least this, also if no record has it.
+    pub(crate) least_revision: i64,
+}
+
+impl DatabaseFile {
+    pub fn open(file: File) -> Result<Self, Damage> {
+        let length = file.metadata()?.len();
+        let database = Database::open(Backwards { file, window: RefCell::default() }, length)?;
+        if database.size() > length {
+            return Err(Damage::Cut);
+        }
+        let read = |name| -> Result<i64, Damage> {
+            let stored = database.bucket(META)?.map(|meta| meta.get(name)).transpose()?.flatten();
+            Ok(stored.and_then(|value| revision(&value)).map_or(0, |((revision, _), _)| revision))
+        };
+        let [finished, scheduled] = COMPACTED.map(read);
+        let compacted = finished?;
+        Ok(Self { database, compacted, least_revision: compacted.max(scheduled?).max(1) })
+    }
+
+    /// The size that counts for the quota.
+    pub fn size(&self) -> u64 {
+        self.database.size()
+    }
+
+    /// Calls `each` for every record, the newest first. Returns the bytes of all pages that hold records, leases, users and the like.
+    pub(crate) fn read(&self, mut each: impl FnMut(Record)) -> Result<u64, Damage> {
+        let mut used = 0;
+        for name in self.database.buckets()? {
+            let (Some(bucket), has_keys) = (self.database.bucket(&name)?, name == KEYS) else { continue };
+            used += bucket.for_each_reversed(&mut |name, value| {
+                if has_keys {
+                    let ((at, _), deleted) = revision(name).ok_or(Damage::Record)?;
+                    let record = Record::parse(at, value).ok_or(Damage::Record)?;
+                    // `etcdutl` leaves a record without a key when it raises the revision.
+                    if !record.key.is_empty() {
+                        each(Record { version: if deleted { 0 } else { record.version }, ..record });
+                    }
+                }
+                Ok(())
+            })?;
+        }
+        Ok(used)
+    }
+}

@@ -1,0 +1,131 @@
+//! Removes from objects and logs what could be a secret, or a key or value of etcd, before they go into a bug report.
+
+use serde_json::{Map, Value};
+
+const REMOVED: &str = "(removed)";
+
+/// Fields of etcd's log lines whose text is kept. Others may quote a request, and so keys, values and users.
+const LOG_TEXTS: [&str; 12] = [
+    "level",
+    "ts",
+    "logger",
+    "caller",
+    "msg",
+    "error",
+    "took",
+    "duration",
+    "expected-duration",
+    "stacktrace",
+    "from",
+    "to",
+];
+
+/// Removes the values of environment variables, the commands of sidecars, and the annotations of other tools, at any depth.
+pub fn object(object: &mut Value) {
+    match object {
+        Value::Array(items) => items.iter_mut().for_each(self::object),
+        Value::Object(fields) => {
+            fields.remove("managedFields");
+            for (name, field) in fields {
+                match (name.as_str(), field) {
+                    ("annotations", Value::Object(all)) => {
+                        remove_unless(all, |name| name.starts_with("quorate.dev/"));
+                        all.values_mut().for_each(self::object);
+                    }
+                    // The guard reports etcd's last lines there.
+                    ("terminated", Value::Object(all)) => remove_unless(all, |name| name != "message"),
+                    ("volumeAttributes" | "options", Value::Object(all)) => remove_unless(all, |_| false),
+                    ("env", Value::Array(all)) => {
+                        all.iter_mut()
+                            .filter_map(Value::as_object_mut)
+                            .for_each(|one| remove_unless(one, |name| name != "value"));
+                    }
+                    (
+                        "sidecars" | "containers" | "initContainers" | "ephemeralContainers",
+                        Value::Array(all),
+                    ) => {
+                        all.iter_mut().for_each(container);
+                    }
+                    (_, field) => self::object(field),
+                }
+            }
+        }
+        // Such as status.provenSettings, which has the Pod template.
+        Value::String(text) => {
+            if let Ok(mut inner @ (Value::Object(_) | Value::Array(_))) = serde_json::from_str(text) {
+                self::object(&mut inner);
+                *text = inner.to_string();
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+fn container(container: &mut Value) {
+    if container.get("name").is_some_and(|name| name == "etcd") {
+        object(container);
+    } else if let Some(fields) = container.as_object_mut() {
+        remove_unless(fields, |name| ["name", "image", "resources", "restartPolicy"].contains(&name));
+    }
+}
+
+fn remove_unless(fields: &mut Map<String, Value>, stays: impl Fn(&str) -> bool) {
+    for (_, value) in fields.iter_mut().filter(|(name, _)| !stays(name)) {
+        *value = REMOVED.into();
+    }
+}
+
+/// A line of a member's log.
+pub fn log_line(line: &str) -> String {
+    let Ok(mut fields) = serde_json::from_str::<Map<String, Value>>(line) else {
+        let is_of_a_crash = ["panic: runtime error", "fatal error: ", "goroutine ", "go.etcd.io/"]
+            .iter()
+            .any(|start| line.starts_with(start))
+            || line.starts_with('\t') && line.contains(".go:");
+        return if is_of_a_crash { line } else { REMOVED }.to_owned();
+    };
+    for (name, value) in &mut fields {
+        if !(value.is_number()
+            || value.is_boolean()
+            || LOG_TEXTS.contains(&name.as_str())
+            || name.ends_with("-id"))
+        {
+            *value = REMOVED.into();
+        }
+    }
+    Value::Object(fields).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_users_may_have_written_into_a_pod_is_removed() {
+        let mut pod = json!({"metadata": {"annotations": {"other": "SECRET", "quorate.dev/state": "member"}}, "status": {"containerStatuses": [{"lastState": {"terminated": {"message": "SECRET"}}}]}, "spec": {"containers": [
+            {"name": "etcd", "command": ["--quota"], "env": [{"name": "TOKEN", "value": "SECRET"}]},
+            {"name": "proxy", "image": "envoy", "args": ["SECRET"], "readinessProbe": {"exec": {"command": ["SECRET"]}}},
+        ]}});
+        pod["status"]["provenSettings"] = pod.to_string().into();
+        object(&mut pod);
+        let text = pod.to_string();
+        assert!(
+            !text.contains("SECRET")
+                && ["member", "--quota", "TOKEN", "envoy"].iter().all(|kept| text.contains(kept)),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn requests_are_removed_from_logs() {
+        let line = r#"{"msg":"apply request took too long","request":"put:<key:\"SECRET\">","size":3,"steps":["SECRET"],"took":"1s"}"#;
+        assert_eq!(
+            log_line(line),
+            r#"{"msg":"apply request took too long","request":"(removed)","size":3,"steps":"(removed)","took":"1s"}"#
+        );
+        assert_eq!([r#"{"cut":"SECRET"#, "panic: SECRET"].map(log_line), [REMOVED; 2]);
+        assert_eq!(log_line("goroutine 7 [running]:"), "goroutine 7 [running]:");
+    }
+}
