@@ -101,6 +101,13 @@ pub(super) async fn sync(
         Ok(states) => states.values().any(|state| matches!(state, InEtcd::Failed(_))),
         Err(obstacle) => matches!(obstacle, Obstacle::Unreachable(_)) && (has_users || is_ready),
     };
+    // No status can show this.
+    if has_failed && !has_users {
+        let cause = in_etcd
+            .as_ref()
+            .map(|states| states.iter().find(|(_, state)| matches!(state, InEtcd::Failed(_))));
+        tracing::warn!(cluster = %key, ?cause, "users of deleted EtcdUsers may be left in etcd; the removal is retried");
+    }
     let each = users.into_iter().map(|user| {
         let found = in_etcd
             .as_ref()
