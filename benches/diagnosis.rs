@@ -22,7 +22,10 @@ use results::Spread;
 
 const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");
 const RUNS: usize = 5;
-/// Four records fill a page, so 2,000,000 keys take 2 GiB.
+/// One stall of the disk decides the 99th percentile of a turn, so a median needs many.
+const TURNS: usize = 21;
+/// 2,000,000 keys take more than 2 GiB.
+
 const VALUE: usize = 900;
 const NAMESPACES: usize = 200;
 /// Bytes by the second level, as users compute them.
@@ -86,9 +89,9 @@ async fn du(keys: usize) -> String {
 }
 
 async fn top() -> String {
-    let (etcd, length) = (Etcd::start(Settings::of("3.6").durable()).await, Duration::from_secs(10));
+    let (etcd, length) = (Etcd::start(Settings::of("3.6").durable()).await, Duration::from_secs(5));
     let mut runs = Vec::new();
-    for _ in 0..RUNS {
+    for _ in 0..TURNS {
         let alone = puts(&etcd, 5000, length).await.1;
         let _top = Running::start(
             Command::new(QUORATE)
@@ -109,9 +112,10 @@ async fn top() -> String {
 async fn main() {
     let load = results::load();
     let head = "| keys | file, MiB | reading it, s | `du --from`, s | ratio | its MiB | `du --endpoints`, s | `etcdctl` and `jq`, s | their MiB | ratio to `du --from` |";
+        // First, since the disk is busy for a while after the large files.
+    let top = top().await;
     let rows = du(200_000).await + &du(2_000_000).await;
-    let tables =
-        format!("{head}\n|{}\n{rows}\n{}\n{}", "---|".repeat(10), top().await, results::measured(&load));
+    let tables = format!("{head}\n|{}\n{rows}\n{top}\n{}", "---|".repeat(10), results::measured(&load));
     println!("{tables}");
     results::write_section("diagnosis", &tables);
 }
