@@ -25,7 +25,6 @@ const RUNS: usize = 5;
 /// One stall of the disk decides the 99th percentile of a turn, so a median needs many.
 const TURNS: usize = 21;
 /// 2,000,000 keys take more than 2 GiB.
-
 const VALUE: usize = 900;
 const NAMESPACES: usize = 200;
 /// Bytes by the second level, as users compute them.
@@ -112,7 +111,7 @@ async fn top() -> String {
 async fn main() {
     let load = results::load();
     let head = "| keys | file, MiB | reading it, s | `du --from`, s | ratio | its MiB | `du --endpoints`, s | `etcdctl` and `jq`, s | their MiB | ratio to `du --from` |";
-        // First, since the disk is busy for a while after the large files.
+    // First, since the disk is busy for a while after the large files.
     let top = top().await;
     let rows = du(200_000).await + &du(2_000_000).await;
     let tables = format!("{head}\n|{}\n{rows}\n{top}\n{}", "---|".repeat(10), results::measured(&load));
