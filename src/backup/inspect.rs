@@ -97,12 +97,14 @@ impl Pages for File {
 pub fn inspect(path: &Path) -> Result<Snapshot, InvalidSnapshot> {
     let file = File::open(path).map_err(Damage::Read)?;
     let length = file.metadata().map_err(Damage::Read)?.len();
+    // A file that was cut can still be read if it lost only free pages.
+    let has_all_pages = |snapshot: Snapshot| snapshot.database.size() <= length;
     std::thread::scope(|scope| {
         let sum = scope.spawn(|| Sum::of(file));
         let snapshot = read(path, length.saturating_sub(SUM as u64));
         let sum = sum.join().unwrap_or_else(|_| Err(io::Error::other("its checksum was not computed")));
         match sum.map_err(Damage::Read)?.checked() {
-            Err(InvalidSnapshot::NoSum) if inspect_member_file(path).is_ok() => {
+            Err(InvalidSnapshot::NoSum) if inspect_member_file(path).is_ok_and(has_all_pages) => {
                 Err(InvalidSnapshot::MemberFile)
             }
             Err(invalid) => Err(invalid),
