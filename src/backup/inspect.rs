@@ -148,4 +148,32 @@ mod tests {
             assert_eq!(sum(&file[512..]), Err(InvalidSnapshot::WrongSum.to_string()), "{step}");
         }
     }
+
+    #[test]
+    fn a_database_that_lost_only_free_pages_was_cut() {
+        use crate::bolt::{self, HEADER};
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut writer = crate::bolt_writer::Writer::new(file.reopen().unwrap()).unwrap();
+        for name in [b"key".as_slice(), b"meta"] {
+            writer.bucket(name).finish().unwrap();
+        }
+        drop(writer.finish().unwrap());
+        let mut bytes = std::fs::read(file.path()).unwrap();
+        // Both meta pages count one more page, which no bucket uses.
+        let pages = bytes.len() / 4096 + 1;
+        for page in bytes.chunks_mut(4096).take(2) {
+            let meta = &mut page[HEADER..];
+            meta[40..48].copy_from_slice(&(pages as u64).to_le_bytes());
+            let sum = bolt::sum(&meta[..56]);
+            meta[56..64].copy_from_slice(&sum.to_le_bytes());
+        }
+        std::fs::write(file.path(), &bytes).unwrap();
+        assert!(inspect_member_file(file.path()).is_ok());
+        assert!(matches!(inspect(file.path()), Err(InvalidSnapshot::NoSum)));
+
+        bytes.resize(pages * 4096, 0);
+        std::fs::write(file.path(), &bytes).unwrap();
+        assert!(matches!(inspect(file.path()), Err(InvalidSnapshot::MemberFile)));
+    }
 }
