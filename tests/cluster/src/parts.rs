@@ -299,7 +299,7 @@ impl Part {
                 let names = workspace::list(target)?.only(filters)?;
                 let mut command = workspace::test(Some(target))?;
                 command.args(["--include-ignored", "--show-output"]).args(names.arguments()?);
-                command.env("QUORATE_BIN", programs::ensure(None, Extent::WithoutCluster)?);
+                command.env("QUORATE_BIN", programs::for_tests()?);
                 tally.step(self.name, deadline, stop, command.env("QUORATE_GUARD", guard).envs(variables))
             }
         }
