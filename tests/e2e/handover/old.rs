@@ -12,6 +12,7 @@ use quorate_client::connect::connect;
 use quorate_client::guest::with_login;
 use quorate_etcd::address::{Address, Login};
 use quorate_history::check::{Verdict, check};
+use quorate_history::history::{Call, History, Outcome};
 use quorate_history::record;
 use serde_json::json;
 
@@ -171,7 +172,20 @@ pub(super) async fn under_load(story: &Story, happens: impl Future<Output = ()>)
     };
     let (history, ()) =
         tokio::join!(as_root(record::run(addresses, None, record::Settings::default(), &stop)), happens);
-    let verdict = check(&as_root(record::finish(history, addresses, None, Duration::from_mins(1))).await);
+    let history = as_root(record::finish(history, addresses, None, Duration::from_mins(1))).await;
+    println!("puts that were not acknowledged, by second and error: {:?}", errors(&history));
+    let verdict = check(&history);
     assert!(verdict.violations.is_empty() && verdict.acknowledged > 100, "{verdict}");
     verdict
+}
+
+/// They tell whether a pause was the cluster's or the client's.
+fn errors(history: &History) -> BTreeMap<(u64, &str), usize> {
+    let mut errors = BTreeMap::new();
+    for operation in &history.operations {
+        if let Call::Put { outcome: Outcome::Failed(why) | Outcome::Unknown(why), .. } = &operation.call {
+            *errors.entry((operation.returned.as_secs(), why.as_str())).or_default() += 1;
+        }
+    }
+    errors
 }
