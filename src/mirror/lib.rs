@@ -19,7 +19,7 @@
 //!   for one transaction is divided, and the checkpoint says how far it is done.
 //! - **Invariant (I5), forward:** the revision decreases only when a new scan begins.
 //! - **Invariant (I6), applied once:** a transaction whose answer was lost is repeated unchanged, or withdrawn before
-//!   its changes are sent in smaller ones.
+//!   any other is sent.
 //! - **Invariant (I7), only its own keys:** the mirror writes and deletes only mirrored keys and its own keys. It never
 //!   touches an ignored key, and a key that was in the target when the first sync read its page only with permission.
 //!

@@ -708,10 +708,11 @@ fn a_plan_counts_only_the_differences_of_its_own_scan() {
     assert!(report.violation.is_none() && plan.contains("extra: 1 "), "{:?}: {plan}", report.violation);
 }
 
-/// A page of a restored source after pages of the old one; and a first sync that begins again behind another client's key.
+/// A page of a restored source after pages of the old one; a first sync that begins again behind another client's key; and a
+/// late transaction whose repetition was refused.
 #[test]
 fn histories_that_once_broke_an_invariant_do_not() {
-    for seed in [861_624_438, 2_173_654_693] {
+    for seed in [861_624_438, 2_173_654_693, 2_832_461_324] {
         assert_eq!(history(seed, Bug::None).violation, None, "seed {seed}");
     }
 }

@@ -3,7 +3,7 @@
 use quorate_mirror::config::Config;
 use quorate_mirror::engine::machine::Mode;
 
-use super::{Bug, Pair, WARM_UP, calm};
+use super::{Bug, Pair, WARM_UP, calm, etcd, judge};
 
 /// Bytes of the largest transaction that is in time.
 const LINE: u64 = 50_000;
@@ -49,5 +49,36 @@ fn late_transactions_are_halved_and_may_still_arrive() {
         }
         let late = pair.journal.iter().filter(|line| *line == "given up").count();
         assert!(late > 1, "seed {seed}: {late} were late");
+    }
+}
+
+/// A repair ends at the position at which it began, so its checkpoint is nearly that of its withdrawal.
+#[test]
+fn a_withdrawal_whose_answer_is_lost_is_not_taken_for_the_repair() {
+    for seed in 0..100 {
+        let mut pair = Pair::new(seed, Config::whole(), Bug::None);
+        (pair.line, pair.repair) = (Some(LINE), true);
+        let keys = ["/a", "/b", "/c"];
+        for key in keys {
+            pair.write(vec![(key.to_owned(), Some("x".repeat(20_000)), 0)]);
+        }
+        pair.start(Mode::Follow, None);
+        (0..WARM_UP).for_each(|round| calm(&mut pair, round));
+        // Large transactions are tried again.
+        pair.crash(0);
+        pair.bury();
+        pair.start(Mode::Follow, None);
+        (0..WARM_UP).for_each(|round| calm(&mut pair, round));
+
+        pair.meddled.extend(keys.map(Vec::from));
+        pair.target.write(keys.map(|key| etcd::Happened { key: key.into(), value: None, lease: 0 }).into());
+        pair.write(vec![("/d".to_owned(), Some("1".to_owned()), 0)]);
+        for round in 0..3 * WARM_UP {
+            pair.advance(0, true);
+            pair.advance(0, true);
+            calm(&mut pair, round);
+        }
+        (0..WARM_UP).for_each(|round| calm(&mut pair, round));
+        assert_eq!((judge::end(&mut pair), pair.violation), (Ok(()), None), "seed {seed}");
     }
 }

@@ -7,7 +7,8 @@
 //!
 //! **Invariant (I6):** a late transaction may still arrive, so no other data are written before it is withdrawn. The
 //! withdrawal has no data, and does not move the position. Both compare the same checkpoint, so only one
-//! takes effect, and the stored value tells which. `hard_bytes` stays, so a slow line divides no revision.
+//! takes effect, and the stored value tells which. `hard_bytes` stays, so a slow line divides no revision. A transaction
+//! whose repetition fails is withdrawn, too.
 
 use super::Machine;
 use crate::engine::transaction::{Guard, Lease, Node};
@@ -32,16 +33,13 @@ impl Machine {
     /// Replaces the running transaction by its withdrawal. `modified` is the target revision of the stored checkpoint.
     pub(super) fn withdraw(&mut self, modified: i64) {
         let (Some(flight), Some((stored, _))) = (&mut self.flight, &self.stored) else { return };
-        let mut next = Checkpoint { counter: flight.next.counter, ..stored.clone() };
+        // The counter tells the two apart: a repair, for one, ends at the position at which it began.
+        let mut next = Checkpoint { counter: flight.next.counter + 1, ..stored.clone() };
         // After a crash, the keys that were added with the stored checkpoint must still count as the mirror's.
         if let Position::First(scan) | Position::Resync(scan) = &mut next.position {
             scan.written.push(modified);
         }
         let value = next.text();
-        // A single change cannot get smaller, and equal checkpoints would not tell which transaction took effect.
-        if flight.size.0 <= 1 || value == flight.value {
-            return;
-        }
         let key = self.settings.id.key("checkpoint");
         flight.transaction.when.retain(|guard| !matches!(guard, Guard::Vacant(..)));
         flight.transaction.then = vec![Node::Put { key, value: value.clone(), lease: Lease::None }];

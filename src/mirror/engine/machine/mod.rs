@@ -304,6 +304,17 @@ struct Flight {
     effect: Effect,
     /// The checkpoint that withdraws it, and its value. Then `transaction` writes only that: see `late`.
     withdrawal: Option<(Checkpoint, Vec<u8>)>,
+    attempt: Attempt,
+}
+
+/// How often a transaction was sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Attempt {
+    First,
+    /// An earlier attempt got no answer, and may still take effect.
+    Repeated,
+    /// The repetition was refused, but the earlier attempt may find its lease again.
+    Refused,
 }
 
 /// What is done once the transaction has succeeded.

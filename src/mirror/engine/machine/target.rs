@@ -4,7 +4,7 @@
 //! checkpoint. (I3) It also compares the owner. (I6) If an answer is missing, the mirror reads the checkpoint before it
 //! writes anything else; then it repeats the same transaction, withdraws it (`late`), or sends none.
 
-use super::{Asked, Command, Effect, Flight, Machine, Own, Refusal, Resynced, Stage, Stop};
+use super::{Asked, Attempt, Command, Effect, Flight, Machine, Own, Refusal, Resynced, Stage, Stop};
 use crate::config::claims_key;
 use crate::engine::transaction::{Guard, LEAST_LEVEL, Lease, Node, Op, OwnKey, Transaction, TxnAnswer, nest};
 use crate::keyspace::next_key;
@@ -98,6 +98,7 @@ impl Machine {
             largest,
             effect,
             withdrawal: None,
+            attempt: Attempt::First,
         });
         self.ask(Asked::Data, Command::Commit(transaction));
     }
@@ -145,14 +146,19 @@ impl Machine {
                     return;
                 }
                 // Owner and checkpoint were as expected, so the condition on the empty range has failed.
-                if answered && matches!(flight.effect, Effect::Settled(_)) {
+                let is_occupied = answered && matches!(flight.effect, Effect::Settled(_));
+                if is_occupied && flight.attempt == Attempt::First {
                     self.flight = None;
                     return self.scan.not_vacant();
                 }
-                if self.halve() {
+                // A single change cannot get smaller.
+                let can_shrink = flight.size.0 > 1;
+                if is_occupied || flight.attempt == Attempt::Refused || (self.halve() && can_shrink) {
                     self.withdraw(stored.modified);
                 }
-                if let Some(again) = self.flight.as_ref().map(|flight| flight.transaction.clone()) {
+                if let Some(flight) = &mut self.flight {
+                    flight.attempt = Attempt::Repeated;
+                    let again = flight.transaction.clone();
                     self.ask(Asked::Data, Command::Commit(again));
                 }
             }
@@ -254,6 +260,14 @@ impl Machine {
 
     pub(super) fn on_refused(&mut self, refusal: Refusal) {
         let asked = self.asked.take();
+        // It is withdrawn first. Its changes are then sent anew, and refused again if the cause remains.
+        if let Some(flight) = &mut self.flight
+            && flight.attempt == Attempt::Repeated
+            && flight.withdrawal.is_none()
+        {
+            flight.attempt = Attempt::Refused;
+            return self.ask(Asked::Own, Command::ReadOwn);
+        }
         let flight = self.flight.take();
         match (refusal, asked) {
             (Refusal::TooManyOperations, Some(Asked::Data)) if self.limits.level / 2 >= LEAST_LEVEL => {
