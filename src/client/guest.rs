@@ -10,12 +10,14 @@ use quorate_etcd::survey::{GuestMetrics, Inspection, Silence, Tokens};
 
 use crate::auth::is_on;
 use crate::connect::connect;
-use crate::error::{chain, error_message};
+use crate::error::{EtcdError, chain, classify, error_message};
 use crate::http::read_from;
 
 const DEADLINE: Duration = Duration::from_secs(8);
 /// A login costs the member a bcrypt hash and the cluster a log entry, so a connection with one is used for this time.
 const SESSION: Duration = Duration::from_secs(30);
+/// How long the check of an open connection's token may delay a request.
+const CHECK_DEADLINE: Duration = Duration::from_millis(500);
 
 tokio::task_local! {
     static LOGIN: Option<Login>;
@@ -39,13 +41,17 @@ pub(crate) fn login() -> Option<Login> {
     LOGIN.try_with(Clone::clone).ok().flatten()
 }
 
-/// The open connection with this login, or else a new one.
+/// The open connection with this login if it still works, or else a new one.
 pub(crate) async fn session<E>(
     key: SessionKey,
     open: impl Future<Output = Result<Client, E>>,
 ) -> Result<Client, E> {
-    if let Some(client) = sessions().get(&key) {
-        return Ok(client.clone());
+    let known = sessions().get(&key).cloned();
+    if let Some(client) = known {
+        if is_accepted(&client).await {
+            return Ok(client);
+        }
+        sessions().remove(&key);
     }
     let client = open.await?;
     sessions().insert(key.clone(), client.clone());
@@ -54,6 +60,18 @@ pub(crate) async fn session<E>(
         sessions().remove(&key);
     });
     Ok(client)
+}
+
+/// Any change of users or roles outdates all signed tokens, and the client logs in again only when one has expired.
+async fn is_accepted(client: &Client) -> bool {
+    let mut keys = client.kv_client();
+    let read = keys.get("\0", Some(GetOptions::new().with_serializable().with_count_only()));
+    match tokio::time::timeout(CHECK_DEADLINE, read).await {
+        Ok(Ok(_)) => true,
+        Ok(Err(error)) => classify(&error) == Some(EtcdError::PermissionDenied),
+        // A slow member is even less likely to answer a new login.
+        Err(_) => true,
+    }
 }
 
 pub async fn metrics(address: &Address, identity: Option<&ClientIdentity>) -> Result<GuestMetrics, Silence> {

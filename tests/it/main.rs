@@ -21,6 +21,7 @@ mod gitops;
 mod hashes;
 mod heartbeat;
 mod hosts;
+mod logins;
 mod metrics;
 mod mirror;
 mod mirror_plan;
