@@ -286,6 +286,13 @@ fn a_handover_is_called_off_in_every_state() {
 }
 
 #[test]
+fn a_handover_is_called_off_during_an_election() {
+    run(
+        "guests begin 3; work 10; guests stop old-0; guests goal Give; pass A crashes after write 1; guests finish Give; expect members old-0 old-1 old-2",
+    );
+}
+
+#[test]
 fn a_guest_that_only_the_operator_cannot_reach_stays() {
     run(
         "guests begin 3; guests goal Take; work 80; blind old-2; work 30; expect voters 6; guests finish Take; settle",

@@ -155,7 +155,7 @@ fn hibernates(world: &World) -> bool {
 }
 
 /// Before a write to Kubernetes.
-pub(crate) fn before_write(world: &mut World, request: &Request) {
+pub(crate) fn before_write(world: &mut World, request: &Request, known: &Known) {
     let conditions = request.body["status"]["conditions"].as_array().into_iter().flatten();
     if let Some(mistake) = conditions.into_iter().find(|one| one["reason"] == "InvariantViolated") {
         world.violate("judge", &mistake["message"].to_string());
@@ -165,7 +165,7 @@ pub(crate) fn before_write(world: &mut World, request: &Request) {
     };
     match (request.method.as_str(), request.kind) {
         ("POST", "Pod") if request.evicts => restarts(world, request, &truth),
-        ("DELETE", "Pod") => deletes_pod(world, request, &truth),
+        ("DELETE", "Pod") => deletes_pod(world, request, &truth, known),
         ("DELETE", "PersistentVolumeClaim") => deletes_volume(world, request, &truth),
         ("DELETE", "Secret" | "Service" | "ConfigMap") => {
             world.violate("I-11 belongings", "deletes what members need");
@@ -225,9 +225,13 @@ fn foreign(world: &mut World, request: &Request) {
     }
 }
 
-fn deletes_pod(world: &mut World, request: &Request, truth: &Truth) {
+fn deletes_pod(world: &mut World, request: &Request, truth: &Truth, known: &Known) {
     let Some(pod) = existing(world, request).filter(|pod| applies(pod, request)) else { return };
     let (name, process) = identity(pod);
+    // The request may have been held until the scale-down was taken back. No precondition can name another object.
+    let was_leaving = world.stale
+        && !has_voter_label(pod)
+        && known.spec["replicas"].as_u64().is_some_and(|replicas| truth.voters.len() as u64 > replicas);
     if hibernates(world) {
         return;
     }
@@ -250,7 +254,7 @@ fn deletes_pod(world: &mut World, request: &Request, truth: &Truth) {
         world.violate("I-8 leader", &format!("deletes the Pod of the leader {name}"));
     } else if votes
         && !silent
-        && !((asked_for(world, &name, status.member) || has_cause(world, truth, &process))
+        && !((was_leaving || asked_for(world, &name, status.member) || has_cause(world, truth, &process))
             && truth.alive.len() == truth.voters.len())
     {
         world.violate("I-2 restraint", &format!("deletes the Pod of {name}, which serves"));
@@ -433,9 +437,16 @@ fn check_status_write(world: &mut World, request: &Request, truth: &Truth) {
         truth.voters.keys().all(|id| world.witness.silent.get(id).is_none_or(|at| world.now - at > FRESH));
     // A delayed pass has only the members' last answers.
     let has_served = world.stale && !world.named_leaders.is_empty();
-    if ready && !serves && just_now && !has_served {
+    if ready && !serves && just_now && !has_served && !only_records(world, &request.body["status"]) {
         world.violate("I-12 truth", "says Ready while no member can read with quorum");
     }
+}
+
+/// Whether a write changes the record, and leaves all that reports on members as it is stored. The reconcile that follows it reports.
+fn only_records(world: &World, status: &Value) -> bool {
+    let Some(stored) = world.cluster().map(|cluster| &cluster["status"]) else { return false };
+    let reports = ["conditions", "summary", "members", "leader", "readyReplicas", "raftTerm", "revision"];
+    stored != status && reports.iter().all(|field| stored[field] == status[field])
 }
 
 /// Before a call to etcd.

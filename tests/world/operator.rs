@@ -422,7 +422,7 @@ fn act(world: &mut World, request: &Request, known: &mut invariants::Known) -> (
     }
     let before = invariants::Truth::of(world);
     let lone = invariants::restarts_alone(world, request, before.as_ref());
-    invariants::before_write(world, request);
+    invariants::before_write(world, request, known);
     let (code, answer) =
         if request.evicts { disruption::asked(world, request) } else { world.api.respond(request, &now) };
     if code == 201 && request.kind == "Pod" && !request.evicts {
