@@ -28,6 +28,7 @@ jobs:
           - many-at-once
           - every-revision
           - roll-outs
+          - large-adoption
           - lost-quorum
           - buckets
           - scaling

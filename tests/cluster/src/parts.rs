@@ -123,6 +123,13 @@ pub(crate) const PARTS: &[Part] = &[
         minutes: 30,
     },
     Part {
+        name: "large-adoption",
+        shows: "a running etcd of 1 GiB is adopted under load",
+        run: Run::Stories("handover::a_large_etcd"),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
         name: "lost-quorum",
         shows: "3 of 5 members are lost for good under load, and the cluster goes on from the data of the others",
         run: Run::Stories("lost_quorum::"),

@@ -42,7 +42,7 @@ spec:
   - metadata: {name: data}
     spec:
       accessModes: [ReadWriteOnce]
-      resources: {requests: {storage: 1Gi}}
+      resources: {requests: {storage: {{ .Values.storage }}}}
   template:
     metadata:
       labels: {app: old-etcd}
