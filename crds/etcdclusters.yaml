@@ -3375,9 +3375,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               auth:
-                description: >-
-                  Whether etcd's access control was Enabled or Disabled when last checked. Absent
-                  if spec.auth was never used.
+                description: "Whether etcd's access control was Enabled or Disabled when last checked, or Unfinished: on, but the client certificate has no user yet. Absent if spec.auth was never used."
                 nullable: true
                 type: string
               authority:

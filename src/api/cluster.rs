@@ -898,7 +898,8 @@ pub struct EtcdClusterStatus {
     /// get them while the current spec has failed in the canary Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proven_settings: Option<String>,
-    /// Whether etcd's access control was Enabled or Disabled when last checked. Absent if spec.auth was never used.
+    /// Whether etcd's access control was Enabled or Disabled when last checked, or Unfinished: on, but the client certificate has no user yet.
+    /// Absent if spec.auth was never used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<String>,
     /// The certificate authorities, in tls.mode OperatorManaged.

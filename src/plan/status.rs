@@ -80,13 +80,7 @@ pub fn status(
     status.roll_out = roll_out(&facts);
     status.proven_settings = last_good::recorded(facts.inputs);
     status.authority = authority(before, observed);
-    let auth = observed.credentials.auth.and_then(|auth| match auth {
-        Auth::Off => Some("Disabled"),
-        // The operator asks again until it is finished.
-        Auth::Unfinished => None,
-        Auth::On => Some("Enabled"),
-    });
-    status.auth = auth.map(str::to_owned).or(status.auth);
+    status.auth = observed.credentials.auth.map(Auth::word).map(str::to_owned).or(status.auth);
     status.restored_from = status.restored_from.or_else(|| {
         let from =
             observed.record.members.keys().find_map(|name| observed.pods.get(name)?.restored_from.clone())?;

@@ -184,7 +184,8 @@ fn auth(inputs: Inputs, plan: &mut Plan) {
     let serves = observed.record.cluster_id.is_some() && observed.listed().is_some();
     let pending = match observed.credentials.auth {
         Some(Auth::Off) if wanted => AuthPending::Enable,
-        Some(Auth::Unfinished) if wanted => AuthPending::CreateUser,
+        // A new user outdates the signed tokens of all clients, so after a handover the user chooses the time.
+        Some(Auth::Unfinished) if wanted && desired.spec.handover.is_none() => AuthPending::CreateUser,
         Some(Auth::Unfinished | Auth::On) if !wanted => AuthPending::Disable,
         Some(_) | None => return,
     };

@@ -94,6 +94,21 @@ pub enum Auth {
     On,
 }
 
+impl Auth {
+    /// The value of `status.auth`.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Off => "Disabled",
+            Self::Unfinished => "Unfinished",
+            Self::On => "Enabled",
+        }
+    }
+
+    pub fn of(word: &str) -> Option<Self> {
+        [Self::Off, Self::Unfinished, Self::On].into_iter().find(|auth| auth.word() == word)
+    }
+}
+
 /// Content of a member's Secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberSecret {

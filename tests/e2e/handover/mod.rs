@@ -4,16 +4,19 @@ mod hosts;
 pub(crate) mod old;
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use old::{
     adopt, as_root, clients_live, endpoints, goal, install, shell, start_clients, stop_guest, try_shell,
     under_load,
 };
 use quorate::api::EtcdCluster;
 use quorate_client::connect::connect;
+use quorate_client::error::chain;
+use quorate_etcd::address::Address;
 use serde_json::{Value, json};
 
 use crate::operator::kill_operators_once;
@@ -55,12 +58,15 @@ async fn adopt_secure_and_upgrade(values: &str, next: &str) {
             clients_live(story, "adopted").await;
         })
         .await;
+        let users = "quorate ctl main --root -- user list";
+        assert_eq!(shell(story, users).await, "root\n", "a new user would outdate the clients' tokens");
         let verdict = under_load(story, async {
             roll_out(story, json!({"handover": null, "tls": {"plain": ["Clients"]}}), None).await;
             roll_out(story, json!({"version": next}), None).await;
         })
         .await;
         clients_live(story, "upgraded").await;
+        assert_eq!(shell(story, users).await, "main-client\nroot\n");
         let cluster = story.cluster().await;
         assert!(cluster.metadata.finalizers.unwrap_or_default().is_empty());
         let tls = ["--cacert=/tls/ca.crt", "--cert=/tls/tls.crt", "--key=/tls/tls.key", "--dial-timeout=20s"];
@@ -84,11 +90,27 @@ async fn adopt_secure_and_upgrade(values: &str, next: &str) {
     .await;
 }
 
+#[tokio::test]
+async fn auth_is_turned_off_by_the_edit_that_ends_an_adoption() {
+    story("adopt-auth-off", async |story| {
+        install(story, "").await;
+        adopt(story, "").await;
+        take(story).await;
+        let auth_is = async |word: &str| {
+            eventually(word, async || (story.status().await.auth? == word).then_some(())).await;
+        };
+        auth_is("Unfinished").await;
+        story.patch(json!({"handover": null, "auth": {"enabled": false}})).await;
+        auth_is("Disabled").await;
+    })
+    .await;
+}
+
 /// The learners need a snapshot, and the keys are compared in many pages.
 #[tokio::test]
 async fn a_large_etcd_is_adopted() {
     story_alone("adopt-large", async |story| {
-        install(story, "").await;
+        install(story, "--set storage=8Gi").await;
         let mebibytes = if full() { 1024 } else { 64 };
         let etcd = as_root(connect(endpoints(story).await.values().next().unwrap(), None)).await.unwrap();
         for batch in 0..mebibytes {
@@ -130,7 +152,45 @@ async fn etcd_3_6_is_adopted() {
     adopt_secure_and_upgrade("--set-string minor=3.6", "3.7").await;
 }
 
-/// From the last state that permits it, so that it passes through all others backwards. The world calls off in each.
+/// Each handover begins from what the one before has left.
+#[tokio::test]
+async fn a_handover_is_called_off_in_each_earlier_state() {
+    story("call-off-each", async |story| {
+        install(story, "").await;
+        let call_off = async || {
+            goal(story, "Give").await;
+            shell(story, "kubectl scale sts etcd --replicas=3").await;
+            story.condition("Handover", "HandedOver").await;
+            shell(story, "kubectl delete ec main; kubectl delete pvc -l quorate.dev/cluster=main; kubectl delete secret main-guests main-jwt").await;
+            let mut etcd = as_root(connect(endpoints(story).await.values().next().unwrap(), None)).await.unwrap();
+            let list = etcd.member_list().await.unwrap();
+            let names: BTreeSet<_> = list.members().iter().map(etcd_client::Member::name).collect();
+            assert_eq!(names, ["etcd-0", "etcd-1", "etcd-2"].into());
+        };
+        let verdict = under_load(story, async {
+            adopt(story, "").await;
+            eventually("a learner joins", async || story.status().await.members.first().map(drop)).await;
+            call_off().await;
+
+            adopt(story, "").await;
+            story.condition("Handover", "Trying").await;
+            call_off().await;
+
+            adopt(story, "s/goal: Try/goal: Take/").await;
+            story.condition("Handover", "WaitingForGuest").await;
+            call_off().await;
+
+            adopt(story, "s/goal: Try/goal: Take/").await;
+            stop_guest(story, 3).await;
+            call_off().await;
+        })
+        .await;
+        measured(&format!("called off with a learner, and from 3+2, 3+3 and 2+3; {}", verdict.summary()));
+    })
+    .await;
+}
+
+/// From the last state that permits it, so that it passes through all others backwards.
 #[tokio::test]
 async fn a_handover_is_called_off_while_operators_are_killed() {
     story_alone("call-off", async |story| {
@@ -226,7 +286,8 @@ async fn what_would_harm_the_guests_is_refused_before_a_member_joins() {
     .await;
 }
 
-/// 3.5.16 accepts a put with `prev_kv` of a user who may only write. A newer patch refuses it when it replays the log.
+/// 3.5.16 accepts a put with `prev_kv` of a user who may only write. A newer patch refuses it when it replays the log. The operator
+/// sees that only with root's certificate, because a learner accepts no password.
 #[tokio::test]
 async fn a_learner_that_replays_the_log_to_other_data_is_not_promoted() {
     story("replay", async |story| {
@@ -243,6 +304,14 @@ async fn a_learner_that_replays_the_log_to_other_data_is_not_promoted() {
         app.txn(etcd_client::Txn::new().and_then([put])).await.unwrap();
 
         adopt(story, "").await;
+        let has_compared =
+            async || story.status().await.summary?.contains("main-0 has made other data").then_some(());
+        eventually("the learner's keys were read", has_compared).await;
+        let ip = story.api::<Pod>().get("main-0").await.unwrap().status.unwrap().pod_ip.unwrap();
+        let learner =
+            Address { dial: SocketAddr::new(ip.parse().unwrap(), 2379).to_string(), name: String::new() };
+        let refusal = chain(&as_root(connect(&learner, None)).await.err().unwrap());
+        assert!(refusal.contains("not supported for learner"), "{refusal}");
         // 105,000 entries take minutes on a busy machine.
         shell(story, "kubectl wait ec/main --for=jsonpath='{.status.reason}'=Trying --timeout=8m").await;
         let members: Vec<String> =

@@ -230,10 +230,12 @@ async fn auth(
 ) -> Option<Auth> {
     let identity =
         credentials.operator.as_ref().filter(|_| status.is_none_or(|status| status.handover.is_none()))?;
-    let seen = status.and_then(|status| status.auth.as_deref()).map(|word| word == "Enabled");
+    let seen = status.and_then(|status| status.auth.as_deref()).and_then(Auth::of);
     let wanted = desired.spec.auth.enabled;
-    let never_used = !wanted && seen != Some(true);
-    let settled = seen == Some(wanted);
+    let never_used = !wanted && seen.is_none_or(|seen| seen == Auth::Off);
+    // The client's user of an adopted cluster is created when spec.handover is removed.
+    let waits = seen == Some(Auth::Unfinished) && desired.spec.handover.is_some();
+    let settled = wanted && (seen == Some(Auth::On) || waits);
     if never_used || (settled && !context.memory.is_due(&desired.uid, Question::Auth, AUTH_PAUSE)) {
         return None;
     }
@@ -241,7 +243,9 @@ async fn auth(
     let ask = async |address: &Address| {
         Ok::<_, AuthError>(match is_enabled(address, identity).await? {
             false => Auth::Off,
-            true if !wanted || seen == Some(true) || has_role(address, identity, &user).await? => Auth::On,
+            true if !wanted || seen == Some(Auth::On) || has_role(address, identity, &user).await? => {
+                Auth::On
+            }
             true => Auth::Unfinished,
         })
     };

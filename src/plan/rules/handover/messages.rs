@@ -140,7 +140,7 @@ impl fmt::Display for Stage<'_> {
             ),
             Self::Taken => write!(
                 formatter,
-                "No guest is left. Uninstall the old etcd but keep its Services, then remove spec.handover."
+                "No guest is left. Uninstall the old etcd but keep its Services, then remove spec.handover. With auth that adds a user, so clients with a password must log in again."
             ),
             Self::Given(cluster) => write!(
                 formatter,
