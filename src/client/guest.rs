@@ -67,10 +67,9 @@ async fn is_accepted(client: &Client) -> bool {
     let mut keys = client.kv_client();
     let read = keys.get("\0", Some(GetOptions::new().with_serializable().with_count_only()));
     match tokio::time::timeout(CHECK_DEADLINE, read).await {
-        Ok(Ok(_)) => true,
         Ok(Err(error)) => classify(&error) == Some(EtcdError::PermissionDenied),
         // A slow member is even less likely to answer a new login.
-        Err(_) => true,
+        Ok(Ok(_)) | Err(_) => true,
     }
 }
 
