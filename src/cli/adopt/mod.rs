@@ -64,6 +64,8 @@ struct Source {
     flags: BTreeMap<String, String>,
     /// Its Services, each with the Pods that have names in it.
     services: Vec<(String, Vec<String>)>,
+    /// Those with an IP address that Helm would delete.
+    not_kept: Vec<String>,
     volume_bytes: Option<u64>,
     /// Secret and key of root's password, and of the key for tokens.
     password: Option<(String, String)>,

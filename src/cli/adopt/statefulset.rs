@@ -100,6 +100,11 @@ pub(super) async fn read(host: &Host, arguments: &Arguments, report: &mut Report
             let hostnames =
                 if service.metadata.name == spec.service_name { pods.clone() } else { Vec::new() };
             source.services.push((service.name_any(), hostnames));
+            let is_kept =
+                service.annotations().get("helm.sh/resource-policy").is_some_and(|policy| policy == "keep");
+            if !is_kept && own.cluster_ip.as_deref() != Some("None") {
+                source.not_kept.push(service.name_any());
+            }
         }
     }
     source.services.sort_by_key(|(_, hostnames)| hostnames.len());
@@ -207,7 +212,15 @@ async fn hazards(
                 ),
             ),
         }
-        add(Verdict::Warn, "helm uninstall deletes the Services, and new ones have other IP addresses. Give them the annotation helm.sh/resource-policy: keep in the chart's values.".to_owned());
+        if !source.not_kept.is_empty() {
+            add(
+                Verdict::Warn,
+                format!(
+                    "helm uninstall deletes the Service {}, and a new one has another IP address. Give it the annotation helm.sh/resource-policy: keep in the chart's values.",
+                    source.not_kept.join(" and ")
+                ),
+            );
+        }
     }
     let is_synced = |key: &String| key.contains("argoproj.io/") || key.contains("fluxcd.io/");
     if set.labels().keys().chain(set.annotations().keys()).any(is_synced) {

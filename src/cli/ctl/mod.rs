@@ -22,6 +22,7 @@ use kube::api::{Api, ListParams};
 use quorate_api::EtcdCluster;
 use quorate_api::cluster::{MemberStatus, TlsMode};
 use quorate_plan::names;
+use quorate_plan::tls::credentials::Auth;
 use rustix::process::{Pid, kill_process};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -94,6 +95,15 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         if ended != 0 {
             break;
         }
+    }
+    let lacks_user = cluster.spec.auth.enabled
+        && cluster.spec.handover.is_some()
+        && cluster.status.as_ref().and_then(|status| status.auth.as_deref()).and_then(Auth::of)
+            != Some(Auth::On);
+    if ended != 0 && lacks_user && !arguments.root {
+        terminal::print_error(
+            "If permission is denied, use --root: the client certificate gets its etcd user when spec.handover is removed.",
+        );
     }
     Ok(Exit::Program(ended))
 }

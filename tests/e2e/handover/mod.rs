@@ -100,6 +100,8 @@ async fn auth_is_turned_off_by_the_edit_that_ends_an_adoption() {
             eventually(word, async || (story.status().await.auth? == word).then_some(())).await;
         };
         auth_is("Unfinished").await;
+        let (succeeded, said) = try_shell(story, "quorate ctl main -- get key").await;
+        assert!(!succeeded && said.contains("permission denied") && said.contains("use --root"), "{said}");
         story.patch(json!({"handover": null, "auth": {"enabled": false}})).await;
         auth_is("Disabled").await;
     })
@@ -330,6 +332,10 @@ async fn a_learner_that_replays_the_log_to_other_data_is_not_promoted() {
 async fn a_release_with_a_password_but_without_auth_is_accepted_twice() {
     story("no-auth", async |story| {
         shell(story, "helm install etcd tests/e2e/handover/chart --wait; until quorate adopt main --release etcd; do sleep 2; done").await;
+        let warning = "helm uninstall deletes the Service etcd,";
+        assert!(!shell(story, "quorate adopt main --release etcd").await.contains(warning));
+        let unkept = "kubectl annotate service etcd helm.sh/resource-policy-; quorate adopt main --release etcd";
+        assert!(shell(story, unkept).await.contains(warning));
         for _ in 0..2 {
             adopt(story, "s/^spec:/spec:\\n  paused: true/").await;
         }

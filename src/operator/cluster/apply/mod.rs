@@ -36,6 +36,7 @@ use quorate_plan::rules::safety::Stays;
 use quorate_plan::rules::{
     Ensure, Finding, MemberChange, Plan, Precondition, Step, Unlisted, restore, safety,
 };
+use quorate_plan::tls::credentials::Auth;
 use quorate_plan::tls::credentials::{CertificateAuthority, LeafState, SecretState};
 use serde_json::{Value, json};
 
@@ -817,9 +818,15 @@ async fn set_auth(
     };
     let user = names::client_certificate(&desired.name);
     let (done, note) = if on {
-        let note = format!(
-            "auth is on: a client's user is the common name of its certificate; {user} may use every key; clients of the HTTP gateway need an EtcdUser with a password"
-        );
+        let note = if observed.credentials.auth == Some(Auth::Unfinished) {
+            format!(
+                "the user {user} was added, and may use every key; clients with signed tokens must log in again"
+            )
+        } else {
+            format!(
+                "auth is on: a client's user is the common name of its certificate; {user} may use every key; clients of the HTTP gateway need an EtcdUser with a password"
+            )
+        };
         (auth::turn_on(address, identity, &user).await, (Reason::AuthEnabled, note))
     } else {
         let note = "auth is off: every client with a certificate may do everything".to_owned();

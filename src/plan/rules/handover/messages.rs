@@ -39,7 +39,10 @@ pub(super) enum Stage<'a> {
     },
     DeletionWaits(&'a str),
     Outvoted,
-    Taken,
+    Taken {
+        cluster: &'a str,
+        has_auth: bool,
+    },
     Given(&'a str),
 }
 
@@ -58,7 +61,7 @@ impl IntoFinding for Stage<'_> {
             Self::Outvoted => Reason::HandoverRefused,
             Self::Stop { .. } | Self::DeletionWaits(_) | Self::AwaitsGuests { .. } => Reason::WaitingForGuest,
             Self::Removed { .. } => Reason::RemovedByOthers,
-            Self::Taken | Self::Given(_) => Reason::HandedOver,
+            Self::Taken { .. } | Self::Given(_) => Reason::HandedOver,
         }
     }
 
@@ -138,9 +141,14 @@ impl fmt::Display for Stage<'_> {
                 formatter,
                 "The goal is Try, but the guests have no quorum without the members any more. Set spec.handover.goal to Take or Give."
             ),
-            Self::Taken => write!(
+            Self::Taken { cluster, has_auth } => write!(
                 formatter,
-                "No guest is left. Uninstall the old etcd but keep its Services, then remove spec.handover. With auth that adds a user, so clients with a password must log in again."
+                r#"No guest is left. Uninstall the old etcd but keep its Services, then: kubectl patch ec {cluster} --type=merge -p '{{"spec":{{"handover":null}}}}'.{}"#,
+                if *has_auth {
+                    " If that adds the client certificate's user, clients with signed tokens must log in again."
+                } else {
+                    ""
+                }
             ),
             Self::Given(cluster) => write!(
                 formatter,

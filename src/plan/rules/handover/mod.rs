@@ -94,7 +94,9 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) -> 
         match (refusal, handover.goal) {
             (Some(refusal), _) => plan.report(refusal),
             (None, Goal::Give) => plan.report(Stage::AwaitsGuests { healthy: 0, voters: handover.voters }),
-            (None, Goal::Try | Goal::Take) => plan.report(Stage::Taken),
+            (None, Goal::Try | Goal::Take) => {
+                plan.report(Stage::Taken { cluster: &desired.name, has_auth: desired.spec.auth.enabled });
+            }
         }
         return false;
     }
