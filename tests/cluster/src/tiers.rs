@@ -22,6 +22,7 @@ pub(crate) const TESTS: &[Tests] = &[
             // Compare and monitor members
             "hashes::",
             "heartbeat::",
+            "logins::",
             // Look inside
             "diagnosis::",
             // Back up and restore
