@@ -33,7 +33,7 @@ pub(super) fn transaction(pair: &mut Pair, before: &Etcd) -> Result<(), String> 
     let parse = |etcd: &Etcd| etcd.stored(&key).map(|stored| Checkpoint::parse(&stored.value).unwrap());
     let (old, new) = (parse(before), parse(&pair.target).unwrap());
     if let Some(old) = &old {
-        counter(old, &new, !data.is_empty())?;
+        counter(old, &new)?;
         forward(old, &new)?;
     }
     pair.divided += u64::from(matches!(new.position, Position::Stream { offset: 1.., .. }));
@@ -42,11 +42,9 @@ pub(super) fn transaction(pair: &mut Pair, before: &Etcd) -> Result<(), String> 
     exact(pair, &keyspace, &new)
 }
 
-/// The counter increases by one: no transaction was applied twice, and no other writer came in between. A withdrawal skips the
-/// number of its transaction.
-fn counter(old: &Checkpoint, new: &Checkpoint, has_data: bool) -> Result<(), String> {
-    let withdraws = !has_data && new.position.revision() == old.position.revision();
-    if new.counter == old.counter + 1 || (withdraws && new.counter == old.counter + 2) {
+/// The counter increases by one: no transaction was applied twice, and no other writer came in between.
+fn counter(old: &Checkpoint, new: &Checkpoint) -> Result<(), String> {
+    if new.counter == old.counter + 1 {
         return Ok(());
     }
     Err(format!("I6 once: checkpoint {} after {}", new.counter, old.counter))

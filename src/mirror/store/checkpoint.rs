@@ -1,5 +1,5 @@
 //! The mirror's own keys in etcd: `checkpoint`, `owner` and `site` under `/__quorate/mirror/<id>/`, and the key
-//! `claims` beside these folders, which all mirrors share. Each value is one line of JSON.
+//! `claims` beside these directories, which all mirrors share. Each value is one line of JSON.
 //!
 //! The checkpoint is written in the transaction that writes the data, so a target that is restored from a backup has
 //! the checkpoint of its data. It ends with a checksum: the mirror does not continue from an edited checkpoint.
@@ -184,9 +184,19 @@ const SUM_DIGITS: usize = 8;
 impl Checkpoint {
     /// The stored value.
     pub fn text(&self) -> Vec<u8> {
+        self.with_sum("")
+    }
+
+    /// The stored value of a withdrawal, which must differ from that of its transaction even if all fields are equal. It has a
+    /// space before the checksum, because earlier releases refuse a checkpoint with another field.
+    pub(crate) fn withdrawal_text(&self) -> Vec<u8> {
+        self.with_sum(" ")
+    }
+
+    fn with_sum(&self, padding: &str) -> Vec<u8> {
         let json = written(self);
-        let body = json.strip_suffix('}').unwrap_or(&json);
-        format!("{body}{SUM}{}\"}}", digest(body, SUM_DIGITS)).into_bytes()
+        let body = format!("{}{padding}", json.strip_suffix('}').unwrap_or(&json));
+        format!("{body}{SUM}{}\"}}", digest(&body, SUM_DIGITS)).into_bytes()
     }
 
     /// Parses a stored value.
@@ -331,6 +341,8 @@ mod tests {
             Position::Resync(Scan { cursor: None, ..scan }),
         ] {
             let checkpoint = Checkpoint { looked: 77, ..checkpoint(position) };
+            assert_ne!(checkpoint.withdrawal_text(), checkpoint.text());
+            assert_eq!(Checkpoint::parse(&checkpoint.withdrawal_text()).as_ref(), Ok(&checkpoint));
             assert_eq!(Checkpoint::parse(&checkpoint.text()), Ok(checkpoint));
         }
     }

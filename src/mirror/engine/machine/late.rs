@@ -33,13 +33,13 @@ impl Machine {
     /// Replaces the running transaction by its withdrawal. `modified` is the target revision of the stored checkpoint.
     pub(super) fn withdraw(&mut self, modified: i64) {
         let (Some(flight), Some((stored, _))) = (&mut self.flight, &self.stored) else { return };
-        // The counter tells the two apart: a repair, for one, ends at the position at which it began.
-        let mut next = Checkpoint { counter: flight.next.counter + 1, ..stored.clone() };
+        let mut next = Checkpoint { counter: flight.next.counter, ..stored.clone() };
         // After a crash, the keys that were added with the stored checkpoint must still count as the mirror's.
         if let Position::First(scan) | Position::Resync(scan) = &mut next.position {
             scan.written.push(modified);
         }
-        let value = next.text();
+        // The fields may equal those of the transaction: a repair ends at the position at which it began.
+        let value = next.withdrawal_text();
         let key = self.settings.id.key("checkpoint");
         flight.transaction.when.retain(|guard| !matches!(guard, Guard::Vacant(..)));
         flight.transaction.then = vec![Node::Put { key, value: value.clone(), lease: Lease::None }];
