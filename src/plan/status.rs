@@ -92,6 +92,20 @@ pub fn status(
     status
 }
 
+/// The status on which a new record is written: the stored one, unless that would repeat `Ready` although no member serves.
+pub fn before_record(
+    stored: &EtcdClusterStatus,
+    Inputs { desired, observed }: Inputs,
+    findings: &[Finding],
+    now: Timestamp,
+) -> EtcdClusterStatus {
+    if !condition::is_true(&stored.conditions, READY) || observed.serving().next().is_some() {
+        return stored.clone();
+    }
+    let report = status(stored, desired, observed, findings, now);
+    EtcdClusterStatus { observed_generation: stored.observed_generation, ..report }
+}
+
 /// The status with only the record changed. It is written before the action that depends on the record. The observed
 /// generation stays the old one, because with the new one and old or missing conditions the EtcdCluster would look
 /// finished.

@@ -437,16 +437,9 @@ fn check_status_write(world: &mut World, request: &Request, truth: &Truth) {
         truth.voters.keys().all(|id| world.witness.silent.get(id).is_none_or(|at| world.now - at > FRESH));
     // A delayed pass has only the members' last answers.
     let has_served = world.stale && !world.named_leaders.is_empty();
-    if ready && !serves && just_now && !has_served && !only_records(world, &request.body["status"]) {
+    if ready && !serves && just_now && !has_served {
         world.violate("I-12 truth", "says Ready while no member can read with quorum");
     }
-}
-
-/// Whether a write changes the record, and leaves all that reports on members as it is stored. The reconcile that follows it reports.
-fn only_records(world: &World, status: &Value) -> bool {
-    let Some(stored) = world.cluster().map(|cluster| &cluster["status"]) else { return false };
-    let reports = ["conditions", "summary", "members", "leader", "readyReplicas", "raftTerm", "revision"];
-    stored != status && reports.iter().all(|field| stored[field] == status[field])
 }
 
 /// Before a call to etcd.

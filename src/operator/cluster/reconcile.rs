@@ -14,10 +14,10 @@ use quorate_etcd::membership::Call;
 use quorate_plan::desired::Desired;
 use quorate_plan::desired::quota::fitting;
 use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
-use quorate_plan::observed::Observed;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::replacement::Replacement;
+use quorate_plan::observed::{Inputs, Observed};
 use quorate_plan::rules::replacement_status::without_cluster;
 use quorate_plan::rules::{Plan, StatusUpdate, Step, restore};
 use quorate_plan::{names, status};
@@ -161,7 +161,8 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     let Some(record) = plan.record.take() else {
         return carry_out(context, object, &desired, &observed, plan).await;
     };
-    let object = store(context, object, &desired, &plan, &record).await?;
+    let object =
+        store(context, object, Inputs { desired: &desired, observed: &observed }, &plan, &record).await?;
     // During a first start the plan goes on from the same observation, because only this record has changed. A step needs
     // a new one.
     if observed.record.cluster_id.is_none()
@@ -194,13 +195,14 @@ fn health_has_changed(object: &EtcdCluster, observed: &Observed) -> bool {
 async fn store(
     context: &Context,
     object: &EtcdCluster,
-    desired: &Desired,
+    inputs: Inputs<'_>,
     plan: &Plan,
     record: &Record,
 ) -> Result<EtcdCluster, ReconcileError> {
     context.may_write()?;
     let before = object.status.clone().unwrap_or_default();
-    let after = status::recorded(&before, desired, record);
+    let current = status::before_record(&before, inputs, &plan.findings, context.now());
+    let after = status::recorded(&current, inputs.desired, record);
     publish(context, object, plan_notes(&before, plan, record)).await;
     let mut object = object.clone();
     object.metadata.resource_version = write_status(context, &object, after.clone()).await?;
