@@ -229,9 +229,7 @@ fn deletes_pod(world: &mut World, request: &Request, truth: &Truth, known: &Know
     let Some(pod) = existing(world, request).filter(|pod| applies(pod, request)) else { return };
     let (name, process) = identity(pod);
     // The request may have been held until the scale-down was taken back. No precondition can name another object.
-    let was_leaving = world.stale
-        && !has_voter_label(pod)
-        && known.spec["replicas"].as_u64().is_some_and(|replicas| truth.voters.len() as u64 > replicas);
+    let was_leaving = world.stale && is_spare(pod, &known.spec, truth);
     if hibernates(world) {
         return;
     }
@@ -305,8 +303,6 @@ fn has_cause(world: &World, truth: &Truth, process: &str) -> bool {
     else {
         return false;
     };
-    let is_spare =
-        cluster["spec"]["replicas"].as_u64().is_some_and(|replicas| truth.voters.len() as u64 > replicas);
     let is_replaced = world
         .api
         .all("EtcdMemberReplacement")
@@ -314,7 +310,14 @@ fn has_cause(world: &World, truth: &Truth, process: &str) -> bool {
     is_edited(world, process)
         || pod["metadata"]["annotations"][names::RESTART].is_string()
         || cluster["status"]["defragmentation"]["restartPodUID"] == process
-        || !has_voter_label(pod) && (is_spare || is_replaced || cluster["spec"]["handover"]["goal"] == "Give")
+        || is_spare(pod, &cluster["spec"], truth)
+        || !has_voter_label(pod) && (is_replaced || cluster["spec"]["handover"]["goal"] == "Give")
+}
+
+/// Whether a member was taken out of the Service, and this spec has fewer replicas than there are voters.
+fn is_spare(pod: &Value, spec: &Value, truth: &Truth) -> bool {
+    !has_voter_label(pod)
+        && spec["replicas"].as_u64().is_some_and(|replicas| truth.voters.len() as u64 > replicas)
 }
 
 /// Whether a request restarts the only member of a cluster.
