@@ -122,6 +122,9 @@ pub(super) fn propose(
             ("ttl", json!(option("ttl="))),
         ]);
         auth.insert("jwt".to_owned(), jwt.into());
+        if inspection.auth {
+            report.push((Verdict::Warn, "Removing spec.handover, the last step, adds an etcd user, which ends all signed tokens. Plan to restart clients that do not log in again.".to_owned()));
+        }
         next.push(match &source.token_key {
             Some(secret) => {
                 format!("{}{create}-jwt --from-file=jwt-token.pem=/dev/stdin {apply}", copy(secret))

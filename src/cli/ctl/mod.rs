@@ -100,7 +100,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         && cluster.spec.handover.is_some()
         && cluster.status.as_ref().and_then(|status| status.auth.as_deref()).and_then(Auth::of)
             != Some(Auth::On);
-    if ended != 0 && lacks_user && !arguments.root {
+    if ended != 0 && lacks_user && !arguments.root && arguments.user.is_none() {
         terminal::print_error(
             "If permission is denied, use --root: the client certificate gets its etcd user when spec.handover is removed.",
         );

@@ -1,7 +1,9 @@
 //! The checks of a cluster as a whole.
 
 use jiff::{SignedDuration, Timestamp};
-use quorate_api::condition::{ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, QUORUM_SAFE, READY, STALLED};
+use quorate_api::condition::{
+    ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, HANDOVER, QUORUM_SAFE, READY, STALLED,
+};
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
 
@@ -34,6 +36,8 @@ fn conditions(cluster: &EtcdCluster, report: &mut Report) {
         let is_wrong = match condition.type_.as_str() {
             READY | ALL_MEMBERS_HEALTHY | QUORUM_SAFE | CERTIFICATES_VALID => condition.status == "False",
             STALLED => condition.status == "True",
+            // The last step is easily forgotten, and node drains wait for it.
+            HANDOVER => Reason::parse(&condition.reason) == Some(Reason::HandedOver),
             _ => false,
         };
         if let Some(reason) = Reason::parse(&condition.reason).filter(|_| is_wrong) {

@@ -129,3 +129,15 @@ fn a_member_that_waits_for_a_leader_is_not_called_silent() {
         assert_eq!(found(&facts), expected);
     }
 }
+
+#[test]
+fn a_handover_is_reported_when_only_its_last_step_is_left() {
+    for (reason, expected) in [("Trying", ""), ("HandedOver", "HandedOver")] {
+        let condition = serde_json::json!({
+            "type": "Handover", "status": "True", "reason": reason, "message": "", "lastTransitionTime": "1970-01-01T00:00:00Z",
+        });
+        let cluster = serde_json::json!({"metadata": {}, "spec": {}, "status": {"conditions": [condition]}});
+        let facts = Facts { cluster: Some(serde_json::from_value(cluster).unwrap()), ..facts("", "") };
+        assert_eq!(found(&facts), expected);
+    }
+}

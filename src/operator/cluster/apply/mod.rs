@@ -36,8 +36,7 @@ use quorate_plan::rules::safety::Stays;
 use quorate_plan::rules::{
     Ensure, Finding, MemberChange, Plan, Precondition, Step, Unlisted, restore, safety,
 };
-use quorate_plan::tls::credentials::Auth;
-use quorate_plan::tls::credentials::{CertificateAuthority, LeafState, SecretState};
+use quorate_plan::tls::credentials::{Auth, CertificateAuthority, LeafState, SecretState};
 use serde_json::{Value, json};
 
 use super::apply::issue::change_authority;
