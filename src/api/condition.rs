@@ -57,6 +57,24 @@ pub struct Statement {
     pub message: String,
 }
 
+impl Statement {
+    /// The condition, whose status has held `since`.
+    pub fn condition(&self, generation: Option<i64>, since: Time) -> Condition {
+        Condition {
+            type_: self.type_.to_owned(),
+            status: self.status_word().to_owned(),
+            reason: self.reason.to_string(),
+            message: self.message.clone(),
+            observed_generation: generation,
+            last_transition_time: since,
+        }
+    }
+
+    fn status_word(&self) -> &'static str {
+        if self.status { "True" } else { "False" }
+    }
+}
+
 /// Whether the condition of this type exists and is true.
 pub fn is_true(conditions: &[Condition], type_: &str) -> bool {
     conditions.iter().any(|condition| condition.type_ == type_ && condition.status == "True")
@@ -80,19 +98,12 @@ pub fn set(
     statements
         .iter()
         .map(|statement| {
-            let status = if statement.status { "True" } else { "False" };
+            let status = statement.status_word();
             let since = before
                 .iter()
                 .find(|condition| condition.type_ == statement.type_ && condition.status == status)
                 .map_or(Time(now), |condition| condition.last_transition_time.clone());
-            Condition {
-                type_: statement.type_.to_owned(),
-                status: status.to_owned(),
-                reason: statement.reason.to_string(),
-                message: statement.message.clone(),
-                observed_generation: Some(generation),
-                last_transition_time: since,
-            }
+            statement.condition(Some(generation), since)
         })
         .collect()
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use quorate_api::backup::RestoredFrom;
 use quorate_api::cluster::{
     AuthorityStatus, ClusterState, EtcdCluster, EtcdClusterStatus, ExistingVolumes, MemberStatus, RepairMode,
@@ -92,18 +93,20 @@ pub fn status(
     status
 }
 
-/// The status on which a new record is written: the stored one, unless that would repeat `Ready` although no member serves.
-pub fn before_record(
-    stored: &EtcdClusterStatus,
-    Inputs { desired, observed }: Inputs,
-    findings: &[Finding],
-    now: Timestamp,
-) -> EtcdClusterStatus {
-    if !condition::is_true(&stored.conditions, READY) || observed.serving().next().is_some() {
-        return stored.clone();
+/// The status on which a new record is written: the stored one, but not `Ready` if no member serves. The other conditions need the
+/// findings of a plan without a record, so the next reconcile reports them, and the cause.
+pub fn before_record(stored: &EtcdClusterStatus, observed: &Observed, now: Timestamp) -> EtcdClusterStatus {
+    let mut status = stored.clone();
+    let serves = observed.survey.keys().any(|name| observed.serves(name));
+    let is_ready = |condition: &&mut Condition| condition.type_ == READY && condition.status == "True";
+    let Some(ready) = status.conditions.iter_mut().find(is_ready).filter(|_| !serves) else { return status };
+    let statement =
+        statement_of(READY, false, Reason::MemberDown, "No member can read with quorum.".to_owned());
+    *ready = statement.condition(ready.observed_generation, Time(now));
+    if !condition::is_true(&status.conditions, STALLED) {
+        set_summary(&mut status, &[statement]);
     }
-    let report = status(stored, desired, observed, findings, now);
-    EtcdClusterStatus { observed_generation: stored.observed_generation, ..report }
+    status
 }
 
 /// The status with only the record changed. It is written before the action that depends on the record. The observed

@@ -8,7 +8,7 @@ use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
 use quorate_plan::observed::Observed;
 use quorate_plan::rules::plan;
-use quorate_plan::status::{recorded, status};
+use quorate_plan::status::{before_record, recorded, status};
 use quorate_standins::gitops::{argo, kstatus};
 use serde_json::{Value, json};
 
@@ -70,6 +70,21 @@ fn a_cluster_is_in_progress_between_a_record_and_its_action() {
         let object = serde_json::to_value(&object).unwrap();
         assert_eq!(health(&object), ("InProgress", "Progressing".to_owned()), "{}", object["status"]);
     }
+}
+
+#[test]
+fn a_record_changes_no_condition_but_ready_and_that_only_if_no_member_serves() {
+    let stored = with_status(&json!({}), &healthy(), 0)["status"].clone();
+    let stored: EtcdClusterStatus = serde_json::from_value(stored).unwrap();
+    let mut observed = healthy();
+    assert_eq!(before_record(&stored, &observed, Timestamp::UNIX_EPOCH), stored);
+
+    observed.survey.values_mut().flatten().for_each(|answer| answer.quorum = None);
+    let written = before_record(&stored, &observed, Timestamp::UNIX_EPOCH);
+    let changed = written.conditions.iter().filter(|condition| !stored.conditions.contains(condition));
+    let changed: Vec<_> = changed.map(|one| (one.type_.as_str(), one.status.as_str())).collect();
+    assert_eq!((changed, written.conditions.len()), (vec![("Ready", "False")], stored.conditions.len()));
+    assert_eq!(written.summary.unwrap(), "MemberDown: No member can read with quorum.");
 }
 
 #[test]

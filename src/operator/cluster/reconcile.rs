@@ -201,7 +201,7 @@ async fn store(
 ) -> Result<EtcdCluster, ReconcileError> {
     context.may_write()?;
     let before = object.status.clone().unwrap_or_default();
-    let current = status::before_record(&before, inputs, &plan.findings, context.now());
+    let current = status::before_record(&before, inputs.observed, context.now());
     let after = status::recorded(&current, inputs.desired, record);
     publish(context, object, plan_notes(&before, plan, record)).await;
     let mut object = object.clone();
