@@ -123,7 +123,7 @@ pub(super) fn propose(
         ]);
         auth.insert("jwt".to_owned(), jwt.into());
         if inspection.auth {
-            report.push((Verdict::Warn, "Removing spec.handover, the last step, adds an etcd user, which ends all signed tokens. Plan to restart clients that do not log in again.".to_owned()));
+            report.push((Verdict::Warn, format!("The last step of the adoption adds the etcd user {name}-client, with access to all keys. etcd then refuses earlier JWTs with \"revision of auth store is old\". Plan to restart clients that do not recover from that error.")));
         }
         next.push(match &source.token_key {
             Some(secret) => {
@@ -153,6 +153,10 @@ pub(super) fn propose(
     if aliases.is_empty() {
         report.push((Verdict::Warn, "No Service is kept. Give the clients the new members' address before you stop the last old one, or add access.aliases.".to_owned()));
     }
+    let compaction = compaction(&source.flags);
+    if compaction.get("mode").is_some_and(|mode| mode == "Disabled") {
+        report.push((Verdict::Warn, "No compaction flag was found, so spec.compaction is Disabled, and history grows until the quota is full. Remove that field unless a client compacts, as kube-apiserver does.".to_owned()));
+    }
     let extra: BTreeMap<_, _> =
         source.flags.iter().filter(|(flag, _)| COPIED.contains(&flag.as_str())).collect();
     let minor = entry.version.rsplit_once('.').map_or("", |(minor, _)| minor);
@@ -164,7 +168,7 @@ pub(super) fn propose(
             "storage",
             json!({"size": mebibytes(source.volume_bytes.unwrap_or_default().max(volume_for(quota)))}),
         ),
-        ("compaction", compaction(&source.flags)),
+        ("compaction", compaction),
         ("extraArgs", json!((!extra.is_empty()).then_some(extra))),
         ("handover", handover.into()),
         ("tls", tls.into()),

@@ -143,7 +143,7 @@ impl fmt::Display for Stage<'_> {
             ),
             Self::Taken { cluster, has_auth } => write!(
                 formatter,
-                r#"No guest is left. Uninstall the old etcd but keep its Services, then: kubectl patch ec {cluster} --type=merge -p '{{"spec":{{"handover":null}}}}'.{}"#,
+                r#"No guest is left, but node drains and EtcdUsers wait until spec.handover is removed. Uninstall the old etcd but keep its Services, then: kubectl patch ec {cluster} --type=merge -p '{{"spec":{{"handover":null}}}}'.{}"#,
                 if *has_auth {
                     " If that adds the client certificate's user, clients with signed tokens must log in again."
                 } else {
