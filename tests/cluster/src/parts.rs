@@ -124,7 +124,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "large-adoption",
-        shows: "a running etcd of 1 GiB is adopted under load",
+        shows: "a running etcd of 1 GiB is adopted under load, backed up and restored",
         run: Run::Stories("handover::a_large_etcd"),
         variables: &[],
         minutes: 30,

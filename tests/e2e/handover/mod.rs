@@ -4,19 +4,17 @@ mod hosts;
 pub(crate) mod old;
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use old::{
-    adopt, as_root, clients_live, endpoints, goal, install, shell, start_clients, stop_guest, try_shell,
-    under_load,
+    adopt, as_root, client_address, clients_live, endpoints, goal, install, shell, start_clients, stop_guest,
+    try_shell, under_load,
 };
 use quorate::api::EtcdCluster;
 use quorate_client::connect::connect;
 use quorate_client::error::chain;
-use quorate_etcd::address::Address;
 use serde_json::{Value, json};
 
 use crate::operator::kill_operators_once;
@@ -108,9 +106,85 @@ async fn auth_is_turned_off_by_the_edit_that_ends_an_adoption() {
     .await;
 }
 
+/// Replaces the data of `main` by its newest backup.
+async fn restore(story: &Story) {
+    let id = story.healthy().await.cluster_id.unwrap();
+    shell(story, &format!("quorate restore main --gives-up={id}")).await;
+    let has_grown = async || {
+        let status = story.healthy().await;
+        (status.cluster_id.as_ref() != Some(&id) && status.ready_replicas == 3).then_some(())
+    };
+    eventually("the restored cluster has three members", has_grown).await;
+}
+
+/// Makes one backup, and no later one that a restore would prefer.
+async fn back_up(story: &Story) {
+    let script = r#"kubectl apply -f deploy/examples/backup.yaml
+        kubectl wait ebs/main --for=condition=Ready --timeout=8m
+        kubectl patch ebs main --type=merge -p '{"spec": {"paused": true}}'
+        kubectl wait cronjob/main --for=jsonpath='{.spec.suspend}'=true --timeout=1m
+        kubectl wait job --all --for=condition=Complete --timeout=5m"#;
+    shell(story, script).await;
+}
+
+/// The old clients keep their address and password throughout.
+#[tokio::test]
+async fn an_adopted_etcd_hibernates_and_is_restored_twice() {
+    story("adopt-restore", async |story| {
+        let client = async || {
+            let log_in = async || as_root(connect(endpoints(story).await.values().next()?, None)).await.ok();
+            eventually("root logs in through the old Service", log_in).await
+        };
+        let keys = async || {
+            let all = || Some(etcd_client::GetOptions::new().with_prefix());
+            let found =
+                eventually("the keys are read", async || client().await.get("key/", all()).await.ok()).await;
+            found.kvs().iter().map(|pair| pair.key_str().unwrap().to_owned()).collect::<Vec<_>>()
+        };
+        let put = async |key: &str| {
+            eventually("a key is written", async || client().await.put(key, "", None).await.ok()).await;
+        };
+        install(story, "--set-string minor=3.5 --set autoTLS=true").await;
+        put("key/old").await;
+        let report = shell(story, "quorate adopt main --release etcd").await;
+        assert!(report.contains("refuses earlier JWTs") && report.contains("spec.compaction is Disabled"));
+        adopt(story, "").await;
+        take(story).await;
+        shell(story, "helm uninstall etcd").await;
+        back_up(story).await;
+        put("key/new").await;
+
+        let id = story.status().await.cluster_id.unwrap();
+        let (succeeded, said) = try_shell(story, &format!("quorate restore main --gives-up={id}")).await;
+        assert!(!succeeded && said.contains("remove spec.handover"), "{said}");
+        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "main-0"}});
+        let path = format!("/api/v1/namespaces/{}/pods/main-0/eviction?dryRun=All", story.namespace);
+        let evict = format!("echo '{eviction}' | kubectl create --raw '{path}' -f -");
+        let (succeeded, said) = try_shell(story, &evict).await;
+        assert!(!succeeded && said.contains("disruption budget"), "{said}");
+        roll_out(story, json!({"handover": null}), Some(2382)).await;
+        eventually("a member may be evicted", async || try_shell(story, &evict).await.0.then_some(())).await;
+
+        story.patch(json!({"state": "Hibernated"})).await;
+        shell(story, "kubectl wait pod/main-{0,1,2} --for=delete --timeout=3m").await;
+        story.patch(json!({"state": "Running"})).await;
+        assert_eq!(keys().await, ["key/new", "key/old"]);
+        assert_eq!(story.healthy().await.cluster_id, Some(id));
+
+        for _ in 0..2 {
+            restore(story).await;
+            assert_eq!(keys().await, ["key/old"]);
+            put("key/new").await;
+            // The backup is from before the client certificate had a user.
+            shell(story, "quorate ctl main -- get key/new | grep key/new").await;
+        }
+    })
+    .await;
+}
+
 /// The learners need a snapshot, and the keys are compared in many pages.
 #[tokio::test]
-async fn a_large_etcd_is_adopted() {
+async fn a_large_etcd_is_adopted_and_restored() {
     story_alone("adopt-large", async |story| {
         install(story, "--set storage=8Gi").await;
         let mebibytes = if full() { 1024 } else { 64 };
@@ -131,10 +205,18 @@ async fn a_large_etcd_is_adopted() {
         })
         .await;
         let took = begun.elapsed();
-        let count =
-            shell(story, "quorate ctl main --root -- get large/ --prefix --count-only -w fields").await;
-        assert!(count.contains(&format!("\"Count\" : {}", mebibytes * 128)), "{count}");
+        let has_all_keys = async || {
+            let count =
+                shell(story, "quorate ctl main --root -- get large/ --prefix --count-only -w fields").await;
+            assert!(count.contains(&format!("\"Count\" : {}", mebibytes * 128)), "{count}");
+        };
+        has_all_keys().await;
         measured(&format!("{mebibytes} MiB adopted in {took:.0?}; {}", verdict.summary()));
+
+        story.patch(json!({"handover": null})).await;
+        back_up(story).await;
+        restore(story).await;
+        has_all_keys().await;
     })
     .await;
 }
@@ -310,9 +392,7 @@ async fn a_learner_that_replays_the_log_to_other_data_is_not_promoted() {
             async || story.status().await.summary?.contains("main-0 has made other data").then_some(());
         eventually("the learner's keys were read", has_compared).await;
         let ip = story.api::<Pod>().get("main-0").await.unwrap().status.unwrap().pod_ip.unwrap();
-        let learner =
-            Address { dial: SocketAddr::new(ip.parse().unwrap(), 2379).to_string(), name: String::new() };
-        let refusal = chain(&as_root(connect(&learner, None)).await.err().unwrap());
+        let refusal = chain(&as_root(connect(&client_address(&ip), None)).await.err().unwrap());
         assert!(refusal.contains("not supported for learner"), "{refusal}");
         // 105,000 entries take minutes on a busy machine.
         shell(story, "kubectl wait ec/main --for=jsonpath='{.status.reason}'=Trying --timeout=8m").await;

@@ -55,11 +55,11 @@ pub(super) async fn endpoints(story: &Story) -> BTreeMap<String, Address> {
     let ready = all.filter(|endpoint| {
         endpoint.conditions.as_ref().is_some_and(|conditions| conditions.ready == Some(true))
     });
-    let address = |ip: &String| Address {
-        dial: std::net::SocketAddr::new(ip.parse().unwrap(), 2379).to_string(),
-        name: String::new(),
-    };
-    ready.map(|endpoint| (endpoint.addresses[0].clone(), address(&endpoint.addresses[0]))).collect()
+    ready.map(|endpoint| (endpoint.addresses[0].clone(), client_address(&endpoint.addresses[0]))).collect()
+}
+
+pub(super) fn client_address(ip: &str) -> Address {
+    Address { dial: std::net::SocketAddr::new(ip.parse().unwrap(), 2379).to_string(), name: String::new() }
 }
 
 /// Installs the release etcd, and turns its auth on.
