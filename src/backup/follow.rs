@@ -27,8 +27,6 @@ const PAUSE: Duration = Duration::from_secs(8);
 pub const NOTE_INTERVAL: Duration = Duration::from_mins(1);
 /// A file has no more bytes than this, apart from its last revision.
 const MOST_BYTES: usize = 4 << 20;
-/// How exactly a moment can be named, in milliseconds.
-const EXACTLY: i64 = 10;
 /// If the watch is not read for longer, in milliseconds, the time of its next changes is not known.
 const SLOW: i64 = 2000;
 /// Largest answer of a watch: etcd sends up to a thousand revisions in one.
@@ -165,7 +163,8 @@ impl Follower<'_> {
 
 impl Watch<'_> {
     async fn add(&mut self, answer: WatchResponse) -> Result<(), FollowError> {
-        let now = now();
+        // Rounded up, so that the state at a time has no change that was made after it.
+        let now = now() + 1;
         for event in answer.0.events {
             let (Some(kv), deleted) = (event.kv, event.r#type == 1) else { continue };
             let revision = kv.mod_revision;
@@ -299,7 +298,7 @@ impl Pending {
         if self.due.is_none() {
             (self.begins, self.due) = (now, Some(Instant::now() + PAUSE));
         }
-        if (now - self.timed).abs() >= EXACTLY || since != self.since {
+        if now != self.timed || since != self.since {
             (self.timed, self.since) = (now, since);
             self.entries.push(LogEntry::Time(now, since));
         }

@@ -412,6 +412,31 @@ async fn a_change_during_a_slow_write_gets_no_time() {
     assert!(code == Some(2) && output.contains("was not watched"), "{output}");
 }
 
+/// The write that a user wants to undo often follows others within milliseconds.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn a_time_gives_no_change_that_was_sent_after_it() {
+    let (etcd, root) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
+    let (folder, mut client) = (root.path(), etcd.client().await);
+    let _follower = follow(&etcd, folder);
+    has_a_snapshot(folder).await;
+    etcd.put("/first", "").await;
+    kept(&etcd, folder).await;
+    let mut writes = Vec::new();
+    for _ in 0..20 {
+        let sent = jiff::Timestamp::now();
+        writes.push((sent, client.put("/key", "", None).await.unwrap().header().unwrap().revision()));
+    }
+    kept(&etcd, folder).await;
+    for (sent, revision) in writes {
+        let (code, said) = quorate(&["backup", "fetch", ".", "new", &format!("--at={sent}")], folder);
+        assert_eq!(code, Some(0), "{said}");
+        let fetched = inspect(&folder.join("new")).unwrap().contents.revision;
+        assert!(fetched < revision, "{sent} gives revision {fetched}, but {revision} was sent after it");
+        std::fs::remove_file(folder.join("new")).unwrap();
+    }
+}
+
 /// etcd is restored under its old ID, and passes the last kept revision before the follower is back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs etcd"]
