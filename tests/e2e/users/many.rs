@@ -33,15 +33,21 @@ pub(super) async fn apply_many(story: &Story) -> Duration {
     begun.elapsed()
 }
 
-/// The operator's requests for EtcdUsers so far. Every sync lists them.
+/// The operator's requests for EtcdUsers so far. Every sync lists those of all namespaces.
 fn requests() -> String {
     let metrics = crate::support::kubectl(&["get", "--raw", "/metrics"]);
     let counts = |line: &&str| {
+        // Kubernetes makes these while it deletes the namespace of an earlier story.
+        let is_cleanup = line.contains("scope=\"namespace\"")
+            && ["verb=\"LIST\"", "verb=\"DELETE\""].iter().any(|verb| line.contains(verb));
         line.starts_with("apiserver_request_total")
             && line.contains("\"etcdusers\"")
             && !line.contains("WATCH")
+            && !is_cleanup
     };
-    metrics.lines().filter(counts).collect()
+    let counted = metrics.lines().filter(counts).collect::<Vec<_>>().join("\n");
+    assert!(counted.contains("verb=\"LIST\""), "the operator's lists are not counted: {counted}");
+    counted
 }
 
 #[tokio::test]
@@ -76,15 +82,18 @@ async fn are_added_together_and_then_cost_no_request() {
         let changes = admin.auth_revision().await.unwrap() - before;
         assert_eq!(changes, 5 * USERS as u64, "marker, role, permission, user and its role, and nothing twice");
 
-        let quiet = async |seconds| {
-            let before = requests();
+        let requests_after = async |seconds| {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
-            requests() == before
+            requests()
         };
-        eventually("the last statuses are written", async || quiet(5).await.then_some(())).await;
+        let settled = eventually("the last statuses are written", async || {
+            let before = requests();
+            (requests_after(5).await == before).then_some(before)
+        })
+        .await;
         let index = async || super::root(story, "main").await.unwrap().status().await.unwrap().raft_index();
         let entries = index().await;
-        assert!(quiet(65).await, "quiet users cost requests");
+        assert_eq!(requests_after(65).await, settled, "quiet users cost requests");
         assert_eq!(index().await, entries, "quiet users make etcd's log grow");
         measured(&format!(
             "{USERS} users Ready after {took:.1?}, auth revision +{changes}; a client with a certificate had {written} writes, and had to repeat {refused}"
