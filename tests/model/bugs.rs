@@ -36,10 +36,11 @@ pub(super) enum Bug {
     LossUnseen,
     ForgottenEarly,
     LeaseOrNone,
+    PageOfAnother,
 }
 
 /// Each bug with the seed that found it last. That seed is tried first, because a search for all bugs takes minutes.
-pub(super) const ALL: [(Bug, u64, &str); 19] = [
+pub(super) const ALL: [(Bug, u64, &str); 20] = [
     (Bug::HeaderIsProgress, 2, "the header of an answer with events is believed as progress"),
     (Bug::CheckpointAlone, 0, "the checkpoint is a transaction of its own"),
     (Bug::WithinARevision, 2, "fragments are taken for whole answers, so a batch ends within a revision"),
@@ -50,15 +51,16 @@ pub(super) const ALL: [(Bug, u64, &str); 19] = [
     (Bug::OneLate, 1, "a watch begins one revision too late"),
     (Bug::AfterTheKnown, 272, "a watch begins after what is known, where an old etcd has forgotten a delete"),
     (Bug::NeverRewound, 1, "a source that was set back is taken for the same"),
-    (Bug::AddUnasked, 156, "keys are added whether they are there or not"),
-    (Bug::VacantUnasked, 43, "where there was nothing it is believed that there is still nothing"),
+    (Bug::AddUnasked, 210, "keys are added whether they are there or not"),
+    (Bug::VacantUnasked, 101, "where there was nothing it is believed that there is still nothing"),
     (Bug::CompactionUnseen, 1, "after a compaction the watch goes on at the oldest revision that is left"),
     (Bug::ForeignUnseen, 14, "others' writes are looked for and not found"),
     (Bug::GrantSkipped, 1, "a lease is believed to be granted, and is not"),
     (Bug::NotKept, 0, "leases are not kept alive in the target"),
     (Bug::LossUnseen, 1, "a lease that has ended in the target is believed to live"),
     (Bug::ForgottenEarly, 1, "leases are forgotten although the source has them"),
-    (Bug::LeaseOrNone, 1_257, "of a key's lease it is compared only whether it has one"),
+    (Bug::LeaseOrNone, 1_143, "of a key's lease it is compared only whether it has one"),
+    (Bug::PageOfAnother, 3_561_156_767, "a page of the target is read although another agent is the owner"),
 ];
 
 impl Bug {

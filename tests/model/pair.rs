@@ -464,6 +464,11 @@ impl Pair {
                 answer
             }
             Command::ReadTarget(number, span, limit) => {
+                let guard =
+                    self.agents[agent].machine.page_guard().filter(|_| self.bug != Bug::PageOfAnother);
+                if guard.is_some_and(|guard| !self.target.holds(&guard)) {
+                    return Event::TargetPageLost(*number);
+                }
                 let mut page = self.target.range(span, *limit);
                 let last = page.entries.last().filter(|_| page.more).map(|entry| entry.key.clone());
                 self.agents[agent].read.push(Span { end: last.or_else(|| span.end.clone()), ..span.clone() });

@@ -14,7 +14,7 @@ use tokio::task::AbortHandle;
 use super::connect::{Access, Connection, RequestContext};
 use super::error::{RequestError, timeout_error};
 use super::foreign_writes::check_gap;
-use super::wire::{PAGE_BYTES, Reply, answer_of, page_of, range};
+use super::wire::{PAGE_BYTES, Reply, answer_of, page_in, range};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Command, Event, Own, Refusal};
 use crate::engine::transaction::{Guard, Lease, Node, Transaction};
@@ -69,6 +69,11 @@ impl Target {
     }
 
     pub(crate) fn ask(&mut self, command: Command, wait: Duration) {
+        self.ask_if(None, command, wait);
+    }
+
+    /// Like `ask`, but a page is read only if `guard` holds.
+    pub(crate) fn ask_if(&mut self, guard: Option<Guard>, command: Command, wait: Duration) {
         let (access, connection, attempt) = (self.access.clone(), self.connection.clone(), self.attempt);
         let context = RequestContext { access, connection, attempt, wait };
         let (id, keyspace, replies) = (self.id.clone(), self.keyspace.clone(), self.replies.clone());
@@ -76,7 +81,7 @@ impl Target {
         let task = tokio::spawn(async move {
             let answer = match context.client().await {
                 Ok(client) => {
-                    let asked = ask(client, &id, &keyspace, command, deadline);
+                    let asked = ask(client, &id, &keyspace, command, guard, deadline);
                     context.within(PAGE_DEADLINE.max(deadline), asked).await
                 }
                 Err(problem) => Err(problem),
@@ -104,6 +109,7 @@ async fn ask(
     id: &MirrorId,
     keyspace: &Keyspace,
     command: Command,
+    guard: Option<Guard>,
     deadline: Duration,
 ) -> Result<Event, Error> {
     let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
@@ -114,8 +120,10 @@ async fn ask(
             Ok(Event::Committed(answer_of(&answer)))
         }
         Command::ReadTarget(number, span, keys) => {
-            let answer = kv.get(span.start.clone(), Some(range(&span, keys))).await?;
-            Ok(Event::TargetPage(number, page_of(answer)))
+            let read = TxnOp::get(span.start.clone(), Some(range(&span, keys)));
+            let when: Vec<Compare> = guard.into_iter().map(compare).collect();
+            let page = page_in(kv.txn(Txn::new().when(when).and_then([read])).await?);
+            Ok(page.map_or(Event::TargetPageLost(number), |page| Event::TargetPage(number, page)))
         }
         Command::CountTarget => {
             let mut count = 0;

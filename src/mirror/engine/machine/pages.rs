@@ -26,7 +26,7 @@ use crate::engine::batch::{Revision, fitting, gather};
 use crate::engine::resync::{
     Difference, Differing, Nameless, Owned, Page, PageEntry, behind, compare, remedy,
 };
-use crate::engine::transaction::Op;
+use crate::engine::transaction::{Guard, Op};
 use crate::keyspace::{Side, Span, next_key};
 use crate::store::checkpoint::{Position, Scan};
 
@@ -228,6 +228,15 @@ impl Machine {
                 self.commands.push(Command::ReadTarget(page.number, there, keys));
             }
         }
+    }
+
+    /// The condition for reading a page of the target: that this run is the owner, unless it only counts.
+    ///
+    /// A page could otherwise have keys that a later agent has written. A restore of the target removes those keys, and
+    /// makes this run the owner again, which would skip them as equal.
+    pub fn page_guard(&self) -> Option<Guard> {
+        (self.stage == Stage::Running)
+            .then(|| Guard::Value(self.settings.id.key("owner"), self.owner.clone()))
     }
 
     /// The page that waits for this answer of the target.
