@@ -386,7 +386,7 @@ impl<'a> Session<'a> {
             }
             // These run beside the target's other requests.
             command @ (Command::ReadTarget(..) | Command::Look { .. }) => {
-                self.target.ask_if(self.machine.page_guard(), command, pause(self.target_failures));
+                self.target.ask_as(self.machine.page_owner(), command, pause(self.target_failures));
             }
         }
         None

@@ -464,9 +464,11 @@ impl Pair {
                 answer
             }
             Command::ReadTarget(number, span, limit) => {
-                let guard =
-                    self.agents[agent].machine.page_guard().filter(|_| self.bug != Bug::PageOfAnother);
-                if guard.is_some_and(|guard| !self.target.holds(&guard)) {
+                let owner =
+                    self.agents[agent].machine.page_owner().filter(|_| self.bug != Bug::PageOfAnother);
+                if owner.is_some_and(|owner| {
+                    !self.target.holds(&Guard::Value(MirrorId::new("default").unwrap().key("owner"), owner))
+                }) {
                     return Event::TargetPageLost(*number);
                 }
                 let mut page = self.target.range(span, *limit);

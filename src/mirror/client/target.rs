@@ -14,7 +14,7 @@ use tokio::task::AbortHandle;
 use super::connect::{Access, Connection, RequestContext};
 use super::error::{RequestError, timeout_error};
 use super::foreign_writes::check_gap;
-use super::wire::{PAGE_BYTES, Reply, answer_of, page_in, range};
+use super::wire::{PAGE_BYTES, Reply, answer_of, page_of, range};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Command, Event, Own, Refusal};
 use crate::engine::transaction::{Guard, Lease, Node, Transaction};
@@ -69,11 +69,11 @@ impl Target {
     }
 
     pub(crate) fn ask(&mut self, command: Command, wait: Duration) {
-        self.ask_if(None, command, wait);
+        self.ask_as(None, command, wait);
     }
 
-    /// Like `ask`, but a page is read only if `guard` holds.
-    pub(crate) fn ask_if(&mut self, guard: Option<Guard>, command: Command, wait: Duration) {
+    /// Like `ask`, but a page counts as lost unless the owner key has this value.
+    pub(crate) fn ask_as(&mut self, owner: Option<Vec<u8>>, command: Command, wait: Duration) {
         let (access, connection, attempt) = (self.access.clone(), self.connection.clone(), self.attempt);
         let context = RequestContext { access, connection, attempt, wait };
         let (id, keyspace, replies) = (self.id.clone(), self.keyspace.clone(), self.replies.clone());
@@ -81,7 +81,7 @@ impl Target {
         let task = tokio::spawn(async move {
             let answer = match context.client().await {
                 Ok(client) => {
-                    let asked = ask(client, &id, &keyspace, command, guard, deadline);
+                    let asked = ask(client, &id, &keyspace, command, owner, deadline);
                     context.within(PAGE_DEADLINE.max(deadline), asked).await
                 }
                 Err(problem) => Err(problem),
@@ -109,7 +109,7 @@ async fn ask(
     id: &MirrorId,
     keyspace: &Keyspace,
     command: Command,
-    guard: Option<Guard>,
+    owner: Option<Vec<u8>>,
     deadline: Duration,
 ) -> Result<Event, Error> {
     let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
@@ -120,10 +120,16 @@ async fn ask(
             Ok(Event::Committed(answer_of(&answer)))
         }
         Command::ReadTarget(number, span, keys) => {
-            let read = TxnOp::get(span.start.clone(), Some(range(&span, keys)));
-            let when: Vec<Compare> = guard.into_iter().map(compare).collect();
-            let page = page_in(kv.txn(Txn::new().when(when).and_then([read])).await?);
-            Ok(page.map_or(Event::TargetPageLost(number), |page| Event::TargetPage(number, page)))
+            // Two reads, not a transaction: etcd 3.5.0 to 3.5.6 crashes if one is cancelled while it reads a range.
+            let page = page_of(kv.get(span.start.clone(), Some(range(&span, keys))).await?);
+            if let Some(owner) = owner {
+                let then = GetOptions::new().with_revision(page.revision);
+                let read = kv.get(id.key("owner"), Some(then)).await?;
+                if read.kvs().first().is_none_or(|stored| stored.value() != owner) {
+                    return Ok(Event::TargetPageLost(number));
+                }
+            }
+            Ok(Event::TargetPage(number, page))
         }
         Command::CountTarget => {
             let mut count = 0;

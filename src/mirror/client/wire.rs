@@ -1,6 +1,5 @@
 //! Requests and answers of etcd, and what the machine makes of them.
 
-use etcd_client::proto::PbTxnOpResponse;
 use etcd_client::{GetOptions, GetResponse, KeyValue, TxnOpResponse, TxnResponse};
 
 use super::error::RequestError;
@@ -32,18 +31,6 @@ pub(crate) fn page_of(mut answer: GetResponse) -> Page {
         PageEntry { key, value, lease, modified }
     });
     Page { entries: entries.collect(), revision, more }
-}
-
-/// The page that a transaction has read, unless its condition has failed.
-pub(crate) fn page_in(answer: TxnResponse) -> Option<Page> {
-    let revision = answer.header().map_or(0, etcd_client::ResponseHeader::revision);
-    // `op_responses` would copy the page.
-    match answer.0.responses.into_iter().next()?.response? {
-        PbTxnOpResponse::ResponseRange(read) => Some(Page { revision, ..page_of(GetResponse(read)) }),
-        PbTxnOpResponse::ResponsePut(_)
-        | PbTxnOpResponse::ResponseDeleteRange(_)
-        | PbTxnOpResponse::ResponseTxn(_) => None,
-    }
 }
 
 pub(crate) fn answer_of(answer: &TxnResponse) -> TxnAnswer {

@@ -82,7 +82,7 @@ pub enum Command {
     /// Send a transaction to the target: [`Event::Committed`].
     Commit(Transaction),
     /// Read part of the target, linearizably: [`Event::TargetPage`] with this number, or an event that there is none.
-    /// Unless [`Machine::page_guard`] holds at the same revision, the answer is [`Event::TargetPageLost`].
+    /// It is [`Event::TargetPageLost`] if the owner at the page's revision is not [`Machine::page_owner`].
     ReadTarget(u64, Span, usize),
     /// Count the keys of the mapped part of the target: [`Event::TargetCount`].
     CountTarget,

@@ -26,7 +26,7 @@ use crate::engine::batch::{Revision, fitting, gather};
 use crate::engine::resync::{
     Difference, Differing, Nameless, Owned, Page, PageEntry, behind, compare, remedy,
 };
-use crate::engine::transaction::{Guard, Op};
+use crate::engine::transaction::Op;
 use crate::keyspace::{Side, Span, next_key};
 use crate::store::checkpoint::{Position, Scan};
 
@@ -230,13 +230,12 @@ impl Machine {
         }
     }
 
-    /// The condition for reading a page of the target: that this run is the owner, unless it only counts.
+    /// The value that the owner key must have when a page of the target is read; any, if this run only counts.
     ///
     /// A page could otherwise have keys that a later agent has written. A restore of the target removes those keys, and
     /// makes this run the owner again, which would skip them as equal.
-    pub fn page_guard(&self) -> Option<Guard> {
-        (self.stage == Stage::Running)
-            .then(|| Guard::Value(self.settings.id.key("owner"), self.owner.clone()))
+    pub fn page_owner(&self) -> Option<Vec<u8>> {
+        (self.stage == Stage::Running).then(|| self.owner.clone())
     }
 
     /// The page that waits for this answer of the target.
