@@ -709,10 +709,11 @@ fn a_plan_counts_only_the_differences_of_its_own_scan() {
 }
 
 /// A page of a restored source after pages of the old one; a first sync that begins again behind another client's key; a
-/// late transaction whose repetition was refused; and a page that a later agent wrote before the target was restored.
+/// late transaction whose repetition was refused; a page that a later agent wrote before the target was restored; and a page
+/// whose lease expired and was granted again.
 #[test]
 fn histories_that_once_broke_an_invariant_do_not() {
-    for seed in [861_624_438, 2_173_654_693, 2_832_461_324, 3_561_156_767] {
+    for seed in [861_624_438, 2_173_654_693, 2_832_461_324, 3_561_156_767, 3_494_660_598] {
         assert_eq!(history(seed, Bug::None).violation, None, "seed {seed}");
     }
 }

@@ -18,6 +18,9 @@
 //!   alive before a run began, so each run does this comparison once, and nothing about leases needs to be stored. It
 //!   starts after the mirror has caught up: then only lost keys differ, and the deletes seen by the watch do not look
 //!   like differences.
+//! - **Invariant (E4), a grant hides no loss:** a page of the target with leased keys is read again if a grant has ended
+//!   since it was requested. A lease that was not yet known may have expired in between, and the grant has then created
+//!   it again without its keys. No page is compared while a grant runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,6 +75,8 @@ pub(super) struct Ledger {
     known: BTreeMap<i64, Known>,
     /// Leases that must be granted before anything else can be written.
     wanted: BTreeSet<i64>,
+    /// Number of grants that have ended, answered or not (E4).
+    pub(super) grants: u64,
     ticks: u64,
     /// Keep-alives have their own lane, because they must not wait for a source that does not answer.
     keeping: Lane,
@@ -315,6 +320,7 @@ impl Machine {
             LeaseAnswer::Granted(granted) => {
                 let asked = self.leases.asking.asked;
                 self.leases.asking.end(now, whole);
+                self.leases.grants += 1;
                 // Changes that still wait for leases request them again.
                 self.leases.wanted.clear();
                 for (id, seconds) in granted {

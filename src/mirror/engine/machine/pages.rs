@@ -95,6 +95,8 @@ struct Held {
     /// Whether it is the last page.
     last: bool,
     there: There,
+    /// Grants of leases that had ended when the target's keys were requested.
+    grants: u64,
 }
 
 /// The target's keys in the range of a source page.
@@ -169,6 +171,7 @@ impl Machine {
             revision: page.revision,
             last,
             there: There::Unknown,
+            grants: 0,
         };
         if self.scan.page.is_none() { self.scan.page = Some(held) } else { self.scan.next = Some(held) }
     }
@@ -224,7 +227,7 @@ impl Machine {
             if matches!(page.there, There::Unknown)
                 && let Some(there) = self.keyspace.opposite(page.place, &page.span, Side::Source)
             {
-                page.there = There::Asked;
+                (page.there, page.grants) = (There::Asked, self.leases.grants);
                 self.commands.push(Command::ReadTarget(page.number, there, keys));
             }
         }
@@ -328,6 +331,11 @@ impl Machine {
             return;
         };
         let There::Known(there) = std::mem::replace(&mut page.there, There::Compared) else { return };
+        if page.grants != self.leases.grants && there.entries.iter().any(|entry| entry.lease != 0) {
+            // Invariant E4: these keys may be gone.
+            self.scan.page = Some(Held { there: There::Unknown, ..page });
+            return;
+        }
         let bound = match there.entries.last().filter(|_| there.more) {
             Some(last) => {
                 let part = Span { start: vec![0], end: Some(next_key(&last.key)) };
