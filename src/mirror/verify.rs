@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use etcd_client::{Client, Error, GetOptions, Txn, TxnOp, TxnOpResponse};
+use etcd_client::{Client, Error};
 use futures::{StreamExt, TryStreamExt};
-use quorate_client::error::{EtcdError, classify};
+use quorate_client::error::EtcdError;
 
 use crate::client::connect::{Access, describe_error, reach};
 use crate::client::error::{ErrorKind, RequestError};
+use crate::client::keys::read_at;
 use crate::client::source::PAGE_DEADLINE;
 use crate::client::target::{read_own, within};
 use crate::client::wire::{PAGE_BYTES, page_of, range};
@@ -26,9 +27,9 @@ use crate::text::shown;
 const FIRST_PAGE_KEYS: usize = 256;
 /// Intended bytes of a page.
 const BYTES: usize = 4 << 20;
-/// Keys that are read one by one in a transaction: below etcd's default limit.
+/// Keys of a batch, which are read one by one under a common deadline.
 const BATCH: usize = 100;
-/// Such transactions at the same time.
+/// Batches at the same time.
 const TOGETHER: usize = 8;
 /// Limit of keys named in the result.
 const NAMED: usize = 10;
@@ -131,7 +132,7 @@ pub async fn verify_changed(
     Ok(verdict)
 }
 
-/// Divides changes into what one transaction can read.
+/// Divides changes into batches of limited size.
 fn batches<'a>(changes: &'a [&'a WatchEvent]) -> Vec<&'a [&'a WatchEvent]> {
     let (mut batches, mut from, mut bytes) = (Vec::new(), 0, 0);
     for (at, event) in changes.iter().enumerate() {
@@ -157,36 +158,14 @@ pub struct Stand {
 impl Stand {
     /// The target's entries for these changes.
     async fn entries(&self, changes: &[&WatchEvent]) -> Result<Vec<Option<PageEntry>>, Error> {
-        let (mut entries, mut rest, mut size) = (Vec::new(), changes, changes.len());
-        while !rest.is_empty() {
-            let (batch, later) = rest.split_at(size.min(rest.len()));
-            match self.at_once(batch).await {
-                // The target has a small `--max-txn-ops`.
-                Err(error) if size > 1 && classify(&error) == Some(EtcdError::TooManyOperations) => size /= 2,
-                answer => {
-                    entries.extend(answer?);
-                    rest = later;
-                }
-            }
-        }
-        Ok(entries)
-    }
-
-    /// The same in one transaction.
-    async fn at_once(&self, changes: &[&WatchEvent]) -> Result<Vec<Option<PageEntry>>, Error> {
         let name = |event: &&WatchEvent| match self.keyspace.of_source(&event.change.key) {
             Fate::Mirrored(name) => name,
             Fate::Ignored | Fate::Own | Fate::Outside | Fate::Nameless => event.change.key.clone(),
         };
-        let options = GetOptions::new().with_revision(self.target_revision);
-        let gets = changes.iter().map(|event| TxnOp::get(name(event), Some(options.clone())));
-        let mut kv = self.client.kv_client().max_decoding_message_size(PAGE_BYTES);
-        let answer = within(kv.txn(Txn::new().and_then(gets.collect::<Vec<_>>()))).await?;
-        let entries = answer.op_responses().into_iter().map(|result| match result {
-            TxnOpResponse::Get(read) => page_of(read).entries.into_iter().next(),
-            TxnOpResponse::Put(_) | TxnOpResponse::Delete(_) | TxnOpResponse::Txn(_) => None,
-        });
-        Ok(entries.collect())
+        let keys: Vec<Vec<u8>> = changes.iter().map(name).collect();
+        let kv = self.client.kv_client().max_decoding_message_size(PAGE_BYTES);
+        let reads = within(read_at(&kv, &keys, self.target_revision)).await?;
+        Ok(reads.into_iter().map(|read| page_of(read).entries.into_iter().next()).collect())
     }
 }
 

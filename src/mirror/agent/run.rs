@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use etcd_client::{Txn, TxnOp, TxnOpResponse};
 use futures::future::LocalBoxFuture;
 use jiff::Timestamp;
 
@@ -16,6 +15,7 @@ use super::status::{AgentPhase, AgentStatus, Problem, ProblemReason, SwitchResul
 use super::{engine_settings, report};
 use crate::client::connect::{Access, reach};
 use crate::client::credential_files;
+use crate::client::keys::read_keys;
 use crate::config::{Config, MirrorId};
 use crate::run::{Ended, Report, RunRequest, SharedReport, run};
 use crate::stop::Stop;
@@ -527,13 +527,9 @@ async fn records(config: &AgentConfig, attempt: Option<&Attempt>) -> [Option<Sit
 pub(super) async fn record(access: &Access, id: &MirrorId, attempt: Option<&Attempt>) -> Option<SiteKeys> {
     let read = async {
         let client = reach(access).await.ok()?;
-        let keys = ["site", "fence", "switch", "unsent"].map(|name| TxnOp::get(id.key(name), None));
-        let answer = client.kv_client().txn(Txn::new().and_then(keys)).await.ok()?;
-        let values = answer.op_responses().into_iter().map(|result| match result {
-            TxnOpResponse::Get(read) => read.kvs().first().map(|kv| kv.value().to_vec()),
-            TxnOpResponse::Put(_) | TxnOpResponse::Delete(_) | TxnOpResponse::Txn(_) => None,
-        });
-        let values: Vec<Option<Vec<u8>>> = values.collect();
+        let keys = ["site", "fence", "switch", "unsent"].map(|name| id.key(name));
+        let values = read_keys(&client.kv_client(), &keys).await.ok()?.values.into_iter();
+        let values: Vec<Option<Vec<u8>>> = values.map(|stored| Some(stored?.value)).collect();
         let [site, fence, switch, unsent] = values.try_into().ok()?;
         let unsent = unsent.zip(attempt).is_some_and(|(token, attempt)| attempt.is(&token));
         let (fenced, begun) = (fence.is_some(), switch.is_some());

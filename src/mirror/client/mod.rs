@@ -8,6 +8,7 @@ pub mod denial;
 pub mod discover;
 pub(crate) mod error;
 pub(crate) mod foreign_writes;
+pub(crate) mod keys;
 pub(crate) mod leases;
 pub(crate) mod quirks;
 pub(crate) mod source;

@@ -12,9 +12,10 @@ use tokio::task::AbortHandle;
 
 use super::connect::{Access, Connection, RequestContext, status};
 use super::error::{ErrorKind, RequestError};
+use super::keys::read_keys;
 use super::target::counted;
 use super::watch::{ANSWERS, Listener, Watch};
-use super::wire::{PAGE_BYTES, Reply, answer_of, page_of, range};
+use super::wire::{PAGE_BYTES, Reply, page_of, range};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Event, SeenSite, SourceSample, Watchers};
 use crate::engine::resync::Page;
@@ -28,7 +29,7 @@ const PROBE_DEADLINE: Duration = Duration::from_secs(8);
 const SPARE_AFTER: Duration = Duration::from_secs(1);
 /// Deadline of a page, long enough for a slow network.
 pub(crate) const PAGE_DEADLINE: Duration = Duration::from_secs(30);
-/// Owners that are read in one transaction: fewer than etcd's limit of operations.
+/// Owners that are read at the same time.
 const OWNERS: usize = 64;
 
 /// Access to the source.
@@ -224,12 +225,11 @@ impl RequestContext {
         let Ok(mut claims) = parse_claims(stored.value()) else { return Ok(None) };
         let ids: Vec<MirrorId> = claims.keys().filter_map(|id| MirrorId::new(id).ok()).collect();
         for ids in ids.chunks(OWNERS) {
-            let owners = ids.iter().map(|id| TxnOp::get(id.key("owner"), None));
-            let owners = Txn::new().and_then(owners.collect::<Vec<_>>());
-            let Some(owners) = permitted(self.within(PROBE_DEADLINE, kv.txn(owners)).await)? else {
+            let keys: Vec<Vec<u8>> = ids.iter().map(|id| id.key("owner")).collect();
+            let Some(owners) = permitted(self.within(PROBE_DEADLINE, read_keys(&kv, &keys)).await)? else {
                 return Ok(None);
             };
-            let owners = answer_of(&owners).read();
+            let owners = owners.values;
             for (id, _) in ids.iter().zip(owners).filter(|(_, owner)| owner.as_ref().is_some_and(promoted)) {
                 claims.remove(id.as_str());
             }

@@ -14,6 +14,7 @@ use tokio::task::AbortHandle;
 use super::connect::{Access, Connection, RequestContext};
 use super::error::{RequestError, timeout_error};
 use super::foreign_writes::check_gap;
+use super::keys::{Keys, read_keys};
 use super::wire::{PAGE_BYTES, Reply, answer_of, page_of, range};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Command, Event, Own, Refusal};
@@ -120,7 +121,7 @@ async fn ask(
             Ok(Event::Committed(answer_of(&answer)))
         }
         Command::ReadTarget(number, span, keys) => {
-            // Two reads, not a transaction: etcd 3.5.0 to 3.5.6 crashes if one is cancelled while it reads a range.
+            // Two reads, not a transaction: `keys` says why.
             let page = page_of(kv.get(span.start.clone(), Some(range(&span, keys))).await?);
             if let Some(owner) = owner {
                 let then = GetOptions::new().with_revision(page.revision);
@@ -204,12 +205,9 @@ pub(crate) async fn counted(client: &Client, span: Span) -> Result<u64, Error> {
 /// Reads the mirror's own keys at one revision.
 pub async fn read_own(client: &Client, id: &MirrorId) -> Result<Own, Error> {
     let keys = [id.key("owner"), id.key("checkpoint"), id.key("site"), claims_key()];
-    let read = keys.map(|key| TxnOp::get(key, None));
-    let answer = client.kv_client().txn(Txn::new().and_then(read)).await?;
-    let cluster = answer.header().map_or(0, etcd_client::ResponseHeader::cluster_id);
-    let mut read = answer_of(&answer).read().into_iter();
-    let mut next = || read.next().flatten();
-    let revision = answer.header().map_or(0, etcd_client::ResponseHeader::revision);
+    let Keys { cluster, revision, values } = read_keys(&client.kv_client(), &keys).await?;
+    let mut values = values.into_iter();
+    let mut next = || values.next().flatten();
     Ok(Own { cluster, revision, owner: next(), checkpoint: next(), site: next(), claims: next() })
 }
 
@@ -227,7 +225,10 @@ fn lost(command: &Command) -> Event {
 /// The event for a failed request.
 fn failure(lost: Event, problem: &RequestError) -> Event {
     match (lost, refusal(problem)) {
-        (Event::TargetPageLost(number), _) if problem.needs_smaller_page() => {
+        // Compacted: the page took so long that its owner could no longer be read.
+        (Event::TargetPageLost(number), _)
+            if problem.needs_smaller_page() || problem.is(EtcdError::Compacted) =>
+        {
             Event::TargetPageTooLarge(number)
         }
         (Event::TargetSilent, Some(refusal)) => Event::Refused(refusal),

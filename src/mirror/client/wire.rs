@@ -46,6 +46,6 @@ pub(crate) fn answer_of(answer: &TxnResponse) -> TxnAnswer {
     }
 }
 
-fn stored(kv: &KeyValue) -> OwnKey {
+pub(super) fn stored(kv: &KeyValue) -> OwnKey {
     OwnKey { value: kv.value().to_vec(), modified: kv.mod_revision() }
 }

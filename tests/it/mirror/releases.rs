@@ -10,6 +10,7 @@ use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::{Request, Response};
+use prost::Message;
 use quorate_mirror::agent::config::Fence;
 use quorate_mirror::agent::status::AgentPhase;
 use quorate_pair::programs::{own_addresses, program, until};
@@ -31,31 +32,51 @@ struct Read {
     min_mod_revision: i64,
 }
 
-/// The reads that a relay has passed on.
-type Reads = Arc<Mutex<Vec<Read>>>;
+/// The operations of etcd's TxnRequest that run if its conditions hold.
+#[derive(Clone, prost::Message)]
+struct Transaction {
+    #[prost(message, repeated, tag = "2")]
+    success: Vec<Operation>,
+}
+
+/// etcd's RequestOp, as far as it is a read.
+#[derive(Clone, prost::Message)]
+struct Operation {
+    #[prost(message, optional, tag = "1")]
+    read: Option<Read>,
+}
+
+/// The requests that a relay has passed on.
+#[derive(Default)]
+struct Requests {
+    reads: Vec<Read>,
+    transactions: Vec<Transaction>,
+}
+
+type Seen = Arc<Mutex<Requests>>;
 
 /// Passes requests on to an etcd, and refuses its status, as 3.4.42 to 3.4.45, 3.5.28 to 3.5.31 and 3.6.0 to 3.6.11 do to
 /// all but root.
 struct Relay {
     address: SocketAddr,
     task: JoinHandle<()>,
-    reads: Reads,
+    seen: Seen,
 }
 
 impl Relay {
     async fn to(server: SocketAddr) -> Self {
         let listener = TcpListener::bind(own_addresses()[0]).await.unwrap();
         let address = listener.local_addr().unwrap();
-        let reads = Reads::default();
-        let noted = reads.clone();
+        let seen = Seen::default();
+        let noted = seen.clone();
         let task = tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                let reads = noted.clone();
+                let seen = noted.clone();
                 // A connection ends with an error if one of its ends is gone.
-                tokio::spawn(async move { drop(serve(socket, server, reads).await) });
+                tokio::spawn(async move { drop(serve(socket, server, seen).await) });
             }
         });
-        Self { address, task, reads }
+        Self { address, task, seen }
     }
 }
 
@@ -65,15 +86,15 @@ impl Drop for Relay {
     }
 }
 
-async fn serve(socket: TcpStream, server: SocketAddr, reads: Reads) -> Result<(), h2::Error> {
+async fn serve(socket: TcpStream, server: SocketAddr, seen: Seen) -> Result<(), h2::Error> {
     let mut client = h2::server::handshake(socket).await?;
     let stream = TcpStream::connect(server).await.unwrap();
     let (requests, connection) = h2::client::handshake(stream).await?;
     tokio::spawn(async move { drop(connection.await) });
     while let Some(accepted) = client.accept().await {
         let (request, answer) = accepted?;
-        let (requests, reads) = (requests.clone(), reads.clone());
-        tokio::spawn(async move { drop(pass_on(request, answer, requests, reads).await) });
+        let (requests, seen) = (requests.clone(), seen.clone());
+        tokio::spawn(async move { drop(pass_on(request, answer, requests, seen).await) });
     }
     Ok(())
 }
@@ -82,7 +103,7 @@ async fn pass_on(
     request: Request<RecvStream>,
     mut answer: SendResponse<Bytes>,
     requests: h2::client::SendRequest<Bytes>,
-    reads: Reads,
+    seen: Seen,
 ) -> Result<(), h2::Error> {
     if request.uri().path() == "/etcdserverpb.Maintenance/Status" {
         let denied = Response::builder()
@@ -91,10 +112,10 @@ async fn pass_on(
             .header("grpc-message", "etcdserver: permission denied");
         return answer.send_response(denied.body(()).unwrap(), true).map(drop);
     }
-    let reads = (request.uri().path() == "/etcdserverpb.KV/Range").then_some(reads);
+    let noted = Some((request.uri().path().to_owned(), seen));
     let (head, body) = request.into_parts();
     let (response, up) = requests.ready().await?.send_request(Request::from_parts(head, ()), false)?;
-    tokio::spawn(async move { drop(copy(body, up, reads).await) });
+    tokio::spawn(async move { drop(copy(body, up, noted).await) });
     let (head, body) = response.await?.into_parts();
     let down = answer.send_response(Response::from_parts(head, ()), false)?;
     copy(body, down, None).await
@@ -103,13 +124,18 @@ async fn pass_on(
 async fn copy(
     mut from: RecvStream,
     mut to: SendStream<Bytes>,
-    reads: Option<Reads>,
+    noted: Option<(String, Seen)>,
 ) -> Result<(), h2::Error> {
     while let Some(data) = from.data().await {
         let data = data?;
         // gRPC puts five bytes before a message, and a read fits into one frame.
-        if let (Some(reads), Some(message)) = (&reads, data.get(5..)) {
-            reads.lock().unwrap().extend(<Read as prost::Message>::decode(message));
+        if let (Some((path, seen)), Some(message)) = (&noted, data.get(5..)) {
+            let mut seen = seen.lock().unwrap();
+            match path.as_str() {
+                "/etcdserverpb.KV/Range" => seen.reads.extend(Read::decode(message)),
+                "/etcdserverpb.KV/Txn" => seen.transactions.extend(Transaction::decode(message)),
+                _ => {}
+            }
         }
         from.flow_control().release_capacity(data.len())?;
         to.send_data(data, false)?;
@@ -155,7 +181,8 @@ async fn sides_that_tell_their_status_to_root_only_are_mirrored_and_switched() {
     alike(&pair.target, "/k/", &pair.source, "/k/").await;
 }
 
-/// etcd walks its index for a range whatever the limit, and loads all values to filter them by revision.
+/// etcd walks its index for a range whatever the limit, and loads all values to filter them by revision. A transaction that
+/// only reads can crash 3.5.0 to 3.5.6.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs etcd"]
 async fn neither_looks_nor_a_switch_ask_the_source_for_costly_reads() {
@@ -165,8 +192,8 @@ async fn neither_looks_nor_a_switch_ask_the_source_for_costly_reads() {
     let mut file = File::of(&pair);
     let agent = Mirror::by_file(&file.path());
     until_it_says(&agent, "that it follows", |said| said.phase == AgentPhase::Streaming).await;
-    relay.reads.lock().unwrap().clear();
-    let reads = || relay.reads.lock().unwrap().clone();
+    relay.seen.lock().unwrap().reads.clear();
+    let reads = || relay.seen.lock().unwrap().reads.clone();
     until("the source was looked at twice", async || reads().len() >= 6).await;
     // The count for the progress of the first sync may come late.
     assert!(reads().iter().all(|read| read.range_end.is_empty() || read.count_only), "{:?}", reads());
@@ -174,6 +201,9 @@ async fn neither_looks_nor_a_switch_ask_the_source_for_costly_reads() {
     until_it_says(&agent, "that a follows", |said| said.term == Some(2)).await;
     assert!(reads().iter().any(|read| !read.range_end.is_empty()), "the comparison was not seen");
     assert!(reads().iter().all(|read| read.min_mod_revision == 0), "{:?}", reads());
+    let transactions = relay.seen.lock().unwrap().transactions.clone();
+    let writes = |transaction: &Transaction| transaction.success.iter().any(|op| op.read.is_none());
+    assert!(!transactions.is_empty() && transactions.iter().all(writes), "{transactions:?}");
 }
 
 /// The newest revisions of the source change no mirrored key, and its answers about progress do not count.

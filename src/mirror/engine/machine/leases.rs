@@ -18,9 +18,9 @@
 //!   alive before a run began, so each run does this comparison once, and nothing about leases needs to be stored. It
 //!   starts after the mirror has caught up: then only lost keys differ, and the deletes seen by the watch do not look
 //!   like differences.
-//! - **Invariant (E4), a grant hides no loss:** a page of the target with leased keys is read again if a grant has ended
-//!   since it was requested. A lease that was not yet known may have expired in between, and the grant has then created
-//!   it again without its keys. No page is compared while a grant runs.
+//! - **Invariant (E4), this run's grants hide no loss:** a page of the target with leased keys is read again if a grant
+//!   has ended since it was requested. A lease that was not yet known may have expired in between, and the grant has
+//!   then created it again without its keys. No page is compared while a grant runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
