@@ -28,6 +28,7 @@ use crate::observed::member_volume::Volume;
 use crate::observed::record::Record;
 use crate::observed::topology::shared;
 use crate::observed::{Inputs, Observed, member_pod};
+use crate::rules::replacement::Running;
 use crate::rules::upgrade_backup::awaited_backup;
 use crate::rules::{Finding, last_good, question, restart_cause, restore, trial};
 use crate::tls::credentials::{Auth, LeafState, RotationStage, SecretState};
@@ -327,17 +328,18 @@ impl<'a> Facts<'a> {
         self.findings.iter().find(|finding| finding.member.as_deref() == Some(member))
     }
 
-    /// Progress of the change of `spec.replicas`, and what it waits for.
+    /// Progress towards `spec.replicas` voters, and what it waits for. A replacement changes their number, too.
     fn scaling(&self) -> String {
         let found = |reason: Reason| self.findings.iter().find(|finding| finding.reason == reason);
         let state = found(Reason::Scaling).map_or_else(
             || format!("{} of {} voters.", self.voters, self.inputs.desired.replicas),
             |finding| finding.message.clone(),
         );
-        match found(Reason::MembershipRefused) {
-            Some(refused) => format!("{state} {}", refused.message),
-            None => state,
-        }
+        let refused = found(Reason::MembershipRefused).map(|refused| refused.message.clone());
+        let replacement = Running::of(self.inputs.observed).map(|Running { object, name, .. }| {
+            format!("EtcdMemberReplacement {} for {name} is running.", object.name)
+        });
+        [Some(state), refused, replacement].into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
 
     /// A message for each member that is not healthy.

@@ -6,7 +6,7 @@ use std::time::Instant;
 use serde_json::json;
 
 use crate::faults::harm::{Damage, damage};
-use crate::support::{Story, eventually, quorate, story};
+use crate::support::{Story, eventually, kubectl, quorate, story};
 
 const COLUMNS: usize = 112;
 const LINE_HEIGHT: usize = 17;
@@ -22,10 +22,14 @@ async fn the_status_shows_a_repair() {
         let before = story.healthy().await;
         let member = before.members.iter().find(|member| member.role == "follower").unwrap();
         story.write("key-", 100).await;
+        // The new member gets no Pod until the repair has been seen: it could end between two calls of `status`.
+        story.quota(json!({"pods": "2"})).await;
         damage(story, &member.name, &Damage::Wiped, false).await;
         let wiped = Instant::now();
-        let repairs = async || Some(status(story)).filter(|text| text.contains("DEGRADED") && text.contains("is replaced"));
+        let replacement = format!("EtcdMemberReplacement {}-r1", member.name);
+        let repairs = async || Some(status(story)).filter(|text| text.contains("DEGRADED") && text.contains(&replacement));
         let during = (eventually("the status names the repair", repairs).await, wiped.elapsed());
+        kubectl(&["-n", &story.namespace, "delete", "resourcequota", "--all"]);
         let is_new = async || story.healthy().await.members.iter().all(|new| new.member_id != member.member_id).then_some(());
         eventually("the member is repaired", is_new).await;
         let after = (status(story), wiped.elapsed());
