@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::AccessSpec;
 use crate::backup::{RestoredFrom, StartFrom};
+use crate::consistency::{Dispute, RemovalCheck};
 use crate::crd::{
     MOST_ENTRIES, bound_names, bound_resources, bound_values, change, drop_descriptions, take_bytes,
 };
@@ -723,11 +724,17 @@ pub struct RepairSpec {
     /// bak-N on the volume if the new member uses the same one, which needs room for three more databases and 256Mi. The
     /// volume's annotation quorate.dev/delete-after has
     /// the time of deletion; remove it to keep the volume permanently. Volumes are deleted only while all members are
-    /// healthy. Default: 24h. An edit applies to the next replacement.
+    /// healthy and have the same data. Default: 24h. An edit applies to the next replacement.
     #[serde(default = "default_keep_old_data")]
     #[schemars(length(max = 16))]
     #[x_kube(validation = rules::is_duration("repair.keepOldData"))]
     pub keep_old_data: String,
+    /// How often all data of all members are compared, as a duration of at least 10s. Above 32Mi each member sends its data to
+    /// the operator for that. Default: 1h for each started Gi of data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    #[x_kube(validation = rules::is_duration("repair.compareInterval"))]
+    pub compare_interval: Option<String>,
 }
 
 /// Whether the members run.
@@ -894,6 +901,12 @@ pub struct EtcdClusterStatus {
     /// The member that is being defragmented.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defragmentation: Option<DefragmentationStatus>,
+    /// Present while members have different data. Until it ends no old data and no backup expire.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dispute: Option<Dispute>,
+    /// The comparison of the members' data before a healthy voter leaves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removal_check: Option<RemovalCheck>,
     /// Version, image, extraArgs, resources and podTemplate of the last spec with which a member has served, as JSON. New Pods
     /// get them while the current spec has failed in the canary Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -1034,6 +1047,10 @@ pub struct MemberStatus {
     /// Whether the member is still joining: as a learner it copies the data and does not vote yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub joining: bool,
+    /// Whether the member may have copied the leader's data, and has not been found equal to the others since. All other
+    /// members are witnesses: only they decide whose data are right.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unverified: bool,
     /// Healthy, or the reason why it is not.
     #[serde(default)]
     pub health: String,
@@ -1185,6 +1202,7 @@ impl Default for RepairSpec {
             unhealthy_after: default_unhealthy_after(),
             max_per_hour: default_max_per_hour(),
             keep_old_data: default_keep_old_data(),
+            compare_interval: None,
         }
     }
 }

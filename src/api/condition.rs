@@ -13,6 +13,8 @@ pub const ALL_MEMBERS_HEALTHY: &str = "AllMembersHealthy";
 pub const UP_TO_DATE: &str = "UpToDate";
 /// One more member may fail without loss of quorum.
 pub const QUORUM_SAFE: &str = "QuorumSafe";
+/// The last comparison has found the same data on all members (absent with one member).
+pub const DATA_CONSISTENT: &str = "DataConsistent";
 /// All certificates are valid for longer than their renewal time.
 pub const CERTIFICATES_VALID: &str = "CertificatesValid";
 /// The target of a mirror was equal to its source at least once.

@@ -6,6 +6,7 @@ pub mod access;
 pub mod backup;
 pub mod cluster;
 pub mod condition;
+pub mod consistency;
 mod crd;
 pub mod db_usage;
 pub mod duration;

@@ -157,6 +157,12 @@ reasons! {
     NoSpaceAlarm,
     /// etcd has raised the alarm CORRUPT: the data of its members differ.
     CorruptAlarm,
+    /// Members have different data.
+    DataDiffer,
+    /// The members' data could not be compared.
+    DataNotCompared,
+    /// The members' data are being compared.
+    ComparingData,
     /// The failure of one more member costs quorum.
     OneFailureFromOutage,
     /// Paused by `spec.paused` of a cluster or `spec.state` of a mirror.
@@ -348,6 +354,7 @@ impl Reason {
                 | R::RollOutPending
                 | R::Defragmenting
                 | R::Defragmented
+                | R::ComparingData
                 | R::Hibernated
                 | R::Hibernating
                 | R::Deleting

@@ -218,6 +218,13 @@ pub fn heartbeat(extra: &BTreeMap<String, String>) -> std::time::Duration {
     std::time::Duration::from_millis(u64::clamp(millis, 100, 1000))
 }
 
+/// How many log entries a leader keeps for a member that lags. One that lacks more gets the leader's database
+/// (`DefaultSnapshotCatchUpEntries` in server/etcdserver/server.go).
+pub fn catch_up_entries(extra: &BTreeMap<String, String>) -> u64 {
+    let given = extra.iter().find(|(flag, _)| flag.ends_with("snapshot-catchup-entries"));
+    given.and_then(|(_, entries)| entries.parse().ok()).unwrap_or(5000)
+}
+
 /// Flags that make a member a cluster of its own, which nothing outside its Pod can reach.
 pub fn alone(tls: bool, name: &str) -> Vec<String> {
     let (client, peer) = (url(tls, "localhost", CLIENT_PORT), url(tls, "localhost", PEER_PORT));

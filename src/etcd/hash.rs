@@ -1,4 +1,4 @@
-//! Compares the data of members by etcd's HashKV at one revision.
+//! Compares the data of members by their hashes.
 //!
 //! It is separate from the survey because hashing reads the whole database: it runs once an hour, and when a member may
 //! differ. etcd's own checks only tell that *some* member differs (when tried, one changed value stopped a healthy
@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::MemberId;
+use crate::address::Address;
 
 /// Hash of one member's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,19 +41,84 @@ pub enum Comparison {
     Incomparable,
 }
 
+/// A member whose data are compared.
+#[derive(Clone, Debug)]
+pub struct Participant {
+    pub address: Address,
+    /// A learner answers only serializable reads of keys.
+    pub learner: bool,
+    /// Whether reading its keys takes long.
+    pub is_large: bool,
+}
+
+pub type Participants = BTreeMap<MemberId, Participant>;
+
+/// How much a comparison covers. Each includes those before it, and none keeps clients waiting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Depth {
+    /// Whether the same writes have led to the same revision.
+    Revisions,
+    /// The lists of leases, users and roles.
+    Lists,
+    /// All current keys.
+    Keys,
+}
+
+/// What hashes were made of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject {
+    Revisions,
+    Leases,
+    Users,
+    Keys,
+    /// etcd's own hash.
+    History,
+}
+
+impl std::fmt::Display for Subject {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(match self {
+            Self::Revisions => "revisions",
+            Self::Leases => "leases",
+            Self::Users => "users or roles",
+            Self::Keys => "keys",
+            Self::History => "keys or their history",
+        })
+    }
+}
+
+/// The result of a comparison: the first subject in which members differ, or else the last one that it has covered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Compared {
+    pub subject: Subject,
+    pub hashes: Hashes,
+}
+
+impl Compared {
+    pub fn differs(&self) -> bool {
+        matches!(compare(&self.hashes), Comparison::Differ(_) | Comparison::NoMajority)
+    }
+}
+
+/// The sets of members that have the same hash, ordered by their IDs.
+pub fn groups(hashes: &Hashes) -> BTreeSet<BTreeSet<MemberId>> {
+    let mut groups: BTreeMap<u32, BTreeSet<MemberId>> = BTreeMap::new();
+    for (id, hash) in hashes {
+        groups.entry(hash.hash).or_default().insert(*id);
+    }
+    groups.into_values().collect()
+}
+
 pub fn compare(hashes: &Hashes) -> Comparison {
     let histories: BTreeSet<i64> = hashes.values().map(|hash| hash.compact_revision).collect();
     if histories.len() > 1 {
         return Comparison::Incomparable;
     }
-    let mut groups: BTreeMap<u32, BTreeSet<MemberId>> = BTreeMap::new();
-    for (id, hash) in hashes {
-        groups.entry(hash.hash).or_default().insert(*id);
-    }
+    let groups = groups(hashes);
     if groups.len() <= 1 {
         return Comparison::Equal;
     }
-    let majority = groups.values().find(|group| group.len() * 2 > hashes.len());
+    let majority = groups.iter().find(|group| group.len() * 2 > hashes.len());
     majority.map_or(Comparison::NoMajority, |majority| {
         Comparison::Differ(hashes.keys().filter(|id| !majority.contains(id)).copied().collect())
     })

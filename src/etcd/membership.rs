@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::address::{Address, ClientIdentity};
 use crate::error::{EtcdError, is_from_server};
-use crate::hash::KeyHash;
+use crate::hash::{Compared, Depth, KeyHash, Participants};
 use crate::survey::{Alarm, GuestMetrics, Inspection, ListedMember, Peers, Silence, Survey};
 use crate::version::Minor;
 use crate::{ClusterId, MemberId};
@@ -91,6 +91,17 @@ pub trait Members: Send + Sync {
         identity: Option<ClientIdentity>,
         revision: i64,
     ) -> Asked<'_, Result<KeyHash, Silence>>;
+
+    /// Compares the members with each other while they serve. Learners take part only in the comparison of keys.
+    fn compare(
+        &self,
+        _members: Participants,
+        _identity: Option<ClientIdentity>,
+        _depth: Depth,
+    ) -> Asked<'_, Result<Compared, Silence>> {
+        // Implementations that were written against a released version lack this method.
+        Box::pin(async { Err("this client cannot compare members".to_owned()) })
+    }
 
     /// Defragments one member. Until it has answered it votes and stores the log, but serves no client.
     fn defragment(&self, member: Address, identity: Option<ClientIdentity>)

@@ -78,6 +78,10 @@ pub const NONE: &str = "none";
 pub const DEFRAGMENT: &str = "quorate.dev/defragment";
 /// Annotation on an EtcdCluster: a new value requests new certificate authorities.
 pub const ROTATE_AUTHORITY: &str = "quorate.dev/rotate-authority";
+/// Annotation on an EtcdCluster: the member whose data a user has chosen in a dispute.
+pub const KEEP_DATA_OF: &str = "quorate.dev/keep-data-of";
+/// Annotation on a Pod: while it is `true`, the guard deletes no data that it has put aside.
+pub const HOLD_OLD_DATA: &str = "quorate.dev/hold-old-data";
 /// Annotation on a Pod: the certificates in its Secret. A change makes the kubelet update the mounted files at once,
 /// which it otherwise does about once a minute.
 pub const CERTIFICATES: &str = "quorate.dev/certificates";
