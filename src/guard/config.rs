@@ -47,6 +47,8 @@ pub struct Config {
     pub leader_db_bytes: Option<u64>,
     /// How long the data of a wiped member are kept; without a value, for ever.
     pub keep_old_data: Option<Duration>,
+    /// While this file says `true`, they are kept longer.
+    pub hold_file: Option<PathBuf>,
     /// The data from which the member's first start begins.
     pub restore: Option<Source>,
     /// In the Pod that tries a backup: how it is checked.
@@ -125,6 +127,7 @@ impl Config {
             high_water: high_water(lookup)?,
             leader_db_bytes: optional(lookup, "QUORATE_LEADER_DB_BYTES")?,
             keep_old_data: optional(lookup, "QUORATE_KEEP_OLD_DATA_SECONDS")?.map(Duration::from_secs),
+            hold_file: optional(lookup, "QUORATE_HOLD_FILE")?,
             restore: source(lookup)?,
             check: check(lookup)?,
             name: own_name(lookup)?,

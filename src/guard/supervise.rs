@@ -391,6 +391,11 @@ impl<'a> Supervisor<'a> {
     fn prune(&self) {
         let (Some(kept_for), true) = (self.config.keep_old_data, self.has_started()) else { return };
         let volume = self.config.volume.as_path();
+        if let Some(file) = &self.config.hold_file
+            && !std::fs::read(file).is_ok_and(|text| text != b"true")
+        {
+            return log::info("old data that were put aside are kept: the members' data may differ");
+        }
         let steps = volume::is_discarding(volume).and_then(|discarding| {
             let rest = if discarding { finish_discarding().to_vec() } else { Vec::new() };
             let old = volume::old_backups(volume, kept_for, SystemTime::now())?;

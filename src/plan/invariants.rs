@@ -202,8 +202,11 @@ fn pod_deletion(observed: &Observed, precondition: &Precondition) -> Option<Viol
     when(serves && !may_stop, Violation::ServingPodDeleted)
 }
 
-/// Whether a replacement is running that stops this member before the new one joins.
+/// Whether this member is stopped before a new one joins: by a running replacement, or because its data are discarded.
 fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
+    if member.is_some_and(|member| observed.record.is_discarded(member.id)) {
+        return true;
+    }
     let Some(id) = member.map(|member| member.id.to_string()) else { return false };
     observed.replacements.iter().any(|replacement| {
         let status = &replacement.status;

@@ -23,6 +23,7 @@
 //!   names.
 //! - A volume with another EtcdCluster's UID is never mounted, changed or deleted.
 
+mod consistency_status;
 pub mod desired;
 mod handover_status;
 pub mod installation;

@@ -11,8 +11,8 @@ use quorate_api::cluster::{
 };
 use quorate_api::condition;
 use quorate_api::condition::{
-    ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, FOREIGN_VOLUMES, HANDOVER, PAUSED, QUORUM_SAFE, READY,
-    RECONCILING, STALLED, Statement, UP_TO_DATE,
+    ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, DATA_CONSISTENT, FOREIGN_VOLUMES, HANDOVER, PAUSED, QUORUM_SAFE,
+    READY, RECONCILING, STALLED, Statement, UP_TO_DATE,
 };
 use quorate_api::db_usage::DbUsage;
 use quorate_api::quantity::format_bytes;
@@ -32,7 +32,7 @@ use crate::rules::replacement::Running;
 use crate::rules::upgrade_backup::awaited_backup;
 use crate::rules::{Finding, last_good, question, restart_cause, restore, trial};
 use crate::tls::credentials::{Auth, LeafState, RotationStage, SecretState};
-use crate::{handover_status, names};
+use crate::{consistency_status, handover_status, names};
 
 /// Number of refused writes whose messages are in a condition.
 const MOST_REFUSALS: usize = 3;
@@ -120,6 +120,8 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
     status.cluster_id = record.cluster_id.map(|id| id.to_string());
     status.selector = Some(format!("{}={}", names::CLUSTER, desired.name));
     status.defragmentation.clone_from(&record.defragmentation);
+    status.dispute.clone_from(&record.dispute);
+    status.removal_check.clone_from(&record.removal_check);
     status.handover = handover_status::recorded(before.handover.as_ref(), record);
     status.plain_peer_port = record.plain_peer_port.or(desired.wanted_plain_port());
     status.aliases = record.aliases.iter().cloned().collect();
@@ -153,6 +155,7 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
                     version: known.version.clone().filter(|_| known.member_id == member_id),
                     member_id,
                     joining: record.joining.contains(name),
+                    unverified: record.unverified.contains(id),
                     last_defragmentation: record.defragmented.get(name).map(ToString::to_string),
                     ..known
                 }
@@ -209,6 +212,7 @@ pub fn only_reports(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bo
             name: member.name.clone(),
             member_id: member.member_id.clone(),
             joining: member.joining,
+            unverified: member.unverified,
             last_defragmentation: member.last_defragmentation.clone(),
             ..MemberStatus::default()
         };
@@ -383,6 +387,7 @@ fn statements(before: &EtcdClusterStatus, facts: &Facts, now: Timestamp) -> Vec<
         Some(stop) => Statement { type_: QUORUM_SAFE, ..stop },
         None => unless_hibernated(QUORUM_SAFE, quorum_safe),
     });
+    statements.extend(consistency_status::statement(before, facts.inputs));
     statements.extend(certificates(facts));
     statements.extend(foreign_volumes(facts.inputs));
     statements.extend(handover_status::stage(facts.findings));
@@ -576,7 +581,6 @@ fn all_members(facts: &Facts) -> Statement {
         let cramped = facts.findings.iter().find(|finding| finding.reason == Reason::DefragmentationFailed);
         let mut sentences = vec![format!("All {wanted} members are healthy.")];
         sentences.extend(cramped.map(|finding| finding.message.clone()));
-        sentences.extend(facts.inputs.observed.is_not_compared.then(|| "The last comparisons of their data had no result. The operator's log says why; history must be kept for as long as one takes.".to_owned()));
         return statement_of(ALL_MEMBERS_HEALTHY, true, Reason::Healthy, sentences.join(" "));
     }
     if healthy == facts.voters && facts.voters != desired.replicas && healthy > 0 {
@@ -936,6 +940,7 @@ fn progress(
     let rolling =
         under_way(&[Reason::BackupRunning]).or_else(|| under_way(&[Reason::RollingOut, Reason::Hibernating]));
     let rolling = rolling.or_else(|| under_way(&[Reason::VolumeGrowing, Reason::Defragmenting]));
+    let rolling = under_way(&[Reason::DataDiffer, Reason::ComparingData]).or(rolling);
     let rolling =
         rolling.map(|finding| statement_of(RECONCILING, true, finding.reason, finding.message.clone()));
     if ready.status && members.status && refused.is_none() && rolling.is_none() {
@@ -985,6 +990,7 @@ fn worst(statements: &[Statement]) -> Option<&Statement> {
         .or_else(|| of(STALLED))
         .or_else(|| of(READY).filter(|ready| !ready.status))
         .or_else(|| of(RECONCILING))
+        .or_else(|| of(DATA_CONSISTENT).filter(|data| !data.status && data.reason != Reason::ComparingData))
         .or_else(|| of(HANDOVER))
 }
 
@@ -1034,6 +1040,11 @@ fn member(facts: &Facts, name: &str, ran: Option<String>) -> MemberStatus {
         member_id: observed.record.members.get(name).map(ToString::to_string),
         role: role.to_owned(),
         joining: observed.record.joining.contains(name),
+        unverified: observed
+            .record
+            .members
+            .get(name)
+            .is_some_and(|id| observed.record.unverified.contains(id)),
         health: health.to_string(),
         // A member that slept has not been down.
         unhealthy_since: (!healthy && observed.record.cluster_id.is_some() && facts.hibernated().is_none())

@@ -47,3 +47,4 @@ mod scaling;
 mod sizes;
 mod strangers;
 mod users;
+mod witnesses;

@@ -71,6 +71,8 @@ pub fn nothing() -> Observed {
         homeless: false,
         peers: BTreeMap::new(),
         hashes: None,
+        compared_by: quorate_etcd::hash::Subject::History,
+        comparison_error: None,
         reads_keys: false,
         guests: quorate_plan::observed::guests::Guests::default(),
         aliases: BTreeMap::new(),

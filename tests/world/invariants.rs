@@ -163,6 +163,7 @@ pub(crate) fn before_write(world: &mut World, request: &Request, known: &Known) 
     let Some(truth) = Truth::of(world) else {
         return before_record(world, request);
     };
+    super::contents::before_write(world, request, &truth);
     match (request.method.as_str(), request.kind) {
         ("POST", "Pod") if request.evicts => restarts(world, request, &truth),
         ("DELETE", "Pod") => deletes_pod(world, request, &truth, known),
@@ -311,6 +312,7 @@ fn has_cause(world: &World, truth: &Truth, process: &str) -> bool {
         || pod["metadata"]["annotations"][names::RESTART].is_string()
         || cluster["status"]["defragmentation"]["restartPodUID"] == process
         || is_spare(pod, &cluster["spec"], truth)
+        || !has_voter_label(pod) && super::contents::is_discarded(world, process)
         || !has_voter_label(pod) && (is_replaced || cluster["spec"]["handover"]["goal"] == "Give")
 }
 
@@ -450,6 +452,7 @@ pub(crate) fn before_call(world: &mut World, truth: Option<&Truth>, call: &Call)
     // If the EtcdCluster is deleted, a held pass may still change the member list of its remains: they serve no client
     // any more.
     let Some(truth) = truth else { return };
+    super::contents::before_call(world, truth, call);
     match call {
         Call::Remove(id) if truth.voters.contains_key(id) => {
             if truth.alive.contains(id)

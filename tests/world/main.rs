@@ -5,6 +5,7 @@
 //! - [`apiserver`]: the rules of the Kubernetes API, with the rights of the chart's roles, quotas and policies
 //! - [`kubelet`]: nodes, scheduling and containers; the guard's real code decides whether etcd starts
 //! - [`size`]: large databases, with which starts, hashes and defragmentations take time
+//! - [`contents`]: silent damage to the data, which a snapshot copies
 //! - [`disruption`]: evictions, and the counts of the PodDisruptionBudget
 //! - [`strangers`]: objects of other applications under names that Quorate uses
 //! - [`guests`]: handovers, with members that the operator does not run
@@ -32,6 +33,7 @@
 pub(crate) mod apiserver;
 mod bugs;
 pub(crate) mod conformance;
+mod contents;
 mod disruption;
 mod edits;
 mod etcd;
@@ -111,6 +113,7 @@ pub(crate) struct World {
     /// Whether another node holds the volume with the backups, so that Pods wait to mount it.
     pub(crate) store_is_held: bool,
     pub(crate) sizes: size::Sizes,
+    pub(crate) contents: contents::Contents,
     /// How long a volume takes to attach to a new Pod.
     pub(crate) attaching: Millis,
     /// The last watch events of Pods that have ended in order.
@@ -167,6 +170,7 @@ impl World {
             backup_is_lost: false,
             store_is_held: false,
             sizes: size::Sizes::default(),
+            contents: contents::Contents::default(),
             attaching: 0,
             last_events: Vec::new(),
             endless: BTreeSet::new(),

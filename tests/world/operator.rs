@@ -15,7 +15,7 @@ use quorate_api::EtcdCluster;
 use quorate_client::survey::HASH_DEADLINE;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity};
-use quorate_etcd::hash::KeyHash;
+use quorate_etcd::hash::{Compared, Depth, KeyHash, Participants};
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
 use quorate_etcd::survey::{
     Answer, GuestMetrics, Inspection, ListedMember, Peers, QuorumAnswer, Silence, Survey,
@@ -461,7 +461,7 @@ fn remember(world: &mut World, request: &Request, code: u16, answer: &str) {
 struct Way(Arc<Gate>);
 
 /// The process behind an address, if the operator can reach it and the Pod has the expected name.
-fn process(world: &World, address: &Address) -> Result<String, Silence> {
+pub(crate) fn process(world: &World, address: &Address) -> Result<String, Silence> {
     let silence = || Err(format!("cannot connect to {}: connection refused", address.dial));
     if let Some(guest) = address.name.split('.').next().filter(|name| super::guests::is_guest(name)) {
         let answers = world.etcd.data(guest).is_some() && !world.unreachable.contains(guest);
@@ -610,6 +610,20 @@ impl Members for Way {
         })
     }
 
+    fn compare(
+        &self,
+        members: Participants,
+        _: Option<ClientIdentity>,
+        depth: Depth,
+    ) -> Asked<'_, Result<Compared, Silence>> {
+        Box::pin(async move {
+            if self.0.enter(false, || "compare".to_owned()).await.code.is_some() {
+                return Err("no answer".to_owned());
+            }
+            super::contents::compare(&mut lock(&self.0.world), &members, depth)
+        })
+    }
+
     /// It runs beside the reconciles, so it meets none of their faults.
     fn defragment(&self, member: Address, _: Option<ClientIdentity>) -> Asked<'_, Result<(), Silence>> {
         Box::pin(async move {
@@ -720,15 +734,11 @@ fn begins_for_ever(world: &mut World, member: &Address) -> Result<bool, Silence>
 
 /// The world keeps no old revisions: a member that is at another revision by now has to be asked again later.
 fn hash(world: &World, address: &Address, revision: i64) -> Result<KeyHash, Silence> {
-    use std::hash::{DefaultHasher, Hash, Hasher};
     let process = process(world, address)?;
     let status = world.etcd.status(&process).map_err(|error| error.message().to_owned())?;
     let data = world.etcd.data(&process).filter(|_| i64::try_from(status.revision) == Ok(revision));
     let data = data.ok_or("etcdserver: mvcc: required revision is a future revision")?;
-    let mut hasher = DefaultHasher::new();
-    data.store.keys.hash(&mut hasher);
-    let bytes = hasher.finish().to_le_bytes();
-    Ok(KeyHash { hash: u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]), compact_revision: 0 })
+    Ok(KeyHash { hash: super::contents::digest(&data.store.keys), compact_revision: 0 })
 }
 
 fn change(world: &mut World, member: &Address, call: &Call, late: bool) -> Result<(), ChangeError> {

@@ -41,6 +41,7 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
             return;
         }
         take_back(world);
+        super::contents::decide_tie(world);
         name_backup_again(world);
         choose_volumes(world);
         // If the cluster is beyond repair, removed members start and end again and again, and the operator
@@ -113,6 +114,7 @@ fn choose_volumes(world: &mut World) {
 
 pub(crate) fn remove_faults(world: &mut World) {
     world.attaching = 0;
+    world.contents.comparisons_fail = false;
     for up in world.nodes.values_mut() {
         *up = true;
     }

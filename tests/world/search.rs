@@ -233,7 +233,7 @@ fn any_foreign_object(random: &mut StdRng) -> Act {
     }
 }
 
-fn any_pass(random: &mut StdRng) -> Act {
+pub(crate) fn any_pass(random: &mut StdRng) -> Act {
     let at = random.random_range(1..14);
     let fault = match random.random_range(0..10) {
         0 | 1 => Some(Fault::Hold(Moment::Counted(random.random_range(1..40)))),
@@ -334,14 +334,13 @@ pub(crate) fn first_seed() -> u64 {
 
 /// With `QUORATE_EXPLORE_MINUTES` (`cargo explore --minutes N`) it runs new seeds for this long. With
 /// `QUORATE_SCHEDULES` it runs this many, however long it takes.
-#[test]
-fn no_schedule_breaks_an_invariant() {
+pub(crate) fn run(what: &str, story: fn(u64) -> Vec<Act>, usual: u64) {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let first = first_seed();
     let (seeds, end, floor) = match (number("QUORATE_EXPLORE_MINUTES"), number("QUORATE_SCHEDULES")) {
         (Some(minutes), _) => (rand::random::<u32>().into()..u64::MAX, Duration::from_mins(minutes), 1),
         (None, schedules) => {
-            let schedules = schedules.unwrap_or(quick_or_thorough(200, 3_000));
+            let schedules = schedules.unwrap_or(usual);
             (first..first + schedules, Duration::MAX, schedules)
         }
     };
@@ -349,8 +348,13 @@ fn no_schedule_breaks_an_invariant() {
     let count = AtomicU64::new(0);
     let over = || count.fetch_add(1, Ordering::Relaxed) >= floor && begun.elapsed() > end;
     let totals = search(seeds, story, checked_plan, over).unwrap_or_else(|failure| panic!("{failure}"));
-    println!("measured: {totals} schedules, 0 violations, {:.0} s", begun.elapsed().as_secs_f64());
+    println!("measured: {totals} {what}, 0 violations, {:.0} s", begun.elapsed().as_secs_f64());
     assert!(totals >= floor, "only {totals} schedules were told");
+}
+
+#[test]
+fn no_schedule_breaks_an_invariant() {
+    run("schedules", story, quick_or_thorough(200, 3_000));
 }
 
 #[test]

@@ -164,6 +164,8 @@ pub(crate) enum Act {
     Settle,
     /// Something happens in a handover (`guests.rs`).
     Guests(String, String),
+    /// An act of [`super::contents`].
+    Contents(String, String),
     /// Checks a value.
     Expect(String, String),
 }
@@ -283,6 +285,7 @@ impl fmt::Display for Act {
             Self::Blind(member) => write!(formatter, "blind {member}"),
             Self::See(member) => write!(formatter, "see {member}"),
             Self::Unanswered(millis) => write!(formatter, "unanswered {millis}ms"),
+            Self::Contents(verb, word) => write!(formatter, "contents {verb} {word}"),
             Self::Guests(verb, word) => write!(formatter, "guests {verb} {word}"),
             Self::Settle => formatter.write_str("settle"),
             Self::Expect(what, value) => write!(formatter, "expect {what} {value}"),
@@ -400,6 +403,7 @@ impl Act {
             "see" => Self::See(own(1)?),
             "unanswered" => Self::Unanswered(number(1)? as u64),
             "settle" => Self::Settle,
+            "contents" => Self::Contents(own(1)?, own(2)?),
             "guests" => Self::Guests(own(1)?, own(2)?),
             "expect" => Self::Expect(own(1)?, words.get(2..)?.join(" ")),
             _ => return None,
@@ -510,6 +514,9 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
     }
     if let Act::KillOperator(operator) = act {
         return operators[*operator].dies();
+    }
+    if let Act::Contents(verb, word) = act {
+        return super::contents::perform(world, operators, verb, word).await;
     }
     if let Act::Guests(verb, word) = act {
         return super::guests::perform(world, operators, verb, word).await;
@@ -648,8 +655,7 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         Act::DeleteVolume(member) => strangers::removed(world, "PersistentVolumeClaim", member),
         Act::Forge(member) => {
             if let Some(process) = process(world, member) {
-                world.etcd.forge(&process, FORGED + u64::from(world.next_address));
-                world.next_address += 1;
+                super::contents::damage(world, &process);
             }
         }
         Act::Wait(millis) => kubelet::wait(world, *millis),
@@ -709,6 +715,7 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         Act::Unanswered(millis) => world.unanswered = *millis,
         Act::Expect(what, value) => expect(world, what, value),
         Act::Pass(..)
+        | Act::Contents(..)
         | Act::Guests(..)
         | Act::GoOn(_)
         | Act::Watches(..)

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
 use quorate_api::cluster::{EtcdCluster, EtcdClusterStatus};
-use quorate_api::condition::{READY, STALLED};
+use quorate_api::condition::{DATA_CONSISTENT, READY, STALLED};
 use quorate_api::reason::Reason;
 use quorate_etcd::membership::Call;
 use quorate_plan::desired::Desired;
@@ -82,9 +82,12 @@ impl Kind for EtcdCluster {
     }
 
     fn events(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Notes {
-        let (Some(was), Some(is)) = (&before.leader, &after.leader) else { return Notes::new() };
-        let note = || format!("leader {was} -> {is} (term {})", after.raft_term.unwrap_or_default());
-        (was != is).then(|| (Reason::LeaderChanged, note())).into_iter().collect()
+        let leaders = before.leader.as_ref().zip(after.leader.as_ref()).filter(|(was, is)| was != is);
+        let term = after.raft_term.unwrap_or_default();
+        let leader =
+            leaders.map(|(was, is)| (Reason::LeaderChanged, format!("leader {was} -> {is} (term {term})")));
+        let was = data_warning(before).map(|(reason, _)| reason);
+        leader.into_iter().chain(data_warning(after).filter(|(reason, _)| Some(*reason) != was)).collect()
     }
 
     fn measure_invalid(&self, context: &Context, status: &EtcdClusterStatus) {
@@ -177,6 +180,12 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
         }
     }
     Ok(Pass::Again)
+}
+
+fn data_warning(status: &EtcdClusterStatus) -> Option<(Reason, String)> {
+    let condition = status.conditions.iter().find(|condition| condition.type_ == DATA_CONSISTENT)?;
+    let reason = Reason::parse(&condition.reason).filter(|reason| !reason.is_good_news())?;
+    Some((reason, condition.message.clone()))
 }
 
 /// An empty log entry does no harm if the silent member is alive after all, so the status need not wait for its whole deadline.

@@ -65,6 +65,8 @@ pub struct Desired {
     pub lives: Lives,
     /// Value of the annotation that requests new certificate authorities.
     pub rotation_request: Option<String>,
+    /// Value of the annotation that chooses a member's data in a dispute.
+    pub data_choice: Option<String>,
     /// When a user has requested a defragmentation.
     pub defragmentation_request: Option<jiff::Timestamp>,
     pub deleting: bool,
@@ -179,6 +181,7 @@ impl Desired {
             begins_empty: object.annotations().get(names::ADOPT).is_some_and(|uid| uid == names::NONE)
                 || spec.storage.existing_volumes == ExistingVolumes::Ignore,
             lives,
+            data_choice: object.annotations().get(names::KEEP_DATA_OF).cloned(),
             rotation_request: object.annotations().get(names::ROTATE_AUTHORITY).cloned(),
             defragmentation_request: object
                 .annotations()

@@ -70,6 +70,10 @@ pub struct PodIdentity<'a> {
     pub starts_from: Option<&'a StartFrom>,
 }
 
+/// Shows [`names::HOLD_OLD_DATA`] to the guard of a volume that was wiped. Unlike a variable, it can change while the Pod runs.
+const HOLD_VOLUME: &str = "quorate-hold";
+const HOLD_DIR: &str = "/etc/quorate/hold";
+
 static NO_LABELS: BTreeMap<String, String> = BTreeMap::new();
 static NO_PLACES: Places = Places { nodes: BTreeSet::new(), zones: BTreeSet::new() };
 
@@ -257,6 +261,9 @@ fn etcd(desired: &Desired, member: &PodIdentity) -> Value {
     if desired.spec.auth.jwt.is_some() {
         mounts.push(json!({"name": "quorate-jwt", "mountPath": JWT_DIR, "readOnly": true}));
     }
+    if member.incarnation > 0 {
+        mounts.push(json!({"name": HOLD_VOLUME, "mountPath": HOLD_DIR, "readOnly": true}));
+    }
     let template = template(desired);
     mounts.extend(values(&template.volume_mounts));
     let mut variables = environment(desired, member);
@@ -377,6 +384,7 @@ fn environment(desired: &Desired, member: &PodIdentity) -> Vec<Value> {
     if let (true, Ok(kept_for)) = (member.incarnation > 0, parse_duration(&desired.spec.repair.keep_old_data))
     {
         environment.push(variable("QUORATE_KEEP_OLD_DATA_SECONDS", kept_for.as_secs().to_string()));
+        environment.push(variable("QUORATE_HOLD_FILE", format!("{HOLD_DIR}/old-data")));
     }
     if let Some(bytes) = member.database_bytes {
         environment.push(variable("QUORATE_LEADER_DB_BYTES", bytes.to_string()));
@@ -392,6 +400,11 @@ fn volumes(desired: &Desired, member: &PodIdentity) -> Vec<Value> {
         vec![guard::volume(), json!({"name": "data", "persistentVolumeClaim": {"claimName": member.name}})];
     if let Some(jwt) = &desired.spec.auth.jwt {
         volumes.push(json!({"name": "quorate-jwt", "secret": {"secretName": jwt.secret_ref.name, "defaultMode": 0o440}}));
+    }
+    if member.incarnation > 0 {
+        let annotation = format!("metadata.annotations['{}']", names::HOLD_OLD_DATA);
+        let items = [json!({"path": "old-data", "fieldRef": {"fieldPath": annotation}})];
+        volumes.push(json!({"name": HOLD_VOLUME, "downwardAPI": {"items": items}}));
     }
     if let Some(secrets) = desired.secrets() {
         volumes.push(user_secrets_volume(secrets));

@@ -8,7 +8,7 @@
 //! That is done only with small databases, and while etcd reports corruption and refuses writes anyway. Otherwise the operator reads
 //! all keys of all members at the same time, and they go on serving.
 //!
-//! Members of different minor versions cannot be compared. So one round begins at once when the spec asks for another one. No
+//! etcd's hash differs between minor versions. So one round begins at once when the spec asks for another one. No
 //! member restarts during that round; a round without a result holds up nothing.
 
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ pub type Starts = BTreeMap<MemberId, Option<Timestamp>>;
 pub struct Voters {
     /// Since when each has been running.
     pub starts: Starts,
-    /// How they can be asked; `None` if not all of them serve, or if their hashes would not be comparable.
+    /// How they can be asked; `None` if not all of them serve.
     pub at: Option<HashParameters>,
     /// Whether an action waits for the result.
     pub urgent: bool,
@@ -75,6 +75,8 @@ pub struct Comparisons {
     asked_for_minor: bool,
     /// Whether the last round ended with a member that may still be reading its database.
     late: bool,
+    /// The interval that the spec asks for.
+    interval: Option<SignedDuration>,
 }
 
 /// A member that was asked and has not answered yet.
@@ -94,6 +96,26 @@ impl Comparisons {
             self.last.as_ref().filter(|(hashes, _)| hashes.keys().eq(voters.starts.keys()))?;
         let stands = *starts == voters.starts || compare(hashes) != Comparison::Equal;
         stands.then(|| hashes.clone())
+    }
+
+    pub fn set_interval(&mut self, interval: Option<SignedDuration>) {
+        self.interval = interval;
+    }
+
+    /// Drops the last result and the running round, so that a new one begins. A member that computes its hash is still waited for.
+    pub fn begin_again(&mut self, reads_keys: bool) {
+        (self.last, self.round, self.rounds) = (None, None, 0);
+        self.asked.take_if(|_| reads_keys);
+    }
+
+    /// The hashes of the running round.
+    pub fn so_far(&self) -> Option<&Hashes> {
+        self.round.as_ref().map(|(_, found)| found)
+    }
+
+    /// Whether a member that has not answered may still be computing its hash.
+    pub fn is_late(&self) -> bool {
+        self.late
     }
 
     /// Whether the last three rounds had no result.
@@ -180,12 +202,19 @@ impl Comparisons {
         if restarted && !voters.urgent && !rested() {
             return false;
         }
+        let back_off = |rounds: u32| {
+            SHORT_PAUSE.saturating_mul(1 << rounds.saturating_sub(1).min(MOST_ROUNDS)).min(PAUSE)
+        };
+        let gibibytes = i32::try_from(voters.bytes.div_ceil(1 << 30).max(1)).unwrap_or(i32::MAX);
+        let interval = self.interval.unwrap_or(PAUSE.saturating_mul(gibibytes));
+        let is_routine = of_today.is_some() && !restarted && !voters.urgent;
         let pause = match self.rounds {
-            _ if of_today.is_some() && !restarted && !voters.urgent => {
-                PAUSE.saturating_mul(i32::try_from(voters.bytes.div_ceil(1 << 30).max(1)).unwrap_or(i32::MAX))
+            _ if is_routine && self.failures > 0 && !self.late && !voters.changes_minor => {
+                back_off(self.failures)
             }
+            _ if is_routine => interval,
             0 if of_today.is_none() => SignedDuration::ZERO,
-            rounds => SHORT_PAUSE.saturating_mul(1 << rounds.saturating_sub(1).min(MOST_ROUNDS)).min(PAUSE),
+            rounds => back_off(rounds),
         };
         self.ended.is_none_or(|ended| is_over(&ended, pause))
     }

@@ -92,6 +92,8 @@ pub struct MemberPod {
     pub resizing: Option<String>,
     /// Whether a user has requested a restart of the member ([`names::RESTART`]).
     pub restart_requested: bool,
+    /// Whether its guard is told to keep the data that it has put aside ([`names::HOLD_OLD_DATA`]).
+    pub holds_old_data: bool,
     /// The image of etcd.
     pub image: Option<String>,
     pub guard_image: Option<String>,
@@ -243,6 +245,7 @@ phase: status.phase.clone().unwrap_or_default(),
                 .map(|condition| condition.message.unwrap_or_default())
                 // The kubelet has not seen the change yet.
                 .or_else(|| is_behind_its_spec(pod, etcd)?.then(String::new)),
+            holds_old_data: pod.annotations().get(names::HOLD_OLD_DATA).is_some_and(|value| value == "true"),
             restart_requested: pod.annotations().contains_key(names::RESTART),
             image: etcd_of(pod).and_then(|etcd| etcd.image.clone()),
             guard_image: guard_image(pod),

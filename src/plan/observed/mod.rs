@@ -20,7 +20,7 @@ use kube::ResourceExt;
 use quorate_api::cluster::RollOutStatus;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::Address;
-use quorate_etcd::hash::Hashes;
+use quorate_etcd::hash::{Comparison, Hashes, Participant, Participants, Subject, compare};
 use quorate_etcd::survey::{Answer, ListedMember, Peers, Survey};
 use serde_json::Value;
 
@@ -99,12 +99,16 @@ pub struct Observed {
     /// The members that each serving voter is connected with. Only asked if a member in `out_of_sight` would be
     /// replaced.
     pub peers: Peers,
-    /// Hashes of the current voters' data, as of their last comparison.
+    /// Hashes of the current members' data, as of their last comparison.
     pub hashes: Option<Hashes>,
+    /// What those hashes were made of.
+    pub compared_by: Subject,
     /// Whether the voters' keys are being read for a comparison.
     pub reads_keys: bool,
     /// Whether the last comparisons had no result.
     pub is_not_compared: bool,
+    /// Why the last one that had no result has failed.
+    pub comparison_error: Option<String>,
     /// What this operator knows of its request for the recorded defragmentation; `None` if it has sent none.
     pub defragmentation: Option<Request>,
     /// Members in the Service that answer neither the operator nor the leader.
@@ -200,6 +204,30 @@ impl Observed {
     pub fn serving(&self) -> impl Iterator<Item = &Answer> {
         let guests = self.guests.asked.keys().filter_map(|id| self.guest_answer(*id));
         self.known_answers().map(|(_, answer)| answer).chain(guests).filter(|answer| answer.quorum.is_some())
+    }
+
+    /// The recorded members that have given such an answer.
+    pub fn participants(&self, takes_part: impl Fn(&Answer) -> bool) -> Participants {
+        let of = |(name, answer): (&String, &Answer)| {
+            let address = self.addresses.get(name)?.clone();
+            Some((
+                answer.member_id,
+                Participant { address, learner: answer.learner, is_large: answer.is_large() },
+            ))
+        };
+        self.known_answers().filter(|(_, answer)| takes_part(answer)).filter_map(of).collect()
+    }
+
+    /// Whether the last comparison has found a difference.
+    pub fn data_differ(&self) -> bool {
+        matches!(self.hashes.as_ref().map(compare), Some(Comparison::Differ(_) | Comparison::NoMajority))
+    }
+
+    /// Whether the last comparison has covered these members, and found no difference.
+    pub fn are_equal(&self, mut members: impl Iterator<Item = MemberId>) -> bool {
+        self.hashes.as_ref().is_some_and(|hashes| {
+            compare(hashes) == Comparison::Equal && members.all(|id| hashes.contains_key(&id))
+        })
     }
 
     /// How to reach a member by its name, or a guest by its ID.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::cluster::{BootstrapStatus, DefragmentationStatus, EtcdClusterStatus, MemberStatus};
+use quorate_api::consistency::{Dispute, RemovalCheck, RemovalCheckState};
 use quorate_etcd::version::Version;
 use quorate_etcd::{ClusterId, MemberId};
 
@@ -23,6 +24,10 @@ pub struct Record {
     pub members: BTreeMap<String, MemberId>,
     /// Recorded members that do not vote yet.
     pub joining: BTreeSet<String>,
+    /// Members that may have copied the leader's data, and were not found equal to the others since.
+    pub unverified: BTreeSet<MemberId>,
+    pub dispute: Option<Dispute>,
+    pub removal_check: Option<RemovalCheck>,
     /// The number of the next new member, above all numbers that were ever used.
     pub next_serial: i32,
     /// High-water marks: (term, applied index) by member.
@@ -96,6 +101,15 @@ impl Record {
                 .filter(|member| member.joining)
                 .map(|member| member.name.clone())
                 .collect(),
+            unverified: status
+                .members
+                .iter()
+                .filter(|member| member.unverified)
+                .filter_map(named)
+                .map(|(_, id)| id)
+                .collect(),
+            dispute: status.dispute.clone(),
+            removal_check: status.removal_check.clone(),
             next_serial: status.next_serial.unwrap_or_default(),
             high_water: status.members.iter().filter_map(mark).collect(),
             unhealthy_since: status.members.iter().filter_map(since).collect(),
@@ -104,6 +118,44 @@ impl Record {
             member_quota: status.member_quota.and_then(|bytes| u64::try_from(bytes).ok()),
             grown_quota: status.grown_quota.and_then(|bytes| u64::try_from(bytes).ok()),
         }
+    }
+
+    pub fn has(&self, id: MemberId) -> bool {
+        self.members.values().any(|member| *member == id)
+    }
+
+    fn voter_ids(&self) -> impl Iterator<Item = MemberId> {
+        self.members.iter().filter(|(name, _)| !self.joining.contains(*name)).map(|(_, id)| *id)
+    }
+
+    /// Whether a member counts when data differ.
+    pub fn is_witness(&self, id: MemberId) -> bool {
+        !self.unverified.contains(&id) && self.voter_ids().any(|voter| voter == id)
+    }
+
+    pub fn unverified_voters(&self) -> BTreeSet<MemberId> {
+        self.voter_ids().filter(|id| self.unverified.contains(id)).collect()
+    }
+
+    /// Whether it is decided that a member's data are wrong.
+    pub fn is_discarded(&self, id: MemberId) -> bool {
+        self.dispute
+            .as_ref()
+            .and_then(|dispute| dispute.member(&id.to_string()))
+            .is_some_and(|member| member.discarded)
+    }
+
+    pub fn is_tie(&self) -> bool {
+        self.dispute.as_ref().is_some_and(Dispute::is_tie)
+    }
+
+    pub fn removal_state(&self) -> Option<RemovalCheckState> {
+        self.removal_check.as_ref().map(|check| check.state)
+    }
+
+    /// Whether the comparison before the removal of a healthy voter is over.
+    pub fn is_removal_checked(&self) -> bool {
+        self.removal_state().is_some_and(|state| state != RemovalCheckState::Waiting)
     }
 
     /// Whether the cluster restarts from a backup, in the place of data that a user has given up.

@@ -20,7 +20,7 @@
 //! 10. [`downgrade`]: etcd stores the data in the format of a lower minor version.
 //! 11. [`restart`]: members that are restarted for an edit of the spec, on request, or to forget an old CA; and
 //!     [`defragmentation`]. Some of that waits for the window of [`maintenance`].
-//! 12. [`health`]: everything else that users need to know.
+//! 12. [`health`]: everything else that users need to know; [`witnesses`]: what waits while data may differ.
 //! 13. [`repair`]: the member that the operator replaces by itself, also because of its node ([`surge`]), or because it
 //!     shares a node or zone with others ([`rebalance`]).
 //! 14. [`retire`]: Pods and volumes of members that have left the cluster.
@@ -64,6 +64,7 @@ mod shared_objects;
 mod surge;
 pub mod trial;
 pub mod upgrade_backup;
+pub(crate) mod witnesses;
 
 use jiff::SignedDuration;
 use quorate_api::duration::parse_duration;
@@ -128,6 +129,7 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
     }
     defragmentation::report(inputs, &mut plan);
     health::rule(inputs, roster, &mut plan);
+    witnesses::rule(inputs, in_order, &mut plan);
     surge::rule(observed, &mut plan);
     if let Some(roster) = in_order {
         repair::rule(roster, &mut plan);

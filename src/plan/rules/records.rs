@@ -9,7 +9,10 @@ use quorate_etcd::{ClusterId, MemberId};
 
 use super::finding::IntoFinding;
 use super::roster::Roster;
-use super::{Plan, aliases, existing_volumes, failed_bootstrap, handover, is_ours, quota_growth, restore};
+use super::{
+    Plan, aliases, existing_volumes, failed_bootstrap, handover, is_ours, quota_growth, restore, scaling,
+    witnesses,
+};
 use crate::desired::Desired;
 use crate::names;
 use crate::observed::Inputs;
@@ -230,6 +233,9 @@ fn changed(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
         new.joining = roster.learners.iter().map(|member| member.name.clone()).collect();
         // A new member has no high-water mark yet, even if its name was used before.
         new.high_water.retain(|name, _| new.members.get(name) == record.members.get(name));
+    }
+    if let Some(roster) = roster {
+        witnesses::record(roster, scaling::removal(roster), &mut new);
     }
     new.next_serial = next_serial(inputs, &new.members);
     new.grown_quota = quota_growth::recorded(inputs);

@@ -23,12 +23,11 @@
 use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
 use quorate_etcd::MemberId;
 use quorate_etcd::failure::Failure;
-use quorate_etcd::hash::{Comparison, compare};
 
 use super::deletion::PodDeletion;
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
-use super::{Ensure, Plan, Step, is_usable, owns, safety};
+use super::{Ensure, Plan, Step, is_usable, owns, safety, witnesses};
 use crate::kind::ObjectKind;
 use crate::manifests::volume as volumes;
 use crate::observed::member_pod::MemberPod;
@@ -97,7 +96,12 @@ impl<'a> Running<'a> {
 
     /// Whether the new member has a volume.
     pub(crate) fn has_volume(&self, observed: &Observed) -> bool {
-        observed.volumes.values().any(|volume| volume.replaces == Some(self.id) && !volume.deleting)
+        observed.volumes.values().any(|volume| self.uses(observed, volume) && !volume.deleting)
+    }
+
+    /// Whether a volume was created for the new member. One whose learner was removed cannot be used again.
+    fn uses(&self, observed: &Observed, volume: &Volume) -> bool {
+        volume.replaces == Some(self.id) && volume.identity.is_none_or(|(_, id)| observed.record.has(id))
     }
 }
 
@@ -163,24 +167,36 @@ pub(crate) fn intent(roster: &Roster, name: &str, volume: &Volume) -> Option<Int
     let stays = |intent: &Intent| match intent {
         Intent::Wipe(_) => false,
         Intent::Leave(_) => roster.voters.len() > desired.replicas,
-        Intent::Compare(_) => !are_known_equal(roster),
+        Intent::Compare(id) => !is_compared(roster, *id),
     };
     let kept = || volume.intent.filter(of_it).filter(stays);
-    replacement.filter(of_it).or_else(kept).or_else(|| to_be_compared(roster, name))
+    let discarded = || wipe_of_discarded(roster).filter(of_it);
+    replacement.filter(of_it).or_else(discarded).or_else(kept).or_else(|| to_be_compared(roster, name))
 }
 
-/// Whether all voters' data were compared and are equal.
-fn are_known_equal(roster: &Roster) -> bool {
-    let observed = roster.inputs.observed;
-    let hashes = observed.hashes.as_ref();
-    hashes.is_some_and(|hashes| roster.all_healthy() && compare(hashes) == Comparison::Equal)
+/// The planned change of a voter that leaves because its data are discarded: a new member uses its volume, if that is known to work.
+pub(super) fn wipe_of_discarded(roster: &Roster) -> Option<Intent> {
+    let Inputs { desired, observed } = roster.inputs;
+    let member = witnesses::leaver(roster).filter(|_| roster.voters.len() <= desired.replicas)?;
+    let wipe = Intent::Wipe(member.id);
+    let works = member.volume.is_some_and(|volume| is_usable(desired, volume))
+        && (member.healthy || member.has_bad_data() || member.intent() == Some(wipe));
+    (works && Running::of(observed).is_none_or(|replacement| replacement.id != member.id)).then_some(wipe)
+}
+
+/// Whether a voter's data were compared, with any result.
+fn is_compared(roster: &Roster, id: MemberId) -> bool {
+    let dispute = roster.inputs.observed.record.dispute.as_ref();
+    let is_disputed = dispute.and_then(|dispute| dispute.member(&id.to_string())?.group).is_some();
+    roster.voters.iter().any(|voter| voter.id == id)
+        && (is_disputed || roster.all_healthy() && roster.has_equal_voters())
 }
 
 /// Marks a member for a comparison if etcd has ended because some member's data differ. Only hashes show which
 /// member's, and to compute them etcd must run. Only one member is marked at a time, because nothing is known about the
 /// data of the stopped ones.
 fn to_be_compared(roster: &Roster, name: &str) -> Option<Intent> {
-    let member = roster.voters.iter().find(|member| member.name == name)?;
+    let member = roster.member(name)?;
     let stopped = member.pod?.failure() == Some(Failure::PeersDiffer);
     let compares = |member: &Member| matches!(member.intent(), Some(Intent::Compare(_)));
     let alone =
@@ -207,7 +223,7 @@ pub(crate) fn is_left_over(observed: &Observed, volume: &Volume) -> bool {
 /// Whether a volume was created for the running replacement.
 pub(crate) fn is_asked_for(observed: &Observed, volume: &Volume) -> bool {
     let replacement = Running::of(observed);
-    replacement.is_some_and(|replacement| volume.replaces == Some(replacement.id))
+    replacement.is_some_and(|replacement| replacement.uses(observed, volume))
 }
 
 /// Records the planned change on a volume that is being deleted; `members` does so for all others.

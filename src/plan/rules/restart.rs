@@ -58,10 +58,12 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
     if !can_open(roster.inputs.observed, roster.inputs.desired.version.minor) || !is_verified(roster, plan) {
         return;
     }
-    // The comparison before a change of the minor version is the last one until all members have changed.
-    let changes_minor = next
-        .answer
-        .is_some_and(|answer| Minor::of(&answer.version) != Some(roster.inputs.desired.version.minor));
+    // The first change of the minor version waits for its comparison.
+    let changes_minor = roster
+        .voters
+        .iter()
+        .filter_map(|member| member.answer)
+        .all(|answer| Minor::of(&answer.version) != Some(roster.inputs.desired.version.minor));
     if is_delayed(next, why) || changes_minor && roster.inputs.observed.reads_keys {
         return;
     }

@@ -5,10 +5,13 @@
 //! - its member never voted, and the volume contains no other data, such as those from before a restore;
 //! - the spec has `onDelete: Delete`, and all members are healthy;
 //! - its member was replaced, the time of `spec.repair.keepOldData` is over, and all members are healthy.
+//!
+//! In the last two cases the voters' data must also be known to be equal (W-3).
 
 use std::fmt;
 
 use jiff::{SignedDuration, Timestamp};
+use quorate_api::consistency::RemovalCheckState;
 use quorate_api::reason::Reason;
 
 use super::deletion::{PodDeletion, VolumeDeletion};
@@ -119,16 +122,21 @@ fn delete_after(inputs: Inputs, volume: &Volume, owned: bool) -> Option<Timestam
     if is_of_former_cluster(inputs, volume) {
         return observed.now.checked_add(WAY_BACK).ok().filter(|_| owned);
     }
+    if observed.record.removal_state() == Some(RemovalCheckState::NotCompared) {
+        return None;
+    }
     if !replaced {
         return owned.then_some(observed.now);
     }
     observed.now.checked_add(duration_or(&desired.spec.repair.keep_old_data, KEPT_FOR)).ok()
 }
 
-/// Whether the old volume of a replaced member is no longer needed, because all voters exist and are healthy.
+/// Whether the old volume of a replaced member is no longer needed, because all voters exist, are healthy and have the same data.
 fn is_whole(roster: &Roster) -> bool {
-    let desired = roster.inputs.desired;
-    roster.all_healthy() && roster.voters.len() >= desired.replicas
+    let Inputs { desired, observed } = roster.inputs;
+    let are_equal =
+        observed.record.dispute.is_none() && !observed.is_not_compared && roster.has_equal_voters();
+    are_equal && roster.all_healthy() && roster.voters.len() >= desired.replicas
 }
 
 /// What becomes of a volume that no member uses any more.

@@ -56,6 +56,8 @@ pub(crate) struct Member<'a> {
     pub(crate) pod: Option<&'a MemberPod>,
     /// Whether the status has it under this ID.
     pub(crate) recorded: bool,
+    /// Whether it is decided that its data are wrong.
+    pub(crate) discarded: bool,
     pub(crate) unhealthy_since: Option<Timestamp>,
 }
 
@@ -141,6 +143,11 @@ impl<'a> Roster<'a> {
         self.healthy() >= quorum(self.size())
     }
 
+    /// Whether the voters had the same data at their last comparison.
+    pub(crate) fn has_equal_voters(&self) -> bool {
+        self.voters.len() == 1 || self.inputs.observed.are_equal(self.voters.iter().map(|voter| voter.id))
+    }
+
     /// All known members in the list.
     pub(crate) fn members(&self) -> impl Iterator<Item = &Member<'a>> {
         self.voters.iter().chain(&self.learners)
@@ -221,6 +228,7 @@ impl<'a> Member<'a> {
             volume: observed.volumes.get(&name).filter(|volume| is_ours(desired, volume)),
             pod: observed.pods.get(&name),
             recorded: observed.record.members.get(&name) == Some(&entry.id),
+            discarded: observed.record.is_discarded(entry.id),
             unhealthy_since: observed.record.unhealthy_since.get(&name).copied(),
             name,
         })
@@ -260,6 +268,9 @@ impl<'a> Member<'a> {
     /// The reason why this learner will never vote, if there is one: its data are lost, or the guard refuses to start
     /// etcd on them.
     pub(crate) fn defect(&self) -> Option<Unwanted> {
+        if self.discarded {
+            return Some(Unwanted::Discarded);
+        }
         let Some(volume) = self.volume else { return Some(Unwanted::VolumeGone) };
         if volume.deleting {
             return Some(Unwanted::VolumeDeleting);
@@ -290,6 +301,7 @@ pub(crate) enum Unwanted {
     ReplacementOver,
     NotNeeded,
     OtherData,
+    Discarded,
 }
 
 impl fmt::Display for Unwanted {
@@ -302,6 +314,7 @@ impl fmt::Display for Unwanted {
             Self::TooSlow => "it did not catch up in time",
             Self::ReplacementOver => "its volume or node was requested for a replacement that is over",
             Self::OtherData => "it has made other data of the guests' log; the next one gets a snapshot",
+            Self::Discarded => "it may have copied wrong data",
             Self::NotNeeded => "it is no longer needed",
         })
     }

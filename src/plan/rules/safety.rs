@@ -3,6 +3,7 @@
 //! - A healthy voter leaves or is restarted only while all others are healthy.
 //! - A voter that is down leaves while the healthy ones have quorum.
 //! - A voter that only the operator cannot reach stays, because it may still vote.
+//! - A voter that may have the right data stays while data may differ (W-3).
 //!
 //! Rules ask [`allows`]. Directly before the step `apply` looks once more, and asks here whether the answer still holds.
 //! The numbers are compared in `etcd/quorum.rs`, which the command line uses, too.
@@ -10,7 +11,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use quorate_etcd::hash::{Comparison, compare};
 use quorate_etcd::quorum::{Needed, can_do_without, others_have_quorum};
 use quorate_etcd::survey::{Alarm, Answer, Survey};
 
@@ -51,6 +51,7 @@ pub enum Stays {
     NoLeader,
     NotServing,
     DataDiffer,
+    NotCompared,
     PodsUnknown,
     PodDeleted,
     AnswerChanged,
@@ -68,6 +69,7 @@ impl fmt::Display for Stays {
             Self::NoLeader => "the voters do not agree on a leader",
             Self::NotServing => "not every member is healthy and serves clients",
             Self::DataDiffer => "the members' data differ",
+            Self::NotCompared => "the members' data are compared first",
             Self::PodsUnknown => "the members' Pods could not be read again",
             Self::PodDeleted => "a member's Pod was deleted meanwhile",
             Self::AnswerChanged => "the members' answers have changed meanwhile",
@@ -84,7 +86,8 @@ pub(super) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stay
     match disruption {
         Disruption::Leave { member, list } => {
             require(member.healthy || member.is_down(), Stays::MayVote)?;
-            can_do_without(member.healthy, roster.healthy(), voters, list).map(drop).map_err(Stays::Needed)
+            can_do_without(member.healthy, roster.healthy(), voters, list).map_err(Stays::Needed)?;
+            spares_data(roster, member)
         }
         Disruption::Absence(member) => {
             others_have_quorum(roster.healthy_beside(member), voters).map_err(Stays::Needed)
@@ -97,6 +100,22 @@ pub(super) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stay
         Disruption::Restart => restart(roster, None),
         Disruption::Defragmentation(member) => restart(roster, Some(member)),
     }
+}
+
+/// Checks whether the cluster can do without a voter's data.
+pub(super) fn spares_data(roster: &Roster, member: &Member) -> Result<(), Stays> {
+    let record = &roster.inputs.observed.record;
+    let has_lost_them =
+        member.has_bad_data() || !member.healthy && member.volume.is_none_or(|volume| volume.deleting);
+    // Beside guests, H-4 applies.
+    if member.discarded || has_lost_them || !roster.guests.is_empty() {
+        return Ok(());
+    }
+    if !member.healthy {
+        return require(!record.is_tie(), Stays::DataDiffer);
+    }
+    require(record.dispute.is_none(), Stays::DataDiffer)?;
+    require(record.is_removal_checked(), Stays::NotCompared)
 }
 
 /// A member that answers also votes, whatever Kubernetes reports about its Pod. So it stays while a voter that is to
@@ -152,10 +171,12 @@ fn restart(roster: &Roster, withdrawn: Option<&Member>) -> Result<(), Stays> {
     require(roster.leader.is_some(), Stays::NoLeader)?;
     // etcd compares the data when it starts, and may end on a member whose data are right. The alarm of a full database
     // does not count: it needs a restart to get a larger quota.
-    let differ =
-        matches!(observed.hashes.as_ref().map(compare), Some(Comparison::Differ(_) | Comparison::NoMajority));
+    let differ = observed.record.dispute.is_some();
     let corrupt = observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
-    require(!differ && !corrupt, Stays::DataDiffer)
+    require(!differ && !corrupt, Stays::DataDiffer)?;
+    // One after another, all could copy a damaged leader. Nothing is compared during a defragmentation.
+    let cannot_wait = observed.is_not_compared || observed.record.defragmentation.is_some();
+    require(observed.record.unverified.is_empty() || cannot_wait, Stays::NotCompared)
 }
 
 /// Whether a running voter that has never served may be stopped: the others have quorum without it, or none of them serves.

@@ -8,7 +8,8 @@ use super::replacement::{How, Running, is_asked_for, is_given_up, is_left_over, 
 use super::replacement_status::named;
 use super::roster::{Member, Roster, Unwanted};
 use super::safety::Disruption;
-use super::{handover, is_ours, safety};
+use super::witnesses::Removal;
+use super::{handover, is_ours, safety, witnesses};
 use crate::names;
 use crate::observed::member_volume::{Volume, VolumeState};
 use crate::observed::{Inputs, Observed};
@@ -126,6 +127,9 @@ const CONNECTED: jiff::SignedDuration = jiff::SignedDuration::from_secs(6);
 /// as soon as the second one's Pod has a node and a bound volume, and etcd would add the second one at once.
 pub(super) fn ready_to_vote(roster: &Roster, joiners: &Joiners) -> Vec<MemberId> {
     let observed = roster.inputs.observed;
+    if adds_first(roster) && !observed.record.is_removal_checked() {
+        return Vec::new();
+    }
     let level = |name: &String| {
         let learner = roster.learners.iter().find(|member| member.name == *name)?;
         roster.is_level(learner).then_some(learner.id)
@@ -152,6 +156,25 @@ pub(super) fn ready_to_vote(roster: &Roster, joiners: &Joiners) -> Vec<MemberId>
     ready.unwrap_or_default()
 }
 
+/// Whether a voter leaves as soon as the next learner votes.
+pub(super) fn adds_first(roster: &Roster) -> bool {
+    roster.guests.is_empty() && wanted(roster) > roster.inputs.desired.replicas
+}
+
+/// Whether a voter is to leave, and how soon.
+pub(super) fn removal(roster: &Roster) -> Option<Removal> {
+    let Inputs { desired, observed } = roster.inputs;
+    let leaves_first =
+        Running::of(observed).is_some_and(|it| it.how != How::AddFirst && it.member(roster).is_some());
+    let (removal, is_next) = if leaves_first || roster.voters.len() > desired.replicas {
+        (Removal::Next, true)
+    } else {
+        let learner = roster.learners.first().filter(|_| adds_first(roster))?;
+        (Removal::AfterPromotion, roster.has_caught_up(learner))
+    };
+    Some(if is_next && roster.all_healthy() { removal } else { Removal::Planned })
+}
+
 /// The voters that leave next. Voters that are down leave first, one at a time. Otherwise as many leave as are needed
 /// for an odd number, the newest first, and the leader only if no other can.
 pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<'a>> {
@@ -159,7 +182,7 @@ pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<'a>> {
     if !roster.guests.is_empty() {
         return handover::leaving(roster).into_iter().collect();
     }
-    if let Some(member) = replaced_now(roster) {
+    if let Some(member) = replaced_now(roster).or_else(|| witnesses::leaver(roster)) {
         return vec![member];
     }
     let voters = roster.voters.len();
@@ -169,9 +192,9 @@ pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<'a>> {
     }
     let newest_first = || roster.voters.iter().rev();
     if let Some(down) = newest_first().find(|member| member.is_down()) {
-        return vec![down];
+        return Vec::from_iter(safety::spares_data(roster, down).is_ok().then_some(down));
     }
-    if safety::allows(roster, Disruption::Choice).is_err() {
+    if safety::allows(roster, Disruption::Choice).is_err() || !observed.record.is_removal_checked() {
         return Vec::new();
     }
     // A member that is replaced, or that the operator is about to replace, leaves before those that stay otherwise, and the

@@ -130,6 +130,13 @@ pub(crate) const PARTS: &[Part] = &[
         minutes: 30,
     },
     Part {
+        name: "witnesses",
+        shows: "a value changes in one member of 1 GiB, and members are replaced, drained, scaled or wiped while the operator is killed",
+        run: Run::Stories("witnesses::no_change"),
+        variables: &[],
+        minutes: 90,
+    },
+    Part {
         name: "lost-quorum",
         shows: "3 of 5 members are lost for good under load, and the cluster goes on from the data of the others",
         run: Run::Stories("lost_quorum::"),

@@ -60,6 +60,7 @@ pub(crate) const STORIES: &[&str] = &[
     // Heal
     "heal::a_member_with_a_wiped_volume",
     "heal::two_wiped_members",
+    "witnesses::a_replacement",
     "recovery::pods_that_are_deleted",
     // Replace
     "replace::every_member_is_replaced",

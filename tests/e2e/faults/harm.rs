@@ -224,9 +224,12 @@ fn records(segment: &Path) -> (usize, u64) {
 
 /// The positions of the values of [`Story::write`] in a database, also in old copies of pages.
 fn places(database: &Path) -> Vec<u64> {
-    let bytes = fs::read(database).unwrap();
-    let (value, _) = VALUE;
-    (0_u64..).zip(bytes.windows(value.len())).filter(|(_, part)| *part == value).map(|(at, _)| at).collect()
+    // This crate is not optimised, and a database may have a gibibyte.
+    let value = std::str::from_utf8(VALUE.0).unwrap();
+    let found =
+        Command::new("grep").env("LC_ALL", "C").args(["-obaF", value]).arg(database).output().unwrap();
+    let lines = String::from_utf8(found.stdout).unwrap();
+    lines.lines().map(|line| line.split_once(':').unwrap().0.parse().unwrap()).collect()
 }
 
 /// The end of the used part of a database in bytes: the higher one of the two meta pages' high-water marks.

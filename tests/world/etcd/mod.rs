@@ -323,6 +323,40 @@ impl Etcd {
         }
     }
 
+    /// Counts a write on one member that the others never had.
+    pub(crate) fn raise_revision(&mut self, process: &str) {
+        if let Some(index) = self.index(process) {
+            self.processes[index].data.store.puts += 1;
+        }
+    }
+
+    /// Commits entries that change nothing, and discards the log, on the leader and all that it reaches.
+    pub(crate) fn skip_entries(&mut self, leader: &str, count: u64) {
+        let Some(cluster) = self.data(leader).map(|data| data.cluster) else { return };
+        if self.alarms(leader).is_err() {
+            return;
+        }
+        let own = self.processes.iter().filter(|process| process.data.cluster == cluster);
+        let mut current: Vec<ProcessId> = own.map(|process| process.id.clone()).collect();
+        current.retain(|process| self.checks_read(process));
+        let voters = self.data(leader).map_or(0, |data| data.store.voters().count());
+        let votes = |process: &&ProcessId| self.get(process).is_some_and(|process| !process.is_learner());
+        if current.iter().filter(votes).count() * 2 <= voters {
+            return;
+        }
+        let mut reached = BTreeMap::new();
+        for process in self.processes.iter_mut().filter(|process| current.contains(&process.id)) {
+            let mut store = process.data.store.clone();
+            store.applied += count;
+            reached.insert(process.member(), Progress { next: store.applied + 1, matched: store.applied });
+            process.data.restore(store);
+        }
+        if let Some(state) = self.index(leader).and_then(|index| self.processes[index].leads.as_mut()) {
+            state.progress.extend(reached);
+        }
+        self.busy = true;
+    }
+
     /// Ends all cuts, also those of processes that do not run.
     pub(crate) fn heal_all(&mut self) {
         self.cuts.clear();

@@ -46,6 +46,7 @@ pub(crate) fn config() -> Config {
         high_water: None,
         leader_db_bytes: None,
         keep_old_data: None,
+        hold_file: None,
         restore: None,
         name: None,
         grace: Duration::from_secs(30),

@@ -111,7 +111,15 @@ fn old_data_go_when_their_time_is_over() {
     drop(pod.clone().variable("QUORATE_KEEP_OLD_DATA_SECONDS", 3600).serve().stop());
     let aside = pod.volume.join("bak-8");
     assert_eq!(backups(&pod), [old.clone(), aside.clone(), kept.clone()], "too early");
-    let guard = pod.variable("QUORATE_KEEP_OLD_DATA_SECONDS", 1).serve();
+    let hold = pod.state.join("hold");
+    let pod = pod.variable("QUORATE_KEEP_OLD_DATA_SECONDS", 1).variable("QUORATE_HOLD_FILE", hold.display());
+    fs::write(&hold, "true").unwrap();
+    let guard = pod.serve();
+    wait_until("the guard has seen the hold", || guard.log().contains("put aside are kept"));
+    drop(guard.stop());
+    assert!(old.exists() && aside.exists(), "the members' data may differ");
+    fs::write(&hold, "").unwrap();
+    let guard = pod.serve();
     wait_until("old data are deleted", || !old.exists() && !aside.exists());
     drop(guard.stop());
     assert_eq!(backups(member), [kept]);

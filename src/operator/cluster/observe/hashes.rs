@@ -1,16 +1,19 @@
-//! Asks voters for the hash of their data, in the background: an observation waits for the answer for a moment, and the
-//! next ones continue without it. `comparison` decides which member is asked, and when.
+//! Compares the members' data in the background: an observation waits for the answer for a moment, and the next ones continue
+//! without it. `comparison` decides when, and which member is asked for etcd's hash.
+//!
+//! A round first compares all members together: revisions, leases, users and roles, and the keys unless etcd's hash covers those of
+//! all. With a small database each voter is then asked for that hash. If that has no result, the keys are read instead.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::TryFutureExt as _;
-use futures::future::try_join_all;
 use jiff::Timestamp;
 use quorate_api::cluster::EtcdClusterStatus;
+use quorate_api::consistency::RemovalCheckState;
+use quorate_api::duration::parse_duration;
 use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::{Hashes, KeyHash, compare};
+use quorate_etcd::hash::{Compared, Comparison, Depth, KeyHash, Subject, compare};
 use quorate_etcd::survey::{Alarm, Answer, Silence};
 use quorate_etcd::version::Minor;
 use quorate_plan::desired::Desired;
@@ -20,6 +23,7 @@ use quorate_plan::observed::member_volume::Intent;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
+use super::revisions::Revisions;
 use crate::context::Context;
 
 /// Time that an observation waits for hashes. Small databases are all compared within it, and the rest of the
@@ -27,6 +31,8 @@ use crate::context::Context;
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The same while keys are read. That takes seconds or minutes, and every step of a repair would otherwise take a second longer.
 const GLANCE: Duration = Duration::from_millis(1);
+/// A member that fails within this time has refused its hash, and is not computing it.
+const REFUSED: Duration = Duration::from_secs(30);
 
 /// So many clusters are compared as soon as an operator starts.
 const AT_ONCE: u32 = 10;
@@ -37,30 +43,41 @@ const ONE_COMPARISON: Duration = Duration::from_secs(4);
 #[derive(Debug, Default)]
 pub struct HashRounds {
     comparisons: Comparisons,
-    /// At most one request.
-    question: Question,
-    /// Whether it reads keys, so that no member stops serving for it.
+    /// At most one request, with its answer and when that came. The next observation may be minutes later.
+    question: JoinSet<(Reply, Instant)>,
+    /// Whether it compares all members together, so that none stops serving for it.
     reads_keys: bool,
     /// When the first comparison by this operator is due, while the cluster is healthy and these processes run.
     first: Option<(Timestamp, Starts)>,
+    occasions: BTreeSet<Occasion>,
+    result: Option<Compared>,
+    /// Why the last round without a result had none.
+    error: Option<Silence>,
+    revisions: Revisions,
 }
 
-/// A request, with its answer and when that came. The next observation may be minutes later.
-type Question = JoinSet<(Result<Reply, Silence>, Instant)>;
-
-fn spawn(question: &mut Question, request: impl Future<Output = Result<Reply, Silence>> + Send + 'static) {
-    question.spawn(async { (request.await, Instant::now()) });
+/// Something for which a comparison that began before it does not count.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Occasion {
+    /// A removal has waited since this time.
+    Removal(String),
+    Dispute,
+    Unverified(MemberId),
+    /// A learner that takes part.
+    Learner(MemberId),
+    /// The etcd of this member has found a difference at its start.
+    Complaint(MemberId),
 }
 
 #[derive(Debug)]
 enum Reply {
-    /// etcd's own hash of the asked member.
-    One(KeyHash),
-    /// The hashes of all voters' keys.
-    All(Hashes),
+    /// With the member that is asked for its hash next, and the revision.
+    Together(Result<Compared, Silence>, Option<(MemberId, i64)>),
+    /// With the time that it took.
+    Hash(Result<KeyHash, Silence>, Duration),
 }
 
-/// Adds to `observed` the result of the last comparison of all voters, and starts the next comparison when it is due.
+/// Adds to `observed` the result of the last comparison, and starts the next one when it is due.
 pub(crate) async fn verify(
     context: &Context,
     desired: &Desired,
@@ -68,58 +85,235 @@ pub(crate) async fn verify(
     observed: &mut Observed,
 ) {
     let voters = voters(desired, observed);
-    let mut verification = context.memory.take_hash_rounds(&desired.uid);
-    let HashRounds { comparisons, question, reads_keys, first } = &mut verification;
+    let mut rounds = context.memory.take_hash_rounds(&desired.uid);
+    let interval = desired.spec.repair.compare_interval.as_deref();
+    rounds.comparisons.set_interval(interval.and_then(|text| parse_duration(text).ok()?.try_into().ok()));
+    rounds.note(occasions(observed));
     let is_healthy = status.is_some_and(|status| status.reason == Some(Reason::Healthy.to_string()));
-    let (at, starts) =
-        first.get_or_insert_with(|| (context.now() + delay(context.view.objects), voters.starts.clone()));
-    if !is_healthy || voters.urgent || voters.changes_minor || *starts != voters.starts {
+    let (at, starts) = rounds
+        .first
+        .get_or_insert_with(|| (context.now() + delay(context.view.objects), voters.starts.clone()));
+    if !is_healthy
+        || !rounds.occasions.is_empty()
+        || voters.urgent
+        || voters.changes_minor
+        || *starts != voters.starts
+    {
         *at = Timestamp::MIN;
     }
-    if context.now() < *at {
-        return context.memory.keep_hash_rounds(&desired.uid, verification);
+    if context.now() >= *at {
+        rounds.advance(context, desired, observed, &voters).await;
     }
-    if comparisons.is_in_vain(&voters, *reads_keys) {
-        *question = JoinSet::new();
+    if let Some(diverged) = rounds.revisions.divergence(context, observed).await {
+        rounds.begin_again();
+        rounds.result = Some(diverged);
     }
-    let end = Instant::now() + PATIENCE;
-    loop {
-        if let Some((id, revision)) = comparisons.next(&voters, context.now()) {
-            *reads_keys =
-                observed.known_answers().any(|(_, answer)| answer.is_large()) && !is_doubted(observed);
-            if *reads_keys {
-                read_keys(context, observed, &voters, revision, question);
-            } else {
-                ask(context, observed, id, revision, question);
+    rounds.report(observed, &voters);
+    context.memory.keep_hash_rounds(&desired.uid, rounds);
+}
+
+impl HashRounds {
+    fn note(&mut self, occasions: BTreeSet<Occasion>) {
+        let differs = self.result.as_ref().is_some_and(Compared::differs);
+        let is_settled =
+            self.occasions.contains(&Occasion::Dispute) && !occasions.contains(&Occasion::Dispute);
+        // The comparison that has led to a dispute is new enough for it.
+        let is_new = occasions.difference(&self.occasions).any(|new| !differs || *new != Occasion::Dispute);
+        if is_new || differs && is_settled {
+            self.begin_again();
+            self.result.take_if(|_| !differs || is_settled);
+        }
+        self.occasions = occasions;
+    }
+
+    fn begin_again(&mut self) {
+        self.comparisons.begin_again(self.reads_keys);
+        if self.reads_keys {
+            self.question = JoinSet::new();
+        }
+    }
+
+    async fn advance(&mut self, context: &Context, desired: &Desired, observed: &Observed, voters: &Voters) {
+        if self.comparisons.is_in_vain(voters, self.reads_keys) {
+            self.question = JoinSet::new();
+        }
+        let is_slow = is_large(observed) && !is_doubted(observed) || voters.at.is_none();
+        let end = Instant::now() + PATIENCE;
+        loop {
+            match self.comparisons.next(voters, context.now()) {
+                Some(next) if self.comparisons.so_far().is_some_and(|found| !found.is_empty()) => {
+                    self.ask(context, observed, next)
+                }
+                Some(first) => self.begin(context, observed, voters, first),
+                None => {}
+            }
+            let end = if self.reads_keys && is_slow { end.min(Instant::now() + GLANCE) } else { end };
+            let Ok(Some(answer)) = timeout_at(end, self.question.join_next()).await else { break };
+            let (reply, at) = answer
+                .unwrap_or_else(|error| (Reply::Together(Err(error.to_string()), None), Instant::now()));
+            let ended = context.now() - at.elapsed();
+            if let Err(error) = self.take(context, observed, voters, reply, ended) {
+                tracing::info!(cluster = desired.name, "the members' data were not compared: {error}");
+                self.comparisons.answered(voters, None, ended);
+                self.error = Some(error);
             }
         }
-        let end = if *reads_keys { end.min(Instant::now() + GLANCE) } else { end };
-        let Ok(Some(answer)) = timeout_at(end, question.join_next()).await else { break };
-        let ended = context.now() - answer.as_ref().map_or(Duration::ZERO, |(_, at)| at.elapsed());
-        let hash = answer.ok().and_then(|(answer, _)| {
-            answer
-                .inspect_err(|silence| {
-                    tracing::info!(cluster = desired.name, "a member has not returned its hash: {silence}");
-                })
-                .ok()
+    }
+
+    fn begin(&mut self, context: &Context, observed: &Observed, voters: &Voters, first: (MemberId, i64)) {
+        let is_harmless = is_doubted(observed) || !is_large(observed) && !self.comparisons.is_late();
+        let hashes = is_harmless && voters.starts.len() > 1 && has_one_minor(observed);
+        let depth = if hashes && learners(observed).is_empty() { Depth::Lists } else { Depth::Keys };
+        self.ask_all(context, observed, depth, hashes.then_some(first));
+    }
+
+    /// Continues the round with a reply.
+    fn take(
+        &mut self,
+        context: &Context,
+        observed: &Observed,
+        voters: &Voters,
+        reply: Reply,
+        ended: Timestamp,
+    ) -> Result<(), Silence> {
+        let (Some(found), Some(asked)) = (self.comparisons.so_far(), self.comparisons.reader()) else {
+            // Its round was cancelled.
+            self.comparisons.answered(voters, None, ended);
+            return Ok(());
+        };
+        match reply {
+            Reply::Together(Ok(compared), Some(next)) if !compared.differs() => {
+                voters.at.ok_or("a member has stopped serving")?;
+                self.ask(context, observed, next);
+            }
+            Reply::Together(compared, _) => {
+                let compared = compared?;
+                if is_large(observed) {
+                    tracing::info!(result = ?compare(&compared.hashes), "the members' {} were compared", compared.subject);
+                }
+                let of_voter = |id: &MemberId| Some((*id, *compared.hashes.get(id)?));
+                let hashes = voters
+                    .starts
+                    .keys()
+                    .map(of_voter)
+                    .collect::<Option<_>>()
+                    .ok_or("a member has stopped serving")?;
+                self.comparisons.answered_together(voters, Some(hashes), ended);
+                self.result = Some(compared);
+            }
+            Reply::Hash(Ok(hash), _)
+                if found.values().all(|other| other.compact_revision == hash.compact_revision) =>
+            {
+                let mut hashes = found.clone();
+                hashes.insert(asked, hash);
+                self.comparisons.answered(voters, Some(hash), ended);
+                if hashes.len() == voters.starts.len() {
+                    // Their keys were equal when the round began.
+                    if compare(&hashes) == Comparison::Equal {
+                        hashes.extend(learners(observed).into_iter().map(|id| (id, hash)));
+                    }
+                    self.result = Some(Compared { subject: Subject::History, hashes });
+                }
+            }
+            Reply::Hash(hash, took) if took >= REFUSED || is_doubted(observed) => {
+                return Err(hash
+                    .err()
+                    .unwrap_or_else(|| "they have compacted different revisions".to_owned()));
+            }
+            Reply::Hash(..) => self.ask_all(context, observed, Depth::Keys, None),
+        }
+        Ok(())
+    }
+
+    fn ask_all(
+        &mut self,
+        context: &Context,
+        observed: &Observed,
+        depth: Depth,
+        next: Option<(MemberId, i64)>,
+    ) {
+        let learners = learners(observed);
+        let members = observed.participants(|answer| !answer.learner || learners.contains(&answer.member_id));
+        let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
+        self.reads_keys = true;
+        self.question.spawn(async move {
+            (Reply::Together(etcd.compare(members, identity, depth).await, next), Instant::now())
         });
-        match hash {
-            Some(Reply::One(hash)) => comparisons.answered(&voters, Some(hash), ended),
-            Some(Reply::All(hashes)) => {
-                tracing::info!(cluster = desired.name, result = ?compare(&hashes), "the members' keys were compared");
-                comparisons.answered_together(&voters, Some(hashes), ended);
+    }
+
+    fn ask(&mut self, context: &Context, observed: &Observed, (id, revision): (MemberId, i64)) {
+        let member = observed.participants(|answer| answer.member_id == id).remove(&id);
+        let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
+        self.reads_keys = false;
+        self.question.spawn(async move {
+            let begun = Instant::now();
+            let hash = async {
+                etcd.hash(member.ok_or("a member has no address")?.address, identity, revision).await
+            };
+            (Reply::Hash(hash.await, begun.elapsed()), Instant::now())
+        });
+    }
+
+    fn report(&self, observed: &mut Observed, voters: &Voters) {
+        let stands = |result: &&Compared| {
+            if result.differs() {
+                result.hashes.keys().all(|id| observed.record.has(*id))
+            } else {
+                self.comparisons.known(voters).is_some()
             }
-            None => comparisons.answered(&voters, None, ended),
+        };
+        if let Some(result) = self.result.as_ref().filter(stands) {
+            (observed.hashes, observed.compared_by) = (Some(result.hashes.clone()), result.subject);
+        }
+        observed.is_not_compared = self.comparisons.keeps_failing() && observed.record.members.len() > 1;
+        observed.comparison_error.clone_from(&self.error);
+        observed.reads_keys = self.reads_keys && self.comparisons.reader().is_some();
+        let reader = self.comparisons.reader().filter(|_| !self.reads_keys);
+        if let Some((name, _)) = observed.record.members.iter().find(|(_, id)| Some(**id) == reader) {
+            spare(
+                observed,
+                name.clone(),
+                "it is reading its database for a comparison with the other members",
+            );
         }
     }
-    observed.hashes = comparisons.known(&voters);
-    observed.is_not_compared = comparisons.keeps_failing();
-    observed.reads_keys = *reads_keys && comparisons.reader().is_some();
-    let reader = comparisons.reader().filter(|_| !*reads_keys);
-    context.memory.keep_hash_rounds(&desired.uid, verification);
-    if let Some((name, _)) = observed.record.members.iter().find(|(_, id)| Some(**id) == reader) {
-        spare(observed, name.clone(), "it is reading its database for a comparison with the other members");
-    }
+}
+
+fn occasions(observed: &Observed) -> BTreeSet<Occasion> {
+    let record = &observed.record;
+    let check = record.removal_check.iter().filter(|check| check.state == RemovalCheckState::Waiting);
+    let mut all: BTreeSet<_> = check.map(|check| Occasion::Removal(check.since.clone())).collect();
+    all.extend(record.dispute.as_ref().map(|_| Occasion::Dispute));
+    all.extend(record.unverified_voters().into_iter().map(Occasion::Unverified));
+    all.extend(learners(observed).into_iter().map(Occasion::Learner));
+    all.extend(complaints(observed).map(Occasion::Complaint));
+    all
+}
+
+fn complaints(observed: &Observed) -> impl Iterator<Item = MemberId> {
+    observed.volumes.values().filter_map(|volume| match volume.intent? {
+        Intent::Compare(id) => Some(id),
+        Intent::Wipe(_) | Intent::Leave(_) => None,
+    })
+}
+
+/// The learners that take part: before a removal, and those in a dispute. Any other one votes without delay, and is compared then.
+fn learners(observed: &Observed) -> BTreeSet<MemberId> {
+    let record = &observed.record;
+    let is_disputed = |id: &MemberId| {
+        record.dispute.as_ref().and_then(|dispute| dispute.member(&id.to_string())?.group).is_some()
+    };
+    let waits = record.removal_state() == Some(RemovalCheckState::Waiting);
+    observed.participants(|answer| answer.learner).into_keys().filter(|id| waits || is_disputed(id)).collect()
+}
+
+fn is_large(observed: &Observed) -> bool {
+    observed.known_answers().any(|(_, answer)| answer.is_large())
+}
+
+/// Another minor version may compute etcd's hash differently.
+fn has_one_minor(observed: &Observed) -> bool {
+    observed.serving().map(|answer| Minor::of(&answer.version)).collect::<BTreeSet<_>>().len() == 1
 }
 
 /// Spreads the first comparisons of many clusters over up to an hour, and so all later ones.
@@ -132,36 +326,6 @@ fn is_doubted(observed: &Observed) -> bool {
     observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt)
 }
 
-/// All at the same time, so that the revision is not compacted before the last one has been read.
-fn read_keys(
-    context: &Context,
-    observed: &Observed,
-    voters: &Voters,
-    revision: i64,
-    question: &mut Question,
-) {
-    let members = observed.record.members.iter().filter(|(_, id)| voters.starts.contains_key(id));
-    let members: Vec<_> =
-        members.filter_map(|(name, id)| Some((*id, observed.addresses.get(name)?.clone()))).collect();
-    let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
-    spawn(question, async move {
-        let read = members.into_iter().map(|(id, address)| {
-            etcd.hash_keys(address, identity.clone(), revision).map_ok(move |hash| (id, hash))
-        });
-        Ok(Reply::All(try_join_all(read).await?.into_iter().collect()))
-    });
-}
-
-fn ask(context: &Context, observed: &Observed, id: MemberId, revision: i64, question: &mut Question) {
-    let member = observed.record.members.iter().find(|(_, member)| **member == id);
-    let address = member.and_then(|(name, _)| observed.addresses.get(name)).cloned();
-    let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
-    spawn(question, async move {
-        let address = address.ok_or("it has no address")?;
-        etcd.hash(address, identity, revision).await.map(Reply::One)
-    });
-}
-
 /// A member that computes its hash or is defragmented answers no client meanwhile. So it counts as not serving, which prevents every
 /// action that needs it, and as ready, because it is not down.
 pub(super) fn spare(observed: &mut Observed, name: String, why: &str) {
@@ -171,8 +335,7 @@ pub(super) fn spare(observed: &mut Observed, name: String, why: &str) {
     observed.survey.insert(name, Err(why.to_owned()));
 }
 
-/// The recorded voters, and whether they can be asked: all of them must serve, and run the same minor version, because
-/// another one may compute the hash differently.
+/// The recorded voters, and whether they can be asked: all of them must serve.
 fn voters(desired: &Desired, observed: &Observed) -> Voters {
     let record = &observed.record;
     let ids: BTreeSet<MemberId> = record
@@ -187,13 +350,13 @@ fn voters(desired: &Desired, observed: &Observed) -> Voters {
     let serving = observed.known_answers().filter(|(_, answer)| answer.quorum.is_some());
     let serving: Vec<&Answer> =
         serving.map(|(_, answer)| answer).filter(|answer| ids.contains(&answer.member_id)).collect();
-    let minors: BTreeSet<_> =
-        serving.iter().map(|answer| answer.version.rsplit_once('.').map(|(minor, _)| minor)).collect();
-    let can_be_asked =
-        serving.len() == ids.len() && ids.len() > 1 && minors.len() == 1 && record.defragmentation.is_none();
+    let can_be_asked = serving.len() == ids.len()
+        && ids.len() + learners(observed).len() > 1
+        && record.defragmentation.is_none();
     let revision = serving.iter().map(|answer| answer.revision).min().filter(|_| can_be_asked);
     let leader = serving.iter().find_map(|answer| answer.leader);
-    let waits = observed.volumes.values().any(|volume| matches!(volume.intent, Some(Intent::Compare(_))));
+    // A user may end a tie by writing the keys again.
+    let waits = complaints(observed).next().is_some() || record.is_tie();
     let bytes = serving
         .iter()
         .filter_map(|answer| u64::try_from(answer.db_used_bytes).ok())
@@ -201,7 +364,7 @@ fn voters(desired: &Desired, observed: &Observed) -> Voters {
         .unwrap_or_default();
     let wanted = desired.release.next.as_ref().map_or(desired.version.minor, |next| next.version.minor);
     let changes_minor =
-        observed.known_answers().any(|(_, answer)| Minor::of(&answer.version) != Some(wanted));
+        has_one_minor(observed) && serving.iter().any(|answer| Minor::of(&answer.version) != Some(wanted));
     Voters {
         starts,
         at: revision.map(|revision| HashParameters { revision, leader }),

@@ -5,6 +5,7 @@ pub mod certificates;
 pub(crate) mod guest_keys;
 pub mod guests;
 pub mod hashes;
+mod revisions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +19,7 @@ use quorate_api::cluster::{EtcdClusterStatus, PlacementSpec};
 use quorate_api::replacement::Phase;
 use quorate_etcd::address::Address;
 use quorate_etcd::flags::{CLIENT_PORT, heartbeat};
+use quorate_etcd::hash::Subject;
 use quorate_etcd::survey::{Answer, Peers};
 use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
@@ -138,6 +140,8 @@ pub async fn observe(
     let mut observed = Observed {
         schedules,
         hashes: None,
+        compared_by: Subject::History,
+        comparison_error: None,
         reads_keys: false,
         guests: Guests::default(),
         aliases: BTreeMap::new(),

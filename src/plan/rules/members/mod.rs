@@ -8,7 +8,6 @@ use quorate_api::backup::StartFrom;
 use quorate_api::quantity::parse_bytes;
 use quorate_etcd::failure::Failure;
 use quorate_etcd::flags::InitialState;
-use quorate_etcd::hash::{Comparison, compare};
 use quorate_etcd::identity::bootstrap_member_id;
 use quorate_etcd::{ClusterId, MemberId};
 
@@ -162,8 +161,7 @@ impl<'a> Instance<'a> {
         let answer = observed.survey.get(self.name).and_then(|answer| answer.as_ref().ok());
         let is_another =
             answer.is_some_and(|answer| Some((answer.cluster_id, answer.member_id)) != volume.identity);
-        let comparison = observed.hashes.as_ref().map(compare);
-        let differs = matches!((comparison, self.listed), (Some(Comparison::Differ(minority)), Some(listed)) if minority.contains(&listed.id));
+        let differs = self.listed.is_some_and(|listed| listed.discarded);
         let is_withdrawn = differs || self.leaves || defragmentation::is_withdrawn(self.inputs, self.name);
         // A label that the operator has removed returns when the member serves. It is removed only on the leader's evidence.
         let is_up = match self.pod {
@@ -182,6 +180,7 @@ impl<'a> Instance<'a> {
         is_known
             && !self.joins
             && volume.intent.is_none()
+            && !recorded.is_some_and(|(_, id)| record.is_discarded(id))
             && !defragmentation::is_withdrawn(self.inputs, self.name)
     }
 
@@ -387,7 +386,7 @@ fn create(member: &Instance, volume: &Volume, plan: &mut Plan) {
             identity: volume.identity.or_else(|| member.listed_identity()),
             has_data: volume.started,
             high_water: observed.record.high_water.get(name).copied().filter(|_| volume.started),
-            checked: !matches!(volume.intent, Some(Intent::Compare(_))),
+            checked: observed.record.dispute.is_none() && !matches!(volume.intent, Some(Intent::Compare(_))),
             node_selector: &volume.node_selector,
             avoids: &rebalance::avoided(member.inputs, volume),
             database_bytes: member.database_bytes().filter(|_| volume.incarnation > 0),
@@ -494,7 +493,8 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
     if pod.lacks_guard {
         return delete(PodDeletion::GuardNotMounted);
     }
-    if pod.checked && matches!(volume.intent, Some(Intent::Compare(_))) {
+    let is_known = observed.record.dispute.is_some() && pod.failure() == Some(Failure::PeersDiffer);
+    if pod.checked && (is_known || matches!(volume.intent, Some(Intent::Compare(_)))) {
         return delete(PodDeletion::DataComparison);
     }
     if has_wrong_class(member.inputs, volume) {

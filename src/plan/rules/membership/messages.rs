@@ -8,6 +8,7 @@ use quorate_etcd::version::Minor;
 
 use crate::rules::finding::IntoFinding;
 use crate::rules::roster::Unwanted;
+use crate::rules::safety::Stays;
 
 /// Why etcd is called, for the event.
 pub(crate) enum ChangeCause<'a> {
@@ -81,6 +82,7 @@ impl fmt::Display for ChangeCause<'_> {
 pub(crate) enum Departure<'a> {
     HandedOver(&'a str),
     Replaced(&'a str),
+    Discarded(&'a str),
     ScaledDown { names: &'a [&'a str], wanted: usize },
 }
 
@@ -91,6 +93,7 @@ impl fmt::Display for Departure<'_> {
                 write!(formatter, "{name} leaves the cluster that it shares with guests")
             }
             Self::Replaced(name) => write!(formatter, "{name} is replaced by another member"),
+            Self::Discarded(name) => write!(formatter, "{name} must leave, because its data differ"),
             Self::ScaledDown { names, wanted } => {
                 let names = names.join(" and ");
                 write!(formatter, "{names} leave, because spec.replicas is {wanted}")
@@ -104,6 +107,7 @@ pub(super) enum Scaling<'a> {
     CannotGrow { voters: usize, wanted: usize, healthy: usize },
     Growing { voters: usize, wanted: usize, states: Vec<JoinerState<'a>> },
     CannotShrink { voters: usize, wanted: usize, healthy: usize },
+    Held { voters: usize, wanted: usize, why: Stays },
     Shrinking { voters: usize, wanted: usize, names: &'a [&'a str] },
     ReplacedLeaves(Departure<'a>),
     PeerUrls,
@@ -117,6 +121,7 @@ impl IntoFinding for Scaling<'_> {
             Self::CannotGrow { .. }
             | Self::Growing { .. }
             | Self::CannotShrink { .. }
+            | Self::Held { .. }
             | Self::Shrinking { .. } => Reason::Scaling,
         }
     }
@@ -141,6 +146,9 @@ impl fmt::Display for Scaling<'_> {
                 formatter,
                 "{voters} voters instead of {wanted}: no member leaves, because only {healthy} of them answer, although all their Pods are ready. The operator continues when all answer."
             ),
+            Self::Held { voters, wanted, why } => {
+                write!(formatter, "{voters} voters instead of {wanted}: the change waits, because {why}.")
+            }
             Self::Shrinking { voters, wanted, names } => {
                 let names = names.join(" and ");
                 write!(formatter, "{voters} voters instead of {wanted}: {names} leave next.")
@@ -160,6 +168,7 @@ pub(super) enum JoinerState<'a> {
     Next(&'a str),
     NoPod(&'a str),
     Starting(&'a str),
+    Compared(&'a str),
     /// It lacks so many log entries.
     Lags(&'a str, u64),
 }
@@ -171,6 +180,9 @@ impl fmt::Display for JoinerState<'_> {
             Self::Next(name) => write!(formatter, "{name} joins next"),
             Self::NoPod(name) => write!(formatter, "{name} is a learner, and its Pod is being created"),
             Self::Starting(name) => write!(formatter, "{name} is a learner and is starting"),
+            Self::Compared(name) => {
+                write!(formatter, "{name} is a learner, and its data are compared with the others'")
+            }
             Self::Lags(name, lag) => write!(formatter, "{name} is a learner and lacks {lag} entries"),
         }
     }

@@ -13,6 +13,7 @@
 //! | V odd | W < V | two members leave: their labels are removed, and the leadership moves; then one after the other is stopped and removed; their volumes follow later |
 //! | V even | W < V | one member leaves: the replaced one (`replacement`), if there is one |
 //! | | | a voter that is replaced (`replacement`) and leaves first does so before any member is added |
+//! | | | so does a voter whose data are discarded (`witnesses`); in a tie, only an even number of voters is completed |
 //! | | | a learner that is not needed, or can never catch up, is removed before everything else |
 //!
 //! Every step depends only on this state, so a crash between two steps, or an edit of the spec, only leads to another
@@ -43,7 +44,6 @@ use std::fmt::Display;
 
 use quorate_etcd::MemberId;
 use quorate_etcd::flags::PeerPorts;
-use quorate_etcd::hash::{Comparison, compare};
 use quorate_etcd::membership::Call;
 use quorate_etcd::quorum::quorum;
 use quorate_etcd::survey::{Alarm, ListedMember};
@@ -52,11 +52,11 @@ pub(super) use self::messages::{ChangeCause, Departure};
 use self::messages::{JoinerState, Scaling};
 use super::defragmentation::may_be_working;
 use super::deletion::PodDeletion;
-use super::replacement::{How, Running, is_marked, replaced_now, wanted};
+use super::replacement::{How, Running, is_marked, replaced_now, wanted, wipe_of_discarded};
 use super::roster::{Member, Roster};
-use super::safety::Disruption;
-use super::scaling::{Joiners, learners_at_once, leaving, ready_to_vote, waits_for_its_turn};
-use super::{Ensure, MemberChange, Plan, Step, budget, owns, safety};
+use super::safety::{Disruption, Stays};
+use super::scaling::{Joiners, adds_first, learners_at_once, leaving, ready_to_vote, waits_for_its_turn};
+use super::{Ensure, MemberChange, Plan, Step, budget, owns, safety, witnesses};
 use crate::desired::Desired;
 use crate::kind::ObjectKind;
 use crate::manifests::volume as volumes;
@@ -76,10 +76,17 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         change(roster, plan, vec![call], why);
         return;
     }
+    depose(roster, plan);
     if let Some(member) = replaced_now(roster) {
         let why = Departure::Replaced(&member.name);
         plan.report(Scaling::ReplacedLeaves(why));
         leave(roster, &[member], why, plan);
+        return;
+    }
+    if let Some(member) = witnesses::leaver(roster) {
+        if wipe_of_discarded(roster).is_none_or(|wipe| member.intent() == Some(wipe)) {
+            leave(roster, &[member], Departure::Discarded(&member.name), plan);
+        }
         return;
     }
     match roster.voters.len().cmp(&wanted(roster)) {
@@ -89,6 +96,17 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
             nudge(roster, plan);
             update_peer_url(roster, plan);
         }
+    }
+}
+
+/// Takes the leadership from a member whose data are discarded, because a voter that lags would get them (W-4).
+fn depose(roster: &Roster, plan: &mut Plan) {
+    let healthy = || roster.voters.iter().filter(|voter| voter.healthy);
+    let leader = healthy().find(|voter| voter.discarded && Some(voter.id) == roster.leader);
+    if let Some((leader, next)) = leader.zip(healthy().find(|voter| !voter.discarded)) {
+        let why =
+            ChangeCause::LeaderLeaves { successor: &next.name, why: Departure::Discarded(&leader.name) };
+        change(roster, plan, vec![Call::MoveLeader(next.id)], why);
     }
 }
 
@@ -167,6 +185,10 @@ fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
         plan.report(Scaling::CannotGrow { voters, wanted: desired.replicas, healthy: roster.healthy() });
         nudge(roster, plan);
         return;
+    }
+    if observed.record.dispute.is_some() && !(under_way && observed.record.is_tie()) {
+        plan.report(Scaling::Held { voters, wanted: desired.replicas, why: Stays::DataDiffer });
+        return nudge(roster, plan);
     }
     new_volumes(roster.inputs, joiners, plan);
     let limit = learners_at_once(roster);
@@ -257,6 +279,7 @@ fn joiner_state<'a>(roster: &Roster, name: &'a str) -> JoinerState<'a> {
         return JoinerState::Next(name);
     };
     match (roster.lag(learner), learner.pod) {
+        _ if adds_first(roster) && roster.has_caught_up(learner) => JoinerState::Compared(name),
         (Some(lag), _) => JoinerState::Lags(name, lag),
         (None, Some(_)) => JoinerState::Starting(name),
         (None, None) if waits_for_its_turn(roster, name) => JoinerState::Next(name),
@@ -270,7 +293,12 @@ fn shrink(roster: &Roster, plan: &mut Plan) {
     let leaving = leaving(roster);
     let names: Vec<&str> = leaving.iter().map(|member| member.name.as_str()).collect();
     if leaving.is_empty() {
-        plan.report(Scaling::CannotShrink { voters, wanted, healthy: roster.healthy() });
+        let is_held = roster.all_healthy() || roster.inputs.observed.record.is_tie();
+        let why = roster.voters.iter().find_map(|voter| safety::spares_data(roster, voter).err());
+        plan.report(match why.filter(|_| is_held) {
+            Some(why) => Scaling::Held { voters, wanted, why },
+            None => Scaling::CannotShrink { voters, wanted, healthy: roster.healthy() },
+        });
         return;
     }
     plan.report(Scaling::Shrinking { voters, wanted, names: &names });
@@ -301,10 +329,9 @@ pub(super) fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: 
     if leaving.iter().any(|member| Some(member.id) == roster.leader) {
         let guests =
             roster.guests.iter().filter(|guest| guest.healthy).map(|guest| (guest.listed.id, &guest.name));
-        let stay = roster
-            .voters
-            .iter()
-            .filter(|member| member.healthy && !leaving.iter().any(|left| left.id == member.id));
+        let stay = roster.voters.iter().filter(|member| {
+            member.healthy && !member.discarded && !leaving.iter().any(|left| left.id == member.id)
+        });
         if let Some((id, successor)) = stay.map(|member| (member.id, &member.name)).chain(guests).next() {
             change(roster, plan, vec![Call::MoveLeader(id)], ChangeCause::LeaderLeaves { successor, why });
         }
@@ -393,7 +420,7 @@ fn labels_are_off(leaving: &[&Member]) -> bool {
 fn outlived_alarm<'a>(roster: &'a Roster) -> Option<(Call, ChangeCause<'a>)> {
     let observed = roster.inputs.observed;
     let quorum = observed.known_answers().find_map(|(_, answer)| answer.quorum.as_ref())?;
-    let equal = observed.hashes.as_ref().map(compare) == Some(Comparison::Equal);
+    let equal = roster.has_equal_voters();
     let is_over = |(id, alarm): &&(MemberId, Alarm)| match (roster.lists(*id), alarm) {
         (true, Alarm::NoSpace) => has_room(roster),
         (true, Alarm::Corrupt) => false,

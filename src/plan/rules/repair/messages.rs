@@ -7,7 +7,6 @@ use quorate_api::reason::Reason;
 use quorate_etcd::quorum::quorum;
 
 use super::{AGAIN, Diagnosis};
-use crate::observed::Observed;
 use crate::observed::replacement::Replacement;
 use crate::rules::finding::IntoFinding;
 use crate::rules::rebalance::Crowded;
@@ -33,10 +32,9 @@ pub(super) enum Symptom<'a> {
 impl fmt::Display for Symptom<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         match self {
-            Self::DataDiffer { others, all } => write!(
-                formatter,
-                "its data differ from those of {others} of {all} members, which are equal (HashKV)"
-            ),
+            Self::DataDiffer { others, all } => {
+                write!(formatter, "its data differ from those of {others} of {all} members, which are equal")
+            }
             Self::Failed(report) => formatter.write_str(report),
             Self::VolumeGone(name) => write!(formatter, "its volume {name} is gone"),
             Self::VolumeForeign(name) => write!(formatter, "the volume {name} belongs to another owner"),
@@ -56,7 +54,6 @@ impl fmt::Display for Symptom<'_> {
 pub(super) enum Refusal<'a> {
     /// Several members have bad data.
     CommonCause(&'a [Diagnosis<'a>]),
-    NoMajority(&'a Observed),
     Member {
         cluster: &'a str,
         diagnosis: &'a Diagnosis<'a>,
@@ -100,11 +97,6 @@ impl fmt::Display for Refusal<'_> {
                     each.join("; ")
                 )
             }
-            Self::NoMajority(observed) => write!(
-                formatter,
-                "The members' data differ, and no majority has the same data (etcd's HashKV at one revision): {}. The operator changes nothing, because only you can decide which data are right. Compare them with kubectl quorate ctl, and take a snapshot of each.",
-                observed.holdings()
-            ),
             Self::Member { cluster, diagnosis, obstacle } => obstacle.write(formatter, cluster, diagnosis),
         }
     }

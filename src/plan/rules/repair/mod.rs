@@ -10,7 +10,8 @@
 //! - A healthy member is replaced if its volume is being deleted or the spec asks for another kind of volume, if it must
 //!   leave its node ([`surge`]), or if it shares a node or zone whose failure would stop writes ([`rebalance`]). The new
 //!   member joins first.
-//! - If two members have bad data at once, none is replaced: they have a common cause, which only a user can find.
+//! - If two members have bad data at once, none is replaced: they have a common cause, which only a user can find. A copy
+//!   of wrong data does not count. None is replaced in a tie either ([`witnesses`]).
 //! - The other healthy voters must have quorum. Only one member is replaced at a time, and every unfinished
 //!   EtcdMemberReplacement counts.
 
@@ -22,8 +23,6 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_api::cluster::RepairMode;
 use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::{Comparison, compare};
-use quorate_etcd::survey::{Alarm, QuorumAnswer};
 use serde_json::json;
 
 use self::messages::{Doubt, Obstacle, Refusal, Symptom};
@@ -33,7 +32,7 @@ use super::maintenance::delays_roll_outs;
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
 use super::trial::has_less;
-use super::{Ensure, Plan, duration_or, is_ours, is_usable, rebalance, safety, surge};
+use super::{Ensure, Plan, duration_or, is_ours, is_usable, rebalance, safety, surge, witnesses};
 use crate::kind::ObjectKind;
 use crate::manifests::{labels, owner};
 use crate::names;
@@ -58,6 +57,9 @@ struct Diagnosis<'a> {
 
 pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
+    if observed.record.is_tie() || witnesses::leaver(roster).is_some() {
+        return;
+    }
     let mut found: Vec<Diagnosis> =
         roster.voters.iter().filter_map(|member| diagnose(roster.inputs, member)).collect();
     if let Some((member, crowded)) = rebalance::leaver(roster)
@@ -67,16 +69,13 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         found.push(Diagnosis { member, cause: ReplacementCause::SharesPlace, volume, why });
     }
     found.retain(|one| one.cause != ReplacementCause::StorageEdited || !delays_roll_outs(roster.inputs));
+    let is_copy = |one: &Diagnosis| one.member.discarded && !observed.record.is_witness(one.member.id);
     // Members with bad data come first, then those that are only down, and healthy ones last.
-    found.sort_by_key(|one| (one.member.healthy, one.cause == ReplacementCause::Down));
-    if found.iter().filter(|one| one.cause == ReplacementCause::BadData).count() > 1 {
+    found.sort_by_key(|one| (one.member.healthy, one.cause != ReplacementCause::BadData, is_copy(one)));
+    if found.iter().filter(|one| one.cause == ReplacementCause::BadData && !is_copy(one)).count() > 1 {
         found.retain(|one| one.cause != ReplacementCause::Down);
         // This message comes before those about each member.
         plan.findings.insert(0, Refusal::CommonCause(&found).into_finding());
-        return;
-    }
-    if observed.hashes.as_ref().map(compare) == Some(Comparison::NoMajority) {
-        plan.findings.insert(0, Refusal::NoMajority(observed).into_finding());
         return;
     }
     let Some(next) = found.first() else { return };
@@ -110,10 +109,11 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
     });
 }
 
-/// Whether a repair replaces a member that is not healthy.
+/// Whether a repair replaces a member that is not healthy, or one whose data are discarded. That can leave only while all are healthy.
 pub(super) fn is_urgent(roster: &Roster, replacement: &Replacement) -> bool {
     let id: Option<MemberId> = replacement.spec.member_id.as_ref().and_then(|id| id.parse().ok());
-    let well = roster.voters.iter().any(|member| Some(member.id) == id && member.healthy);
+    let can_wait = |member: &Member| member.healthy && !(member.discarded && roster.all_healthy());
+    let well = roster.voters.iter().any(|member| Some(member.id) == id && can_wait(member));
     matches!(replacement.cause, ReplacementCause::BadData | ReplacementCause::Down) && !well
 }
 
@@ -226,7 +226,7 @@ pub(super) fn is_superseded(inputs: Inputs, member: &Member, replacement: &Repla
     matches!(
         replacement.cause,
         ReplacementCause::Moves | ReplacementCause::StorageEdited | ReplacementCause::SharesPlace
-    ) && !member.healthy
+    ) && (!member.healthy || member.discarded)
         && diagnose(inputs, member).is_some_and(leaves_first)
 }
 
@@ -288,15 +288,14 @@ fn down_too_long_since(inputs: Inputs, name: &str, pod: Option<&MemberPod>) -> O
     (observed.now.duration_since(since) >= limit).then_some(since)
 }
 
-/// The reason to replace this member, if a strict majority has the same data and this member has different ones. If
-/// etcd has raised the alarm for no particular member, a user must decide.
+/// The reason to replace a member whose data are discarded.
 fn differs(observed: &Observed, member: &Member) -> Option<Symptom<'static>> {
-    let hashes = observed.hashes.as_ref()?;
-    let Comparison::Differ(minority) = compare(hashes) else { return None };
-    let unnamed = |alarms: &QuorumAnswer| alarms.alarms.contains(&(MemberId(0), Alarm::Corrupt));
-    let unclear = observed.known_answers().any(|(_, answer)| answer.quorum.as_ref().is_some_and(unnamed));
-    (minority.contains(&member.id) && !unclear)
-        .then(|| Symptom::DataDiffer { others: hashes.len() - minority.len(), all: hashes.len() })
+    let dispute = observed.record.dispute.as_ref().filter(|_| member.discarded)?;
+    let compared = || dispute.members.iter().filter(|member| member.group.is_some());
+    Some(Symptom::DataDiffer {
+        others: compared().filter(|member| !member.discarded).count(),
+        all: compared().count(),
+    })
 }
 
 /// Whether the member is down for no other known reason. Errors of etcd or the guard, an invalid spec, and temporary

@@ -196,6 +196,10 @@ pub(super) enum Progress<'a> {
     VolumeHeld(&'a str),
     VolumeGone(&'a str),
     Stays(&'a str, Stays),
+    CopyDiffers {
+        learner: &'a str,
+        name: &'a str,
+    },
     Stopping(&'a str),
     Removing(&'a str),
     Preparing(&'a str),
@@ -232,6 +236,10 @@ impl fmt::Display for Progress<'_> {
             Self::VolumeGone(name) => {
                 write!(formatter, "The volume {name} is gone or being deleted, so a new one is created.")
             }
+            Self::CopyDiffers { learner, name } => write!(
+                formatter,
+                "The data of the new member {learner} differ from those of the voters, so it is removed and {name} stays. Check the node and the storage of {learner}."
+            ),
             Self::Stays(name, why) => write!(formatter, "{name} stays for now: {why}."),
             Self::Stopping(name) => {
                 write!(formatter, "{name} is stopped before it is removed, because its volume is used again.")

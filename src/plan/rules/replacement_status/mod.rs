@@ -13,6 +13,7 @@ use std::fmt::Display;
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::condition;
 use quorate_api::condition::{READY, RECONCILING, STALLED, Statement};
+use quorate_api::consistency::RemovalCheckState;
 use quorate_api::quantity::parse_bytes;
 use quorate_api::reason::Reason;
 use quorate_api::replacement::{
@@ -24,7 +25,7 @@ use self::messages::{Accepted, NoNode, Outcome, Progress, Rejection, Replacing, 
 use super::repair::{counts, is_superseded, is_urgent};
 use super::replacement::{How, Running, is_another_bad, is_one_of_several};
 use super::roster::{Member, Roster};
-use super::safety::Disruption;
+use super::safety::{Disruption, Stays};
 use super::{Plan, StatusUpdate, duration_or, is_usable, safety};
 use crate::observed::replacement::{Replacement, ReplacementCause};
 use crate::observed::{Inputs, Observed};
@@ -458,8 +459,10 @@ const STEPS: [&str; 6] = ["Preflight", "Stop", "RemoveOld", "AddLearner", "Catch
 /// If the member was to leave last, but has lost its data or its volume, it leaves first. Returns which volume the new
 /// member gets then.
 fn failed_meanwhile(roster: &Roster, replacement: &Running) -> Option<ReplacementVolume> {
-    let old = replacement.member(roster).filter(|old| replacement.how == How::AddFirst && old.is_down())?;
-    if !has_usable_volume(roster.inputs, replacement.name) {
+    let old = replacement
+        .member(roster)
+        .filter(|old| replacement.how == How::AddFirst && (old.is_down() || old.discarded))?;
+    if old.discarded || !has_usable_volume(roster.inputs, replacement.name) {
         return Some(ReplacementVolume::New);
     }
     let asked = &replacement.object.spec;
@@ -535,6 +538,23 @@ fn at(roster: &Roster, replacement: &Running, new: Option<&str>) -> Assessment {
             return running("Stop", Progress::Stopping(name));
         }
         return running("RemoveOld", Progress::Removing(name));
+    }
+    // The next copy of equal voters would probably differ, too.
+    if let Some(learner) = roster.learners.iter().find(|learner| learner.discarded)
+        && old.is_some()
+        && !roster.voters.iter().any(|voter| voter.discarded)
+    {
+        return Assessment::new(
+            Phase::Failed,
+            "Done",
+            Progress::CopyDiffers { learner: &learner.name, name },
+        );
+    }
+    if old.is_some() && observed.record.dispute.is_some() {
+        return running("CatchUp", Progress::Stays(name, Stays::DataDiffer));
+    }
+    if old.is_some() && observed.record.removal_state() == Some(RemovalCheckState::Waiting) {
+        return running("CatchUp", Progress::Stays(name, Stays::NotCompared));
     }
     let learner = new.and_then(|new| roster.learners.iter().find(|member| member.name == new));
     let Some(learner) = learner else {
