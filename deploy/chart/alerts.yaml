@@ -15,6 +15,26 @@ groups:
         annotations:
           description: '{{ $labels.cluster }} does not serve with quorum.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdclusternotready
+      - alert: EtcdDataDiffer
+        expr: >-
+          max by (cluster) (label_join(quorate_cluster_condition{type="DataConsistent", reason="DataDiffer"}, "cluster",
+          "/", "namespace", "name")) == 1
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          description: 'Members of {{ $labels.cluster }} have different data.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcddatadiffer
+      - alert: EtcdDataNotCompared
+        expr: >-
+          max by (cluster) (label_join(quorate_cluster_condition{type="DataConsistent", reason="DataNotCompared"}, "cluster",
+          "/", "namespace", "name")) == 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The data of the members of {{ $labels.cluster }} cannot be compared.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcddatanotcompared
       - alert: EtcdClusterNoFailureMargin
         expr: >-
           max by (cluster) (label_join(quorate_cluster_quorum_margin == 0 and on (namespace, name)

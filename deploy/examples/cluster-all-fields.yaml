@@ -128,6 +128,8 @@ spec:
     maxPerHour: 3
     # How long what a replaced member left is kept.
     keepOldData: 24h
+    # How often all data of all members are compared. Default: 1h for each started Gi.
+    compareInterval: 1h
   disruption:
     # true: members leave cordoned nodes by themselves, the new one first; none is evicted.
     surge: false

@@ -15,7 +15,7 @@ pub(crate) struct Drained(String);
 impl Drained {
     /// Drains the node of the cluster's members only; no other Pods are evicted.
     pub(crate) async fn of(node: &str) -> Self {
-        let (node, output) = Self::try_of(node, "140s").await;
+        let (node, output) = Self::try_of(node, if crate::support::full() { "900s" } else { "140s" }).await;
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         node
     }

@@ -345,6 +345,8 @@ fn a_member_that_shares_a_node_moves_only_to_a_better_node_and_is_tried_once_a_d
 #[test]
 fn a_volume_is_kept_when_the_user_removes_its_deletion_time() {
     let mut found = healthy();
+    let hash = quorate_etcd::hash::KeyHash::of_keys(7);
+    found.hashes = Some(found.record.members.values().map(|id| (*id, hash)).collect());
     found.record.next_serial = 4;
     let identity = Some((quorate_etcd::ClusterId(0xc1), MemberId(77)));
     let delete_after = found.now.checked_sub(jiff::SignedDuration::from_hours(1)).ok();

@@ -210,6 +210,7 @@ fn running(status: &EtcdClusterStatus) -> Summary {
     let member_down = is(status, condition::ALL_MEMBERS_HEALTHY, "False")
         || voters.is_some_and(|voters| voters.healthy < voters.total);
 
+    let data = find(status, condition::DATA_CONSISTENT).and_then(|data| Reason::parse(&data.reason));
     let kept_volumes = is(status, condition::FOREIGN_VOLUMES, "True");
     let (state, what) =
         if let Some(stalled) = find(status, condition::STALLED).filter(|one| one.status == "True") {
@@ -217,6 +218,8 @@ fn running(status: &EtcdClusterStatus) -> Summary {
             (State::Degraded, if undecided { KEPT_VOLUMES } else { "you have to act" }.to_owned())
         } else if let Some(alarm) = status.alarms.first() {
             (State::Degraded, format!("alarm {alarm}"))
+        } else if data == Some(Reason::DataDiffer) {
+            (State::Degraded, "members have different data".to_owned())
         } else if unsafe_quorum {
             (State::Degraded, "one failure from outage".to_owned())
         } else if is(status, condition::CERTIFICATES_VALID, "False") {
@@ -225,6 +228,8 @@ fn running(status: &EtcdClusterStatus) -> Summary {
             (State::Scaling, capacity(voters))
         } else if member_down {
             (State::Degraded, capacity(voters))
+        } else if data == Some(Reason::DataNotCompared) {
+            (State::Degraded, "the members' data could not be compared".to_owned())
         } else if is(status, condition::PAUSED, "True") {
             (State::Paused, "the operator changes nothing".to_owned())
         } else if kept_volumes {

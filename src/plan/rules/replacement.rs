@@ -101,7 +101,9 @@ impl<'a> Running<'a> {
 
     /// Whether a volume was created for the new member. One whose learner was removed cannot be used again.
     fn uses(&self, observed: &Observed, volume: &Volume) -> bool {
-        volume.replaces == Some(self.id) && volume.identity.is_none_or(|(_, id)| observed.record.has(id))
+        let was_removed =
+            |(cluster, id)| Some(cluster) == observed.record.cluster_id && !observed.record.has(id);
+        volume.replaces == Some(self.id) && !volume.identity.is_some_and(was_removed)
     }
 }
 

@@ -302,12 +302,13 @@ fn is_on_its_way(member: &MemberStatus) -> bool {
 /// Conditions that report a problem or current work, the worst first.
 fn abnormal(status: &EtcdClusterStatus) -> Vec<&Condition> {
     /// Types in the order of their importance, each with its normal status.
-    const WEIGHT: [(&str, &str); 10] = [
+    const WEIGHT: [(&str, &str); 11] = [
         (condition::STALLED, "False"),
         // It comes early, because a paused operator does not do what the other conditions announce.
         (condition::PAUSED, "False"),
         (condition::HANDOVER, "False"),
         (condition::READY, "True"),
+        (condition::DATA_CONSISTENT, "True"),
         (condition::ALL_MEMBERS_HEALTHY, "True"),
         (condition::QUORUM_SAFE, "True"),
         (condition::CERTIFICATES_VALID, "True"),
@@ -354,6 +355,8 @@ fn goes_without_saying(status: &EtcdClusterStatus, condition: &Condition) -> boo
     let single = Voters::of(status).is_some_and(|voters| voters.total == 1);
     match condition.type_.as_str() {
         condition::QUORUM_SAFE => down || single,
+        // What waits for a comparison says so itself.
+        condition::DATA_CONSISTENT => condition.reason == Reason::ComparingData.to_string(),
         // The table of members shows which ones are down.
         condition::ALL_MEMBERS_HEALTHY | condition::RECONCILING => down,
         // During the bootstrap everything is still being created.

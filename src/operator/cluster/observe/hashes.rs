@@ -186,6 +186,10 @@ impl HashRounds {
                 voters.at.ok_or("a member has stopped serving")?;
                 self.ask(context, observed, next);
             }
+            // Lists that cannot be read must not hide keys that differ.
+            Reply::Together(Err(_), Some(_)) if voters.at.is_some() => {
+                self.ask_all(context, observed, Depth::Keys, None)
+            }
             Reply::Together(compared, _) => {
                 let compared = compared?;
                 if is_large(observed) {

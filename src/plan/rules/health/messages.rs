@@ -384,7 +384,7 @@ impl fmt::Display for AlarmReport<'_> {
             ),
             AlarmState::CorruptUnnamed => write!(
                 formatter,
-                "etcd has raised the alarm CORRUPT without naming a member, and refuses writes. The operator changes nothing. Hashes of the members' data (HashKV at one revision): {}. If they differ, choose the right data with kubectl quorate resolve. Then disarm the alarm: kubectl quorate ctl {} --root -- alarm disarm.",
+                "etcd has raised the alarm CORRUPT without naming a member, and refuses writes. The operator changes nothing. Hashes of the members' data: {}. If they differ, choose the right data with kubectl quorate resolve. Then disarm the alarm: kubectl quorate ctl {} --root -- alarm disarm.",
                 observed.holdings(),
                 desired.name
             ),

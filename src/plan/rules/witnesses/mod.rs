@@ -16,6 +16,7 @@ mod removal;
 
 use quorate_api::cluster::RepairMode;
 use quorate_api::consistency::RemovalCheckState;
+use quorate_api::replacement::Phase;
 use quorate_etcd::flags::catch_up_entries;
 
 use self::messages::{Disputed, RemovalWaits};
@@ -26,6 +27,7 @@ use super::{Ensure, Plan, owns, safety};
 use crate::names;
 use crate::observed::Inputs;
 use crate::observed::record::Record;
+use crate::observed::replacement::Replacement;
 
 pub(super) use self::removal::Removal;
 
@@ -65,7 +67,13 @@ fn will_copy(roster: &Roster, voter: &Member) -> bool {
 pub(super) fn leaver<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
     let Inputs { desired, observed } = roster.inputs;
     let voters = roster.voters.len();
-    let blocks_a_repair = voters.is_multiple_of(2) && desired.spec.repair.mode == RepairMode::Auto;
+    let lacks_its_member = |replacement: &Replacement| {
+        let id = replacement.status.member_id.as_ref().and_then(|id| id.parse().ok());
+        replacement.phase() == Phase::Running && id.is_some_and(|id| !roster.lists(id))
+    };
+    let cannot_be_replaced =
+        voters == 2 || voters.is_multiple_of(2) && observed.replacements.iter().any(lacks_its_member);
+    let blocks_a_repair = cannot_be_replaced && desired.spec.repair.mode == RepairMode::Auto;
     let is_due =
         observed.record.dispute.as_ref()?.chosen.is_some() || voters > desired.replicas || blocks_a_repair;
     if !is_due || !roster.voters.iter().any(|voter| voter.healthy && !voter.discarded) {
