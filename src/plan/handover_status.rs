@@ -96,13 +96,19 @@ pub(crate) fn beside_guests(
             || matches!(finding.reason, Reason::ReconcileError | Reason::MembershipRefused)
     });
     let health = if voters > 0 { &count } else { &stage.message };
-    let statements = vec![
-        of(
+    let alarm =
+        findings.iter().find(|finding| matches!(finding.reason, Reason::NoSpaceAlarm | Reason::CorruptAlarm));
+    let ready = match alarm {
+        Some(alarm) if serves => of(READY, false, alarm.reason, &alarm.message),
+        Some(_) | None => of(
             READY,
             serves,
             if is_lost { Reason::QuorumLost } else { stage.reason },
             if serves { &count } else { &stage.message },
         ),
+    };
+    let statements = vec![
+        ready,
         of(ALL_MEMBERS_HEALTHY, healthy == voters && voters > 0, stage.reason, health),
         of(UP_TO_DATE, false, stage.reason, &stage.message),
         of(
