@@ -145,7 +145,10 @@ pub(super) fn leaving<'a>(roster: &'a Roster<'a>) -> Option<&'a Member<'a>> {
     let handover = desired.spec.handover.as_ref()?;
     let gives = handover.goal == Goal::Give && roster.healthy_guests() >= usize::from(handover.voters);
     let leaves = |member: &&Member| {
-        let is_lost = member.is_down() && member.defect().is_some();
+        // The guard's report of a defect goes with the Pod, which is deleted before the removal.
+        let is_stopped =
+            observed.record.leaving == Some(member.id) && member.pod.is_none_or(|pod| pod.deleting);
+        let is_lost = member.is_down() && (is_stopped || member.defect().is_some());
         // A healthy member that is needed for quorum runs until it is removed, as beside a single guest.
         let list = roster.size().saturating_sub(usize::from(member.healthy));
         (gives || is_lost) && safety::allows(roster, Disruption::Leave { member, list }).is_ok()
@@ -186,7 +189,11 @@ fn decision(roster: &Roster) -> Option<Record> {
     let next = unwanted_learner(roster).map(|(learner, _)| learner).or_else(|| leaving(roster));
     let differs = roster.learners.iter().find(|learner| has_other_data(roster, learner));
     let replay = record.replay.or_else(|| Some((differs?.id, applied(roster))));
-    let new = Record { leaving: next.map(|member| member.id).or(record.leaving), replay, ..record.clone() };
+    // One that is back in the Service stays, also when it loses its Pod later.
+    let serves = |member: &Member| member.healthy && member.pod.is_some_and(|pod| pod.voter_label);
+    let earlier =
+        record.leaving.filter(|id| !roster.voters.iter().any(|member| member.id == *id && serves(member)));
+    let new = Record { leaving: next.map(|member| member.id).or(earlier), replay, ..record.clone() };
     (new != *record).then_some(new)
 }
 
