@@ -1,15 +1,17 @@
-//! Each refusal of a handover, and a planted bug for each of its invariants.
+//! Each refusal of a handover, and guests for the random observations of `plan.rs`.
 
 use quorate_etcd::MemberId;
 use quorate_etcd::membership::Call;
 use quorate_etcd::survey::{Alarm, Answer, GuestMetrics, Inspection, ListedMember, Tokens};
-use quorate_fixtures::{CLUSTER, answer, cluster, desired, learner, list};
+use quorate_fixtures::{CLUSTER, answer, cluster, desired, learner};
 use quorate_plan::desired::Desired;
-use quorate_plan::invariants::{Violation, check};
 use quorate_plan::observed::Observed;
 use quorate_plan::observed::guests::{AskedGuest, GuestPod, Guests};
 use quorate_plan::rules::handover::refusal::before_first_member;
-use quorate_plan::rules::{MemberChange, Plan, Step, plan};
+use quorate_plan::rules::{Step, plan};
+use rand::RngExt;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
 use serde_json::json;
 
 const OLD: [MemberId; 3] = [MemberId(10), MemberId(11), MemberId(12)];
@@ -21,23 +23,29 @@ fn spec(goal: &str) -> Desired {
 
 /// Three healthy guests with equal keys, beside these members.
 fn mixed(voters: &[u64], learners: &[u64]) -> Observed {
+    with_guests(cluster(voters, learners), &OLD)
+}
+
+fn with_guests(mut observed: Observed, guests: &[MemberId]) -> Observed {
     let url = |id: MemberId, port| format!("http://old-{id}.old:{port}");
-    let mut listed = list(voters, learners);
-    listed.extend(OLD.map(|id| ListedMember {
+    let rows = guests.iter().map(|&id| ListedMember {
         id,
         name: format!("old-{id}"),
         peer_urls: vec![url(id, 2380)],
         client_urls: vec![url(id, 2379)],
         learner: false,
-    }));
-    let mut observed = cluster(voters, learners);
-    observed.survey.extend(voters.iter().map(|id| (format!("main-{id}"), Ok(answer(*id, &listed)))));
+    });
+    let listed: Vec<_> = observed.listed().unwrap_or_default().iter().cloned().chain(rows.clone()).collect();
+    for quorum in observed.survey.values_mut().flatten().flat_map(|answer| &mut answer.quorum) {
+        quorum.members.extend(rows.clone());
+    }
     let metrics =
         GuestMetrics { quota_bytes: Some(2 << 30), dialled: listed.iter().map(|member| member.id).collect() };
-    observed.record.guests = OLD.map(|id| (id, Some(url(id, 2379)))).into();
+    observed.record.guests = guests.iter().map(|&id| (id, Some(url(id, 2379)))).collect();
     observed.guests = Guests {
-        asked: OLD
-            .map(|id| {
+        asked: guests
+            .iter()
+            .map(|&id| {
                 (
                     id,
                     AskedGuest {
@@ -48,7 +56,7 @@ fn mixed(voters: &[u64], learners: &[u64]) -> Observed {
                     },
                 )
             })
-            .into(),
+            .collect(),
         entry: Some(Ok(answer(10, &listed))),
         inspection: Some(Ok(Inspection::default())),
         keys: Some(listed.iter().map(|member| (member.id, Some(7))).collect()),
@@ -163,34 +171,38 @@ fn a_silent_guest_stays_while_it_has_a_pod() {
     assert_eq!(calls(&desired, &observed), []);
 }
 
-/// The rules of `plan.rs` do not reach these, because its observations have no guests.
-pub(crate) const PLANTED: [(Violation, Option<Call>); 6] = [
-    (Violation::StopsBesideGuests, None),
-    (Violation::RunningGuestRemoved, Some(Call::Remove(MemberId(10)))),
-    (Violation::GuestsOutvoted, Some(Call::Promote(MemberId(2)))),
-    (Violation::KeysNotCompared, Some(Call::Promote(MemberId(2)))),
-    (Violation::SecondLearnerBesideGuests, Some(Call::AddLearner(String::new()))),
-    (Violation::UnsafePeerUrl, Some(Call::Update(MemberId(2), String::new()))),
-];
-
-#[test]
-fn a_planner_that_breaks_an_invariant_is_found() {
-    for (violation, call) in PLANTED {
-        let desired = spec(if violation == Violation::GuestsOutvoted { "Try" } else { "Take" });
-        let mut observed = mixed(&[0, 1], &[2]);
-        observed.guests.keys = None;
-        let members = observed.listed().unwrap().to_vec();
-        let change = |call| {
-            Step::Change(MemberChange {
-                via: "main-0".to_owned(),
-                calls: vec![call],
-                cluster_id: CLUSTER,
-                members,
-                leader: None,
-                why: String::new(),
-            })
-        };
-        let step = Some(call.map_or_else(|| Step::Defragment("main-1".to_owned()), change));
-        assert_eq!(check(&desired, &observed, &Plan { step, ..Plan::default() }), Some(violation));
+/// Adds a handover with any goal to an observation, and guests with up to three faults.
+pub(crate) fn any_handover(random: &mut StdRng, desired: &mut Desired, observed: Observed) -> Observed {
+    desired.spec.handover = spec(["Try", "Take", "Take", "Give"].choose(random).unwrap()).spec.handover;
+    let ids = &OLD[..*[1, 2, 3, 3].choose(random).unwrap()];
+    let mut observed = with_guests(observed, ids);
+    observed.guests.heard.clone_from([None, Some([].into()), Some(OLD.into())].choose(random).unwrap());
+    observed.record.leaving = random.random_bool(0.7).then(|| MemberId(random.random_range(0..5)));
+    for _ in 0..random.random_range(0..4) {
+        let (id, guests) = (*ids.choose(random).unwrap(), &mut observed.guests);
+        let guest = guests.asked.get_mut(&id).unwrap();
+        match random.random_range(0..12) {
+            0..4 => guest.answer = Err("refused".to_owned()),
+            4 => guest.answer.iter_mut().for_each(|answer| answer.quorum = None),
+            5 => guest.answer.iter_mut().for_each(|answer| answer.cluster_id.0 = 0xbad),
+            6 => guest.pod = Some(GuestPod { ip: None }),
+            7 => guest.metrics.iter_mut().for_each(|metrics| metrics.dialled.clear()),
+            8 => guests.keys = None,
+            9 => guests
+                .keys
+                .iter_mut()
+                .for_each(|keys| keys.extend([(MemberId(random.random_range(0..13)), Some(8))])),
+            10 => drop(observed.record.guests.remove(&id)),
+            _ => {
+                let of_guests = guests.asked.values_mut().map(|guest| &mut guest.answer);
+                observed
+                    .survey
+                    .values_mut()
+                    .chain(of_guests)
+                    .flatten()
+                    .for_each(|answer| answer.leader = Some(id));
+            }
+        }
     }
+    observed
 }

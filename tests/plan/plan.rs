@@ -185,7 +185,10 @@ fn variable<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
 
 /// Random observations, possible or not.
 fn any_state(random: &mut StdRng) -> (Desired, Observed) {
-    let (desired, mut observed) = any_cluster(random);
+    let (mut desired, mut observed) = any_cluster(random);
+    if random.random_bool(0.25) {
+        observed = crate::handover::any_handover(random, &mut desired, observed);
+    }
     for pod in observed.pods.values_mut() {
         let current = settings::hash(&desired);
         pod.settings.clone_from([Some(current), Some("older".to_owned()), None].choose(random).unwrap());
@@ -383,15 +386,18 @@ fn any_list(observed: &Observed) -> Vec<ListedMember> {
 
 #[test]
 fn no_observation_makes_the_planner_break_an_invariant() {
-    let mut acted = 0;
+    let (mut acted, mut beside_guests) = (0, 0);
     for seed in 0..seeds() {
         let (desired, observed) = any_state(&mut StdRng::seed_from_u64(seed));
         let plan = plan(&desired, &observed);
         acted += usize::from(plan.step.is_some() || !created(&plan, ObjectKind::Pod).is_empty());
+        beside_guests +=
+            usize::from(desired.spec.handover.is_some() && matches!(plan.step, Some(Step::Change(_))));
         let rule = check(&desired, &observed, &plan);
         assert_eq!(rule, None, "seed {seed}: {desired:#?}\n{observed:#?}\n{plan:#?}");
     }
     assert!(acted > 1000, "only {acted} plans did anything: the search looks at too little");
+    assert!(beside_guests > 20, "only {beside_guests} plans changed a member list with guests");
 }
 
 /// Turns the real planner's plan into a wrong one.
@@ -485,7 +491,15 @@ fn add(observed: &Observed, plan: Plan, number: u64) -> Plan {
     change(observed, plan, vec![Call::AddLearner(url)])
 }
 
-const BUGS: [(Violation, Bug); 42] = [
+const BUGS: [(Violation, Bug); 48] = [
+    (Violation::StopsBesideGuests, |_, observed, plan| restart(observed, plan, 1)),
+    (Violation::RunningGuestRemoved, |_, observed, plan| remove(observed, plan, 1)),
+    (Violation::GuestsOutvoted, |_, observed, plan| promote(observed, plan)),
+    (Violation::KeysNotCompared, |_, observed, plan| remove(observed, plan, 1)),
+    (Violation::SecondLearnerBesideGuests, |_, observed, plan| add(observed, plan, 50)),
+    (Violation::UnsafePeerUrl, |_, observed, plan| {
+        change(observed, plan, vec![Call::Update(MemberId(2), String::new())])
+    }),
     (Violation::ActsWhilePaused, |_, observed, plan| {
         create(plan, ObjectKind::Pod, named(observed.volumes.keys()))
     }),
@@ -619,8 +633,7 @@ fn nothing_of_a_plan_that_breaks_an_invariant_is_carried_out() {
 
 #[test]
 fn every_invariant_has_a_planner_that_breaks_it() {
-    let rules: BTreeSet<Violation> =
-        BUGS.iter().map(|(rule, _)| *rule).chain(crate::handover::PLANTED.map(|(rule, _)| rule)).collect();
+    let rules: BTreeSet<Violation> = BUGS.iter().map(|(rule, _)| *rule).collect();
     let named: BTreeSet<Violation> = Violation::ALL.iter().copied().collect();
     assert_eq!(named, rules, "left: invariants that are checked, right: those with a planted bug");
 }
