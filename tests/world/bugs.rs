@@ -25,9 +25,9 @@ use super::story::{Act, run_story};
 /// Each bug must be found within this many seeds.
 const SEEDS: u64 = 4_000;
 
-struct Bug {
-    rule: &'static str,
-    what: &'static str,
+pub(crate) struct Bug {
+    pub(crate) rule: &'static str,
+    pub(crate) what: &'static str,
     /// The seed that found it last. It is tried first, since searching for all bugs takes minutes.
     seed: u64,
     /// The search uses only stories with this theme.
@@ -35,7 +35,7 @@ struct Bug {
     planner: Planner,
 }
 
-fn precondition(name: &str, uid: &str, version: &str) -> Precondition {
+pub(crate) fn precondition(name: &str, uid: &str, version: &str) -> Precondition {
     Precondition {
         name: name.to_owned(),
         uid: uid.to_owned(),
@@ -44,7 +44,7 @@ fn precondition(name: &str, uid: &str, version: &str) -> Precondition {
     }
 }
 
-fn change(observed: &Observed, calls: Vec<Call>) -> Option<Step> {
+pub(crate) fn change(observed: &Observed, calls: Vec<Call>) -> Option<Step> {
     let (via, answer) = observed.known_answers().find(|(_, answer)| answer.quorum.is_some())?;
     Some(Step::Change(MemberChange {
         via: via.clone(),
@@ -56,13 +56,13 @@ fn change(observed: &Observed, calls: Vec<Call>) -> Option<Step> {
     }))
 }
 
-fn learners(observed: &Observed) -> Vec<MemberId> {
+pub(crate) fn learners(observed: &Observed) -> Vec<MemberId> {
     let listed = observed.listed().unwrap_or_default();
     listed.iter().filter(|member| member.learner).map(|member| member.id).collect()
 }
 
 /// As soon as one Pod is not ready, it deletes another (like a StatefulSet's rolling update, which asks no member).
-fn rolls_without_looking(desired: &Desired, observed: &Observed) -> Plan {
+pub(crate) fn rolls_without_looking(desired: &Desired, observed: &Observed) -> Plan {
     let good = plan(desired, observed);
     let troubled = observed.pods.values().any(|pod| !pod.ready);
     let next = observed.pods.iter().find(|(_, pod)| troubled && pod.ready && !pod.deleting);
@@ -228,7 +228,7 @@ fn takes_pods_for_members(desired: &Desired, observed: &Observed) -> Plan {
     plan(&seen, observed)
 }
 
-fn rewritten(mut plan: Plan, from: &str, to: &str) -> Plan {
+pub(crate) fn rewritten(mut plan: Plan, from: &str, to: &str) -> Plan {
     for item in &mut plan.ensure {
         if let Ensure::Create { kind: ObjectKind::Pod, manifest } = item {
             let text = manifest.to_string().replace(from, to);
@@ -510,7 +510,7 @@ fn cleans_up_while_asleep(desired: &Desired, observed: &Observed) -> Plan {
     }
 }
 
-const BUGS: [Bug; 40] = [
+pub(crate) const BUGS: &[Bug] = &[
     Bug {
         rule: "ESR",
         what: "needs a right that the chart does not grant",
@@ -577,7 +577,7 @@ const BUGS: [Bug; 40] = [
     Bug {
         rule: "ESR",
         what: "leaves the Pod that tried an edited spec",
-        seed: 1,
+        seed: 7,
         theme: None,
         planner: leaves_the_trial_pod,
     },
@@ -652,13 +652,7 @@ const BUGS: [Bug; 40] = [
         planner: founds_again,
     },
     Bug { rule: "I-8 leader", what: "removes the leader", seed: 2, theme: None, planner: removes_the_leader },
-    Bug {
-        rule: "I-10 names",
-        what: "uses a number again",
-        seed: 170,
-        theme: None,
-        planner: uses_names_again,
-    },
+    Bug { rule: "I-10 names", what: "uses a number again", seed: 30, theme: None, planner: uses_names_again },
     Bug {
         rule: "I-12 truth",
         what: "lets clients reach learners",
@@ -676,7 +670,7 @@ const BUGS: [Bug; 40] = [
     Bug {
         rule: "ESR",
         what: "forgets a member that was added, but not started",
-        seed: 20,
+        seed: 6,
         theme: None,
         planner: forgets_half_done_adds,
     },
@@ -792,7 +786,7 @@ fn every_planted_bug_is_found() {
 }
 
 /// Restarts main-1 if all three members serve. A write comes first, at which a story can hold the pass.
-fn restarts_after_a_write(_: &Desired, observed: &Observed) -> Plan {
+pub(crate) fn restarts_after_a_write(_: &Desired, observed: &Observed) -> Plan {
     let serving = observed.known_answers().filter(|(_, answer)| answer.quorum.is_some()).count();
     let Some(pod) = observed.pods.get("main-1").filter(|pod| serving == 3 && !pod.deleting) else {
         return Plan::default();
@@ -812,7 +806,8 @@ fn restarts_after_a_write(_: &Desired, observed: &Observed) -> Plan {
 fn a_restart_is_called_off_if_another_member_fails_after_the_look() {
     for (meanwhile, restarts) in [(Act::Put, true), (Act::Stop("main-2".to_owned()), false)] {
         let held = Act::Pass(0, Some(Fault::Hold(Moment::Named("PATCH Pod"))));
-        let acts = [Act::Create(3, "3.6", false), Act::Settle, held, meanwhile, Act::GoOn(0)];
+        let asked = Act::Restart("main-1".to_owned());
+        let acts = [Act::Create(3, "3.6", false), Act::Settle, asked, held, meanwhile, Act::GoOn(0)];
         let report = run_story(&acts, restarts_after_a_write);
         let journal = report.journal.join("\n");
         assert_eq!(report.violation, None, "{journal}");

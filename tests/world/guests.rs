@@ -1,6 +1,9 @@
 //! Handovers: an etcd that the operator does not run, and the user who follows the status. Its members behave like those of Bitnami's
 //! chart: one that was removed wipes its data and adds itself as a voter.
 
+use quorate_etcd::MemberId;
+use quorate_etcd::quorum::quorum;
+use quorate_etcd::survey::Alarm;
 use quorate_etcd::version::Minor;
 use quorate_plan::invariants::checked_plan;
 use quorate_support::size::quick_or_thorough;
@@ -46,6 +49,38 @@ fn serving(world: &mut World) -> Option<String> {
     processes.into_iter().find(|process| world.etcd.read(process).is_ok())
 }
 
+/// Such a process, and the ID that it lists for a member or guest.
+fn find(world: &mut World, name: &str) -> Option<(String, MemberId)> {
+    let process = serving(world)?;
+    let members = world.etcd.member_list(&process, true).ok()?;
+    Some((process, members.iter().find(|member| member.peer_url.contains(&format!("//{name}.")))?.id))
+}
+
+fn remove(world: &mut World, name: &str) {
+    if let Some((process, id)) = find(world, name) {
+        world.etcd.remove(&process, id).unwrap_or_default();
+    }
+}
+
+/// The operator disarms no alarm while there are guests.
+fn disarm(world: &mut World) {
+    let Some(process) = serving(world) else { return };
+    for (id, alarm) in world.etcd.alarms(&process).unwrap_or_default() {
+        world.etcd.disarm(&process, id, alarm).unwrap_or_default();
+    }
+}
+
+/// Whether too few voters have their data, as after a wipe of one of two.
+fn has_lost_majority(world: &World) -> bool {
+    let stored = world.disks.values().map(|disk| &disk.data).chain(world.guest_disks.values());
+    let running = world.etcd.running().filter_map(|process| world.etcd.data(process));
+    let kept: Vec<MemberId> =
+        stored.filter_map(|disk| disk.data.as_deref()).chain(running).map(|data| data.member).collect();
+    Truth::of(world).is_some_and(|truth| {
+        truth.voters.keys().filter(|id| kept.contains(id)).count() < quorum(truth.voters.len())
+    })
+}
+
 fn comes_back(world: &mut World, name: &str) {
     if world.etcd.data(name).is_some() {
         return;
@@ -65,6 +100,8 @@ fn comes_back(world: &mut World, name: &str) {
                 Disk::default(),
             );
         }
+        // Without its data it must leave first.
+        Some(_) | None if world.guest_disks.get(name) == Some(&Disk::default()) => remove(world, name),
         Some(_) | None => {
             if let Some(disk) = world.guest_disks.remove(name) {
                 start(world, name, Vec::new(), false, disk);
@@ -133,12 +170,15 @@ pub(crate) async fn perform(shared: &Shared, operators: &mut [Operator; 2], verb
         "stop" => stop(world, word),
         "start" => comes_back(world, word),
         "forge" => world.etcd.forge(word, super::story::FORGED),
-        "hook" => {
-            let own = Truth::of(world).and_then(|truth| {
-                truth.voters.into_iter().chain(truth.learners).find(|(_, name)| name == word)
-            });
-            if let Some(((id, _), process)) = own.zip(serving(world)) {
-                world.etcd.remove(&process, id).unwrap_or_default();
+        "hook" => remove(world, word),
+        "members" if word == "tls" => spec(world, "tls", json!({"plain": ["Peers", "Clients"]})),
+        "wipe" => {
+            stop(world, word);
+            world.guest_disks.entry(word.to_owned()).and_modify(|disk| *disk = Disk::default());
+        }
+        "alarm" => {
+            if let Some((process, id)) = find(world, word) {
+                world.etcd.raise(&process, id, Alarm::NoSpace).unwrap_or_default();
             }
         }
         "delete" => {
@@ -169,15 +209,18 @@ async fn finish(shared: &Shared, operators: &mut [Operator; 2], goal: &str) {
         let cluster = world.cluster().cloned().unwrap_or_default();
         let is_released = cluster["metadata"]["deletionTimestamp"].is_string()
             && cluster["metadata"]["finalizers"] == json!([]);
-        if world.violation.is_some() {
+        if world.violation.is_some() || has_lost_majority(world) && message.contains("no quorum") {
             return;
         }
         let has_ended = reason == "HandedOver" || is_released;
+        if has_ended || cluster["status"]["conditions"].to_string().contains("alarm") {
+            disarm(world);
+        }
         if has_ended && (goal == "Take" || world.put()) {
             let truth = Truth::of(world);
             let names = truth.iter().flat_map(Truth::names);
             if names.into_iter().any(|name| is_guest(&name) != (goal == "Give")) {
-                world.violate("H handover", "it has ended, and both sides are listed");
+                world.violate("I-12 truth", "reports the end of the handover, and both sides are listed");
             }
             if goal == "Take" {
                 spec(world, "handover", Value::Null);
@@ -213,12 +256,17 @@ fn story(seed: u64) -> Vec<Act> {
     let random = &mut StdRng::seed_from_u64(seed);
     let guests = *[1, 3, 3, 3, 5].choose(random).unwrap();
     let mut acts = vec![act(&format!("guests begin {guests}"))];
+    if seed.is_multiple_of(8) {
+        acts.push(act("guests members tls"));
+    }
+    // A second lost disk could take the majority in every state.
+    let mut has_wiped = false;
     for _ in 0..random.random_range(5..40) {
         let (guest, member) = (
             format!("old-{}", random.random_range(0..guests)),
             format!("main-{}", random.random_range(0..4)),
         );
-        acts.push(match random.random_range(0..40) {
+        acts.push(match random.random_range(0..54) {
             0..10 => Act::Work(random.random_range(1..15)),
             10..14 => act(&format!(
                 "guests goal {}",
@@ -235,6 +283,23 @@ fn story(seed: u64) -> Vec<Act> {
             28..33 => Act::Put,
             33..37 => Act::Pass(0, Some(Fault::Crash(Moment::Counted(random.random_range(1..8))))),
             37 => Act::Pass(0, Some(Fault::Lose(Moment::Counted(random.random_range(1..8))))),
+            38..40 => Act::HoldStep(random.random_range(0..2)),
+            40..42 => Act::Pass(
+                random.random_range(0..2),
+                Some(Fault::Hold(Moment::Counted(random.random_range(1..45)))),
+            ),
+            42..44 => Act::GoOn(random.random_range(0..2)),
+            44..47 => Act::Wait(*[500, 2000, 6000].choose(random).unwrap()),
+            47 => Act::Pass(0, Some(Fault::Fail(random.random_range(1..30), 500))),
+            48 => act(&format!("guests alarm {}", [guest, member].choose(random).unwrap())),
+            49..52 if !has_wiped => {
+                has_wiped = true;
+                if guests > 1 && random.random_bool(0.3) {
+                    act(&format!("guests wipe {guest}"))
+                } else {
+                    Act::Wipe(member)
+                }
+            }
             _ => Act::Pass(1, None),
         });
     }
@@ -281,6 +346,17 @@ fn a_handover_is_called_off_in_every_state() {
             "guests begin 3; guests goal Take; work 80; {}expect voters {}; guests finish Give; expect voters 3",
             stops(stopped),
             6 - stopped
+        ));
+    }
+}
+
+/// The search seldom holds these very requests.
+#[test]
+fn a_held_step_is_called_off_or_excused() {
+    let taken = "guests begin 3; guests goal Take; work 40; guests stop old-2; wait 6000ms";
+    for (held, outcome) in [("member list", "voters 6"), ("remove", "events excused: MemberReturned")] {
+        run(&format!(
+            "{taken}; pass A held before {held}; guests start old-2; wait 2000ms; go-on A; expect {outcome}; guests finish Take"
         ));
     }
 }

@@ -7,16 +7,15 @@ use quorate_api::quantity::parse_bytes;
 use quorate_etcd::identity::bootstrap_member_id;
 use quorate_etcd::membership::Call;
 use quorate_etcd::quorum::quorum;
+use quorate_etcd::version::Minor;
 use quorate_etcd::{ClusterId, MemberId};
 use quorate_plan::names;
 use serde_json::Value;
 
 use super::apiserver::{Request, has_voter_label, identity, name_of, text, uid_of};
+use super::delay::{Excuse, Read, count_if, excuses};
 use super::etcd::{self, Millis, Start};
-use super::{CLUSTER, World, kubelet, size, strangers};
-
-/// The greatest age of observations that are acted on: the time limits of a request and of the survey before it.
-const FRESH: Millis = 15_000;
+use super::{CLUSTER, World, handover_invariants, kubelet, size, status, strangers};
 
 /// How old the Pods can be that a pass without delays has read.
 const PASS: Millis = 1_000;
@@ -45,12 +44,10 @@ pub(crate) struct Witness {
     durable: BTreeMap<String, DurableMarks>,
     /// The etcd clusters to which clients have written, by the EtcdCluster's UID.
     served: BTreeMap<String, BTreeSet<ClusterId>>,
-    /// When each member last failed to answer.
-    silent: BTreeMap<MemberId, Millis>,
+    /// For each Pod of a delayed reconcile, by its UID: the format of its data when that began to observe.
+    formats: BTreeMap<String, Option<Minor>>,
     /// The spec from which each Pod was created, by the Pod's UID.
     specs: BTreeMap<String, Value>,
-    /// Whether a user has ever asked for all members to stop.
-    pub(crate) slept: bool,
     /// The UID of the EtcdCluster whose data the current one is to go on with.
     pub(crate) reapplied: Option<String>,
     /// Names of members that were removed.
@@ -134,7 +131,13 @@ pub(crate) fn after_effect(world: &mut World, before: Option<&Truth>) {
         && before.cluster == after.cluster
         && before.has_quorum()
         && !after.has_quorum()
-        && !hibernates(world)
+        && !failed_in_flight(world, |then, truth| {
+            let is_stopped = |id| before.alive.contains(id) && !after.alive.contains(id);
+            let was_alive =
+                |id| truth.alive.contains(id) || truth.learners.contains_key(id) && answers(then, *id);
+            after.voters.keys().filter(|id| was_alive(*id) && !is_stopped(*id)).count()
+                >= quorum(after.voters.len())
+        })
     {
         let sum = format!(
             "{} of {} voters alive before, {} of {} after",
@@ -147,15 +150,48 @@ pub(crate) fn after_effect(world: &mut World, before: Option<&Truth>) {
     }
 }
 
-/// Whether a user has asked for all members to stop. A pass that was held may still stop one after the cluster was woken.
-fn hibernates(world: &World) -> bool {
-    let asked = world.cluster().is_some_and(|cluster| cluster["spec"]["state"] == "Hibernated");
+/// Whether a step was right at the last check before it, and a member has failed while the request itself was held.
+fn failed_in_flight(world: &mut World, was_right: impl Fn(&World, &Truth) -> bool) -> bool {
+    world.reads.is_request_held && excuses(world, Excuse::MemberFailed, &Read::Pods, was_right)
+}
+
+/// Whether the members may stop: a user has asked for it, and the Service leads to none. Scaling and replacements end
+/// first, unless the data are discarded.
+fn hibernates(world: &World, truth: &Truth) -> bool {
+    let Some(cluster) = world.cluster() else { return false };
+    let spec = &cluster["spec"];
     let ordered = super::restores::order(world).is_some_and(|order| order.contains("\"Stop\""));
-    asked || ordered || world.stale && world.witness.slept
+    let pods = || {
+        let stays = |pod: &&Value| pod["metadata"]["deletionTimestamp"].is_null();
+        truth.voters.values().filter_map(|name| world.api.get("Pod", name)).filter(stays)
+    };
+    let is_finished = || {
+        spec["replicas"] == truth.voters.len()
+            && truth.learners.is_empty()
+            && world.api.all("EtcdMemberReplacement").all(|one| one["status"]["phase"] != "Running")
+    };
+    let asked = spec["state"] == "Hibernated"
+        && (spec["startFrom"]["givesUp"] == truth.cluster.to_string() || is_finished());
+    (asked || ordered) && !pods().any(has_voter_label)
+}
+
+fn answers(world: &World, id: MemberId) -> bool {
+    world.etcd.running().any(|process| world.etcd.status(process).is_ok_and(|status| status.member == id))
+}
+
+pub(crate) fn reads_with_quorum(world: &World, id: MemberId) -> bool {
+    let is_it = |process: &&str| world.etcd.data(process).is_some_and(|data| data.member == id);
+    // A read lets the member catch up, which a check must not cause.
+    world.etcd.running().filter(is_it).any(|process| world.etcd.clone().read(process).is_ok())
+}
+
+/// The EtcdCluster with which a delayed observation began.
+fn cluster_as_read(world: &World) -> Option<&Value> {
+    world.reads.since(&Read::Observation).first()?.cluster()
 }
 
 /// Before a write to Kubernetes.
-pub(crate) fn before_write(world: &mut World, request: &Request, known: &Known) {
+pub(crate) fn before_write(world: &mut World, request: &Request) {
     let conditions = request.body["status"]["conditions"].as_array().into_iter().flatten();
     if let Some(mistake) = conditions.into_iter().find(|one| one["reason"] == "InvariantViolated") {
         world.violate("judge", &mistake["message"].to_string());
@@ -165,7 +201,7 @@ pub(crate) fn before_write(world: &mut World, request: &Request, known: &Known) 
     };
     match (request.method.as_str(), request.kind) {
         ("POST", "Pod") if request.evicts => restarts(world, request, &truth),
-        ("DELETE", "Pod") => deletes_pod(world, request, &truth, known),
+        ("DELETE", "Pod") => deletes_pod(world, request, &truth),
         ("DELETE", "PersistentVolumeClaim") => deletes_volume(world, request, &truth),
         ("DELETE", "Secret" | "Service" | "ConfigMap") => {
             world.violate("I-11 belongings", "deletes what members need");
@@ -173,7 +209,7 @@ pub(crate) fn before_write(world: &mut World, request: &Request, known: &Known) 
         ("POST", "Pod") => makes_pod(world, request),
         ("POST", "EtcdMemberReplacement") => gives_up(world, request, &truth),
         ("PATCH", "Pod") => labels_pod(world, request, &truth),
-        ("PATCH", "EtcdCluster") if request.status => check_status_write(world, request, &truth),
+        ("PATCH", "EtcdCluster") if request.status => status::before_write(world, request, &truth),
         _ => {}
     }
 }
@@ -184,9 +220,12 @@ fn before_record(world: &mut World, request: &Request) {
     let pod = existing(world, request).filter(|pod| named.is_null() || *named == uid_of(pod));
     let owner = &pod.unwrap_or(&request.body)["metadata"]["labels"][names::CLUSTER_UID];
     let is_unrecorded = |cluster: &&Value| cluster["status"]["clusterID"].is_null();
-    if world.cluster().filter(is_unrecorded).is_some_and(|cluster| !world.stale || *owner == uid_of(cluster))
+    let is_of_former = world.cluster().is_some_and(|cluster| *owner != uid_of(cluster))
+        && cluster_as_read(world).is_some_and(|read| !is_unrecorded(&read));
+    if world.cluster().as_ref().is_some_and(is_unrecorded)
         && request.kind == "Pod"
         && request.body["metadata"]["labels"]["quorate.dev/role"] == "voter"
+        && !count_if(world, Excuse::ClusterRecreated, is_of_former)
     {
         world.violate("I-12 record first", "lets clients in before the cluster is on record");
     }
@@ -225,38 +264,46 @@ fn foreign(world: &mut World, request: &Request) {
     }
 }
 
-fn deletes_pod(world: &mut World, request: &Request, truth: &Truth, known: &Known) {
+fn deletes_pod(world: &mut World, request: &Request, truth: &Truth) {
     let Some(pod) = existing(world, request).filter(|pod| applies(pod, request)) else { return };
     let (name, process) = identity(pod);
-    // The request may have been held until the scale-down was taken back. No precondition can name another object.
-    let was_leaving = world.stale && is_spare(pod, &known.spec, truth);
-    if hibernates(world) {
-        return;
-    }
     size::deletes(world, truth, &process);
     let Ok(status) = world.etcd.status(&process) else { return };
     if world.etcd.read(&process).is_err() {
         return;
     }
     let votes = truth.voters.contains_key(&status.member) && status.cluster == truth.cluster;
-    let late =
-        world.stale && world.witness.silent.get(&status.member).is_some_and(|at| world.now - at < FRESH);
-    let silent = late || world.unreachable.contains(&name);
-    // The only member of a cluster cannot restart without an outage.
-    if (world.stale || has_cause(world, truth, &process)) && truth.voters.len() == 1 {
+    if !votes || world.unreachable.contains(&name) || was_silent(world, &name, status.member) {
         return;
     }
-    if votes && !silent && truth.has_quorum() && truth.alive.len() - 1 < quorum(truth.voters.len()) {
-        world.violate("I-1 quorum", &format!("deletes the Pod of {name}, which the quorum needs"));
-    } else if votes && Some(status.member) == truth.leader && !silent {
-        world.violate("I-8 leader", &format!("deletes the Pod of the leader {name}"));
-    } else if votes
-        && !silent
-        && !((was_leaving || asked_for(world, &name, status.member) || has_cause(world, truth, &process))
-            && truth.alive.len() == truth.voters.len())
+    handover_invariants::stops(world, truth, &name);
+    let was_spare =
+        |_: &World, truth: &Truth| truth.alive.len() == truth.voters.len() && truth.voters.len() > 2;
+    if truth.has_quorum()
+        && truth.alive.len() - 1 < quorum(truth.voters.len())
+        && !failed_in_flight(world, was_spare)
     {
-        world.violate("I-2 restraint", &format!("deletes the Pod of {name}, which serves"));
+        world.violate("I-1 quorum", &format!("deletes the Pod of {name}, which the quorum needs"));
+    } else if is_known_leader(world, truth, status.member) {
+        world.violate("I-8 leader", &format!("deletes the Pod of the leader {name}"));
+    } else {
+        let is_wanted = |world: &World, truth: &Truth| {
+            asked_for(world, status.member) || has_cause(world, truth, &process)
+        };
+        if truth.alive.len() < truth.voters.len() && !failed_in_flight(world, was_spare)
+            || !is_wanted(world, truth)
+                && !excuses(world, Excuse::CauseReverted, &Read::Observation, is_wanted)
+        {
+            world.violate("I-2 restraint", &format!("deletes the Pod of {name}, which serves"));
+        }
     }
+}
+
+/// Whether a member did not serve the operator when it was asked last, before a delay.
+fn was_silent(world: &mut World, name: &str, id: MemberId) -> bool {
+    excuses(world, Excuse::MemberReturned, &Read::Member(name.to_owned()), |then, _| {
+        then.unreachable.contains(name) || !reads_with_quorum(then, id)
+    })
 }
 
 /// The fields of the spec that members take over only by a restart.
@@ -267,6 +314,20 @@ const RESTART: [&str; 8] =
 pub(crate) fn created(world: &mut World, pod: &str, known: &Known) {
     let pod: Value = serde_json::from_str(pod).unwrap();
     world.witness.durable.insert(uid_of(&pod).to_owned(), known.durable.clone());
+    if let Some(then) = world.reads.since(&Read::Observation).first() {
+        let running = then.pod(name_of(&pod)).and_then(|(_, process)| then.etcd.data(&process));
+        let stored = || {
+            then.disks
+                .get(uid_of(then.api.get("PersistentVolumeClaim", name_of(&pod))?))?
+                .data
+                .data
+                .as_deref()
+        };
+        world
+            .witness
+            .formats
+            .insert(uid_of(&pod).to_owned(), running.or_else(stored).map(|data| data.format));
+    }
     let mut spec = known.spec.clone();
     let etcd = &pod["spec"]["containers"][0];
     // After a failed trial a Pod gets the resources of an earlier spec.
@@ -314,19 +375,41 @@ fn has_cause(world: &World, truth: &Truth, process: &str) -> bool {
         || !has_voter_label(pod) && (is_replaced || cluster["spec"]["handover"]["goal"] == "Give")
 }
 
+/// The same, now or as it was read.
+fn had_cause(world: &mut World, truth: &Truth, process: &str) -> bool {
+    has_cause(world, truth, process)
+        || excuses(world, Excuse::CauseReverted, &Read::Observation, |then, truth| {
+            has_cause(then, truth, process)
+        })
+}
+
 /// Whether a member was taken out of the Service, and this spec has fewer replicas than there are voters.
 fn is_spare(pod: &Value, spec: &Value, truth: &Truth) -> bool {
     !has_voter_label(pod)
         && spec["replicas"].as_u64().is_some_and(|replicas| truth.voters.len() as u64 > replicas)
 }
 
-/// Whether a request restarts the only member of a cluster.
-pub(crate) fn restarts_alone(world: &World, request: &Request, truth: Option<&Truth>) -> bool {
-    let pod = existing(world, request).filter(|_| request.kind == "Pod");
-    truth.is_some_and(|truth| truth.voters.len() == 1)
-        && (request.evicts || request.method == "DELETE")
-        // The request may have been held until the edit was taken back.
-        && pod.zip(truth).is_some_and(|(pod, truth)| world.stale || has_cause(world, truth, uid_of(pod)))
+/// Whether a request stops a voter for hibernation, or restarts the only one. Neither is possible without an outage.
+pub(crate) fn may_end_service(world: &mut World, request: &Request, truth: &Truth) -> bool {
+    let stops = request.kind == "Pod" && (request.evicts || request.method == "DELETE");
+    let pod = existing(world, request).filter(|pod| stops && applies(pod, request));
+    let Some((name, process)) = pod.map(identity) else { return false };
+    let Some(id) =
+        world.etcd.data(&process).map(|data| data.member).filter(|id| truth.voters.contains_key(id))
+    else {
+        return false;
+    };
+    if !request.evicts
+        && (hibernates(world, truth) || excuses(world, Excuse::ClusterWoken, &Read::Observation, hibernates))
+    {
+        return true;
+    }
+    let is_alone =
+        truth.voters.len() == 1 && (had_cause(world, truth, &process) || was_silent(world, &name, id));
+    if is_alone && !request.evicts {
+        size::deletes(world, truth, &process);
+    }
+    is_alone
 }
 
 /// A healthy member is restarted only for an edit or on request, while all voters are alive, and the leader only if it is alone.
@@ -334,31 +417,28 @@ fn restarts(world: &mut World, request: &Request, truth: &Truth) {
     let Some(pod) = existing(world, request).filter(|pod| applies(pod, request)) else { return };
     let (name, process) = identity(pod);
     let Ok(status) = world.etcd.status(&process) else { return };
-
-    // The request may have been held until the edit was taken back.
-    if !has_cause(world, truth, &process) && !world.stale {
+    handover_invariants::stops(world, truth, &name);
+    if !had_cause(world, truth, &process) {
         world.violate("I-2 restraint", &format!("restarts {name}, whose spec has not changed"));
     } else if is_one_down(world, truth) {
         world.violate("I-1 quorum", &format!("restarts {name} while another member is down"));
-    } else if is_known_leader(world, truth, status.member) && truth.voters.len() > 1 {
+    } else if is_known_leader(world, truth, status.member) {
         world.violate("I-8 leader", &format!("restarts the leader {name}"));
     }
 }
 
 /// Whether this member leads, and the operator can know it: a delayed pass has only the members' last answers.
-fn is_known_leader(world: &World, truth: &Truth, id: MemberId) -> bool {
-    truth.leader == Some(id) && (!world.stale || world.named_leaders.contains(&id))
+fn is_known_leader(world: &mut World, truth: &Truth, id: MemberId) -> bool {
+    let read = Read::Member(truth.voters.get(&id).cloned().unwrap_or_default());
+    truth.leader == Some(id)
+        && !excuses(world, Excuse::LeaderChanged, &read, |_, truth| truth.leader != Some(id))
 }
 
-/// Whether a user or a repair has requested the replacement of this member on the same volume. If the replacement was taken
-/// back while a pass was held, its mark on the volume still shows it.
-fn asked_for(world: &World, name: &str, id: MemberId) -> bool {
-    let claim = world.api.get("PersistentVolumeClaim", name);
-    let marked = claim.and_then(|claim| claim["metadata"]["annotations"][names::INTENT].as_str());
-    (world.stale && marked.is_some_and(|intent| intent.starts_with("wipe")))
-        || world.api.all("EtcdMemberReplacement").any(|replacement| {
-            replacement["status"]["memberID"] == id.to_string() && replacement["status"]["volume"] == "Keep"
-        })
+/// Whether a user or a repair has requested the replacement of this member on the same volume.
+fn asked_for(world: &World, id: MemberId) -> bool {
+    world.api.all("EtcdMemberReplacement").any(|replacement| {
+        replacement["status"]["memberID"] == id.to_string() && replacement["status"]["volume"] == "Keep"
+    })
 }
 
 fn deletes_volume(world: &mut World, request: &Request, truth: &Truth) {
@@ -383,9 +463,13 @@ fn makes_pod(world: &mut World, request: &Request) {
     // A pass that was held since before the cluster was recorded may still create such a Pod: etcd finds data on the
     // volume then and ignores the flag.
     let name = text(&request.body, "/metadata/name").unwrap_or_default();
-    let is_new =
-        !world.stale && world.api.get("Pod", &name).is_none() && name != names::trial(super::CLUSTER);
-    if is_new && request.body.to_string().contains("--initial-cluster-state=new") {
+    let is_new = world.api.get("Pod", &name).is_none() && name != names::trial(super::CLUSTER);
+    let was_unrecorded =
+        cluster_as_read(world).is_some_and(|cluster| cluster["status"]["clusterID"].is_null());
+    if is_new
+        && request.body.to_string().contains("--initial-cluster-state=new")
+        && !count_if(world, Excuse::ClusterRecorded, was_unrecorded)
+    {
         world.violate("I-5 one bootstrap", "founds a cluster that is on record");
     }
 }
@@ -410,38 +494,19 @@ fn labels_pod(world: &mut World, request: &Request, truth: &Truth) {
         data.cluster == truth.cluster && others.into_iter().any(is_it)
     });
     // A removal does not change the Pod, so no precondition stops a held pass. The removed member answers no client.
-    let removed_meanwhile = world.stale
-        && !request.body["metadata"]["resourceVersion"].is_null()
+    let is_removed = !request.body["metadata"]["resourceVersion"].is_null()
         && !truth.names().contains(&name)
         && world
             .pod(&name)
             .map(|(_, process)| process)
             .is_some_and(|process| world.etcd.read(&process).is_err());
-    if voter && !ends && !known && !removed_meanwhile && !truth.voters.values().any(|member| *member == name)
-    {
-        world.violate("I-12 truth", &format!("lets clients in to {name}, which does not vote"));
-    }
-}
-
-/// `Ready=True` may be written only while a member can answer a linearizable read.
-fn check_status_write(world: &mut World, request: &Request, truth: &Truth) {
-    let current = world.cluster().map(|cluster| cluster["metadata"]["resourceVersion"].clone());
-    if current.as_ref() != Some(&request.body["metadata"]["resourceVersion"]) {
+    let votes = |truth: &Truth| truth.voters.values().any(|member| *member == name);
+    if !voter || ends || known || votes(truth) {
         return;
     }
-    let conditions = request.body["status"]["conditions"].as_array().cloned().unwrap_or_default();
-    let ready = conditions.iter().any(|one| one["type"] == "Ready" && one["status"] == "True");
-    let processes: Vec<String> = world.etcd.running().map(str::to_owned).collect();
-    let serves = processes.iter().any(|process| {
-        world.etcd.status(process).is_ok_and(|status| status.cluster == truth.cluster)
-            && world.etcd.read(process).is_ok()
-    });
-    let just_now =
-        truth.voters.keys().all(|id| world.witness.silent.get(id).is_none_or(|at| world.now - at > FRESH));
-    // A delayed pass has only the members' last answers.
-    let has_served = world.stale && !world.named_leaders.is_empty();
-    if ready && !serves && just_now && !has_served {
-        world.violate("I-12 truth", "says Ready while no member can read with quorum");
+    if !is_removed || !excuses(world, Excuse::MemberListChanged, &Read::Observation, |_, truth| votes(truth))
+    {
+        world.violate("I-12 truth", &format!("lets clients in to {name}, which does not vote"));
     }
 }
 
@@ -450,24 +515,24 @@ pub(crate) fn before_call(world: &mut World, truth: Option<&Truth>, call: &Call)
     // If the EtcdCluster is deleted, a held pass may still change the member list of its remains: they serve no client
     // any more.
     let Some(truth) = truth else { return };
+    handover_invariants::before_call(world, truth, call);
     match call {
         Call::Remove(id) if truth.voters.contains_key(id) => {
-            if truth.alive.contains(id)
-                && truth.voters.get(id).is_some_and(|name| super::guests::is_guest(name))
-                && !world.stale
-            {
-                world.violate("H-2 guests", "removes a guest that runs");
-            }
             if is_known_leader(world, truth, *id) {
                 world.violate("I-8 leader", "removes the leader");
             }
             size::removes(world, truth, *id);
-            if lacks_only_room(world, truth, *id) {
+            if lacks_only_room(world, truth, *id)
+                && !excuses(world, Excuse::CauseReverted, &Read::Observation, |then, truth| {
+                    !lacks_only_room(then, truth, *id)
+                })
+            {
                 world.violate("I-2 patience", "removes a member that lacks only disk space or memory");
             }
             if truth.alive.contains(id)
                 && truth.alive.len() < truth.voters.len()
-                && !recently_silent(world, truth)
+                && !was_silent(world, &truth.voters[id], *id)
+                && truth.voters.keys().any(|other| is_known_down(world, truth, *other))
             {
                 world.violate("I-2 restraint", "removes a voter while another is down");
             }
@@ -482,20 +547,35 @@ pub(crate) fn before_call(world: &mut World, truth: Option<&Truth>, call: &Call)
                 .to_owned();
             // A member that is replaced on its own volume keeps its name: the incarnation on the volume tells the two
             // apart.
-            let claim = world.api.get("PersistentVolumeClaim", &name);
-            let again =
-                claim.is_some_and(|claim| claim["metadata"]["annotations"]["quorate.dev/incarnation"] != "0");
+            let is_again = |world: &World| {
+                let claim = world.api.get("PersistentVolumeClaim", &name);
+                claim.is_some_and(|claim| claim["metadata"]["annotations"]["quorate.dev/incarnation"] != "0")
+            };
             // The call may arrive after another operator has added and removed this learner, and the member list is the
             // same as before: the caller cannot detect that. The second learner never gets the volume, which carries
             // the ID of the first.
-            if world.witness.former.contains(&name) && !again && !world.stale {
+            if world.witness.former.contains(&name)
+                && !is_again(world)
+                && !excuses(world, Excuse::MemberListChanged, &Read::Observation, |then, _| {
+                    !then.witness.former.contains(&name) || is_again(then)
+                })
+            {
                 world.violate("I-10 names", &format!("{name} is used for a second member"));
             }
             // A call that was held for long is refused by etcd itself (`--max-learners`).
-            if truth.learners.len() >= 2 && !world.stale {
+            if truth.learners.len() >= 2
+                && !excuses(world, Excuse::MemberListChanged, &Read::MemberList, |_, truth| {
+                    truth.learners.len() < 2
+                })
+            {
                 world.violate("I-2 restraint", "adds a third learner");
             }
-            if truth.voters.len() % 2 == 1 && is_one_down(world, truth) {
+            if truth.voters.len() % 2 == 1
+                && is_one_down(world, truth)
+                && !excuses(world, Excuse::MemberListChanged, &Read::MemberList, |_, truth| {
+                    truth.voters.len() % 2 == 0
+                })
+            {
                 world.violate("I-2 restraint", "grows while a voter is down");
             }
         }
@@ -513,6 +593,17 @@ pub(crate) fn before_call(world: &mut World, truth: Option<&Truth>, call: &Call)
 fn gives_up(world: &mut World, request: &Request, truth: &Truth) {
     let id = text(&request.body, "/spec/memberID").and_then(|id| id.parse::<MemberId>().ok());
     let Some((id, name)) = id.and_then(|id| Some((id, truth.voters.get(&id)?.clone()))) else { return };
+    if is_only_unseen(world, truth, id)
+        && !excuses(world, Excuse::MemberReturned, &Read::Observation, |then, truth| {
+            !is_only_unseen(then, truth, id)
+        })
+    {
+        world.violate("I-2 patience", &format!("replaces {name}, a voter that other members reach"));
+    }
+}
+
+fn is_only_unseen(world: &World, truth: &Truth, id: MemberId) -> bool {
+    let Some(name) = truth.voters.get(&id).cloned() else { return false };
     let processes: Vec<String> = world.etcd.running().map(str::to_owned).collect();
     let data = processes.iter().filter_map(|process| world.etcd.data(process)).find(|data| data.member == id);
     let forged = data.is_none_or(|data| data.store.keys.range(super::story::FORGED..).next().is_some());
@@ -532,9 +623,7 @@ fn gives_up(world: &mut World, request: &Request, truth: &Truth) {
         world.api.get(kind, &name).is_some_and(|object| !object["metadata"]["deletionTimestamp"].is_null())
     };
     let is_doomed = ends("Pod") && ends("PersistentVolumeClaim");
-    if unseen && reached && !forged && !is_doomed && !world.stale {
-        world.violate("I-2 patience", &format!("replaces {name}, a voter that other members reach"));
-    }
+    unseen && reached && !forged && !is_doomed
 }
 
 /// Whether a member lacks only disk space or memory, and neither the spec nor a user wants it removed.
@@ -562,20 +651,26 @@ fn lacks_only_room(world: &World, truth: &Truth, id: MemberId) -> bool {
         disk.node.as_ref().is_some_and(|node| world.nodes.get(node) == Some(&true) && takes_pods(node));
     let goes = !claim["metadata"]["deletionTimestamp"].is_null();
     let trusted = disk.stamp.is_some() && !disk.damaged && known && !forged && data.member == id;
-    (disk.full || world.starving.contains(name)) && trusted && node_is_up && !goes && !world.stale
+    (disk.full || world.starving.contains(name)) && trusted && node_is_up && !goes
 }
 
 /// Whether a voter is down, and the operator can know it. It cannot know of one that is evicted after it has read the Pods.
-fn is_one_down(world: &World, truth: &Truth) -> bool {
-    let lately = |name: &String| world.evicted.get(name).is_some_and(|at| world.now - at < PASS);
-    truth.voters.iter().any(|(id, name)| !truth.alive.contains(id) && !lately(name))
-        && !recently_silent(world, truth)
+fn is_one_down(world: &mut World, truth: &Truth) -> bool {
+    truth.voters.iter().any(|(id, name)| {
+        world.evicted.get(name).is_none_or(|at| world.now - at >= PASS) && is_known_down(world, truth, *id)
+    })
 }
 
-/// Whether a voter fell silent so late that the operator may not have seen it yet.
-fn recently_silent(world: &World, truth: &Truth) -> bool {
-    let late = |id| world.witness.silent.get(id).is_some_and(|at| world.now - at < FRESH);
-    world.stale && truth.voters.keys().any(late)
+/// Whether a voter is down, and its last answer or its Pod has shown that.
+fn is_known_down(world: &mut World, truth: &Truth, id: MemberId) -> bool {
+    if truth.alive.contains(&id) {
+        return false;
+    }
+    let asked = Read::Member(truth.voters[&id].clone());
+    let has_answered = answers(world.reads.since(&asked).first().map_or(&*world, |then| then), id);
+    !excuses(world, Excuse::MemberFailed, &Read::Pods, |_, truth| {
+        !truth.voters.contains_key(&id) || has_answered && truth.alive.contains(&id)
+    })
 }
 
 /// Before a learner becomes a voter, both its volume and the status must record its ID, and it must reach the leader.
@@ -592,7 +687,11 @@ fn promotes(world: &mut World, truth: &Truth, id: MemberId) {
         world.violate("I-4 no amnesia", &format!("promotes {name}, which is not on record"));
     }
     let process = world.pod(&name).map(|(_, process)| process);
-    if !world.stale && process.is_some_and(|process| world.etcd.is_cut_from_leader(&process)) {
+    let is_cut =
+        |world: &World| process.as_ref().is_some_and(|process| world.etcd.is_cut_from_leader(process));
+    if is_cut(world)
+        && !excuses(world, Excuse::LearnerCutOff, &Read::LearnerReadiness, |then, _| !is_cut(then))
+    {
         world.violate("I-1 quorum", &format!("promotes {name}, which is cut off from the leader"));
     }
 }
@@ -658,16 +757,36 @@ fn others_have(world: &World, member: MemberId, position: (u64, u64)) -> bool {
     })
 }
 
+/// A process cannot open its data, whose format is too new.
+pub(crate) fn cannot_open(world: &mut World, uid: &str, start: &Start) {
+    let could = world.witness.formats.get(uid).is_some_and(|format| *format <= Some(start.minor));
+    if !count_if(world, Excuse::FormatRaised, could) {
+        world.violate(
+            "I-13 formats",
+            &format!("{} starts with an etcd that cannot open its data", start.name),
+        );
+    }
+}
+
+/// A process has started with these arguments. Its peers dial the URL in the member list.
+pub(crate) fn listens(world: &mut World, uid: &str, start: &Start, arguments: &[&str]) {
+    let listed = world.etcd.data(uid).and_then(|data| data.store.members.get(&data.member));
+    let url = listed.map_or(&start.peer_url, |member| &member.peer_url).clone();
+    let fits = |own: &str| {
+        own.split(':').next() == url.split(':').next() && own.rsplit(':').next() == url.rsplit(':').next()
+    };
+    let own = arguments.iter().find_map(|argument| argument.strip_prefix("--listen-peer-urls="));
+    if !own.unwrap_or_default().split(',').any(fits) {
+        world.violate("I-15 peer URLs", &format!("{} does not listen at {url}", start.name));
+    }
+}
+
 /// A process is about to start.
 pub(crate) fn process_starts(world: &mut World, uid: &str, start: &Start, disk: &etcd::Disk) {
     let truth = Truth::of(world);
-    let claim_is_shared = {
-        let mine = world.api.all("Pod").find(|pod| identity(pod).1 == uid).map(|pod| identity(pod).0);
-        world.etcd.running().filter(|other| *other != uid).any(|other| {
-            world.api.all("Pod").any(|pod| identity(pod).1 == other && Some(identity(pod).0) == mine)
-        })
-    };
-    if claim_is_shared {
+    handover_invariants::process_starts(world, start);
+    let claim = |process: &str| world.containers.get(process).map(|container| &container.claim);
+    if world.etcd.running().any(|other| claim(other) == claim(uid)) {
         world.violate("I-7 one process", "two processes on one volume");
     }
     // Before the cluster is recorded no client has written, so a founding member may lose its data.
@@ -775,7 +894,7 @@ pub(crate) fn after_time(world: &mut World) {
             );
         }
     }
-    let Some(truth) = note_silence(world) else { return };
+    let Some(truth) = Truth::of(world) else { return };
     let now = truth.names();
     let gone: Vec<String> = world.witness.present.difference(&now).cloned().collect();
     world.witness.former.extend(gone);
@@ -787,22 +906,6 @@ pub(crate) fn after_time(world: &mut World) {
         let name = name.clone();
         world.violate("I-12 truth", &format!("clients reach the learner {name}"));
     }
-}
-
-/// Remembers the voters that cannot answer the operator now.
-pub(crate) fn note_silence(world: &mut World) -> Option<Truth> {
-    let truth = Truth::of(world)?;
-    let lost = truth.leader.is_none() || !truth.has_quorum();
-    for (id, name) in &truth.voters {
-        if lost
-            || !truth.alive.contains(id)
-            || world.unreachable.contains(name)
-            || world.pod(name).is_some_and(|(_, process)| world.etcd.is_occupied(&process))
-        {
-            world.witness.silent.insert(*id, world.now);
-        }
-    }
-    Some(truth)
 }
 
 /// A new EtcdCluster of the same name begins; the writes to the earlier one do not matter to it.

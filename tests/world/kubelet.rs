@@ -65,7 +65,7 @@ pub(crate) struct Container {
     /// The incarnation for which this Pod has put the old data aside.
     wiped: Option<u32>,
     address: String,
-    claim: String,
+    pub(super) claim: String,
     /// The last report: whether the node is up, whether the Pod is ready, whether etcd runs, the number of
     /// restarts, and whether images can be mounted.
     reported: Option<(bool, bool, bool, u32, bool)>,
@@ -314,11 +314,18 @@ pub(crate) fn ended(world: &mut World, uid: &str, data: etcd::Disk, mut message:
     }
 }
 
+/// The claim that a Pod mounts for etcd's data.
+fn claim_of<'a>(world: &'a World, pod: &str) -> Option<&'a Value> {
+    let volumes = world.api.get("Pod", pod)?["spec"]["volumes"].as_array()?;
+    let data = volumes.iter().find(|volume| volume["name"] == "data")?;
+    world.api.get("PersistentVolumeClaim", data["persistentVolumeClaim"]["claimName"].as_str()?)
+}
+
 /// A volume is bound to the node where its first Pod ran; a Pod with a new volume goes to the node with the fewest
 /// Pods.
 fn schedule(world: &mut World, name: &str) {
     let Some((pod, _)) = world.pod(name) else { return };
-    let Some(claim) = world.api.get("PersistentVolumeClaim", name) else { return };
+    let Some(claim) = claim_of(world, name) else { return };
     if !claim["metadata"]["deletionTimestamp"].is_null() {
         return;
     }
@@ -326,7 +333,7 @@ fn schedule(world: &mut World, name: &str) {
     if claim["spec"]["volumeName"].is_null() && world.api.get("StorageClass", class).is_none() {
         return;
     }
-    let (_, claim_uid) = identity(claim);
+    let (claim, claim_uid) = identity(claim);
     let wanted = pod["spec"]["nodeSelector"].as_object().into_iter().flatten();
     let rules = "/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms/0/matchFields";
     let avoided = pod.pointer(rules).and_then(Value::as_array).cloned().unwrap_or_default();
@@ -349,7 +356,7 @@ fn schedule(world: &mut World, name: &str) {
     let Some(node) = chosen else { return };
     world.disks.entry(claim_uid.clone()).or_default().node = Some(node.clone());
     world.api.change(&key("Pod", name), |pod| pod["spec"]["nodeName"] = node.into());
-    bind(world, name, &format!("pvc-{claim_uid}"));
+    bind(world, &claim, &format!("pvc-{claim_uid}"));
 }
 
 /// A claim that is bound already keeps its volume.
@@ -363,7 +370,7 @@ fn bind(world: &mut World, claim: &str, volume: &str) {
 }
 
 fn run(world: &mut World, name: &str, uid: &str) {
-    let Some(claim) = world.api.get("PersistentVolumeClaim", name).map(|claim| identity(claim).1) else {
+    let Some(claim) = claim_of(world, name).map(|claim| identity(claim).1) else {
         return;
     };
     let (now, address) = (world.now, world.next_address);
@@ -465,12 +472,7 @@ fn start(world: &mut World, uid: &str, pod: &Value) {
     let data = world.disks[&claim].data.clone();
     let data = invariants::before_unseen_roll_back(world, uid, &data).unwrap_or(data);
     if let Some(format) = data.data.as_ref().map(|data| data.format).filter(|format| *format > start.minor) {
-        if !world.stale {
-            world.violate(
-                "I-13 formats",
-                &format!("{} starts with an etcd that cannot open its data", start.name),
-            );
-        }
+        invariants::cannot_open(world, uid, &start);
         let line = format!(
             r#"{{"level":"fatal","msg":"discovery failed","error":"cannot detect storage schema version: version \"{}.0\" is not supported"}}"#,
             format.text()
@@ -481,6 +483,7 @@ fn start(world: &mut World, uid: &str, pod: &Value) {
     if let Err((line, data)) = world.etcd.start(world.now, uid.to_owned(), &start, data) {
         return ended(world, uid, data, json!({"exit": 1, "lines": [line]}));
     }
+    invariants::listens(world, uid, &start, &arguments);
     let command = config.command_for(world.sizes.used);
     size::started(
         world,

@@ -11,14 +11,17 @@
 //! - [`operator`]: the operator's clients for Kubernetes and etcd. Every request passes a gate, where it can be held,
 //!   lose its reply or crash the operator
 //! - [`watches`]: the operator's cache, with watches that lag or break
-//! - [`invariants`]: what must hold after every write
+//! - [`invariants`]: what must hold after every write; [`status`] and [`handover_invariants`] have more
+//! - [`delay`]: the state that a delayed reconcile has read, against which its writes are checked
 //! - [`rest`]: the state that the cluster must reach in the end, also while foreign objects or policies are in the way
 //! - [`story`]: what happens, as lines that a person can read and write (`tests/scenarios/*.txt`)
 //! - [`search`]: stories generated from a seed; a story that breaks an invariant is shortened and printed
+//! - [`held_steps`]: such stories in which every step is delayed
 //! - [`restore`]: a backup in the place of a cluster's data, with a crash after each write
 //! - [`restores`]: an EtcdRestore, with its own reconcile beside that of the cluster
 //! - [`upgrade`]: a cluster as the first release left it
-//! - [`bugs`]: planners that break an invariant; the search must find each of them
+//! - [`bugs`]: planners that break an invariant; the search must find each of them. [`scripted_bugs`] come with their
+//!   stories, and [`bug_table`] lists both in docs/simulator.md
 //!
 //! Time is simulated: no test here waits.
 
@@ -30,13 +33,17 @@
 )]
 
 pub(crate) mod apiserver;
+mod bug_table;
 mod bugs;
 pub(crate) mod conformance;
+mod delay;
 mod disruption;
 mod edits;
 mod etcd;
 mod events;
 mod guests;
+mod handover_invariants;
+mod held_steps;
 mod invariants;
 mod kubelet;
 mod mirror_reconcile;
@@ -44,9 +51,11 @@ mod operator;
 mod rest;
 mod restore;
 mod restores;
+mod scripted_bugs;
 mod search;
 mod size;
 mod size_bugs;
+mod status;
 mod story;
 mod strangers;
 mod upgrade;
@@ -58,7 +67,6 @@ use apiserver::{Apiserver, Key, uid_of};
 use etcd::{Etcd, Millis};
 use invariants::Witness;
 use kubelet::{Container, Disk};
-use quorate_etcd::MemberId;
 use serde_json::{Value, json};
 
 /// The simulation creates and drops millions of small objects.
@@ -72,7 +80,9 @@ pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The world begins soon after 1970, since no date matters in it.
 const BEGINNING: Millis = 100_000;
 
-#[expect(clippy::struct_excessive_bools, reason = "faults that do not depend on each other")]
+/// A planted bug: given the stored status of the EtcdCluster, it changes the one that the operator writes.
+pub(crate) type StatusBug = fn(&Value, &mut Value);
+
 #[derive(Clone)]
 pub(crate) struct World {
     pub(crate) now: Millis,
@@ -84,10 +94,10 @@ pub(crate) struct World {
     pub(crate) disks: BTreeMap<String, Disk>,
     /// What the kubelets know of each Pod, by its UID.
     pub(crate) containers: BTreeMap<String, Container>,
-    /// Whether time has passed during the current pass, so that it acts on outdated observations.
-    pub(crate) stale: bool,
-    /// The leaders that members with quorum named when the current pass asked them last.
-    pub(crate) named_leaders: BTreeSet<MemberId>,
+    /// What the running reconcile has read.
+    pub(crate) reads: delay::Reads,
+    pub(crate) excused: delay::Excused,
+    pub(crate) status_bug: Option<StatusBug>,
     /// The disruption controller's last count.
     pub(crate) counted: disruption::Counted,
     /// Nodes that are being drained.
@@ -153,8 +163,9 @@ impl World {
             nodes,
             disks: BTreeMap::new(),
             containers: BTreeMap::new(),
-            stale: false,
-            named_leaders: BTreeSet::new(),
+            reads: delay::Reads::default(),
+            excused: BTreeMap::new(),
+            status_bug: None,
             counted: disruption::Counted::default(),
             drained: BTreeSet::new(),
             evicted: BTreeMap::new(),

@@ -37,9 +37,10 @@ use tower::Layer;
 use tower::util::MapResponseLayer;
 
 use super::apiserver::{Request, failure, name_of, text, uid_of};
+use super::delay::{self, Read, Reads};
 use super::etcd::{self, Error, Millis};
 use super::watches::Watches;
-use super::{CLUSTER, NAMESPACE, World, disruption, invariants, kubelet, size};
+use super::{CLUSTER, NAMESPACE, World, disruption, invariants, kubelet, size, status};
 
 /// What goes wrong in a pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +62,8 @@ pub(crate) enum Moment {
     Counted(usize),
     /// For scenarios: the beginning of a request as it stands in the journal, or of several with ", then " between them.
     Named(&'static str),
+    /// The first request that deletes something, evicts or creates a Pod, or changes etcd.
+    Step,
 }
 
 impl Fault {
@@ -100,6 +103,14 @@ impl Orders {
         let is_awaited = self.awaited().is_some_and(|begins| what().starts_with(begins));
         self.met += usize::from(is_awaited);
         self.fault.filter(|fault| match (fault, fault.moment()) {
+            (_, Moment::Step) => {
+                let is_step = |what: String| {
+                    what.starts_with("POST Pod ") || !what.starts_with("POST") && !what.starts_with("PATCH")
+                };
+                let is_first = self.met == 0 && is_write && is_step(what());
+                self.met += usize::from(is_first);
+                is_first
+            }
             (_, Moment::Named(_)) => is_awaited && self.awaited().is_none(),
             (Fault::Crash(_) | Fault::Lose(_), Moment::Counted(at)) => is_write && at == self.writes,
             (Fault::Hold(_) | Fault::Fail(..), Moment::Counted(at)) => at == self.requests,
@@ -130,8 +141,6 @@ const HANGS_UP: Millis = 8_000;
 struct Ruling {
     /// How long the request was held.
     held: Millis,
-    /// Whether the request was held at all: other things can have happened even if no time has passed.
-    late: bool,
     code: Option<u16>,
     crash: bool,
     lose: bool,
@@ -144,16 +153,13 @@ impl Gate {
         let held = matches!(fault, Some(Fault::Hold(_)));
         if held {
             lock(&self.world).note(&format!("held before: {}", what()));
-            // The other operator may ask the members meanwhile.
-            let leaders = lock(&self.world).named_leaders.clone();
             self.signals.send(Signal::Held).unwrap();
             self.released.notified().await;
-            lock(&self.world).named_leaders = leaders;
         }
+        lock(&self.world).reads.is_request_held = held;
         disruption::drain(&mut lock(&self.world));
         Ruling {
             held: lock(&self.world).now - sent,
-            late: held,
             code: if let Some(Fault::Fail(_, code)) = fault { Some(code) } else { None },
             crash: matches!(fault, Some(Fault::Crash(_))),
             lose: matches!(fault, Some(Fault::Lose(_))),
@@ -182,6 +188,8 @@ pub(crate) struct Operator {
     gate: Arc<Gate>,
     signals: mpsc::UnboundedReceiver<Signal>,
     pass: Option<Reconcile>,
+    /// What a held pass has read. The other operator may run meanwhile.
+    reads: Reads,
     /// How many of the last events of Pods its watch has delivered, or has missed.
     watched: usize,
     watches: Option<Arc<Mutex<Watches>>>,
@@ -208,6 +216,7 @@ impl Operator {
             gate,
             signals,
             pass: None,
+            reads: Reads::default(),
             watched,
             watches: None,
         }
@@ -251,7 +260,7 @@ impl Operator {
         if self.pass.is_some() {
             return self.goes_on().await;
         }
-        lock(&self.world).stale = false;
+        self.reads = Reads::default();
         self.watch();
         // The metadata that a watch delivers.
         let metadata = ObjectMeta {
@@ -264,7 +273,7 @@ impl Operator {
         *lock(&self.gate.orders) = Orders { fault, ..Orders::default() };
         let (object, context, world) = (Arc::new(object), self.context.clone(), self.world.clone());
         let watches = self.watches.clone().filter(|_| K::IS_CACHED);
-        self.pass = Some(Box::pin(async move {
+        let pass = async move {
             let Some(watches) = watches else { return reconcile::<K>(object, context, None).await };
             let view = lock(&watches).check(&lock(&world));
             let action = reconcile::<K>(object.clone(), Arc::new(context.with(view)), None).await?;
@@ -273,6 +282,14 @@ impl Operator {
             }
             let view = lock(&watches).anew(&lock(&world));
             reconcile::<K>(object, Arc::new(context.with(view)), None).await
+        };
+        let (world, is_checked) = (self.world.clone(), fault.is_none() && K::kind(&()) == "EtcdCluster");
+        self.pass = Some(Box::pin(async move {
+            let action = pass.await?;
+            if is_checked {
+                status::after_reconcile(&mut lock(&world));
+            }
+            Ok(action)
         }));
         self.drive().await;
     }
@@ -294,9 +311,6 @@ impl Operator {
     /// A pass that was held goes on.
     pub(crate) async fn goes_on(&mut self) {
         if self.pass.is_some() {
-            lock(&self.world).stale = true;
-            // The pass made its observations before it was held, so it cannot know of members that have ended since.
-            invariants::note_silence(&mut lock(&self.world));
             self.gate.released.notify_one();
             self.drive().await;
         }
@@ -323,6 +337,7 @@ impl Operator {
 
     async fn drive(&mut self) {
         let Some(pass) = &mut self.pass else { return };
+        lock(&self.world).reads = std::mem::take(&mut self.reads);
         let signal = tokio::select! {
             biased;
             signal = self.signals.recv() => signal,
@@ -340,8 +355,10 @@ impl Operator {
                 lock(&self.world).note(&format!("{} crashes", self.name));
                 self.dies();
             }
-            Some(Signal::Held) | None => {}
+            Some(Signal::Held) => delay::begins(&mut lock(&self.world)),
+            None => {}
         }
+        self.reads = std::mem::take(&mut lock(&self.world).reads);
     }
 }
 
@@ -375,9 +392,10 @@ async fn serve(gate: &Gate, request: HttpRequest<Body>) -> Response<Body> {
     let bytes = body.collect_bytes().await.unwrap();
     let body = if bytes.is_empty() { Value::Null } else { serde_json::from_slice(&bytes).unwrap() };
     let (path, query) = (parts.uri.path(), parts.uri.query().unwrap_or_default());
-    let request = Request::parse(parts.method.as_str(), path, query, body)
+    let mut request = Request::parse(parts.method.as_str(), path, query, body)
         .unwrap_or_else(|| panic!("the world does not know {} {path}", parts.method));
     let ruling = gate.enter(request.is_write(), || request.words()).await;
+    plant_status_bug(&lock(&gate.world), &mut request);
     let failed = |code, reason: &str, words: &str| {
         let (code, answer) = failure(code, reason, words);
         (code, answer.to_string())
@@ -399,6 +417,15 @@ async fn serve(gate: &Gate, request: HttpRequest<Body>) -> Response<Body> {
     answer.body(Body::from(text.into_bytes())).unwrap()
 }
 
+fn plant_status_bug(world: &World, request: &mut Request) {
+    if let Some((bug, cluster)) = world.status_bug.zip(world.cluster())
+        && request.status
+        && request.kind == "EtcdCluster"
+    {
+        bug(&cluster["status"], &mut request.body["status"]);
+    }
+}
+
 /// Executes a request, and checks the invariants before and after it.
 fn act(world: &mut World, request: &Request, known: &mut invariants::Known) -> (u16, String) {
     if request.part == "log" && request.object() == super::restores::POD {
@@ -406,6 +433,7 @@ fn act(world: &mut World, request: &Request, known: &mut invariants::Known) -> (
     }
     if !request.is_write() {
         let (code, answer) = world.api.read(request);
+        world.reads.note_request(request);
         if let Some(cluster) = world.cluster().filter(|_| request.kind == "EtcdCluster") {
             known.spec = cluster["spec"].clone();
         }
@@ -421,8 +449,11 @@ fn act(world: &mut World, request: &Request, known: &mut invariants::Known) -> (
         return world.api.respond(request, &now);
     }
     let before = invariants::Truth::of(world);
-    let lone = invariants::restarts_alone(world, request, before.as_ref());
-    invariants::before_write(world, request, known);
+    let may_end_service =
+        before.as_ref().is_some_and(|truth| invariants::may_end_service(world, request, truth));
+    if !may_end_service {
+        invariants::before_write(world, request);
+    }
     let (code, answer) =
         if request.evicts { disruption::asked(world, request) } else { world.api.respond(request, &now) };
     if code == 201 && request.kind == "Pod" && !request.evicts {
@@ -435,8 +466,7 @@ fn act(world: &mut World, request: &Request, known: &mut invariants::Known) -> (
         kubelet::restored(world);
     }
     remember(world, request, code, &answer);
-    // The only member of a cluster cannot restart without an outage.
-    invariants::after_effect(world, before.as_ref().filter(|_| !lone));
+    invariants::after_effect(world, before.as_ref().filter(|_| !may_end_service));
     (code, answer)
 }
 
@@ -486,7 +516,7 @@ fn listed(members: Vec<etcd::Member>) -> Vec<ListedMember> {
         name: if member.published { member.name } else { String::new() },
         client_urls: member
             .published
-            .then(|| member.peer_url.replace(":2380", ":2379"))
+            .then(|| member.peer_url.replace(":2380", ":2379").replace(":2382", ":2379"))
             .into_iter()
             .collect(),
         peer_urls: vec![member.peer_url],
@@ -543,18 +573,20 @@ impl Members for Way {
                 } else {
                     ask(&mut world, &address)
                 };
+                world
+                    .reads
+                    .note_answer(address.name.split('.').next().unwrap_or_default(), answer.as_ref().ok());
                 let reads = answer.as_ref().is_ok_and(|answer| answer.learner || answer.quorum.is_some());
                 waits |= !reads && process(&world, &address).is_ok();
                 (name, answer)
             };
             let answers: Survey = members.into_iter().map(answer).collect();
             let serving = answers.values().flatten().filter(|answer| answer.quorum.is_some());
-            world.named_leaders = serving.clone().filter_map(|answer| answer.leader).collect();
             lock(&self.0.known)
                 .durable
                 .extend(serving.map(|answer| (answer.member_id, (answer.raft_term, answer.applied_index))));
             if waits && world.unanswered > 0 {
-                world.stale = true;
+                delay::begins(&mut world);
                 let millis = world.unanswered;
                 kubelet::wait(&mut world, millis);
             }
@@ -569,6 +601,7 @@ impl Members for Way {
             if ruling.code.is_some() {
                 return Err(ChangeError::Unknown("no answer".to_owned()));
             }
+            world.reads.note(Read::MemberList);
             let process = process(&world, &member).map_err(ChangeError::Wait)?;
             world.etcd.read(&process).map_err(change_error)?;
             let status = world.etcd.status(&process).map_err(change_error)?;
@@ -666,6 +699,7 @@ impl Members for Way {
 
     fn is_cut_off(&self, member: Address) -> Asked<'_, bool> {
         let mut world = lock(&self.0.world);
+        world.reads.note(Read::LearnerReadiness);
         let is_cut_off = process(&world, &member).is_ok_and(|process| !world.etcd.checks_read(&process));
         Box::pin(async move { is_cut_off })
     }
@@ -684,7 +718,7 @@ impl Members for Way {
             if ruling.held > HANGS_UP {
                 return Err(ChangeError::Unknown("none within 8s".to_owned()));
             }
-            let result = change(&mut lock(&self.0.world), &member, &call, ruling.late);
+            let result = change(&mut lock(&self.0.world), &member, &call);
             if ruling.lose {
                 return Err(ChangeError::Unknown("none within 8s".to_owned()));
             }
@@ -731,7 +765,7 @@ fn hash(world: &World, address: &Address, revision: i64) -> Result<KeyHash, Sile
     Ok(KeyHash { hash: u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]), compact_revision: 0 })
 }
 
-fn change(world: &mut World, member: &Address, call: &Call, late: bool) -> Result<(), ChangeError> {
+fn change(world: &mut World, member: &Address, call: &Call) -> Result<(), ChangeError> {
     let process = process(world, member).map_err(ChangeError::Wait)?;
     let before = invariants::Truth::of(world);
     invariants::before_call(world, before.as_ref(), call);
@@ -752,9 +786,6 @@ fn change(world: &mut World, member: &Address, call: &Call, late: bool) -> Resul
         Err(error) => format!("etcd: {call}: {}", error.message()),
     };
     world.note(&outcome);
-    // The operator cannot foresee what fails while its call is under way to etcd.
-    if !late {
-        invariants::after_effect(world, before.as_ref());
-    }
+    invariants::after_effect(world, before.as_ref());
     result.map_err(change_error)
 }

@@ -10,7 +10,7 @@ use super::apiserver::{Key, has_voter_label, name_of, text, uid_of};
 use super::invariants::{self, Truth};
 use super::operator::{Operator, Shared, lock};
 use super::story::{cordon, spec, storage, taint};
-use super::{CLUSTER, World, kubelet, strangers};
+use super::{CLUSTER, World, kubelet, status, strangers};
 
 /// After this many seconds without faults the cluster must be at rest.
 const PATIENCE: u64 = 240;
@@ -303,6 +303,7 @@ fn at_rest(world: &World) -> Option<String> {
         let reported = cluster["status"]["conditions"].to_string();
         let blocked =
             ["QuorumLost", "AllMembersLost", "RepairRefused"].iter().any(|word| reported.contains(word));
+        // `at_last` demands a write then.
         let unnoticed = text(cluster, "/status/summary").as_deref() == Some("Healthy");
         return (!blocked && !unnoticed)
             .then(|| "it is beyond repair, and the status does not say so".to_owned());
@@ -366,10 +367,15 @@ fn at_rest(world: &World) -> Option<String> {
     small.then(|| "a volume has not grown".to_owned())
 }
 
-/// At rest no acknowledged write may be lost, and clients can write.
+/// At rest no acknowledged write may be lost, and clients can write, unless the cluster is beyond repair and reports an outage.
 fn at_last(world: &mut World) {
     invariants::after_time(world);
-    if world.cluster().is_some() && !invariants::is_beyond_repair(world) && !world.put() {
-        world.violate("ESR", "clients cannot write");
+    let Some(status) = world.cluster().map(|cluster| &cluster["status"]) else { return };
+    if !invariants::is_beyond_repair(world) {
+        if !world.put() {
+            world.violate("ESR", "clients cannot write");
+        }
+    } else if (status["summary"] == "Healthy" || status::is_ready(status)) && !world.put() {
+        world.violate("I-12 truth", "reports Healthy or Ready beyond repair, and clients cannot write");
     }
 }

@@ -13,6 +13,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::apiserver::policy::Policy;
+use super::delay::Excused;
 use super::operator::{Fault, Moment, lock};
 use super::story::{Act, LEVELS, MEMORY, OWNERS, Report, STRATEGIES, VERSIONS, VOLUMES, run_story};
 use super::watches::BEHAVIOURS;
@@ -293,14 +294,19 @@ pub(crate) fn search(
     over: impl Fn() -> bool + Sync,
 ) -> Result<u64, String> {
     let found = Mutex::new(None::<String>);
+    let excused = Mutex::new(Excused::new());
     let totals = seeds::each(seeds, |seed| {
         let acts = story(seed);
         let report = run_story(&acts, planner);
+        for (excuse, count) in &report.excused {
+            *lock(&excused).entry(*excuse).or_default() += count;
+        }
         if report.violation.is_some() {
             lock(&found).get_or_insert_with(|| failure(seed, &acts, &report, planner));
         }
         report.violation.is_some() || over()
     });
+    println!("excused in {totals} seeded runs: {:?}", lock(&excused));
     let found = lock(&found).take();
     found.map_or(Ok(totals), Err)
 }
@@ -378,7 +384,7 @@ fn every_scenario_ends_as_it_says() {
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let acts = scenario(&path);
-        let Report { violation, journal } = run_story(&acts, checked_plan);
+        let Report { violation, journal, .. } = run_story(&acts, checked_plan);
         if violation.is_some() {
             failed.push(format!("{}:\n{}", path.display(), journal.join("\n")));
         }

@@ -9,6 +9,7 @@ use quorate_etcd::flags::{SMALL_DATABASE, is_checked};
 use serde_json::Value;
 
 use super::apiserver::{has_voter_label, name_of, uid_of};
+use super::delay::{Excuse, Read, excuses};
 use super::etcd::Millis;
 use super::invariants::Truth;
 use super::{CLUSTER, World, kubelet};
@@ -38,6 +39,10 @@ impl Sizes {
     pub(crate) fn of(&self, member: MemberId) -> (u64, u64) {
         let used = self.used.max(4096);
         (used + self.free.get(&member).copied().unwrap_or_default(), used)
+    }
+
+    fn keeps_clients_waiting(&self, process: &str) -> bool {
+        self.is_large() && self.with_clients.contains(process)
     }
 
     fn reading_time(&self) -> Millis {
@@ -77,7 +82,11 @@ pub(crate) fn started(world: &mut World, process: &str, arguments: &[String]) {
 
 /// A process is asked for etcd's own hash.
 pub(crate) fn hashes(world: &mut World, process: &str) {
-    if world.sizes.is_large() && !world.stale && world.sizes.with_clients.contains(process) {
+    if world.sizes.keeps_clients_waiting(process)
+        && !excuses(world, Excuse::ClientsArrived, &Read::Observation, |then, _| {
+            !then.sizes.keeps_clients_waiting(process)
+        })
+    {
         world.violate(RULE, "a member that has clients is asked for its hash");
     }
 }
@@ -85,9 +94,14 @@ pub(crate) fn hashes(world: &mut World, process: &str) {
 /// A process is asked to defragment. Returns when it is done.
 pub(crate) fn defragments(world: &mut World, process: &str) -> Result<Millis, String> {
     let status = world.etcd.status(process).map_err(|error| error.message().to_owned())?;
-    let has_clients = world.sizes.is_large() && world.sizes.with_clients.contains(process);
-    let is_another_busy = world.etcd.running().any(|other| world.etcd.is_occupied(other));
-    if !world.stale && (has_clients || status.leader == Some(status.member) || is_another_busy) {
+    let is_needed = |world: &World| {
+        let leads = world.etcd.status(process).is_ok_and(|status| status.leader == Some(status.member));
+        let is_another_busy = world.etcd.running().any(|other| world.etcd.is_occupied(other));
+        world.sizes.keeps_clients_waiting(process) || leads || is_another_busy
+    };
+    if is_needed(world)
+        && !excuses(world, Excuse::ClientsArrived, &Read::Observation, |then, _| !is_needed(then))
+    {
         world.violate(
             RULE,
             &format!("{} is defragmented while it has clients or leads, or another is busy", status.member),
@@ -105,28 +119,44 @@ pub(crate) fn defragments(world: &mut World, process: &str) -> Result<Millis, St
 
 /// A voter is about to be removed, which ends its etcd at once.
 pub(crate) fn removes(world: &mut World, truth: &Truth, id: MemberId) {
+    if cuts_clients_off(world, truth, id)
+        && !excuses(world, Excuse::ClientsArrived, &Read::Observation, |then, truth| {
+            !cuts_clients_off(then, truth, id)
+        })
+    {
+        world.violate(RULE, &format!("removes {} while its clients are connected", truth.voters[&id]));
+    }
+}
+
+fn cuts_clients_off(world: &World, truth: &Truth, id: MemberId) -> bool {
     let Some(name) = truth.voters.get(&id).filter(|_| truth.alive.contains(&id) && truth.voters.len() > 2)
     else {
-        return;
+        return false;
     };
     let claim = world.api.get("PersistentVolumeClaim", name);
     let could_return = claim.is_some_and(|claim| claim["metadata"]["deletionTimestamp"].is_null());
     let has_clients = world.pod(name).is_some_and(|(_, process)| world.sizes.with_clients.contains(&process));
-    if has_clients && could_return && !world.stale && truth.alive.len() == truth.voters.len() {
-        world.violate(RULE, &format!("removes {name} while its clients are connected"));
-    }
+    has_clients && could_return && truth.alive.len() == truth.voters.len()
 }
 
 /// A Pod is about to be deleted. One whose etcd has served and is only busy goes only when its member leaves.
 pub(crate) fn deletes(world: &mut World, truth: &Truth, process: &str) {
+    if is_only_busy(world, truth, process)
+        && !excuses(world, Excuse::CauseReverted, &Read::Observation, |then, truth| {
+            !is_only_busy(then, truth, process)
+        })
+    {
+        world.violate("I-1 quorum", "deletes the Pod of a voter that is only busy");
+    }
+}
+
+fn is_only_busy(world: &World, truth: &Truth, process: &str) -> bool {
     let is_busy = world.etcd.is_occupied(process) && world.sizes.with_clients.contains(process);
     let replicas =
         world.cluster().and_then(|cluster| cluster["spec"]["replicas"].as_u64()).unwrap_or_default();
     let is_replaced = world.api.all("EtcdMemberReplacement").any(|one| one["status"]["phase"] == "Running");
     let votes = world.etcd.data(process).is_some_and(|data| truth.voters.contains_key(&data.member));
-    if is_busy && votes && !is_replaced && !world.stale && truth.voters.len() as u64 <= replicas {
-        world.violate("I-1 quorum", "deletes the Pod of a voter that is only busy");
-    }
+    is_busy && votes && !is_replaced && truth.voters.len() as u64 <= replicas
 }
 
 /// The Service for clients leads to the members of one etcd cluster at most.

@@ -11,9 +11,10 @@ use serde_json::{Value, json};
 
 use super::apiserver::policy::Policy;
 use super::apiserver::{Key, identity, text};
+use super::delay::Excused;
 use super::invariants::{self, Truth};
 use super::kubelet::Disk;
-use super::operator::Moment::{Counted, Named};
+use super::operator::Moment::{Counted, Named, Step};
 use super::operator::{Fault, Operator, Shared, lock};
 use super::rest::settle;
 use super::watches::BEHAVIOURS;
@@ -80,6 +81,8 @@ pub(crate) enum Act {
     Pass(usize, Option<Fault>),
     /// From now on an operator checks with its cache first, and its watches behave like this.
     Watches(usize, &'static str),
+    /// An operator works until its next step, which is held; at most for ten seconds.
+    HoldStep(usize),
     /// Lets a held pass go on.
     GoOn(usize),
     /// Members of other EtcdClusters restart for an edit, as many as may do so at once.
@@ -225,12 +228,16 @@ impl fmt::Display for Act {
                     Some(Fault::Crash(Named(moment))) => write!(formatter, " crashes after {moment}"),
                     Some(Fault::Lose(Counted(at))) => write!(formatter, " loses reply to write {at}"),
                     Some(Fault::Lose(Named(moment))) => write!(formatter, " loses reply to {moment}"),
+                    Some(Fault::Hold(Step)) => formatter.write_str(" held before step"),
+                    Some(Fault::Crash(Step)) => formatter.write_str(" crashes after step"),
+                    Some(Fault::Lose(Step)) => formatter.write_str(" loses reply to step"),
                     Some(Fault::Fail(at, code)) => write!(formatter, " fails at request {at} with {code}"),
                 }
             }
             Self::Watches(operator, behaviour) => {
                 write!(formatter, "watches {} {behaviour}", OPERATORS[*operator])
             }
+            Self::HoldStep(operator) => write!(formatter, "hold-step {}", OPERATORS[*operator]),
             Self::GoOn(operator) => write!(formatter, "go-on {}", OPERATORS[*operator]),
             Self::BusyElsewhere => formatter.write_str("others-roll-out"),
             Self::KillOperator(operator) => write!(formatter, "kill-operator {}", OPERATORS[*operator]),
@@ -299,6 +306,7 @@ impl Act {
         let own = |at: usize| words.get(at).map(|word| (*word).to_owned());
         let moment = |at: usize| match *words.get(at)? {
             "request" | "write" => number(at + 1).map(Counted),
+            "step" => Some(Step),
             _ => Some(Named(words[at..].join(" ").leak())),
         };
         let one_of =
@@ -348,6 +356,7 @@ impl Act {
                 },
             ),
             "watches" => Self::Watches(operator(1)?, one_of(2, &BEHAVIOURS)?),
+            "hold-step" => Self::HoldStep(operator(1)?),
             "go-on" => Self::GoOn(operator(1)?),
             "others-roll-out" => Self::BusyElsewhere,
             "kill-operator" => Self::KillOperator(operator(1)?),
@@ -413,6 +422,7 @@ pub(crate) struct Report {
     /// The invariant that was broken, if one was.
     pub(crate) violation: Option<String>,
     pub(crate) journal: Vec<String>,
+    pub(crate) excused: Excused,
 }
 
 /// Runs a story in an empty world, with this planner in both operators.
@@ -457,7 +467,8 @@ pub(crate) fn run_story_from(world: World, acts: &[Act], planner: Planner) -> (R
             let world = &mut *lock(&world);
             (world.violation.take(), std::mem::take(&mut world.journal))
         };
-        (Report { violation, journal }, world)
+        let excused = std::mem::take(&mut lock(&world).excused);
+        (Report { violation, journal, excused }, world)
     })
 }
 
@@ -475,7 +486,6 @@ pub(crate) fn storage(world: &mut World, field: &str, value: &str) {
 
 fn give_up(world: &mut World) {
     let Some(id) = world.cluster().and_then(|cluster| text(cluster, "/status/clusterID")) else { return };
-    world.witness.slept = true;
     spec(world, "state", json!("Hibernated"));
     spec(world, "startFrom", json!({"store": {"claimName": "backups"}, "givesUp": id}));
 }
@@ -504,6 +514,16 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
     }
     if let Act::Watches(operator, behaviour) = act {
         return operators[*operator].watches(behaviour);
+    }
+    if let Act::HoldStep(operator) = act {
+        for _ in 0..10 {
+            operators[*operator].passes(Some(Fault::Hold(Step))).await;
+            if operators[*operator].is_held() {
+                break;
+            }
+            kubelet::wait(&mut lock(world), 1000);
+        }
+        return;
     }
     if let Act::GoOn(operator) = act {
         return operators[*operator].goes_on().await;
@@ -575,7 +595,6 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         }
         Act::Memory(memory) => spec(world, "resources", json!({"requests": {"memory": memory}})),
         Act::Asleep(on) => {
-            world.witness.slept |= on;
             spec(world, "state", json!(if *on { "Hibernated" } else { "Running" }));
         }
         Act::GiveUp => give_up(world),
@@ -710,6 +729,7 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         Act::Expect(what, value) => expect(world, what, value),
         Act::Pass(..)
         | Act::Guests(..)
+        | Act::HoldStep(_)
         | Act::GoOn(_)
         | Act::Watches(..)
         | Act::BusyElsewhere
@@ -717,7 +737,6 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         | Act::Work(_)
         | Act::Settle => {}
     }
-    invariants::note_silence(world);
 }
 
 fn orphan(world: &mut World) {
