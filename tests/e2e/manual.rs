@@ -79,6 +79,12 @@ async fn shell(story: &Story, script: &str) {
     println!("{printed}");
 }
 
+/// The commands of the guide for a tie, with the member that the user chooses. `witnesses` brings that state about.
+pub(crate) fn deciding_a_tie(member: &str) -> Vec<Vec<String>> {
+    let words = |line: &str| line.replace("main-1", member).split(' ').skip(2).map(str::to_owned).collect();
+    script("docs/consistency.md").lines().map(words).collect()
+}
+
 async fn create(story: &Story) {
     shell(story, "kubectl apply -f deploy/examples/cluster.yaml").await;
     story.healthy().await;

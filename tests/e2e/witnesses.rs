@@ -11,6 +11,7 @@ use quorate::api::consistency::Dispute;
 use serde_json::json;
 
 use crate::faults::harm::{Damage, change_value_unnoticed, damage};
+use crate::manual::deciding_a_tie;
 use crate::nodes::Drained;
 use crate::operator::kill_operators_once;
 use crate::support::{Story, eventually, full, measured, quorate, story, story_alone};
@@ -66,13 +67,16 @@ async fn decide(story: &Story, damaged: &MemberStatus, good: &MemberStatus) {
     let message = story.condition(STALLED, "RepairRefused").await;
     assert!(message.contains("diff main --members") && message.contains("resolve main --keep"), "{message}");
     assert_eq!(balance(story, &good.name).await, "acknowledged");
-    let (_, listed, errors) = quorate(&["diff", "main", "--members", "-n", &story.namespace]);
+    let run = |words: Vec<String>| {
+        quorate(&words.iter().map(String::as_str).chain(["-n", &story.namespace]).collect::<Vec<_>>())
+    };
+    let mut results = deciding_a_tie(&good.name).into_iter().map(run);
+    let (_, listed, errors) = results.next().unwrap();
     assert!(
         listed.contains("/balance0") && listed.contains(&damaged.name) && !listed.contains("/filler"),
         "{listed}{errors}"
     );
-    let (code, said, errors) =
-        quorate(&["resolve", "main", "--keep", &good.name, "--yes", "-n", &story.namespace]);
+    let (code, said, errors) = results.next().unwrap();
     assert_eq!(code, Some(0), "{said}{errors}");
 }
 

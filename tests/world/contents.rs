@@ -26,6 +26,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
 use super::apiserver::{Request, text, uid_of};
+use super::delay::{Excuse, Read, excuses};
 use super::etcd::{Data, Millis};
 use super::invariants::{Truth, is_beyond_repair};
 use super::operator::{Operator, Shared, lock, process};
@@ -212,9 +213,11 @@ pub(crate) fn before_write(world: &mut World, request: &Request, truth: &Truth) 
                 );
             }
         }
-        ("DELETE", "PersistentVolumeClaim") if dispute(status(world)).is_some() && !world.stale => {
+        ("DELETE", "PersistentVolumeClaim") if dispute(status(world)).is_some() => {
             let claim = world.api.get("PersistentVolumeClaim", name);
-            if claim.is_some_and(|claim| !claim["metadata"]["annotations"][names::DELETE_AFTER].is_null()) {
+            if claim.is_some_and(|claim| !claim["metadata"]["annotations"][names::DELETE_AFTER].is_null())
+                && !is_found_later(world)
+            {
                 world.violate("W-3 good copies", &format!("the volume {name} expires while data differ"));
             }
         }
@@ -236,13 +239,15 @@ pub(crate) fn before_write(world: &mut World, request: &Request, truth: &Truth) 
 /// Before a call to etcd.
 pub(crate) fn before_call(world: &mut World, truth: &Truth, call: &Call) {
     // Beside guests, H-4 applies.
-    if world.stale || world.cluster().is_some_and(|cluster| !cluster["spec"]["handover"].is_null()) {
+    if world.cluster().is_some_and(|cluster| !cluster["spec"]["handover"].is_null()) {
         return;
     }
     if let Call::Remove(id) = call {
         gives_up(world, truth, *id);
     }
-    if let Call::Promote(id) = call {
+    if let Call::Promote(id) = call
+        && truth.learners.contains_key(id)
+    {
         let mut members = status(world)["members"].as_array().into_iter().flatten();
         if members.any(|member| member["memberID"] == id.to_string() && member["unverified"] != true) {
             world.violate("W-1 witnesses", "a copy counts as a witness before it was compared");
@@ -251,23 +256,28 @@ pub(crate) fn before_call(world: &mut World, truth: &Truth, call: &Call) {
     if let (Call::AddLearner(_), Some(dispute)) = (call, dispute(status(world))) {
         let is_discarded =
             |id: &MemberId| dispute.member(&id.to_string()).is_some_and(|member| member.discarded);
-        if truth.voters.keys().any(is_discarded) {
+        if truth.voters.keys().any(is_discarded) && !is_found_later(world) {
             world.violate("W-4 wrong data", "a learner joins while a voter is known to have wrong data");
         }
     }
 }
 
+/// Whether another operator has changed the dispute while this reconcile was delayed.
+fn is_found_later(world: &mut World) -> bool {
+    let now = dispute(status(world));
+    excuses(world, Excuse::DamageFound, &Read::Observation, |then, _| dispute(status(then)) != now)
+}
+
 /// A voter is stopped for its removal, or removed.
 fn gives_up(world: &mut World, truth: &Truth, id: MemberId) {
-    let pod = truth.voters.get(&id).and_then(|name| world.pod(name));
-    let serves = truth.alive.contains(&id) && pod.is_some_and(|(pod, _)| kubelet::is_ready(pod));
-    let is_permitted = world.contents.is_chosen || status(world)["removalCheck"]["state"] == "NotCompared";
-    if serves
-        && !is_permitted
-        && !world.stale
-        && is_good(world, truth, id)
-        && has_avoidable_damage(world, truth)
-    {
+    let may_leave = |world: &World, truth: &Truth| {
+        let pod = truth.voters.get(&id).and_then(|name| world.pod(name));
+        let serves = truth.alive.contains(&id) && pod.is_some_and(|(pod, _)| kubelet::is_ready(pod));
+        let is_permitted =
+            world.contents.is_chosen || status(world)["removalCheck"]["state"] == "NotCompared";
+        !serves || is_permitted || !is_good(world, truth, id) || !has_avoidable_damage(world, truth)
+    };
+    if !may_leave(world, truth) && !excuses(world, Excuse::MemberReturned, &Read::Observation, may_leave) {
         world.violate(
             "W-3 good copies",
             &format!("gives up {} while another voter is damaged", truth.voters[&id]),
@@ -345,7 +355,7 @@ pub(crate) fn story(seed: u64) -> Vec<Act> {
     ))
 }
 
-pub(crate) fn acts(lines: &str) -> Vec<Act> {
+fn acts(lines: &str) -> Vec<Act> {
     lines.split("; ").map(|line| Act::parse(line).unwrap_or_else(|| panic!("{line:?} is no act"))).collect()
 }
 
