@@ -17,7 +17,7 @@ pub(crate) fn records_copies_as_witnesses(desired: &Desired, observed: &Observed
 
 pub(crate) fn counts_copies(desired: &Desired, observed: &Observed) -> Plan {
     let mut seen = observed.clone();
-    if observed.data_differ() {
+    if observed.data_differ() && observed.record.joining.is_empty() {
         seen.record.unverified.clear();
     }
     plan(desired, &seen)

@@ -338,7 +338,7 @@ pub(crate) const SCRIPTED: &[Scripted] = &[
         rule: "W-3 good copies",
         what: "removes a healthy voter without a new comparison",
         planted: Planted::Planner(contents_bugs::removes_on_an_old_comparison),
-        story: Story::Acts("create 3 3.6; settle; contents change leader; replicas 1; work 10"),
+        story: Story::Acts("create 3 3.6; settle; work 1; contents change leader; replicas 1; work 10"),
         found: "gives up",
     },
     Scripted {
