@@ -9,6 +9,7 @@ use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::hash::KeyHash;
 use quorate_etcd::survey::Silence;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::connect::connect;
 use crate::error::{chain, error_message};
@@ -17,6 +18,36 @@ use crate::key_pages::KeyPages;
 /// The reader pauses for as long as it has waited for pages, whenever that adds up to this time. So it takes at most half of one
 /// processor from a member, and less from one that is busy.
 const BURST: Duration = Duration::from_millis(20);
+
+/// Deadline of a defragmentation, and of reading all keys: enough for 8 GiB at 5 MB/s.
+pub(crate) const LONG_DEADLINE: Duration = Duration::from_mins(30);
+
+/// So many large members are read at the same time, of all clusters, and as many small ones. Each needs up to 8 MiB.
+const READERS: u32 = 9;
+
+/// Waits until so many members may be read. A large one takes minutes, so small ones have a queue of their own.
+pub(crate) async fn turn(members: usize, is_large: bool) -> Option<SemaphorePermit<'static>> {
+    static LARGE: Semaphore = Semaphore::const_new(READERS as usize);
+    static SMALL: Semaphore = Semaphore::const_new(READERS as usize);
+    let queue = if is_large { &LARGE } else { &SMALL };
+    queue.acquire_many(u32::try_from(members).unwrap_or(READERS).min(READERS)).await.ok()
+}
+
+/// When the reader's last pause ended.
+pub(crate) struct Pace(Instant);
+
+impl Pace {
+    pub(crate) fn new() -> Self {
+        Self(Instant::now())
+    }
+
+    pub(crate) async fn rest(&mut self) {
+        if self.0.elapsed() >= BURST {
+            tokio::time::sleep(self.0.elapsed()).await;
+            *self = Self::new();
+        }
+    }
+}
 
 /// Adds a key to a hash. The order of the keys does not matter, because a snapshot has them in another one.
 pub fn add(sum: u32, key: &[u8], value: &[u8], [created, modified, version, lease]: [i64; 4]) -> u32 {
@@ -55,7 +86,7 @@ async fn check_member(client: &mut Client, member: Option<MemberId>) -> Result<(
 }
 
 async fn read(client: &mut Client, revision: i64) -> Result<u32, etcd_client::Error> {
-    let (mut pages, mut sum, mut since) = (KeyPages::of_member(revision), 0, Instant::now());
+    let (mut pages, mut sum, mut pace) = (KeyPages::of_member(revision), 0, Pace::new());
     while let Some(keys) = pages.next(client).await? {
         for key in keys {
             sum = add(
@@ -65,10 +96,7 @@ async fn read(client: &mut Client, revision: i64) -> Result<u32, etcd_client::Er
                 [key.create_revision(), key.mod_revision(), key.version(), key.lease()],
             );
         }
-        if since.elapsed() >= BURST {
-            tokio::time::sleep(since.elapsed()).await;
-            since = Instant::now();
-        }
+        pace.rest().await;
     }
     Ok(sum)
 }

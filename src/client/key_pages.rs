@@ -4,7 +4,7 @@
 //! server/storage/mvcc/index.go). Asking for the rest of the prefix each time would take quadratic time. So a range covers only the keys
 //! that begin like those of the last page, and grows again by one byte of that beginning when it is exhausted.
 
-use etcd_client::{Client, Error, GetOptions, KeyValue};
+use etcd_client::{Client, Error, GetOptions, GetResponse, KeyValue};
 use quorate_etcd::error::EtcdError;
 
 /// Keys in one answer, unless that is too large for the client.
@@ -14,9 +14,12 @@ const PAGE: i64 = 500;
 const SMALL_PAGE: i64 = 64;
 /// Such pages are halved above this size.
 const SMALL_PAGE_BYTES: usize = 1 << 20;
-/// The client refuses answers above 4 MiB, so that it needs little memory. Only a single key may be larger.
-const LARGEST_KEY: usize = 32 << 20;
+/// The client refuses larger answers, so that it needs little memory.
+const LARGEST_PAGE: usize = 4 << 20;
+/// Only a single key may be larger.
+pub(crate) const LARGEST_KEY: usize = 32 << 20;
 
+#[derive(Clone)]
 pub struct KeyPages {
     /// The revision at which one member's own data are read; `None` for the cluster's current ones.
     revision: Option<i64>,
@@ -39,38 +42,68 @@ impl KeyPages {
         Self { revision: Some(revision), page: 1, ..Self::of(&[]) }
     }
 
+    /// Only those with a prefix.
+    pub(crate) fn under(self, prefix: &[u8]) -> Self {
+        Self { revision: self.revision, page: self.page, ..Self::of(prefix) }
+    }
+
     /// The next keys, in order. A page may be empty.
     pub async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<KeyValue>>, Error> {
-        let Some(from) = self.from.take() else { return Ok(None) };
-        let end = after(from.get(..self.shared).unwrap_or(&from));
-        let options = GetOptions::new().with_range(end.clone()).with_limit(self.page);
+        let Some((from, options, largest)) = self.request() else { return Ok(None) };
+        match client.kv_client().max_decoding_message_size(largest).get(from, Some(options)).await {
+            Err(Error::GRpcStatus(status))
+                if EtcdError::of(status.message()) == Some(EtcdError::ResponseTooLarge) && self.shrink() =>
+            {
+                Ok(Some(Vec::new()))
+            }
+            answer => Ok(self.accept(vec![answer?]).pop()),
+        }
+    }
+
+    /// The key and the options of the next request, and the most bytes of its answer.
+    pub(crate) fn request(&self) -> Option<(Vec<u8>, GetOptions, usize)> {
+        let from = self.from.clone()?;
+        let options = GetOptions::new().with_range(self.end(&from)).with_limit(self.page);
         let options = match self.revision {
             Some(revision) => options.with_revision(revision).with_serializable(),
             None => options,
         };
-        let mut client = client.kv_client();
-        if self.page == 1 {
-            client = client.max_decoding_message_size(LARGEST_KEY);
-        }
-        let mut answer = match client.get(from.clone(), Some(options)).await {
-            Err(Error::GRpcStatus(status))
-                if self.page > 1 && EtcdError::of(status.message()) == Some(EtcdError::ResponseTooLarge) =>
-            {
-                (self.page, self.from) = (self.page / 2, Some(from));
-                return Ok(Some(Vec::new()));
-            }
-            answer => answer?,
-        };
-        let (more, keys) = (answer.more(), answer.take_kvs());
-        let bytes: usize = keys.iter().map(|key| key.value().len()).sum();
+        Some((from, options, if self.page == 1 { LARGEST_KEY } else { LARGEST_PAGE }))
+    }
+
+    fn end(&self, from: &[u8]) -> Vec<u8> {
+        after(from.get(..self.shared).unwrap_or(from))
+    }
+
+    /// Halves the page, if it has more than one key.
+    pub(crate) fn shrink(&mut self) -> bool {
+        let can = self.page > 1;
+        self.page = (self.page / 2).max(1);
+        can
+    }
+
+    /// Takes the answers of one or more members to that request, and returns the keys of each in the range that all have covered.
+    pub(crate) fn accept(&mut self, answers: Vec<GetResponse>) -> Vec<Vec<KeyValue>> {
+        let from = self.from.take().unwrap_or_default();
+        let bytes = |answer: &GetResponse| answer.kvs().iter().map(|key| key.value().len()).sum::<usize>();
         self.page = match self.revision {
-            Some(_) if bytes > SMALL_PAGE_BYTES => (self.page / 2).max(1),
+            Some(_) if answers.iter().any(|answer| bytes(answer) > SMALL_PAGE_BYTES) => {
+                (self.page / 2).max(1)
+            }
             Some(_) => SMALL_PAGE.min(self.page * 2),
             None => PAGE.min(self.page * 2),
         };
-        let ends = keys.first().zip(keys.last()).filter(|_| more);
-        self.advance(ends.map(|(first, last)| (first.key(), last.key())), end);
-        Ok(Some(keys))
+        let cut = answers.iter().filter(|answer| answer.more());
+        let ends = cut.filter_map(|answer| Some((answer.kvs().first()?.key(), answer.kvs().last()?.key())));
+        self.advance(ends.min_by_key(|(_, last)| *last), self.end(&from));
+        let covered = |mut answer: GetResponse| {
+            let mut keys = answer.take_kvs();
+            keys.truncate(
+                keys.partition_point(|key| self.from.as_deref().is_none_or(|next| key.key() < next)),
+            );
+            keys
+        };
+        answers.into_iter().map(covered).collect()
     }
 
     /// `page` has the first and the last key, if the range up to `end` has more.

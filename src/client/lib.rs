@@ -1,6 +1,7 @@
 //! Requests to the members of an etcd. Each has a deadline.
 
 pub mod auth;
+pub mod compare;
 pub mod connect;
 pub mod error;
 pub mod guest;

@@ -6,29 +6,24 @@ use std::time::Duration;
 use etcd_client::{AlarmAction, AlarmType, Client, DowngradeOptions, Error, GetOptions, MemberAddOptions};
 use futures::{StreamExt, TryStreamExt};
 use quorate_etcd::address::{Address, ClientIdentity};
-use quorate_etcd::hash::KeyHash;
+use quorate_etcd::hash::{Compared, Depth, KeyHash, Participants};
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
 use quorate_etcd::survey::{Alarm, GuestMetrics, Inspection, Peers, Silence, Survey};
 use quorate_etcd::{ClusterId, MemberId};
-use tokio::sync::Semaphore;
 
+use crate::compare::compare;
 use crate::connect::connect;
 use crate::error::{chain, error_message};
 use crate::guest;
-use crate::key_hash::hash_keys;
+use crate::key_hash::{LONG_DEADLINE, hash_keys, turn};
 use crate::survey::{HASH_DEADLINE, hash, heard, is_cut_off, is_ready, listed, peers, survey};
 
 /// Deadline of one change. etcd itself gives up after 5 s plus two election timeouts (`ReqTimeout`), so a change
 /// without an answer by then has an unknown outcome.
 const DEADLINE: Duration = Duration::from_secs(8);
 
-/// Deadline of a defragmentation, and of reading all keys: enough for 8 GiB at 5 MB/s.
-const LONG_DEADLINE: Duration = Duration::from_mins(30);
 /// How many such requests run at the same time. etcd writes them to its log together.
 const AT_ONCE: usize = 64;
-
-/// The members whose keys are read at the same time, of all clusters. Each needs up to 8 MiB.
-static READERS: Semaphore = Semaphore::const_new(9);
 
 /// gRPC to the members' client ports.
 pub struct Dialled;
@@ -69,8 +64,25 @@ impl Members for Dialled {
         revision: i64,
     ) -> Asked<'_, Result<KeyHash, Silence>> {
         Box::pin(async move {
-            let _turn = READERS.acquire().await;
+            let _turn = turn(1, true).await;
             hash_keys(&member, identity.as_ref(), revision, None, LONG_DEADLINE).await
+        })
+    }
+
+    fn compare(
+        &self,
+        members: Participants,
+        identity: Option<ClientIdentity>,
+        depth: Depth,
+    ) -> Asked<'_, Result<Compared, Silence>> {
+        Box::pin(async move {
+            // A member's DNS name begins with its own.
+            let name = |id| {
+                let host = &members.get(&id)?.address.name;
+                let is_name = !host.is_empty() && host.parse::<std::net::IpAddr>().is_err();
+                host.split('.').next().filter(|_| is_name).map(str::to_owned)
+            };
+            compare(&members, identity.as_ref(), depth).await.map_err(|error| error.message(name))
         })
     }
 

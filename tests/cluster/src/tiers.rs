@@ -40,6 +40,7 @@ pub(crate) const TESTS: &[Tests] = &[
             "mirror::switch::sites_are_switched_under_load",
         ],
         except: &[
+            "hashes::many_keys",
             "diagnosis::kubernetes::",
             "backup::a_bucket_",
             "backup::a_backup_that_is_killed_after_any_request",

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use etcd_client::{Certificate, Client, ConnectOptions, GetOptions, Identity, Permission, TlsOptions};
+use etcd_client::{
+    Certificate, Client, ConnectOptions, GetOptions, Identity, MemberAddOptions, Permission, TlsOptions,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -163,9 +165,10 @@ impl Etcd {
         Client::connect([self.url(address)], Some(options)).await
     }
 
-    /// Waits until each running member has answered a linearizable read.
+    /// Waits until each running voter has answered a linearizable read.
     pub async fn serves(&self) {
-        for (number, member) in self.members.iter().enumerate().filter(|(_, member)| member.child.is_some()) {
+        let voters = self.members.iter().take(self.settings.members);
+        for (number, member) in voters.enumerate().filter(|(_, member)| member.child.is_some()) {
             let what = format!("{} serves", member.name);
             until(&what, async || {
                 let Ok(mut client) = self.dial(member.client, self.login.clone()).await else {
@@ -290,6 +293,81 @@ impl Etcd {
             fs::write(file, bytes).unwrap();
         }
         self.go_on().await;
+    }
+
+    /// Replaces bytes wherever one member's database has them, and restarts that member.
+    pub async fn damage(&mut self, member: usize, from: &[u8], to: &[u8]) {
+        self.applies(member).await;
+        // etcd commits its database when it ends in order.
+        self.signal(member, Signal::TERM);
+        until("the member ends", async || {
+            self.members[member].child.as_mut().unwrap().try_wait().unwrap().is_some()
+        })
+        .await;
+        let file = self.data(member).join("member/snap/db");
+        let mut bytes = fs::read(&file).unwrap();
+        let places: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(from)).collect();
+        assert!(!places.is_empty(), "the database lacks {from:?}");
+        for at in places {
+            bytes[at..at + from.len()].copy_from_slice(to);
+        }
+        fs::write(file, bytes).unwrap();
+        self.spawn(member);
+        self.serves().await;
+        self.applies(member).await;
+    }
+
+    /// Makes one member keep `key`, with the value `first`, when its lease is revoked. Its revision is then one behind.
+    pub async fn diverge(&mut self, member: usize, key: &str) {
+        let lease = self.lose_lease(member, key).await;
+        self.client_of(usize::from(member == 0)).await.lease_revoke(lease).await.unwrap();
+    }
+
+    /// Puts `key` with a lease, whose ID then changes by one bit in one member's list of leases. Returns the true ID.
+    pub async fn lose_lease(&mut self, member: usize, key: &str) -> i64 {
+        let mut client = self.client().await;
+        let lease = client.lease_grant(3600, None).await.unwrap().id();
+        client.put(key, "first", Some(etcd_client::PutOptions::new().with_lease(lease))).await.unwrap();
+        // The record's name is the ID. Its value begins with a tag and the ID again, as a varint.
+        let record = |id: i64| {
+            let varint = [0, 7, 14].map(|shift| (id >> shift).to_le_bytes()[0] | 0x80);
+            [&lease.to_be_bytes()[..], &[8], &varint].concat()
+        };
+        self.damage(member, &record(lease), &record(lease ^ (1 << 20))).await;
+        lease
+    }
+
+    /// Adds a learner, and waits until it has the data.
+    pub async fn add_learner(&mut self) {
+        let number = self.size();
+        let learner = Member::new(self.settings.minor, number);
+        let mut client = self.client().await;
+        // etcd refuses until the voters have been connected for five seconds.
+        until("the learner is added", async || {
+            client
+                .member_add([learner.peer_url()], Some(MemberAddOptions::new().with_is_learner()))
+                .await
+                .is_ok()
+        })
+        .await;
+        self.serves().await;
+        self.members.push(learner);
+        self.spawn(number);
+        self.applies(number).await;
+    }
+
+    /// Waits until a member has applied what the first one has committed.
+    async fn applies(&self, member: usize) {
+        let committed = self.client().await.status().await.unwrap().raft_index();
+        until("the member has applied the log", async || {
+            self.still_runs(member);
+            self.client_of(member)
+                .await
+                .status()
+                .await
+                .is_ok_and(|status| status.raft_applied_index() >= committed)
+        })
+        .await;
     }
 
     /// Saves a snapshot in the file of that name.
@@ -418,6 +496,9 @@ impl Etcd {
         ];
         if let Some(certificates) = &self.certificates {
             flags.extend(certificates.server_flags());
+        }
+        if number >= self.settings.members {
+            flags.push(("initial-cluster-state", "existing".to_owned()));
         }
         if !self.settings.durable {
             flags.push(("unsafe-no-fsync", "true".to_owned()));

@@ -1,0 +1,107 @@
+//! Leases, users and roles that only some voters have. Their lists belong to no revision, so members are never read at the same point.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use etcd_client::{Client, LeaseLeasesResponse, LeaseStatus, RoleListResponse, UserListResponse};
+use quorate_etcd::MemberId;
+
+use super::member::{Member, NotCompared, each};
+use crate::error::EtcdError;
+use crate::key_hash::turn;
+
+/// Three rounds rule out an entry that is created and deleted once. One that clients create again and again is present at one member and
+/// absent at another in at most a quarter of the rounds, on average.
+const ROUNDS: u32 = 20;
+/// The pause grows by this with each round, so that the rounds keep step with no client.
+const PAUSE: Duration = Duration::from_millis(2);
+
+/// The entries that not all voters have, each with those that have it.
+pub(super) type Partial<T> = BTreeMap<T, BTreeSet<MemberId>>;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Account {
+    User(String),
+    Role(String),
+}
+
+pub(super) async fn leases(voters: &[Member]) -> Result<Partial<i64>, NotCompared> {
+    lasting(voters, leases_of).await
+}
+
+pub(super) async fn accounts(voters: &[Member]) -> Result<Partial<Account>, NotCompared> {
+    lasting(voters, accounts_of).await
+}
+
+/// The entries that differ in the same way in every round.
+async fn lasting<'a, T: Ord + Clone, F: Future<Output = Result<Vec<T>, NotCompared>>>(
+    voters: &'a [Member],
+    list: impl Fn(&'a Member) -> F + Copy,
+) -> Result<Partial<T>, NotCompared> {
+    let mut suspects = Partial::new();
+    if voters.len() < 2 {
+        return Ok(suspects);
+    }
+    let _turn = turn(voters.len(), false).await;
+    for round in 0..ROUNDS {
+        let mut lists = each(voters, list).await?;
+        for list in lists.values_mut() {
+            list.sort_unstable();
+        }
+        if round == 0 {
+            suspects = partial(&lists);
+        }
+        suspects.retain(|entry, before| holders(&lists, entry).eq(before.iter().copied()));
+        if suspects.is_empty() {
+            break;
+        }
+        tokio::time::sleep(PAUSE * round).await;
+    }
+    Ok(suspects)
+}
+
+fn partial<T: Ord + Clone>(lists: &BTreeMap<MemberId, Vec<T>>) -> Partial<T> {
+    if lists.values().min() == lists.values().max() {
+        return Partial::new();
+    }
+    let entries = lists.values().flatten().filter(|entry| holders(lists, entry).count() < lists.len());
+    entries.map(|entry| (entry.clone(), holders(lists, entry).collect())).collect()
+}
+
+fn holders<T: Ord>(lists: &BTreeMap<MemberId, Vec<T>>, entry: &T) -> impl Iterator<Item = MemberId> {
+    lists.iter().filter(move |(_, list)| list.binary_search(entry).is_ok()).map(|(id, _)| *id)
+}
+
+async fn leases_of(member: &Member) -> Result<Vec<i64>, NotCompared> {
+    // A member lists its leases from memory, however far it lags.
+    member.revision().await?;
+    let request = |client: &Client| {
+        let mut client = client.lease_client();
+        async move { client.leases().await }
+    };
+    match member.ask(request, LeaseLeasesResponse::header).await {
+        // etcd has no pages for them, and the client takes 4 MiB.
+        Err(error) if error.kind == Some(EtcdError::ResponseTooLarge) => {
+            Err(NotCompared::at(member.id, "has more leases than can be listed, which is about 350,000"))
+        }
+        answer => Ok(answer?.leases().iter().map(LeaseStatus::id).collect()),
+    }
+}
+
+/// Both requests go through the log, and the member answers from its own data when it applies them.
+async fn accounts_of(member: &Member) -> Result<Vec<Account>, NotCompared> {
+    let users = |client: &Client| {
+        let mut client = client.auth_client();
+        async move { client.user_list().await }
+    };
+    let roles = |client: &Client| {
+        let mut client = client.auth_client();
+        async move { client.role_list().await }
+    };
+    let (users, roles) = futures::try_join!(
+        member.ask(users, UserListResponse::header),
+        member.ask(roles, RoleListResponse::header)
+    )?;
+    let users = users.users().iter().cloned().map(Account::User);
+    Ok(users.chain(roles.roles().iter().cloned().map(Account::Role)).collect())
+}

@@ -1,0 +1,197 @@
+//! The requests of a comparison. Each has a deadline, and its answer must come from the member that was meant.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use etcd_client::{Client, Error, GetOptions, GetResponse, KeyValue, ResponseHeader, StatusResponse};
+use futures::future::join_all;
+use quorate_etcd::MemberId;
+use quorate_etcd::address::ClientIdentity;
+use quorate_etcd::error::is_from_server;
+use quorate_etcd::hash::Participants;
+
+use crate::connect::{ConnectError, connect};
+use crate::error::{EtcdError, classify, error_message};
+use crate::key_pages::LARGEST_KEY;
+
+/// Above etcd's own timeout, whose message says more.
+const DEADLINE: Duration = Duration::from_secs(10);
+/// An election, or a change of users or roles, fails the requests that are under way.
+const RETRIES: usize = 3;
+
+/// Why a comparison has no result. The same trouble gives the same text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NotCompared {
+    member: Option<MemberId>,
+    /// Follows the member's name, if there is one.
+    cause: String,
+    pub(super) kind: Option<EtcdError>,
+}
+
+impl NotCompared {
+    pub(super) fn because(cause: &str) -> Self {
+        Self { member: None, cause: cause.to_owned(), kind: None }
+    }
+
+    pub(super) fn at(member: MemberId, cause: &str) -> Self {
+        Self { member: Some(member), ..Self::because(cause) }
+    }
+
+    /// The transport's messages vary from one attempt to the next, so they are left out.
+    fn of(member: MemberId, error: &Error) -> Self {
+        let (kind, message) = (classify(error), error_message(error));
+        let cause = match kind {
+            Some(EtcdError::ResponseTooLarge) => "sends an answer that is too large".to_owned(),
+            Some(EtcdError::Certificate) => "fails the TLS handshake".to_owned(),
+            _ if is_from_server(&message) || message.starts_with("auth: ") => {
+                format!("answers \"{message}\"")
+            }
+            _ => "cannot be reached".to_owned(),
+        };
+        Self { member: Some(member), cause, kind }
+    }
+
+    /// The cause, with the caller's name for the member.
+    pub fn message(&self, name: impl FnOnce(MemberId) -> Option<String>) -> String {
+        let Some(id) = self.member else { return self.cause.clone() };
+        format!("{} {}", name(id).unwrap_or_else(|| format!("the member {id}")), self.cause)
+    }
+}
+
+/// What a member has under a key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Record {
+    pub(super) value: Vec<u8>,
+    pub(super) lease: i64,
+    pub(super) created: i64,
+    pub(super) modified: i64,
+    pub(super) version: i64,
+}
+
+impl Record {
+    /// Also returns the key.
+    pub(super) fn of(pair: KeyValue) -> (Vec<u8>, Self) {
+        let (lease, created, modified, version) =
+            (pair.lease(), pair.create_revision(), pair.mod_revision(), pair.version());
+        let (key, value) = pair.into_key_value();
+        (key, Self { value, lease, created, modified, version })
+    }
+}
+
+pub(super) struct Connected {
+    /// At least one.
+    pub(super) voters: Vec<Member>,
+    pub(super) learners: Vec<Member>,
+    pub(super) is_large: bool,
+}
+
+impl Connected {
+    pub(super) async fn to(
+        members: &Participants,
+        identity: Option<&ClientIdentity>,
+    ) -> Result<Self, NotCompared> {
+        let (mut voters, mut learners) = (Vec::new(), Vec::new());
+        for (id, member) in members {
+            let client = connect(&member.address, identity).await.map_err(|error| match error {
+                ConnectError::Deadline(_) => NotCompared::at(*id, "cannot be reached"),
+                ConnectError::Refused { source, .. } => NotCompared::of(*id, &source),
+            })?;
+            if member.learner { &mut learners } else { &mut voters }.push(Member { id: *id, client });
+        }
+        if voters.is_empty() {
+            return Err(NotCompared::because("no voter serves"));
+        }
+        Ok(Self { voters, learners, is_large: members.values().any(|member| member.is_large) })
+    }
+
+    pub(super) fn all(&self) -> Vec<Member> {
+        [self.voters.as_slice(), &self.learners].concat()
+    }
+}
+
+/// Asks all members at the same time. Of several errors it returns that of the first member, not the fastest.
+pub(super) async fn each<'a, T, F: Future<Output = Result<T, NotCompared>>>(
+    members: &'a [Member],
+    ask: impl Fn(&'a Member) -> F,
+) -> Result<BTreeMap<MemberId, T>, NotCompared> {
+    let answers = join_all(members.iter().map(ask)).await;
+    members.iter().zip(answers).map(|(member, answer)| Ok((member.id, answer?))).collect()
+}
+
+#[derive(Clone)]
+pub(super) struct Member {
+    pub(super) id: MemberId,
+    client: Client,
+}
+
+impl Member {
+    /// The client reconnects by itself, and another Pod may have the address by then. So every header is checked.
+    pub(super) async fn ask<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        request: impl Fn(&Client) -> F,
+        header: fn(&T) -> Option<&ResponseHeader>,
+    ) -> Result<T, NotCompared> {
+        let (end, mut retries) = (tokio::time::Instant::now() + DEADLINE, 0..RETRIES);
+        loop {
+            let error = match tokio::time::timeout_at(end, Box::pin(request(&self.client))).await {
+                Err(_) => return Err(NotCompared::at(self.id, "does not answer in time")),
+                Ok(Ok(answer)) if header(&answer).is_some_and(|header| header.member_id() == self.id.0) => {
+                    return Ok(answer);
+                }
+                Ok(Ok(_)) => {
+                    return Err(NotCompared::at(self.id, "has an address that leads to another member"));
+                }
+                Ok(Err(error)) => NotCompared::of(self.id, &error),
+            };
+            if !matches!(error.kind, None | Some(EtcdError::Leadership)) || retries.next().is_none() {
+                return Err(error);
+            }
+        }
+    }
+
+    /// `largest` limits the bytes of the answer.
+    pub(super) async fn range(
+        &self,
+        key: &[u8],
+        options: GetOptions,
+        largest: usize,
+    ) -> Result<GetResponse, NotCompared> {
+        let request = |client: &Client| {
+            let (mut keys, key, options) =
+                (client.kv_client().max_decoding_message_size(largest), key.to_vec(), options.clone());
+            async move { keys.get(key, Some(options)).await }
+        };
+        self.ask(request, GetResponse::header).await
+    }
+
+    pub(super) async fn record(
+        &self,
+        key: &[u8],
+        options: GetOptions,
+    ) -> Result<Option<Record>, NotCompared> {
+        Ok(self.range(key, options, LARGEST_KEY).await?.take_kvs().pop().map(|pair| Record::of(pair).1))
+    }
+
+    /// A voter's revision, once it has applied all that was committed before this call.
+    pub(super) async fn revision(&self) -> Result<i64, NotCompared> {
+        self.revision_by(GetOptions::new()).await
+    }
+
+    /// Its revision, however far it lags.
+    pub(super) async fn local_revision(&self) -> Result<i64, NotCompared> {
+        self.revision_by(GetOptions::new().with_serializable()).await
+    }
+
+    async fn revision_by(&self, options: GetOptions) -> Result<i64, NotCompared> {
+        let answer = self.range(&[0], options.with_count_only(), LARGEST_KEY).await?;
+        Ok(answer.header().map_or(0, ResponseHeader::revision))
+    }
+
+    pub(super) async fn status(&self) -> Result<StatusResponse, NotCompared> {
+        let request = |client: &Client| {
+            let mut client = client.maintenance_client();
+            async move { client.status().await }
+        };
+        self.ask(request, StatusResponse::header).await
+    }
+}

@@ -1,0 +1,54 @@
+//! Compares the data of members while they serve.
+//!
+//! **Invariant:** members that have applied the same log in the same way are never found to differ, whatever clients do meanwhile.
+//! A member that differs is wiped, so every difference is seen twice, and a doubt is an error.
+
+mod groups;
+mod keys;
+mod lists;
+mod member;
+mod revisions;
+
+use quorate_etcd::address::ClientIdentity;
+use quorate_etcd::hash::{Compared, Depth, Participants, Subject};
+
+use self::groups::Groups;
+use self::member::Connected;
+pub use self::member::NotCompared;
+
+/// Compares the members up to `depth`. The hashes only tell who equals whom in this comparison. They include learners if the subject is
+/// the keys.
+pub async fn compare(
+    members: &Participants,
+    identity: Option<&ClientIdentity>,
+    depth: Depth,
+) -> Result<Compared, NotCompared> {
+    let mut members = members.clone();
+    members.retain(|_, member| !member.learner || depth == Depth::Keys);
+    let members = Connected::to(&members, identity).await?;
+    let revisions = revisions::compare(&members.voters).await?.about(Subject::Revisions);
+    if revisions.differs() || depth == Depth::Revisions {
+        return Ok(revisions);
+    }
+    let lists = compare_lists(&members).await;
+    if lists.as_ref().is_ok_and(Compared::differs) || depth == Depth::Lists {
+        return lists;
+    }
+    // Lists that are too long, or forbidden to this user, must not hide keys that differ.
+    let keys = keys::compare(&members).await?.about(Subject::Keys);
+    if keys.differs() { Ok(keys) } else { lists.and(Ok(keys)) }
+}
+
+async fn compare_lists(members: &Connected) -> Result<Compared, NotCompared> {
+    let mut groups = Groups::of(&members.voters);
+    for holders in lists::leases(&members.voters).await?.values() {
+        groups.split(|id| holders.contains(&id));
+    }
+    if groups.differ() {
+        return Ok(groups.about(Subject::Leases));
+    }
+    for holders in lists::accounts(&members.voters).await?.values() {
+        groups.split(|id| holders.contains(&id));
+    }
+    Ok(groups.about(Subject::Users))
+}

@@ -1,0 +1,133 @@
+//! Whether the same log has led to the same revision on all members.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use etcd_client::{Client, GetOptions, WatchOptions};
+use quorate_etcd::MemberId;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::groups::Groups;
+use super::member::{Member, NotCompared, Record, each};
+use crate::error::EtcdError;
+use crate::key_pages::LARGEST_KEY;
+
+/// A round has no result if the writes pause in it, or a compaction overtakes it.
+const ROUNDS: usize = 30;
+/// Without a write in this time, the next round will probably find the members at rest.
+const NEXT_WRITE: Duration = Duration::from_millis(250);
+/// How long a learner may take to apply what the voters have.
+const CATCH_UP: Duration = Duration::from_secs(15);
+
+pub(super) async fn compare(voters: &[Member]) -> Result<Groups, NotCompared> {
+    let mut last = Groups::of(voters);
+    for _ in 0..ROUNDS {
+        match round(voters).await {
+            Ok(Some(groups)) if groups == last => return Ok(groups),
+            Ok(Some(groups)) => last = groups,
+            Err(error) if error.kind != Some(EtcdError::Compacted) => return Err(error),
+            Ok(None) | Err(_) => {}
+        }
+    }
+    Err(NotCompared::because("writes and compactions have disturbed every reading of the revisions"))
+}
+
+async fn round(voters: &[Member]) -> Result<Option<Groups>, NotCompared> {
+    let before = each(voters, Member::revision).await?;
+    let after = each(voters, Member::revision).await?;
+    if before != after {
+        return by_writes(voters, &after).await;
+    }
+    // Each had this revision at the instant between the two readings.
+    let mut groups = Groups::of(voters);
+    groups.split(|id| after.get(&id));
+    Ok(Some(groups))
+}
+
+/// Revisions that move cannot be read at one instant. But members are equal only if they file the same write under the same revision.
+/// That one member has it elsewhere does not say where, so the remaining ones are compared by a write of their own.
+async fn by_writes(
+    voters: &[Member],
+    revisions: &BTreeMap<MemberId, i64>,
+) -> Result<Option<Groups>, NotCompared> {
+    let (mut groups, mut rest) = (Groups::of(voters), voters.to_vec());
+    // The others may have compacted the revisions of a member that is far behind.
+    rest.sort_by_key(|member| revisions.get(&member.id));
+    while let [_, .., highest] = rest.as_slice() {
+        let Some((key, revision)) = next_write(highest).await? else { return Ok(None) };
+        let changes = each(&rest, |member| change(member, &key, revision)).await?;
+        let expected @ Some(Some(_)) = changes.get(&highest.id) else { return Ok(None) };
+        groups.split(|id| changes.get(&id) == expected);
+        rest.retain(|member| changes.get(&member.id) != expected);
+    }
+    Ok(Some(groups))
+}
+
+/// The key and the revision of the next write.
+async fn next_write(member: &Member) -> Result<Option<(Vec<u8>, i64)>, NotCompared> {
+    let watch = |client: &Client| {
+        let mut client = client.watch_client().max_decoding_message_size(LARGEST_KEY);
+        async move {
+            let mut stream =
+                client.watch("", Some(WatchOptions::new().with_all_keys().with_fragment())).await?;
+            let created = stream.message().await?;
+            timeout(NEXT_WRITE, stream.message()).await.unwrap_or(Ok(created))
+        }
+    };
+    let answer = member.ask(watch, |answer| answer.as_ref()?.header()).await?;
+    if answer.as_ref().is_some_and(etcd_client::WatchResponse::canceled) {
+        return Err(NotCompared::at(member.id, "refuses a watch of all keys"));
+    }
+    let pair = answer.as_ref().and_then(|answer| answer.events().first()?.kv());
+    Ok(pair.map(|pair| (pair.key().to_vec(), pair.mod_revision())))
+}
+
+/// When the key last changed before a revision, and what it is at that revision.
+/// `None` if the member has applied the write and still lacks the revision.
+async fn change(
+    member: &Member,
+    key: &[u8],
+    revision: i64,
+) -> Result<Option<(Option<i64>, Option<Record>)>, NotCompared> {
+    let at = |revision| member.record(key, GetOptions::new().with_revision(revision));
+    match futures::try_join!(at(revision.saturating_sub(1)), at(revision)) {
+        Ok((before, after)) => Ok(Some((before.map(|record| record.modified), after))),
+        Err(error) if error.kind == Some(EtcdError::FutureRevision) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// A current revision that all voters have.
+pub(super) async fn common(voters: &[Member]) -> Result<i64, NotCompared> {
+    Ok(each(voters, Member::revision).await?.into_values().min().unwrap_or_default())
+}
+
+/// Waits until a learner has reached `revision`, or else has applied all that the voters have committed by now. Returns its revision.
+pub(super) async fn catch_up(learner: &Member, voters: &[Member], revision: i64) -> Result<i64, NotCompared> {
+    let committed =
+        each(voters, Member::status).await?.values().map(etcd_client::StatusResponse::raft_index).max();
+    let begun = Instant::now();
+    while begun.elapsed() < CATCH_UP {
+        // The revision in a status is older than its index, so it is read afterwards.
+        let applied = learner.status().await?.raft_applied_index();
+        let reached = learner.local_revision().await?;
+        if reached >= revision || Some(applied) >= committed {
+            return Ok(reached);
+        }
+        sleep(begun.elapsed() / 4).await;
+    }
+    Err(NotCompared::at(learner.id, "has not caught up with the voters"))
+}
+
+/// Whether a learner's revision lies outside those that the voters have before and after it. Writes can hide a small gap, which then
+/// shows in the revisions of their keys.
+pub(super) async fn is_off(learner: &Member, voters: &[Member]) -> Result<bool, NotCompared> {
+    for _ in 0..2 {
+        let before = common(voters).await?;
+        let reached = catch_up(learner, voters, before).await?;
+        if (before..=common(voters).await?).contains(&reached) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
