@@ -3,6 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 
+use quorate_client::compare::Record;
+
 use crate::bolt::{Damage, Database, Pages};
 #[doc(hidden)]
 pub use crate::released::Keys;
@@ -209,14 +211,25 @@ impl Contents {
     /// The hash that reading all keys of a member with these data gives for the last revision.
     pub fn key_hash<P: Pages>(&self, database: &Database<P>) -> Result<u32, Damage> {
         let mut sum = 0;
+        self.for_each_key(database, |key, Record { value, lease, created, modified, version }| {
+            sum = quorate_client::key_hash::add(sum, &key, &value, [created, modified, version, lease]);
+        })?;
+        Ok(sum)
+    }
+
+    /// Calls `each` for every key of the last revision.
+    pub fn for_each_key<P: Pages>(
+        &self,
+        database: &Database<P>,
+        mut each: impl FnMut(Vec<u8>, Record),
+    ) -> Result<(), Damage> {
         records(database, |_, at, _, value| {
             let Versioned { key, created, modified, version, value, lease } = decoded(value)?;
             if !key.is_empty() && self.is_living(&key, at) {
-                sum = quorate_client::key_hash::add(sum, &key, &value, [created, modified, version, lease]);
+                each(key, Record { value, lease, created, modified, version });
             }
             Ok(())
-        })?;
-        Ok(sum)
+        })
     }
 
     /// The hash that a member with these data computes for the last revision, if its history is compacted up to

@@ -24,6 +24,9 @@ pub struct Manifest {
     /// Whether the snapshot is encrypted. Not known for those of v0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encrypted: Option<bool>,
+    /// Whether etcd had raised the alarm CORRUPT. Not known for those of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub corrupt_alarm: Option<bool>,
     /// A time at which etcd had reached the revision, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reached: Option<i64>,

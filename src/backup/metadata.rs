@@ -19,6 +19,8 @@ const AUTH_REVISION: &[u8] = b"authRevision";
 const ROOT: &str = "root";
 /// `authpb.Permission_READWRITE`.
 const READ_WRITE: i32 = 2;
+/// `etcdserverpb.AlarmType_CORRUPT`.
+const CORRUPT: i32 = 2;
 
 /// New values by bucket and key.
 pub(crate) type Entries = BTreeMap<&'static [u8], BTreeMap<Vec<u8>, Vec<u8>>>;
@@ -30,6 +32,13 @@ pub(crate) struct Lease {
     pub(crate) id: i64,
     #[prost(int64, tag = "2")]
     pub(crate) seconds: i64,
+}
+
+/// `etcdserverpb.AlarmMember`, which is a key in [`ALARMS`].
+#[derive(Clone, PartialEq, Message)]
+struct Alarm {
+    #[prost(int32, tag = "2")]
+    kind: i32,
 }
 
 /// `authpb.User`.
@@ -85,6 +94,8 @@ pub enum Auth {
 pub struct Metadata {
     pub leases: usize,
     pub alarms: usize,
+    /// Whether one of them is CORRUPT.
+    pub corrupt_alarm: bool,
     pub auth_enabled: bool,
     auth_revision: u64,
     users: BTreeMap<Vec<u8>, User>,
@@ -107,7 +118,10 @@ impl Metadata {
                 decoded::<Lease>(value)?;
                 self.leases += 1;
             }
-            (ALARMS, _) => self.alarms += 1,
+            (ALARMS, _) => {
+                self.alarms += 1;
+                self.corrupt_alarm |= Alarm::decode(key).is_ok_and(|alarm| alarm.kind == CORRUPT);
+            }
             (USERS, _) => drop(self.users.insert(key.to_vec(), decoded(value)?)),
             (ROLES, _) => drop(self.roles.insert(key.to_vec(), decoded(value)?)),
             (AUTH, ENABLED) => self.auth_enabled = value == [1],

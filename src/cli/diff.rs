@@ -3,6 +3,7 @@
 use quorate_backup::restore::KeyState;
 use serde_json::{Value, json};
 
+use crate::diff_members::BetweenMembers;
 use crate::output::Output;
 use crate::restore_keys::{Counts, Sides, readable};
 use crate::style::grouped;
@@ -10,15 +11,21 @@ use crate::{Exit, terminal};
 
 /// Arguments of `diff`.
 #[derive(clap::Args, Debug)]
+#[command(mut_arg("prefix", |flag| flag.required(false).required_unless_present("members").default_value_if("members", "true", "")))]
 pub(crate) struct Arguments {
     #[command(flatten)]
     sides: Sides,
+    #[command(flatten)]
+    between: BetweenMembers,
     #[command(flatten)]
     output: Output,
 }
 
 /// Shows every key that differs. JSON is written page by page, too, so that memory does not grow with the number of keys.
-pub(crate) async fn execute(Arguments { sides, output }: Arguments) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(Arguments { sides, between, output }: Arguments) -> anyhow::Result<Exit> {
+    if between.members {
+        return between.execute(&sides, output).await;
+    }
     let Some(from) = &sides.from else { return sides.in_a_pod("diff", output.arguments()).await };
     let mut keys = sides.compare(from, output).await?;
     let (revision, mut separator) = (keys.snapshot.contents.revision, "");

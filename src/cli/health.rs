@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 
 use kube::ResourceExt as _;
 use quorate_api::quantity::format_bytes;
-use quorate_client::survey::{hashes, survey};
-use quorate_etcd::MemberId;
-use quorate_etcd::hash::{Comparison, Hashes, compare};
+use quorate_diagnosis::doctor::agreement::{Data, split, voters};
+use quorate_etcd::hash::Depth;
 use quorate_etcd::quorum::{margin, quorum};
-use quorate_etcd::survey::{Answer, QuorumAnswer, Survey};
+use quorate_etcd::survey::{Answer, Survey};
 use serde_json::{Value, json};
 
+use crate::comparison::{compare, settled};
 use crate::output::Output;
-use crate::reach::Endpoints;
+use crate::reach::{Endpoints, Members};
 use crate::status::fleet::Fleet;
 use crate::{Exit, connect, status, terminal};
 
@@ -68,17 +68,13 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 }
 
 async fn of_endpoints(arguments: &Arguments) -> anyhow::Result<Exit> {
-    let (addresses, identity) = arguments.endpoints.open()?;
-    let survey = survey(addresses.clone(), identity.as_ref()).await;
+    let members = Members::at(arguments.endpoints.open()?).await;
+    let survey = settled(&members, members.survey.clone()).await;
     for (url, answer) in &survey {
         arguments.output.text(&line(url, answer))?;
     }
-    let revision = survey.values().flatten().map(|answer| answer.revision).min().unwrap_or_default();
-    let found = hashes(addresses, identity.as_ref(), revision).await;
-    let of =
-        |url: &String| Some((survey.get(url)?.as_ref().ok()?.member_id, *found.get(url)?.as_ref().ok()?));
-    let compared: Hashes = survey.keys().filter_map(of).collect();
-    let (state, message, exit) = summarize(&survey, &compared);
+    let data = compare(&members, &survey, Depth::Keys).await;
+    let (state, message, exit) = summarize(&survey, &data);
     arguments.output.text(&format!("{state}  {message}\n"))?;
     let members: Vec<Value> = survey.iter().map(|(url, answer)| member(url, answer)).collect();
     arguments.output.json(&json!({"state": state, "message": message, "members": members}))?;
@@ -125,20 +121,22 @@ fn line(url: &str, answer: &Result<Answer, String>) -> String {
 }
 
 /// Judges the cluster by the answers of all members.
-fn summarize(survey: &Survey, compared: &Hashes) -> (&'static str, String, Exit) {
+fn summarize(survey: &Survey, data: &Data) -> (&'static str, String, Exit) {
     let answers = || survey.values().flatten();
-    let clusters: BTreeSet<_> = answers().map(|answer| answer.cluster_id).collect();
-    if clusters.len() > 1 {
-        return ("UNAVAILABLE", "the endpoints belong to different clusters".to_owned(), Exit::Unavailable);
+    if let Some(split) = split(survey) {
+        return ("UNAVAILABLE", split, Exit::Unavailable);
     }
     let Some(known) = answers().find_map(|answer| answer.quorum.as_ref()) else {
         return ("UNAVAILABLE", "no member can read with quorum".to_owned(), Exit::Unavailable);
     };
-    let voters: BTreeSet<MemberId> =
-        known.members.iter().filter(|member| !member.learner).map(|member| member.id).collect();
-    let healthy =
-        answers().filter(|answer| answer.quorum.is_some() && voters.contains(&answer.member_id)).count();
-    let mut wrong = troubles(known, compared);
+    let voters = voters(survey);
+    // Several endpoints may lead to one member.
+    let serving: BTreeSet<_> =
+        answers().filter(|answer| answer.quorum.is_some()).map(|answer| answer.member_id).collect();
+    let healthy = serving.intersection(&voters).count();
+    let alarms = known.alarms.iter().map(|(id, alarm)| format!("{id} has raised the alarm {alarm:?}"));
+    let mut wrong: Vec<String> =
+        alarms.chain(data.problem(survey, None).map(|(_, problem)| problem)).collect();
     if healthy < voters.len() {
         wrong.insert(0, format!("{} voters are down or not among the endpoints", voters.len() - healthy));
     }
@@ -152,22 +150,6 @@ fn summarize(survey: &Survey, compared: &Hashes) -> (&'static str, String, Exit)
     } else {
         ("DEGRADED", format!("{sum}; {}", wrong.join("; ")), Exit::Degraded)
     }
-}
-
-fn troubles(known: &QuorumAnswer, compared: &Hashes) -> Vec<String> {
-    let mut wrong: Vec<String> =
-        known.alarms.iter().map(|(id, alarm)| format!("{id} has raised the alarm {alarm:?}")).collect();
-    match compare(compared) {
-        Comparison::Equal | Comparison::Incomparable => {}
-        Comparison::NoMajority => {
-            wrong.push("members have different data, and no majority has the same".to_owned());
-        }
-        Comparison::Differ(minority) => {
-            let ids: Vec<String> = minority.iter().map(ToString::to_string).collect();
-            wrong.push(format!("the data of {} differ from the majority's (HashKV)", ids.join(", ")));
-        }
-    }
-    wrong
 }
 
 #[cfg(test)]
@@ -185,7 +167,7 @@ mod tests {
     #[test]
     fn silent_members_give_no_all_clear() {
         let silent = Survey::from([("http://a:1".to_owned(), Err("connection refused".to_owned()))]);
-        let (state, message, exit) = summarize(&silent, &Hashes::new());
+        let (state, message, exit) = summarize(&silent, &Data::NotAsked);
         assert_eq!(
             (state, message.as_str(), exit),
             ("UNAVAILABLE", "no member can read with quorum", Exit::Unavailable)

@@ -4,12 +4,14 @@
 
 mod adopt;
 mod backup;
+mod comparison;
 mod completion;
 mod connect;
 mod crds;
 mod ctl;
 mod diagnosis;
 mod diff;
+mod diff_members;
 mod etcdmirror;
 mod examples;
 mod explain;
@@ -22,6 +24,7 @@ mod problem;
 mod reach;
 mod recover;
 mod replace;
+mod resolve;
 mod restart;
 mod restore;
 mod restore_keys;
@@ -74,9 +77,9 @@ enum Command {
         after_help = "Exit codes: 0 changes were found, 1 none is kept, 2 failed, 3 wrong usage, 4 forbidden, 5 timed out."
     )]
     History(diagnosis::history::Arguments),
-    /// Check disks, network, quota, memory, certificates, placement and backups, and say what to do.
+    /// Check the members' data, disks, network, quota, memory, certificates, placement and backups, and say what to do.
     #[command(
-        after_help = "Exit codes: 0 no finding, 1 warnings, 2 etcd refuses writes or failed, 3 wrong usage, 4 forbidden, 5 timed out."
+        after_help = "Exit codes: 0 no finding, 1 warnings, 2 a critical finding or failed, 3 wrong usage, 4 forbidden, 5 timed out."
     )]
     Doctor(diagnosis::doctor::Arguments),
     /// Check whether a running etcd can come under Quorate, and print the EtcdCluster for it; changes nothing.
@@ -90,6 +93,9 @@ enum Command {
     /// Replace a member, to move it to another disk, node or zone, or because its data are bad.
     #[command(after_help = EXIT_CODES)]
     Replace(replace::Arguments),
+    /// Choose whose data stay when members have different ones; the others are rebuilt.
+    #[command(after_help = EXIT_CODES)]
+    Resolve(resolve::Arguments),
     /// Restart members one at a time, while all are healthy.
     #[command(after_help = EXIT_CODES)]
     Restart(restart::Arguments),
@@ -104,7 +110,7 @@ enum Command {
         #[command(flatten)]
         output: output::Output,
     },
-    /// Show which keys were deleted, changed or added since a backup or a point in time.
+    /// Show which keys were deleted, changed or added since a backup or a point in time; or which differ between the members.
     #[command(
         after_help = "Exit codes: 0 no key differs, 1 some differ, 2 failed, 3 wrong usage, 4 forbidden, 5 timed out."
     )]
@@ -266,6 +272,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Adopt(arguments) => adopt::execute(arguments).await,
         Command::Users(arguments) => users::execute(arguments).await,
         Command::Replace(arguments) => replace::execute(arguments).await,
+        Command::Resolve(arguments) => resolve::execute(arguments).await,
         Command::Restart(arguments) => restart::execute(arguments).await,
         Command::Backup(arguments) => backup::execute(arguments).await,
         Command::Backups { cluster, output } => cluster.list(output).await,

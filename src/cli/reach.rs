@@ -1,7 +1,7 @@
 //! Reaches the members of an etcd from this machine: those of an EtcdCluster through forwarded ports, or any others by
 //! their URLs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -15,6 +15,7 @@ use quorate_client::survey::survey;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::survey::{Answer, Survey};
 use quorate_mirror::client::credential_files::{InvalidCredentialFile, certificates, key, text};
+use quorate_operator::backup::manifests::discarded;
 use quorate_plan::names;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -68,6 +69,8 @@ pub(crate) struct Members {
     pub(crate) identity: Option<ClientIdentity>,
     /// The answer of each member.
     pub(crate) survey: Survey,
+    /// Those whose data were found wrong, and that have not left yet.
+    pub(crate) discarded: BTreeSet<String>,
     _forwards: Vec<Forward>,
 }
 
@@ -79,16 +82,14 @@ impl Target {
 
     /// Connects to the members of the EtcdCluster `name`, as etcd's user root, or to the endpoints.
     pub(crate) async fn open(&self, name: Option<&str>) -> anyhow::Result<Members> {
-        let ((addresses, identity), forwards) = match (name, self.endpoints.urls.is_empty()) {
-            (Some(name), true) => self.forward(name).await?,
-            (None, false) => (self.log_in(self.endpoints.open()?).await?, Vec::new()),
+        match (name, self.endpoints.urls.is_empty()) {
+            (Some(name), true) => self.forward(name).await,
+            (None, false) => Ok(Members::at(self.log_in(self.endpoints.open()?).await?).await),
             (Some(_), false) | (None, true) => {
                 let what = "name an EtcdCluster, or give the URLs of another etcd with --endpoints";
-                return Err(Problem::Usage(what.to_owned()).into());
+                Err(Problem::Usage(what.to_owned()).into())
             }
-        };
-        let survey = survey(addresses.clone(), identity.as_ref()).await;
-        Ok(Members { addresses, identity, survey, _forwards: forwards })
+        }
     }
 
     /// Tries the password, so that a wrong one does not look like members that are down.
@@ -119,7 +120,7 @@ impl Target {
         Ok((addresses, identity))
     }
 
-    async fn forward(&self, name: &str) -> anyhow::Result<(Reached, Vec<Forward>)> {
+    async fn forward(&self, name: &str) -> anyhow::Result<Members> {
         let host = self.connection.open().await?;
         let cluster = status::understand(&status::get(&host, name).await?)?;
         let identity = match secret(&cluster, name, true)? {
@@ -144,7 +145,11 @@ impl Target {
                 Err(hibernated(name).into())
             }
             Some(error) if addresses.is_empty() => Err(error),
-            Some(_) | None => Ok(((addresses, identity), forwards)),
+            Some(_) | None => Ok(Members {
+                discarded: discarded(&cluster),
+                _forwards: forwards,
+                ..Members::at((addresses, identity)).await
+            }),
         }
     }
 }
@@ -223,10 +228,17 @@ pub(crate) fn credential_file(
 }
 
 impl Members {
-    /// The members that read with quorum, followers first, since a command burdens the one that it asks.
+    pub(crate) async fn at((addresses, identity): Reached) -> Self {
+        let survey = survey(addresses.clone(), identity.as_ref()).await;
+        Self { addresses, identity, survey, discarded: BTreeSet::new(), _forwards: Vec::new() }
+    }
+
+    /// The members that read with quorum and are not discarded, followers first, since a command burdens the one that it asks.
     pub(crate) fn reading(&self) -> Vec<(&String, &Answer)> {
         let answers = self.survey.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().ok()?)));
-        let mut reading: Vec<_> = answers.filter(|(_, answer)| answer.quorum.is_some()).collect();
+        let mut reading: Vec<_> = answers
+            .filter(|(name, answer)| answer.quorum.is_some() && !self.discarded.contains(*name))
+            .collect();
         reading.sort_by_key(|(_, answer)| answer.leader == Some(answer.member_id));
         reading
     }
@@ -235,6 +247,7 @@ impl Members {
     pub(crate) fn best(&self) -> Result<&String, Problem> {
         self.reading().first().map(|(name, _)| *name).ok_or_else(|| {
             let silence = |(name, answer): (&String, &Result<Answer, String>)| match answer {
+                Ok(_) if self.discarded.contains(name) => format!("{name} has wrong data"),
                 Ok(_) => format!("{name} has no quorum"),
                 Err(silence) => format!("{name}: {silence}"),
             };

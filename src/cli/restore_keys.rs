@@ -11,7 +11,7 @@ use quorate_backup::restore::{Comparison, KeyState, restore};
 use quorate_client::connect::connect;
 
 use crate::backup::location::StoreOptions;
-use crate::backup::schedule::ScheduleChoice;
+use crate::backup::schedule::{Schedule, ScheduleChoice};
 use crate::backup::when::{ForCluster, When};
 use crate::output::Output;
 use crate::problem::Problem;
@@ -52,7 +52,7 @@ pub(crate) struct Sides {
     for_cluster: ForCluster,
     /// Only keys with this prefix, such as /app/. An empty one means all.
     #[arg(long, value_name = "PREFIX")]
-    prefix: String,
+    pub(crate) prefix: String,
     #[command(flatten)]
     access: StoreOptions,
     #[command(flatten)]
@@ -97,29 +97,48 @@ impl KeyComparison {
 
 impl Sides {
     /// Runs the command `verb` where the backups of the cluster's schedule are.
-    pub(crate) async fn in_a_pod(&self, verb: &str, mut flags: Vec<String>) -> anyhow::Result<Exit> {
+    pub(crate) async fn in_a_pod(&self, verb: &str, flags: Vec<String>) -> anyhow::Result<Exit> {
+        let (schedule, flags) = self.schedule(flags).await?;
+        schedule.run_with_etcd(&[verb, "--from"], flags).await
+    }
+
+    /// Whether a flag names a schedule, or a state in its store.
+    pub(crate) fn chooses_a_backup(&self) -> bool {
+        self.choice.schedule.is_some() || !self.when.arguments().is_empty()
+    }
+
+    /// The cluster's schedule, and all flags for a command in its Pod.
+    pub(crate) async fn schedule(&self, mut flags: Vec<String>) -> anyhow::Result<(Schedule, Vec<String>)> {
         let name = self.name.as_ref().filter(|_| !self.target.is_foreign());
         let what = "give the NAME of an EtcdCluster, or --from and --endpoints";
         let name = name.ok_or_else(|| Problem::Usage(what.to_owned()))?;
         flags.push(format!("--prefix={}", self.prefix));
         flags.extend(self.when.arguments());
         self.when.echo();
-        self.choice.find(&self.target.connection, name).await?.run_with_etcd(&[verb, "--from"], flags).await
+        Ok((self.choice.find(&self.target.connection, name).await?, flags))
     }
 
-    /// Begins to compare them.
-    pub(crate) async fn compare(&self, from: &Path, output: Output) -> anyhow::Result<KeyComparison> {
-        let Self { name, when, for_cluster, prefix, access, target, .. } = self;
+    pub(crate) async fn members(&self) -> anyhow::Result<Members> {
+        self.target.open(self.name.as_deref()).await
+    }
+
+    pub(crate) async fn snapshot(&self, from: &Path, output: Output) -> anyhow::Result<Snapshot> {
+        let Self { name, when, for_cluster, access, .. } = self;
         // In a Pod, the command that has made it has said so.
         if for_cluster.for_cluster.is_none() {
             when.echo();
         }
         let request = when.request(for_cluster);
         let request = Request { for_cluster: request.for_cluster.or_else(|| name.clone()), ..request };
-        let snapshot = access.open(from)?.snapshot(&request, output).await?;
-        let comparison =
-            Comparison::of(&snapshot, prefix.as_bytes()).context("could not sort the snapshot's keys")?;
-        let members = target.open(name.as_deref()).await?;
+        access.open(from)?.snapshot(&request, output).await
+    }
+
+    /// Begins to compare them.
+    pub(crate) async fn compare(&self, from: &Path, output: Output) -> anyhow::Result<KeyComparison> {
+        let snapshot = self.snapshot(from, output).await?;
+        let comparison = Comparison::of(&snapshot, self.prefix.as_bytes())
+            .context("could not sort the snapshot's keys")?;
+        let members = self.members().await?;
         let address = members.addresses.get(members.best()?).context("its address is not known")?;
         let client = connect(address, members.identity.as_ref()).await?;
         Ok(KeyComparison { snapshot, comparison, counts: Counts::default(), client, _members: members })

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::location::Location;
 use super::time::utc;
-use super::{describe, timeline};
+use super::{UNDER_ALARM, describe, timeline};
 use crate::output::Output;
 use crate::style::{Cell, Ink, Style, grouped, printable, table};
 use crate::terminal::Color;
@@ -34,13 +34,18 @@ impl Location {
             return output.json(&listing(&catalog)).map(|()| Exit::Done);
         }
         let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups);
-        let mut rows: Vec<_> = backups.map(row).chain(catalog.foreign.iter().map(foreign_row)).collect();
+        let mut rows: Vec<_> =
+            backups.clone().map(row).chain(catalog.foreign.iter().map(foreign_row)).collect();
         rows.sort_by_key(|(made, _)| std::cmp::Reverse(*made));
         let head = ["TIME (UTC)", "REVISION", "KEYS", "SIZE", "VERIFIED", "ENCRYPTED", "FILE"];
         let head: Vec<Cell> = head.map(|name| (name.to_owned(), Ink::Heading)).into();
         let rows: Vec<Vec<Cell>> = [head].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
         let style = Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() };
         terminal::print(&table(&rows, &style))?;
+        for backup in backups.filter(|backup| corrupt_alarm(backup) == Some(true)) {
+            let warning = format!("{} {UNDER_ALARM}.", printable(&backup.file));
+            terminal::print(&format!("{}\n", style.paint(&warning, Ink::Warning)))?;
+        }
         for one in catalog.timelines.iter().filter(|one| one.is_followed() && !one.backups.is_empty()) {
             terminal::print(&timeline::describe(one, &style))?;
         }
@@ -115,6 +120,7 @@ fn listing(catalog: &Catalog) -> Value {
                 "keys": manifest.map(|manifest| manifest.keys),
                 "bytes": backup.bytes,
                 "verified": backup.proven,
+                "corruptAlarm": corrupt_alarm(backup),
                 "encrypted": manifest.and_then(|manifest| manifest.encrypted),
             })
         });
@@ -127,6 +133,10 @@ fn listing(catalog: &Catalog) -> Value {
     let others: Value =
         catalog.foreign.iter().map(|file| json!({"file": file.name, "bytes": file.bytes})).collect();
     json!({"timelines": catalog.timelines.iter().map(timeline).collect::<Value>(), "otherFiles": others})
+}
+
+fn corrupt_alarm(backup: &Backup) -> Option<bool> {
+    backup.manifest.as_ref()?.corrupt_alarm
 }
 
 fn row(backup: &Backup) -> (i64, Vec<Cell>) {

@@ -30,6 +30,8 @@ use crate::restore::upload::{Receive, receive};
 /// How long a member may take to tell its state.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+const UNDER_ALARM: &str = "was taken under the alarm CORRUPT, so its data may be wrong";
+
 /// Arguments of `backup`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
@@ -104,7 +106,13 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 
 fn describe(snapshot: &Snapshot) -> String {
     let contents = &snapshot.contents;
-    format!("Revision {}, {} keys, {}.", contents.revision, contents.keys(), format_bytes(snapshot.bytes))
+    let alarm = if snapshot.metadata.corrupt_alarm { format!(" It {UNDER_ALARM}.") } else { String::new() };
+    format!(
+        "Revision {}, {} keys, {}.{alarm}",
+        contents.revision,
+        contents.keys(),
+        format_bytes(snapshot.bytes)
+    )
 }
 
 /// The name of an EtcdCluster, if one is given, and the place.

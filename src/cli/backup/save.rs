@@ -222,6 +222,7 @@ impl Saving<'_> {
             proof: explanation,
             proven,
             encrypted: Some(place.store.encrypts()),
+            corrupt_alarm: Some(snapshot.metadata.corrupt_alarm),
             reached,
             timeline_began: began,
             parent: writer.parent(id),
@@ -393,14 +394,16 @@ async fn majority(members: &Members, client: &mut Client) -> Option<String> {
 
 /// Without quorum, the member that has applied the most. It still sends its database. An endpoint may be the name of several.
 async fn survivor(members: &Members) -> Option<(String, Address)> {
-    let each = members.addresses.iter().map(async |(name, address)| {
-        let found = tokio::time::timeout(PATIENCE, tokio::net::lookup_host(&address.dial)).await;
-        let found: Vec<_> = found.ok().and_then(Result::ok).into_iter().flatten().collect();
-        let one = |found: SocketAddr| {
-            (name.clone(), Address { dial: found.to_string(), name: address.name.clone() })
-        };
-        found.into_iter().map(one).collect::<Vec<_>>()
-    });
+    let each = members.addresses.iter().filter(|(name, _)| !members.discarded.contains(*name)).map(
+        async |(name, address)| {
+            let found = tokio::time::timeout(PATIENCE, tokio::net::lookup_host(&address.dial)).await;
+            let found: Vec<_> = found.ok().and_then(Result::ok).into_iter().flatten().collect();
+            let one = |found: SocketAddr| {
+                (name.clone(), Address { dial: found.to_string(), name: address.name.clone() })
+            };
+            found.into_iter().map(one).collect::<Vec<_>>()
+        },
+    );
     let each = join_all(each).await.into_iter().flatten();
     let applied = each.map(async |(name, address)| {
         let ask = async {

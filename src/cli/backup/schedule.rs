@@ -11,9 +11,11 @@ use kube::ResourceExt as _;
 use kube::api::{Api, DeleteParams, LogParams};
 use quorate_api::backup::BackupMade;
 use quorate_api::cluster::ClusterState;
-use quorate_api::{EtcdBackup, EtcdBackupSchedule};
+use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster};
 use quorate_backup::manifest::Manifest;
-use quorate_operator::backup::manifests::{CONTAINER, LONGEST_SECONDS, endpoints, pod_for_command};
+use quorate_operator::backup::manifests::{
+    CONTAINER, LONGEST_SECONDS, endpoints, member_endpoints, pod_for_command,
+};
 use quorate_operator::backup::observed::stuck;
 use quorate_operator::backup::task::{Asks as _, Task};
 use quorate_plan::manifests::backup_store::access;
@@ -36,7 +38,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 pub(crate) struct ScheduleChoice {
     /// Name of the EtcdBackupSchedule, if the cluster has several.
     #[arg(long, value_name = "NAME")]
-    schedule: Option<String>,
+    pub(crate) schedule: Option<String>,
 }
 
 /// An EtcdCluster with a schedule.
@@ -177,13 +179,27 @@ impl Schedule {
         self.run_alone(verb, self.with_endpoints(flags).await?).await
     }
 
+    /// The same with an endpoint for each member.
+    pub(crate) async fn run_with_each_member(
+        &self,
+        verb: &[&str],
+        mut flags: Vec<String>,
+    ) -> anyhow::Result<Exit> {
+        flags.extend(member_endpoints(&self.task, &self.running_cluster().await?, |_| true));
+        self.run_alone(verb, flags).await
+    }
+
     async fn with_endpoints(&self, mut flags: Vec<String>) -> anyhow::Result<Vec<String>> {
+        flags.extend(endpoints(&self.task, &self.running_cluster().await?));
+        Ok(flags)
+    }
+
+    async fn running_cluster(&self) -> anyhow::Result<EtcdCluster> {
         let cluster = status::understand(&status::get(&self.host, &self.task.cluster).await?)?;
         if cluster.spec.state == ClusterState::Hibernated {
             return Err(hibernated(&self.task.cluster).into());
         }
-        flags.extend(endpoints(&self.task, &cluster));
-        Ok(flags)
+        Ok(cluster)
     }
 
     /// Runs `quorate VERB STORE FLAGS`, prints its output and returns its exit code.

@@ -10,13 +10,17 @@ use kube::ResourceExt as _;
 use quorate_api::quantity::parse_billionths;
 use quorate_client::handshake::{Handshake, probe};
 use quorate_client::survey::survey;
+use quorate_diagnosis::doctor::agreement::Data;
 use quorate_diagnosis::doctor::{Facts, Finding, Member, Report};
+use quorate_etcd::hash::Depth;
+use quorate_etcd::survey::Answer;
 use quorate_plan::names;
 use serde_json::{Value, json};
 
 use super::bundle::{self, Bundle};
 use super::screen::paragraph;
 use super::source::{Failure, metrics, parsed};
+use crate::comparison::{compare, settled};
 use crate::output::Output;
 use crate::problem::{self, Problem};
 use crate::reach::{Members, Target};
@@ -51,6 +55,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         now: Timestamp::now(),
         interval: *interval,
         members: Vec::new(),
+        data: Data::NotAsked,
         cluster: None,
         schedules: None,
     };
@@ -69,7 +74,21 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     }
     let mut unreached = None;
     match target.open(name.as_deref()).await {
-        Ok(members) => facts.members = observe(&members, &arguments, &pods, bundle.as_mut()).await?,
+        Ok(members) => {
+            facts.members = observe(&members, &arguments, &pods, bundle.as_mut()).await?;
+            let survey = facts.survey();
+            let depth = match (survey.values().flatten().any(Answer::is_large), name) {
+                // The operator reads the keys without a forwarded port, and its condition has the result.
+                (true, Some(_)) => Depth::Lists,
+                (true, None) => {
+                    terminal::print_error("Comparing the members' keys.");
+                    Depth::Keys
+                }
+                (false, _) => Depth::Keys,
+            };
+            // Only now, so that its requests are not in the metrics.
+            facts.data = compare(&members, &survey, depth).await;
+        }
         // The status and the bundle matter most when no member runs.
         Err(error) if name.is_some() => {
             unchecked.push(format!("the members: {error:#}"));
@@ -128,6 +147,7 @@ async fn observe(
     // A member may have ended meanwhile.
     let (after, answers) =
         tokio::join!(metrics(members), survey(members.addresses.clone(), members.identity.as_ref()));
+    let answers = settled(members, answers).await;
     let certificates = join_all(members.addresses.values().map(async |address| {
         match probe(address, members.identity.as_ref().filter(|_| arguments.name.is_none())?).await {
             Handshake::Accepted(certificate) => Some(certificate),

@@ -17,10 +17,10 @@ const ROUNDS: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// The entries that not all voters have, each with those that have it.
-pub(super) type Partial<T> = BTreeMap<T, BTreeSet<MemberId>>;
+pub type Partial<T> = BTreeMap<T, BTreeSet<MemberId>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Account {
+pub enum Account {
     User(String),
     Role(String),
 }

@@ -60,12 +60,12 @@ impl NotCompared {
 
 /// What a member has under a key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Record {
-    pub(super) value: Vec<u8>,
-    pub(super) lease: i64,
-    pub(super) created: i64,
-    pub(super) modified: i64,
-    pub(super) version: i64,
+pub struct Record {
+    pub value: Vec<u8>,
+    pub lease: i64,
+    pub created: i64,
+    pub modified: i64,
+    pub version: i64,
 }
 
 impl Record {

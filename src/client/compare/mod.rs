@@ -3,6 +3,7 @@
 //! **Invariant:** members that have applied the same log in the same way are never found to differ, whatever clients do meanwhile.
 //! A member that differs is wiped, so every difference is seen twice, and a doubt is an error.
 
+mod differences;
 mod groups;
 mod keys;
 mod lists;
@@ -12,9 +13,11 @@ mod revisions;
 use quorate_etcd::address::ClientIdentity;
 use quorate_etcd::hash::{Compared, Depth, Participants, Subject};
 
+pub use self::differences::{Differences, differences};
 use self::groups::Groups;
+pub use self::lists::{Account, Partial};
 use self::member::Connected;
-pub use self::member::NotCompared;
+pub use self::member::{NotCompared, Record};
 
 /// Compares the members up to `depth`. The hashes only tell who equals whom in this comparison. They include learners if the subject is
 /// the keys.

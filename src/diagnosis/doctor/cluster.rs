@@ -2,17 +2,19 @@
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::condition::{
-    ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, HANDOVER, QUORUM_SAFE, READY, STALLED,
+    ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, DATA_CONSISTENT, HANDOVER, QUORUM_SAFE, READY, STALLED,
 };
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
 
+use super::agreement::{Data, split, voters};
 use super::{Check, Facts, Report};
 
 /// A backup may take this long, as in the alert EtcdBackupOverdue.
 const OVERDUE: SignedDuration = SignedDuration::from_hours(1);
 
 pub(super) fn check(facts: &Facts, report: &mut Report) {
+    together(facts, report);
     let Some(cluster) = &facts.cluster else { return foreign(facts, report) };
     conditions(cluster, report);
     match facts.schedules.as_deref() {
@@ -26,6 +28,24 @@ pub(super) fn check(facts: &Facts, report: &mut Report) {
     }
 }
 
+fn together(facts: &Facts, report: &mut Report) {
+    let (survey, status) =
+        (facts.survey(), facts.cluster.as_ref().and_then(|cluster| cluster.status.as_ref()));
+    let split = split(&survey).map(|split| (Check::SplitCluster, split));
+    if let Some((check, mut evidence)) = split.or_else(|| facts.data.problem(&survey, status)) {
+        if let Some(first) = evidence.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        report.add(check, evidence + ".");
+    }
+    if matches!(facts.data, Data::NotAsked) && !survey.is_empty() && voters(&survey).len() != 1 {
+        report.unchecked.push(
+            "whether the members have the same data, which needs one cluster of which two voters can be read"
+                .to_owned(),
+        );
+    }
+}
+
 fn conditions(cluster: &EtcdCluster, report: &mut Report) {
     let Some(status) = &cluster.status else {
         return report.unchecked.push(
@@ -35,6 +55,13 @@ fn conditions(cluster: &EtcdCluster, report: &mut Report) {
     for condition in &status.conditions {
         let is_wrong = match condition.type_.as_str() {
             READY | ALL_MEMBERS_HEALTHY | QUORUM_SAFE | CERTIFICATES_VALID => condition.status == "False",
+            DATA_CONSISTENT => {
+                condition.status != "True"
+                    && matches!(
+                        Reason::parse(&condition.reason),
+                        Some(Reason::DataDiffer | Reason::DataNotCompared)
+                    )
+            }
             STALLED => condition.status == "True",
             // The last step is easily forgotten, and node drains wait for it.
             HANDOVER => Reason::parse(&condition.reason) == Some(Reason::HandedOver),

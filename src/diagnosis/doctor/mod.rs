@@ -1,5 +1,6 @@
 //! Judges an etcd by its members' answers and metrics, and by its EtcdCluster. Pure. `docs/operations.md` has each threshold.
 
+pub mod agreement;
 mod cluster;
 mod member;
 #[cfg(test)]
@@ -10,8 +11,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
-use quorate_etcd::survey::{Answer, Silence};
+use quorate_etcd::survey::{Answer, Silence, Survey};
 
+use self::agreement::Data;
 use crate::metrics::Metrics;
 
 /// All that was observed.
@@ -20,10 +22,17 @@ pub struct Facts {
     /// Time between the two samples of metrics.
     pub interval: Duration,
     pub members: Vec<Member>,
+    pub data: Data,
     /// `None` for an etcd that Quorate does not run.
     pub cluster: Option<EtcdCluster>,
     /// `None` if they cannot be listed.
     pub schedules: Option<Vec<EtcdBackupSchedule>>,
+}
+
+impl Facts {
+    pub fn survey(&self) -> Survey {
+        self.members.iter().map(|member| (member.name.clone(), member.answer.clone())).collect()
+    }
 }
 
 pub struct Member {
@@ -45,6 +54,7 @@ pub struct Member {
 pub enum Check {
     NoLeader,
     SilentMember,
+    SplitCluster,
     NoSpaceAlarm,
     CorruptAlarm,
     SlowDisk,
@@ -61,7 +71,7 @@ pub enum Check {
     CertificateEnds,
     FewVoters,
     NoBackup,
-    /// A condition that the operator has set.
+    /// A condition that the operator has set, or would set.
     Status(Reason),
 }
 
@@ -106,11 +116,15 @@ impl Check {
         if let Self::Status(reason) = self { reason.to_string() } else { format!("{self:?}") }
     }
 
-    /// Whether etcd refuses writes.
+    /// Whether etcd refuses writes, or its members give different answers.
     pub fn is_critical(self) -> bool {
         matches!(
             self,
-            Self::NoLeader | Self::NoSpaceAlarm | Self::CorruptAlarm | Self::Status(Reason::QuorumLost)
+            Self::NoLeader
+                | Self::NoSpaceAlarm
+                | Self::CorruptAlarm
+                | Self::SplitCluster
+                | Self::Status(Reason::QuorumLost | Reason::DataDiffer)
         )
     }
 
@@ -124,7 +138,7 @@ impl Check {
         let (du, top, quota) =
             (command("du"), command("top"), setting("spec.quotaBackend", "--quota-backend-bytes"));
         match self {
-            Self::NoLeader | Self::SilentMember if cluster.is_some() => format!("{} names the next step.", command("status")),
+            Self::NoLeader | Self::SilentMember | Self::SplitCluster if cluster.is_some() => format!("{} names the next step.", command("status")),
             Self::NoLeader | Self::SilentMember => "Check that the members run and reach each other, and read their logs.".to_owned(),
             Self::NoSpaceAlarm => format!(
                 "{du} shows what fills it. Delete keys, compact and defragment, or raise {quota}.{}",
@@ -151,6 +165,17 @@ impl Check {
             Self::CertificateEnds => "Renew the certificate. etcd reads the new file without a restart.".to_owned(),
             Self::FewVoters => "Run three or five voters.".to_owned(),
             Self::NoBackup => "Create an EtcdBackupSchedule, or see `kubectl get ebs -o wide` for why it makes none.".to_owned(),
+            Self::SplitCluster => "Check --endpoints. If they are meant to be one cluster, take the stray member away from the clients, save a snapshot of it, and add it again without its data.".to_owned(),
+            Self::Status(Reason::DataDiffer) if cluster.is_some() => {
+                format!("{} shows what differs, and {} names the next step.", command("diff --members"), command("status"))
+            }
+            Self::Status(Reason::DataDiffer) => format!(
+                "{} shows what differs. A new member copies the leader, so even a majority can be wrong. Remove all members with wrong data before you add any.",
+                command("diff --members")
+            ),
+            Self::Status(Reason::DataNotCompared) if cluster.is_none() => {
+                "The members may differ. A comparison needs an endpoint of its own for each voter, and with auth the role root.".to_owned()
+            }
             Self::Status(reason) => format!("`kubectl quorate explain {reason}` has the details."),
         }
     }

@@ -1,3 +1,4 @@
+use quorate_etcd::hash::{Compared, KeyHash, Subject};
 use quorate_etcd::survey::{ListedMember, QuorumAnswer};
 use quorate_etcd::{ClusterId, MemberId};
 
@@ -47,6 +48,7 @@ fn facts(before: &str, after: &str) -> Facts {
         now: Timestamp::from_second(1_000_000).unwrap(),
         interval: Duration::from_secs(35),
         members: vec![member],
+        data: Data::NotAsked,
         cluster: None,
         schedules: None,
     }
@@ -139,5 +141,50 @@ fn a_handover_is_reported_when_only_its_last_step_is_left() {
         let cluster = serde_json::json!({"metadata": {}, "spec": {}, "status": {"conditions": [condition]}});
         let facts = Facts { cluster: Some(serde_json::from_value(cluster).unwrap()), ..facts("", "") };
         assert_eq!(found(&facts), expected);
+    }
+}
+
+fn with_status(status: &serde_json::Value) -> Facts {
+    let cluster = serde_json::json!({"metadata": {}, "spec": {}, "status": status});
+    Facts { cluster: Some(serde_json::from_value(cluster).unwrap()), ..facts("", "") }
+}
+
+#[test]
+fn the_operators_comparison_is_reported_unless_it_is_under_way() {
+    for (reason, expected) in
+        [("ComparingData", ""), ("DataDiffer", "DataDiffer"), ("DataNotCompared", "DataNotCompared")]
+    {
+        let condition = serde_json::json!({
+            "type": "DataConsistent", "status": "False", "reason": reason, "message": "", "lastTransitionTime": "1970-01-01T00:00:00Z",
+        });
+        assert_eq!(found(&with_status(&serde_json::json!({"conditions": [condition]}))), expected);
+    }
+}
+
+#[test]
+fn only_a_majority_of_the_witnesses_calls_a_member_wrong() {
+    for (unverified, witnesses, expected) in
+        [(false, 3, "The data of m1 differ"), (true, 2, "no majority"), (false, 4, "no majority")]
+    {
+        let mut facts = with_status(&serde_json::json!({
+            "members": [{"name": "m3", "memberID": MemberId(3).to_string(), "unverified": unverified}],
+            "dispute": {"since": "", "subject": "keys", "witnesses": witnesses, "members": []},
+        }));
+        let hashes = [(1, 0), (2, 1), (3, 1)].map(|(id, hash)| (MemberId(id), KeyHash::of_keys(hash))).into();
+        facts.data = Data::Compared(Compared { subject: Subject::Keys, hashes });
+        let Finding { check, evidence } = &Report::of(&facts).findings[0];
+        assert!(check.is_critical() && evidence[0].contains(expected), "{evidence:?}");
+    }
+}
+
+#[test]
+fn member_lists_differ_by_their_members_and_not_by_their_order() {
+    for (length, expected) in [(3, ""), (1, "SplitCluster")] {
+        let (mut both, mut other) = (facts("", ""), facts("", "").members.remove(0));
+        let listed = &mut other.answer.as_mut().unwrap().quorum.as_mut().unwrap().members;
+        listed.reverse();
+        listed.truncate(length);
+        both.members.push(Member { name: "m3".to_owned(), ..other });
+        assert_eq!(found(&both), expected);
     }
 }

@@ -1,5 +1,7 @@
 //! The Jobs that make backups.
 
+use std::collections::BTreeSet;
+
 use jiff::SignedDuration;
 use quorate_api::EtcdCluster;
 use quorate_api::cluster::TlsMode;
@@ -160,16 +162,42 @@ fn work(task: &Task, cluster: &EtcdCluster, installation: &Installation) -> Valu
     })
 }
 
+/// Names of the members whose data a dispute has discarded. One that was rebuilt under its name has another ID.
+pub fn discarded(cluster: &EtcdCluster) -> BTreeSet<String> {
+    let Some(status) = &cluster.status else { return BTreeSet::new() };
+    let disputed = status
+        .members
+        .iter()
+        .filter_map(|member| status.dispute.as_ref()?.member(member.member_id.as_ref()?));
+    disputed.filter(|member| member.discarded).map(|member| member.name.clone()).collect()
+}
+
 /// The flags with which such a Pod reaches the members.
 pub fn endpoints(task: &Task, cluster: &EtcdCluster) -> Vec<String> {
+    let discarded = discarded(cluster);
+    if !discarded.is_empty() {
+        // The Service of the peers also leads to those.
+        return member_endpoints(task, cluster, |name| !discarded.contains(name));
+    }
+    // Without a quorum, only the second one still leads to a member.
+    let services = [task.cluster.clone(), names::peers(&task.cluster)];
+    connection(cluster, services.iter().map(|service| format!("{service}.{}.svc", task.namespace)))
+}
+
+/// The same with one endpoint for each wanted member.
+pub fn member_endpoints(task: &Task, cluster: &EtcdCluster, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+    let members =
+        cluster.status.iter().flat_map(|status| &status.members).filter(|member| is_wanted(&member.name));
+    connection(cluster, members.map(|member| names::address(&task.namespace, &task.cluster, &member.name)))
+}
+
+fn connection(cluster: &EtcdCluster, hosts: impl Iterator<Item = String>) -> Vec<String> {
     let tls = cluster.served_tls() != TlsMode::Disabled;
     let scheme = if tls { "https" } else { "http" };
-    // Without a quorum, only the second one still leads to a member.
-    let urls = [task.cluster.clone(), names::peers(&task.cluster)]
-        .map(|service| format!("--endpoints={scheme}://{service}.{}.svc:{CLIENT_PORT}", task.namespace));
+    let urls = hosts.map(|host| format!("--endpoints={scheme}://{host}:{CLIENT_PORT}"));
     let files = [("cacert", "ca.crt"), ("cert", "tls.crt"), ("key", "tls.key")]
         .map(|(flag, file)| format!("--{flag}={TLS}/{file}"));
-    urls.into_iter().chain(files.into_iter().filter(|_| tls)).collect()
+    urls.chain(files.into_iter().filter(|_| tls)).collect()
 }
 
 /// A Pod like those of the schedule's own CronJob, for a user's command. By its container's name it does not count as a backup.
@@ -219,8 +247,11 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
     let mut command: Vec<String> = ["backup", verb].map(str::to_owned).into();
     command.extend(arguments);
     if let Work::Backup = work {
-        command.extend(task.rhythm.as_ref().map(|rhythm| format!("--keep={}", rhythm.keep)));
-        let also = task.rhythm.iter().flat_map(|rhythm| &rhythm.keep_also);
+        // Without these flags nothing is deleted. An old backup may be the only evidence of whose data are right.
+        let is_disputed = cluster.status.as_ref().is_some_and(|status| status.dispute.is_some());
+        let retention = task.rhythm.as_ref().filter(|_| !is_disputed);
+        command.extend(retention.map(|rhythm| format!("--keep={}", rhythm.keep)));
+        let also = retention.iter().flat_map(|rhythm| &rhythm.keep_also);
         command.extend(also.map(|(flag, count)| format!("--keep-{flag}={count}")));
         command.push("--report=/dev/termination-log".to_owned());
     } else {

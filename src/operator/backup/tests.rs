@@ -123,3 +123,22 @@ fn a_schedule_with_an_interval_has_no_starting_deadline() {
         assert_eq!(job["spec"]["startingDeadlineSeconds"].is_number(), has_deadline);
     }
 }
+
+#[test]
+fn during_a_dispute_no_backup_is_deleted_or_made_of_a_discarded_member() {
+    let (task, installation) = (hourly(json!({"keepDaily": 7})), Installation::of("quorate:1"));
+    let members = |discarded: bool| json!([{"name": "main-0", "memberID": "a"}, {"name": "main-1", "memberID": "b", "discarded": discarded}]);
+    let dispute =
+        |discarded| json!({"since": "", "subject": "keys", "witnesses": 2, "members": members(discarded)});
+    for (dispute, keeps, endpoints) in [(Value::Null, 2, 2), (dispute(false), 0, 2), (dispute(true), 0, 1)] {
+        let cluster =
+            object("EtcdCluster", &json!({}), &json!({"members": members(false), "dispute": dispute}));
+        let rhythm = task.rhythm.as_ref().unwrap();
+        let job = manifests::cron_job(&task, rhythm, &cluster, &installation).to_string();
+        assert_eq!(job.matches("--keep").count(), keeps, "{job}");
+        for manifest in [job, manifests::deployment(&task, rhythm, &cluster, &installation).to_string()] {
+            assert_eq!(manifest.matches("--endpoints").count(), endpoints, "{manifest}");
+            assert_eq!(manifest.contains("--endpoints=https://main-0."), endpoints == 1, "{manifest}");
+        }
+    }
+}

@@ -1,6 +1,8 @@
 //! `du`, `top`, `history` and `doctor` against real etcds, whose own answers are the truth.
 
 mod kubernetes;
+mod members;
+mod resolve;
 
 use std::process::{Command, Stdio};
 use std::time::Duration;

@@ -1,0 +1,260 @@
+//! `diff --members`: shows what differs between the members of a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, RandomState};
+
+use anyhow::Context as _;
+use jiff::Timestamp;
+use quorate_client::compare::{Account, Differences, NotCompared, Record, differences};
+use quorate_diagnosis::doctor::agreement::{name_of, split};
+use quorate_diagnosis::text::escaped;
+use quorate_etcd::MemberId;
+use quorate_etcd::survey::Survey;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::comparison::{participants, settled};
+use crate::output::Output;
+use crate::problem::Problem;
+use crate::restore_keys::Sides;
+use crate::style::{Cell, Ink, Style, grouped, printable, table};
+use crate::terminal::Color;
+use crate::{Exit, terminal};
+
+/// So many characters of a value are in the text.
+const SHOWN: usize = 200;
+/// The backup's name among those of the members.
+const BACKUP: &str = "backup";
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct BetweenMembers {
+    /// Compare the members with each other: keys, leases, users and roles. It needs no --prefix, and reads a backup only if a flag chooses one.
+    #[arg(long)]
+    pub(crate) members: bool,
+    /// With --members, also show the values.
+    #[arg(long, requires = "members")]
+    values: bool,
+    /// With --members, stop after so many keys, and as many leases, users and roles.
+    #[arg(long, value_name = "COUNT", requires = "members", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    limit: u16,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Report {
+    /// By the names of the members, and of the backup.
+    revisions: BTreeMap<String, i64>,
+    revisions_differ: bool,
+    keys: Vec<Key>,
+    /// Leases, users and roles.
+    entries: Vec<Entry>,
+    truncated: bool,
+    not_compared: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Key {
+    key: String,
+    /// `None` where it does not exist.
+    copies: BTreeMap<String, Option<Held>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Held {
+    mod_revision: i64,
+    create_revision: i64,
+    version: i64,
+    lease: Option<String>,
+    bytes: usize,
+    digest: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Entry {
+    kind: &'static str,
+    name: String,
+    present: BTreeSet<String>,
+    absent: BTreeSet<String>,
+}
+
+impl BetweenMembers {
+    pub(crate) async fn execute(&self, sides: &Sides, output: Output) -> anyhow::Result<Exit> {
+        let snapshot = match &sides.from {
+            Some(from) => Some(sides.snapshot(from, output).await?),
+            None if sides.chooses_a_backup() => return self.in_a_pod(sides, output).await,
+            None => None,
+        };
+        let members = sides.members().await?;
+        let survey = &settled(&members, members.survey.clone()).await;
+        if let Some(what) = split(survey) {
+            return Err(Problem::Other(what).into());
+        }
+        members.best()?;
+        let (compared, limit) = (participants(&members, survey), usize::from(self.limit));
+        // With a seed for this run, nobody can guess a short secret from its digest in a log.
+        let hasher = RandomState::new();
+        let held = |record: Record| Held {
+            mod_revision: record.modified,
+            create_revision: record.created,
+            version: record.version,
+            lease: (record.lease != 0).then(|| format!("{:016x}", record.lease)),
+            bytes: record.value.len(),
+            digest: format!("{:08x}", hasher.hash_one(&record.value) >> 32),
+            value: self.values.then(|| escaped(&record.value)),
+        };
+        let name = |id: &MemberId| name_of(survey, *id);
+        let cause = |error: &NotCompared| error.message(|id| Some(name(&id)));
+        let Differences { revisions, diverged, keys, has_more_keys, unsettled, leases, accounts } =
+            differences(&compared, members.identity.as_ref(), sides.prefix.as_bytes(), limit, held)
+                .await
+                .map_err(|error| {
+                    Problem::Other(format!("the members cannot be compared: {}", cause(&error)))
+                })?;
+
+        let mut not_compared = left_out(survey, |id| compared.contains_key(&id));
+        not_compared.extend(leases.as_ref().err().map(|error| format!("leases, because {}", cause(error))));
+        not_compared.extend(
+            accounts.as_ref().err().map(|error| format!("users and roles, because {}", cause(error))),
+        );
+        not_compared.extend((unsettled > 0).then(|| format!("keys that change too fast ({unsettled})")));
+
+        let accounts = accounts.into_iter().flatten().map(|(account, holders)| match account {
+            Account::User(user) => ("user", user, holders),
+            Account::Role(role) => ("role", role, holders),
+        });
+        let leases =
+            leases.into_iter().flatten().map(|(id, holders)| ("lease", format!("{id:016x}"), holders));
+        let mut entries = accounts.chain(leases).map(|(kind, entry, holders)| {
+            let absent = compared.iter().filter(|(id, member)| !member.learner && !holders.contains(id));
+            let absent = absent.map(|(id, _)| name(id)).collect();
+            Entry {
+                kind,
+                name: escaped(entry.as_bytes()),
+                present: holders.iter().map(name).collect(),
+                absent,
+            }
+        });
+
+        let mut revisions: BTreeMap<_, _> =
+            revisions.iter().map(|(id, revision)| (name(id), *revision)).collect();
+        let mut backed_up = BTreeMap::new();
+        if let Some(snapshot) = &snapshot {
+            revisions.insert(BACKUP.to_owned(), snapshot.contents.revision);
+            let note = |key, record| backed_up.extend(keys.contains_key(&key).then(|| (key, held(record))));
+            snapshot.contents.for_each_key(&snapshot.database, note).context("could not read the backup")?;
+        }
+        let keys = keys.into_iter().map(|(key, mut records)| {
+            let backup = snapshot.as_ref().map(|_| (BACKUP.to_owned(), backed_up.remove(&key)));
+            Key {
+                key: escaped(&key),
+                copies: compared.keys().map(|id| (name(id), records.remove(id))).chain(backup).collect(),
+            }
+        });
+        let report = Report {
+            revisions,
+            revisions_differ: diverged,
+            keys: keys.collect(),
+            entries: entries.by_ref().take(limit).collect(),
+            truncated: has_more_keys || entries.next().is_some(),
+            not_compared,
+        };
+        if output.is_json() {
+            output.json(&json!(report))?;
+        } else {
+            terminal::print(&report.text())?;
+        }
+        Ok(report.exit())
+    }
+
+    async fn in_a_pod(&self, sides: &Sides, output: Output) -> anyhow::Result<Exit> {
+        if self.values {
+            let what = "the schedule's backups are read in a Pod, whose log would have the values. Leave out --values, or give the backup with --from";
+            return Err(Problem::Usage(what.to_owned()).into());
+        }
+        let (schedule, mut flags) = sides.schedule(output.arguments()).await?;
+        flags.extend(["--members".to_owned(), format!("--limit={}", self.limit)]);
+        schedule.run_with_each_member(&["diff", "--from"], flags).await
+    }
+}
+
+/// The members of the member list that take no part.
+fn left_out(survey: &Survey, is_compared: impl Fn(MemberId) -> bool) -> Vec<String> {
+    let listed = survey.values().flatten().find_map(|answer| answer.quorum.as_ref());
+    let others = listed.iter().flat_map(|quorum| &quorum.members).filter(|member| !is_compared(member.id));
+    let names =
+        others.map(|member| if member.name.is_empty() { member.id.to_string() } else { member.name.clone() });
+    names.map(|name| format!("{name}, which does not serve or is not among the endpoints")).collect()
+}
+
+impl Report {
+    fn exit(&self) -> Exit {
+        if self.revisions_differ || !self.keys.is_empty() || !self.entries.is_empty() {
+            Exit::Degraded
+        } else if self.not_compared.is_empty() {
+            Exit::Done
+        } else {
+            Exit::Unavailable
+        }
+    }
+
+    fn text(&self) -> String {
+        let style = Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() };
+        let mut text: String = self.keys.iter().map(|key| key.text(&style)).collect();
+        for Entry { kind, name, present, absent } in &self.entries {
+            let [present, absent] = [present, absent].map(|names| Vec::from_iter(names.clone()).join(", "));
+            text.push_str(&format!("The {kind} {name} is on {present}, but not on {absent}.\n"));
+        }
+        let revisions =
+            self.revisions.iter().map(|(name, revision)| format!("{name} {}", grouped(*revision)));
+        text.push_str(&format!("Revisions: {}.\n", revisions.collect::<Vec<_>>().join("; ")));
+        if self.revisions_differ {
+            text.push_str("The members' revisions have diverged. Keys that differ only in their revisions are not shown.\n");
+        }
+        if self.truncated {
+            text.push_str("There are more differences: raise --limit, or give a --prefix.\n");
+        }
+        for what in &self.not_compared {
+            text.push_str(&format!("Not compared: {}.\n", printable(what)));
+        }
+        if self.exit() == Exit::Done {
+            text.push_str("No difference was found. Older versions of the keys were not read.\n");
+        }
+        text
+    }
+}
+
+impl Key {
+    fn text(&self, style: &Style) -> String {
+        let has_values = self.copies.values().flatten().any(|held| held.value.is_some());
+        let head = ["  ON", "REVISION", "CREATED", "VERSION", "LEASE", "BYTES", "DIGEST"]
+            .into_iter()
+            .chain(has_values.then_some("VALUE"));
+        let mut rows: Vec<Vec<Cell>> = vec![head.map(|name| (name.to_owned(), Ink::Plain)).collect()];
+        for (name, held) in &self.copies {
+            let cells = held.as_ref().map_or_else(|| vec!["absent".to_owned()], Held::cells);
+            rows.push(
+                [format!("  {name}")].into_iter().chain(cells).map(|text| (text, Ink::Plain)).collect(),
+            );
+        }
+        format!("{}\n{}\n", style.paint(&self.key, Ink::Heading), table(&rows, style))
+    }
+}
+
+impl Held {
+    fn cells(&self) -> Vec<String> {
+        let mut cells = Vec::from([self.mod_revision, self.create_revision, self.version].map(grouped));
+        cells.extend([
+            self.lease.as_deref().unwrap_or("-").to_owned(),
+            self.bytes.to_string(),
+            self.digest.clone(),
+        ]);
+        let cut = |value: &String| {
+            value.chars().take(SHOWN).chain(value.chars().nth(SHOWN).map(|_| '…')).collect::<String>()
+        };
+        cells.extend(self.value.as_ref().map(cut));
+        cells
+    }
+}

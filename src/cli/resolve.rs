@@ -1,0 +1,203 @@
+//! `resolve`: tells the operator whose data stay when members have different ones.
+
+use std::time::{Duration, Instant};
+
+use kube::ResourceExt as _;
+use kube::api::{Api, Patch, PatchParams};
+use quorate_api::EtcdCluster;
+use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
+use quorate_api::condition::{ALL_MEMBERS_HEALTHY, is_true};
+use quorate_plan::names;
+use serde_json::json;
+
+use crate::connect::Host;
+use crate::problem::{Problem, Request};
+use crate::replace::duration;
+use crate::{Exit, connect, status, terminal};
+
+/// Time between two reads of the status.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Arguments of `resolve`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Arguments {
+    /// Name of the EtcdCluster.
+    #[arg(value_name = "CLUSTER")]
+    cluster: String,
+    /// The member whose data are right, such as main-1. `diff --members` shows what each one has.
+    #[arg(long, value_name = "MEMBER")]
+    keep: String,
+    /// Only show which members would be rebuilt.
+    #[arg(long)]
+    dry_run: bool,
+    /// Show the steps until the members are rebuilt and healthy, or until this time is over.
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = duration)]
+    wait: Option<Duration>,
+    #[command(flatten)]
+    connection: connect::Options,
+}
+
+struct Choice {
+    annotation: String,
+    consequences: String,
+}
+
+pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
+    let Arguments { cluster: name, keep, dry_run, wait, connection } = &arguments;
+    let host = connection.open().await?;
+    let cluster = status::understand(&status::get(&host, name).await?)?;
+    let Choice { annotation, consequences } =
+        choose(&cluster.status.clone().unwrap_or_default(), keep).map_err(Problem::Other)?;
+    let api: Api<EtcdCluster> = Api::namespaced(host.client.clone(), &host.namespace);
+    let patch = Patch::Merge(
+        json!({"metadata": {"uid": cluster.uid(), "annotations": {names::KEEP_DATA_OF: annotation}}}),
+    );
+    let request = Request {
+        verb: "patch",
+        resource: status::RESOURCE,
+        name: Some(name),
+        namespace: Some(&host.namespace),
+    };
+    host.call(request, api.patch(name, &PatchParams { dry_run: *dry_run, ..PatchParams::default() }, &patch))
+        .await?;
+    terminal::print(&consequences)?;
+    let watch = format!("kubectl quorate status {name} {} --watch", connection.arguments(&host));
+    match wait {
+        _ if *dry_run => terminal::print("Nothing was changed yet.\n")?,
+        None => terminal::print(&format!("Watch its progress with: {watch}\n"))?,
+        Some(longest) if follow(&host, name, *longest).await? => {}
+        Some(longest) => {
+            terminal::print_error(&format!("not done in {} s; it continues: {watch}", longest.as_secs()));
+            return Ok(Exit::Timeout);
+        }
+    }
+    Ok(Exit::Done)
+}
+
+fn choose(status: &EtcdClusterStatus, keep: &str) -> Result<Choice, String> {
+    let names = |members: &[&MemberStatus]| {
+        members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ")
+    };
+    let dispute = status.dispute.as_ref().ok_or(
+        "there is nothing to resolve: the operator has recorded no difference between the members' data",
+    )?;
+    let all: Vec<&MemberStatus> = status.members.iter().collect();
+    let member = *all
+        .iter()
+        .find(|member| member.name == keep)
+        .ok_or_else(|| format!("{keep} is not a member of this cluster. The members are {}", names(&all)))?;
+    if member.joining || member.role == "learner" {
+        return Err(format!("{keep} is a learner, so no member can copy its data. Choose a voter"));
+    }
+    let answers = matches!(member.role.as_str(), "leader" | "follower");
+    let id = member.member_id.as_ref().filter(|_| answers).ok_or_else(|| {
+        format!(
+            "{keep} does not answer, so no member can copy its data. Bring it back, or choose another voter"
+        )
+    })?;
+    let group = |member: &MemberStatus| dispute.member(member.member_id.as_ref()?)?.group;
+    let stays = |other: &&MemberStatus| {
+        other.name == keep || group(member).is_some() && group(other) == group(member)
+    };
+    let (kept, rebuilt): (Vec<_>, Vec<_>) = all.iter().copied().partition(stays);
+    let voters = |members: &[&MemberStatus]| members.iter().filter(|member| !member.joining).count();
+    let mut consequences = format!("Kept: the data of {}.\n", names(&kept));
+    if !rebuilt.is_empty() {
+        consequences.push_str(&format!(
+            "Rebuilt: {}. The old data are put aside for spec.repair.keepOldData.\n\
+             All leave before any joins, so the cluster has {} of its {} voters for a while.\n",
+            names(&rebuilt),
+            voters(&kept),
+            voters(&all),
+        ));
+    }
+    let side = |one: &&MemberStatus| {
+        rebuilt
+            .iter()
+            .copied()
+            .filter(|other| group(other).is_some() && group(other) == group(one))
+            .collect::<Vec<_>>()
+    };
+    if let Some(majority) = rebuilt.iter().map(side).find(|side| voters(side) * 2 > voters(&all)) {
+        consequences
+            .push_str(&format!("Warning: this overrules a majority with equal data: {}.", names(&majority)));
+        let copies: Vec<_> = majority.into_iter().filter(|member| member.unverified).collect();
+        if !copies.is_empty() {
+            consequences.push_str(&format!(" But {} may only have copied them.", names(&copies)));
+        }
+        consequences.push('\n');
+    }
+    Ok(Choice { annotation: dispute.choice_of(id), consequences })
+}
+
+/// Prints every change of the cluster's state. Returns whether all members were back in time.
+async fn follow(host: &Host, name: &str, longest: Duration) -> anyhow::Result<bool> {
+    let (begun, mut last) = (Instant::now(), String::new());
+    while begun.elapsed() < longest {
+        tokio::time::sleep(PAUSE).await;
+        let cluster = status::understand(&status::get(host, name).await?)?;
+        let (word, phrase) = status::verdict(&cluster);
+        let line = format!("{word}  {phrase}\n");
+        if line != last {
+            terminal::print(&line)?;
+            last = line;
+        }
+        let status = cluster.status.unwrap_or_default();
+        if status.dispute.is_none()
+            && status.ready_replicas >= cluster.spec.replicas
+            && is_true(&status.conditions, ALL_MEMBERS_HEALTHY)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// main-0 against main-1 and its copy main-2.
+    fn tie() -> EtcdClusterStatus {
+        let members = [0, 1, 2].map(|number| {
+            json!({"name": format!("main-{number}"), "memberID": format!("a{number}"), "role": "follower", "unverified": number == 2, "group": i32::from(number > 0)})
+        });
+        let dispute = json!({"since": "then", "subject": "keys", "witnesses": 2, "members": members});
+        serde_json::from_value(json!({"members": members, "dispute": dispute})).unwrap()
+    }
+
+    #[test]
+    fn a_choice_names_who_is_rebuilt_and_an_overruled_majority() {
+        let choice = choose(&tie(), "main-0").unwrap();
+        assert_eq!(choice.annotation, "a0@then");
+        expect_test::expect![[r#"
+            Kept: the data of main-0.
+            Rebuilt: main-1, main-2. The old data are put aside for spec.repair.keepOldData.
+            All leave before any joins, so the cluster has 1 of its 3 voters for a while.
+            Warning: this overrules a majority with equal data: main-1, main-2. But main-2 may only have copied them.
+        "#]].assert_eq(&choice.consequences);
+        let other = choose(&tie(), "main-2").unwrap().consequences;
+        assert!(other.contains("Rebuilt: main-0.") && !other.contains("Warning"), "{other}");
+    }
+
+    #[test]
+    fn a_choice_that_cannot_be_followed_is_refused() {
+        let refuses = |edit: fn(&mut EtcdClusterStatus), expected: &str| {
+            let mut status = tie();
+            edit(&mut status);
+            let refusal = choose(&status, "main-0").err().unwrap();
+            assert!(refusal.contains(expected), "{refusal}");
+        };
+        refuses(|status| status.dispute = None, "nothing to resolve");
+        refuses(|status| drop(status.members.remove(0)), "The members are main-1, main-2");
+        refuses(|status| status.members[0].joining = true, "is a learner");
+        refuses(|status| status.members[0].role = "unknown".to_owned(), "does not answer");
+    }
+
+    #[test]
+    fn members_that_were_not_compared_are_not_taken_for_equal() {
+        let mut status = tie();
+        status.dispute.as_mut().unwrap().members.truncate(1);
+        assert!(choose(&status, "main-1").unwrap().consequences.contains("Rebuilt: main-0, main-2."));
+    }
+}

@@ -1,0 +1,111 @@
+//! What exactly differs between members, for a user who must choose among them.
+
+use std::collections::BTreeMap;
+
+use etcd_client::GetOptions;
+use quorate_etcd::MemberId;
+use quorate_etcd::address::ClientIdentity;
+use quorate_etcd::hash::Participants;
+
+use super::keys::{Lockstep, fresh_revision};
+use super::lists::{self, Account, Partial};
+use super::member::{Connected, Member, NotCompared, Record, each};
+use super::revisions::{self, catch_up, common, is_off};
+
+/// How often a key is read again while clients change it.
+const ATTEMPTS: usize = 10;
+
+pub struct Differences<T> {
+    /// Of each member. While clients write, they are not of the same instant.
+    pub revisions: BTreeMap<MemberId, i64>,
+    /// Whether members give the same write different revisions. Every later key would differ in that, so only values and leases count then.
+    pub diverged: bool,
+    /// The first keys that differ, with the members that have them.
+    pub keys: BTreeMap<Vec<u8>, BTreeMap<MemberId, T>>,
+    pub has_more_keys: bool,
+    /// Number of keys that changed too fast to be compared without a common revision.
+    pub unsettled: usize,
+    /// Of voters only, as are the accounts.
+    pub leases: Result<Partial<i64>, NotCompared>,
+    pub accounts: Result<Partial<Account>, NotCompared>,
+}
+
+/// Stops after `limit` keys. Values may be large, so `keep` chooses what stays of a record.
+pub async fn differences<T>(
+    members: &Participants,
+    identity: Option<&ClientIdentity>,
+    prefix: &[u8],
+    limit: usize,
+    keep: impl Fn(Record) -> T,
+) -> Result<Differences<T>, NotCompared> {
+    let members = &Connected::to(members, identity).await?;
+    let mut diverged = revisions::compare(&members.voters).await?.differ();
+    for learner in &members.learners {
+        diverged = diverged || is_off(learner, &members.voters).await?;
+    }
+    apply_log(members).await?;
+    let mut found = Differences {
+        revisions: each(&members.all(), Member::local_revision).await?,
+        diverged,
+        keys: BTreeMap::new(),
+        has_more_keys: false,
+        unsettled: 0,
+        leases: lists::leases(&members.voters).await,
+        accounts: lists::accounts(&members.voters).await,
+    };
+    let revision = if diverged { None } else { Some(fresh_revision(members).await?) };
+    let mut pages = Lockstep::new(members, prefix, revision);
+    while let Some(keys) = pages.next().await? {
+        for (key, records) in keys {
+            match if diverged { settle(members, &key, records).await? } else { Key::Differs(records) } {
+                Key::Equal => {}
+                Key::Changing => found.unsettled += 1,
+                Key::Differs(_) if found.keys.len() == limit => {
+                    return Ok(Differences { has_more_keys: true, ..found });
+                }
+                Key::Differs(records) => {
+                    found
+                        .keys
+                        .insert(key, records.into_iter().map(|(id, record)| (id, keep(record))).collect());
+                }
+            }
+        }
+    }
+    Ok(found)
+}
+
+enum Key {
+    Equal,
+    Differs(BTreeMap<MemberId, Record>),
+    Changing,
+}
+
+/// Tells a difference from a write that had reached only some members: it is still there when all have applied the log.
+async fn settle(
+    members: &Connected,
+    key: &[u8],
+    mut records: BTreeMap<MemberId, Record>,
+) -> Result<Key, NotCompared> {
+    for _ in 0..ATTEMPTS {
+        let all = members.voters.iter().chain(&members.learners);
+        let contents = all.map(|member| records.get(&member.id).map(|record| (&record.value, record.lease)));
+        if contents.clone().min() == contents.max() {
+            return Ok(Key::Equal);
+        }
+        apply_log(members).await?;
+        let again =
+            each(&members.all(), |member| member.record(key, GetOptions::new().with_serializable())).await?;
+        let again = again.into_iter().filter_map(|(id, record)| Some((id, record?))).collect();
+        if records == again {
+            return Ok(Key::Differs(records));
+        }
+        records = again;
+    }
+    Ok(Key::Changing)
+}
+
+/// Waits until every member has applied what is committed now.
+async fn apply_log(members: &Connected) -> Result<(), NotCompared> {
+    common(&members.voters).await?;
+    each(&members.learners, |learner| catch_up(learner, &members.voters, i64::MAX)).await.map(drop)
+}
