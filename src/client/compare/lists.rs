@@ -26,7 +26,11 @@ pub enum Account {
 }
 
 pub(super) async fn leases(voters: &[Member]) -> Result<Partial<i64>, NotCompared> {
-    lasting(voters, leases_of).await
+    match lasting(voters, leases_of).await {
+        // etcd has no pages for them, and the client takes 4 MiB. With an error, such a cluster would never get a new witness.
+        Err(error) if error.kind == Some(EtcdError::ResponseTooLarge) => Ok(Partial::new()),
+        found => found,
+    }
 }
 
 pub(super) async fn accounts(voters: &[Member]) -> Result<Partial<Account>, NotCompared> {
@@ -79,13 +83,7 @@ async fn leases_of(member: &Member) -> Result<Vec<i64>, NotCompared> {
         let mut client = client.lease_client();
         async move { client.leases().await }
     };
-    match member.ask(request, LeaseLeasesResponse::header).await {
-        // etcd has no pages for them, and the client takes 4 MiB.
-        Err(error) if error.kind == Some(EtcdError::ResponseTooLarge) => {
-            Err(NotCompared::at(member.id, "has more leases than can be listed, which is about 350,000"))
-        }
-        answer => Ok(answer?.leases().iter().map(LeaseStatus::id).collect()),
-    }
+    Ok(member.ask(request, LeaseLeasesResponse::header).await?.leases().iter().map(LeaseStatus::id).collect())
 }
 
 /// Both requests go through the log, and the member answers from its own data when it applies them.

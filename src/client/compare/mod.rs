@@ -37,7 +37,7 @@ pub async fn compare(
     if lists.as_ref().is_ok_and(Compared::differs) || depth == Depth::Lists {
         return lists;
     }
-    // Lists that are too long, or forbidden to this user, must not hide keys that differ.
+    // Lists that are forbidden to this user must not hide keys that differ.
     let keys = keys::compare(&members).await?.about(Subject::Keys);
     if keys.differs() { Ok(keys) } else { lists.and(Ok(keys)) }
 }

@@ -180,6 +180,12 @@ impl Comparisons {
         (self.asked_for_minor, self.late) = (voters.changes_minor, is_late);
     }
 
+    /// Records that reading all members has failed. However long that took, it leaves nothing running in etcd.
+    pub fn failed_together(&mut self, voters: &Voters, now: Timestamp) {
+        self.asked = self.asked.map(|asked| Asked { at: now, ..asked });
+        self.answered(voters, None, now);
+    }
+
     /// Records the answers of all members, which were asked together with the asked one; `None` if one has returned no hash.
     pub fn answered_together(&mut self, voters: &Voters, hashes: Option<Hashes>, now: Timestamp) {
         let hashes = hashes.filter(|hashes| hashes.keys().eq(voters.starts.keys()));
@@ -309,6 +315,14 @@ mod tests {
             assert_eq!(watch(&mut comparisons, &voters, 1..2, |_| answer).len(), requests);
             assert_eq!(watch(&mut comparisons, &voters, 2..600, |_| answer), []);
         }
+    }
+
+    #[test]
+    fn a_slow_reading_that_fails_is_repeated_soon() {
+        let (mut comparisons, voters) = (Comparisons::default(), voters());
+        assert!(comparisons.next(&voters, at(0)).is_some());
+        comparisons.failed_together(&voters, at(600));
+        assert_eq!(watch(&mut comparisons, &voters, 600..700, |_| EQUAL), [(610, 2), (610, 3), (610, 1)]);
     }
 
     #[test]

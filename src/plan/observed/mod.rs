@@ -107,7 +107,7 @@ pub struct Observed {
     pub reads_keys: bool,
     /// Whether the last comparisons had no result.
     pub is_not_compared: bool,
-    /// Why the last one that had no result has failed.
+    /// Why the last one has failed, if it has.
     pub comparison_error: Option<String>,
     /// What this operator knows of its request for the recorded defragmentation; `None` if it has sent none.
     pub defragmentation: Option<Request>,

@@ -107,7 +107,7 @@ pub(super) fn spares_data(roster: &Roster, member: &Member) -> Result<(), Stays>
     let record = &roster.inputs.observed.record;
     let has_lost_them =
         member.has_bad_data() || !member.healthy && member.volume.is_none_or(|volume| volume.deleting);
-    // Beside guests, H-4 applies.
+    // It must always be possible to call a handover off.
     if member.discarded || has_lost_them || !roster.guests.is_empty() {
         return Ok(());
     }

@@ -51,7 +51,7 @@ pub struct HashRounds {
     first: Option<(Timestamp, Starts)>,
     occasions: BTreeSet<Occasion>,
     result: Option<Compared>,
-    /// Why the last round without a result had none.
+    /// Why the last round has failed, if it has.
     error: Option<Silence>,
     revisions: Revisions,
 }
@@ -154,7 +154,11 @@ impl HashRounds {
             let ended = context.now() - at.elapsed();
             if let Err(error) = self.take(context, observed, voters, reply, ended) {
                 tracing::info!(cluster = desired.name, "the members' data were not compared: {error}");
-                self.comparisons.answered(voters, None, ended);
+                if self.reads_keys {
+                    self.comparisons.failed_together(voters, ended);
+                } else {
+                    self.comparisons.answered(voters, None, ended);
+                }
                 self.error = Some(error);
             }
         }
@@ -203,7 +207,7 @@ impl HashRounds {
                     .collect::<Option<_>>()
                     .ok_or("a member has stopped serving")?;
                 self.comparisons.answered_together(voters, Some(hashes), ended);
-                self.result = Some(compared);
+                (self.result, self.error) = (Some(compared), None);
             }
             Reply::Hash(Ok(hash), _)
                 if found.values().all(|other| other.compact_revision == hash.compact_revision) =>
@@ -216,7 +220,7 @@ impl HashRounds {
                     if compare(&hashes) == Comparison::Equal {
                         hashes.extend(learners(observed).into_iter().map(|id| (id, hash)));
                     }
-                    self.result = Some(Compared { subject: Subject::History, hashes });
+                    (self.result, self.error) = (Some(Compared { subject: Subject::History, hashes }), None);
                 }
             }
             Reply::Hash(hash, took) if took >= REFUSED || is_doubted(observed) => {

@@ -69,10 +69,12 @@ pub(super) fn rule(roster: &Roster, plan: &mut Plan) {
         found.push(Diagnosis { member, cause: ReplacementCause::SharesPlace, volume, why });
     }
     found.retain(|one| one.cause != ReplacementCause::StorageEdited || !delays_roll_outs(roster.inputs));
-    let is_copy = |one: &Diagnosis| one.member.discarded && !observed.record.is_witness(one.member.id);
+    let is_chosen = observed.record.dispute.as_ref().is_some_and(|dispute| dispute.chosen.is_some());
+    let is_explained =
+        |one: &Diagnosis| one.member.discarded && (is_chosen || !observed.record.is_witness(one.member.id));
     // Members with bad data come first, then those that are only down, and healthy ones last.
-    found.sort_by_key(|one| (one.member.healthy, one.cause != ReplacementCause::BadData, is_copy(one)));
-    if found.iter().filter(|one| one.cause == ReplacementCause::BadData && !is_copy(one)).count() > 1 {
+    found.sort_by_key(|one| (one.member.healthy, one.cause != ReplacementCause::BadData, is_explained(one)));
+    if found.iter().filter(|one| one.cause == ReplacementCause::BadData && !is_explained(one)).count() > 1 {
         found.retain(|one| one.cause != ReplacementCause::Down);
         // This message comes before those about each member.
         plan.findings.insert(0, Refusal::CommonCause(&found).into_finding());

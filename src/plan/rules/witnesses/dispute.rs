@@ -8,23 +8,24 @@
 //! | decided | the discarded members have left | none |
 //! | decided | all other voters have left | a tie |
 //!
-//! A comparison changes a dispute only if it has covered a member of each group, and the number of witnesses stays that of the
-//! beginning. So the loss of a member never settles a tie.
+//! A comparison changes a dispute only if it has covered a witness of each group, and the number of witnesses stays that of the
+//! beginning. So a tie is settled neither by the loss of a member, nor by one that gets the leader's database.
 
 use std::collections::BTreeSet;
 
 use quorate_api::consistency::{Dispute, DisputedMember};
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::{Hashes, groups};
+use quorate_etcd::hash::{Hashes, Subject, groups};
 use quorate_etcd::survey::Alarm;
 
-use crate::observed::Inputs;
+use crate::observed::{Inputs, Observed};
 use crate::rules::roster::{Member, Roster};
 
 pub(super) fn next(roster: &Roster) -> Option<Dispute> {
     let Inputs { desired, observed } = roster.inputs;
     let open = observed.record.dispute.as_ref();
-    let hashes = observed.hashes.as_ref().filter(|hashes| open.is_none_or(|open| covers(hashes, open)));
+    let hashes =
+        observed.hashes.as_ref().filter(|hashes| open.is_none_or(|open| covers(observed, hashes, open)));
     if hashes.is_some() && !observed.data_differ() && roster.has_equal_voters() {
         return None;
     }
@@ -50,10 +51,15 @@ pub(super) fn next(roster: &Roster) -> Option<Dispute> {
     Some(dispute)
 }
 
-/// Whether a member of each group was compared.
-fn covers(hashes: &Hashes, dispute: &Dispute) -> bool {
-    let compared: BTreeSet<i32> =
-        hashes.keys().filter_map(|id| dispute.member(&id.to_string())?.group).collect();
+/// Whether a comparison could have found the difference again.
+fn covers(observed: &Observed, hashes: &Hashes, dispute: &Dispute) -> bool {
+    let misses_history =
+        dispute.subject == Subject::History.to_string() && observed.compared_by != Subject::History;
+    if misses_history && !observed.data_differ() {
+        return false;
+    }
+    let witnesses = hashes.keys().filter(|id| observed.record.is_witness(**id));
+    let compared: BTreeSet<i32> = witnesses.filter_map(|id| dispute.member(&id.to_string())?.group).collect();
     dispute.members.iter().filter_map(|member| member.group).all(|group| compared.contains(&group))
 }
 

@@ -97,7 +97,8 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     if record.removal_state() == Some(RemovalCheckState::Waiting) {
         plan.report(RemovalWaits);
     }
-    let holds = record.dispute.is_some() || observed.is_not_compared;
+    let cannot_verify = !record.unverified_voters().is_empty() && !roster.is_some_and(Roster::all_healthy);
+    let holds = record.dispute.is_some() || observed.is_not_compared || cannot_verify;
     // A new operator has not compared yet.
     let releases = !holds && roster.is_some_and(Roster::has_equal_voters);
     for (name, pod) in observed.pods.iter().filter(|(_, pod)| owns(desired, pod) && !pod.deleting) {

@@ -9,7 +9,7 @@ use quorate_api::consistency::{RemovalCheck, RemovalCheckState as State};
 use crate::observed::member_volume::VolumeState;
 use crate::rules::roster::Roster;
 
-/// If the comparisons keep failing for this long, the voter leaves all the same, so that no drain waits for ever.
+/// If the last comparison has failed after this time, the voter leaves all the same, so that no drain waits for ever.
 pub(super) const DEADLINE: SignedDuration = SignedDuration::from_mins(5);
 /// A removal that something else has delayed for this long is checked again.
 const VALID_FOR: SignedDuration = SignedDuration::from_mins(10);
@@ -47,7 +47,7 @@ pub(super) fn next(roster: &Roster, removal: Option<Removal>) -> Option<RemovalC
         && (removal == Removal::Next || observed.are_equal(roster.members().map(|member| member.id)));
     match check.state {
         State::Waiting if are_equal => enter(State::Equal),
-        State::Waiting if observed.is_not_compared && age >= DEADLINE => enter(State::NotCompared),
+        State::Waiting if observed.comparison_error.is_some() && age >= DEADLINE => enter(State::NotCompared),
         State::Equal | State::NotCompared if age >= VALID_FOR => enter(State::Waiting),
         State::Waiting | State::Equal | State::NotCompared => Some(check.clone()),
     }
