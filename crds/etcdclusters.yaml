@@ -1006,6 +1006,13 @@ spec:
                             type: array
                         type: object
                     type: object
+                  minZones:
+                    description: "With zones Required: while fewer zones than this have a node, no zone gets a second member. The others stay Pending, so that an autoscaler adds nodes. From 2 to 7. Default: only the zones that have nodes count."
+                    format: int32
+                    maximum: 7.0
+                    minimum: 2.0
+                    nullable: true
+                    type: integer
                   nodeSelector:
                     additionalProperties:
                       type: string
@@ -1124,6 +1131,11 @@ spec:
                     - Required
                     type: string
                 type: object
+                x-kubernetes-validations:
+                - message: >-
+                    placement.minZones is only used with placement.zones Required. Set zones to
+                    Required, or remove minZones.
+                  rule: "!has(self.minZones) || (has(self.zones) && self.zones == 'Required')"
               podTemplate:
                 description: >-
                   Additional settings of the members' Pods. An edit restarts the members one at a
@@ -3710,6 +3722,55 @@ spec:
                 description: Healthy, or the reason of that problem, which kubectl quorate explain describes.
                 nullable: true
                 type: string
+              repairs:
+                description: >-
+                  The repairs of failed members; absent before the first. Replacements of healthy
+                  members do not count.
+                nullable: true
+                properties:
+                  counts:
+                    additionalProperties:
+                      format: int64
+                      type: integer
+                    description: Number of repairs for each cause.
+                    type: object
+                  last:
+                    description: The newest repair.
+                    properties:
+                      cause:
+                        description: DataDiffer, DataUnusable, VolumeLost or MemberDown.
+                        type: string
+                      member:
+                        description: Name of the failed member.
+                        type: string
+                      memberID:
+                        description: etcd's ID of the failed member.
+                        type: string
+                      message:
+                        description: What the operator has found.
+                        type: string
+                      node:
+                        description: Node of the failed member; absent if it had no Pod on a node.
+                        nullable: true
+                        type: string
+                      replacement:
+                        description: Name of the EtcdMemberReplacement.
+                        type: string
+                      time:
+                        description: When the operator decided on the repair.
+                        type: string
+                    required:
+                    - cause
+                    - member
+                    - memberID
+                    - message
+                    - replacement
+                    - time
+                    type: object
+                required:
+                - counts
+                - last
+                type: object
               replicas:
                 default: 0
                 description: Number of members that exist.

@@ -77,7 +77,10 @@ spec:
                 nullable: true
                 type: string
               memberID:
-                description: etcd's ID of the member to replace, in hexadecimal digits.
+                description: >-
+                  etcd's ID of the member to replace, in hexadecimal digits. Unlike a name, it
+                  never means another member, so use it in Git. If no member has this ID, the
+                  replacement is complete.
                 maxLength: 16
                 minLength: 1
                 nullable: true

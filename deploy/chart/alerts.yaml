@@ -35,6 +35,18 @@ groups:
         annotations:
           description: '{{ $labels.cluster }} needs a person: {{ $labels.reason }}.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdoperationstuck
+      # Not increase(): it extrapolates, and misses a repair between the series of two operator Pods.
+      - alert: EtcdRepeatedRepairs
+        expr: >-
+          sum by (cluster) (label_join(max by (namespace, name, cause) (quorate_cluster_repairs_total) -
+          min by (namespace, name, cause) (min_over_time(quorate_cluster_repairs_total[1d])), "cluster", "/",
+          "namespace", "name")) > 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          description: '{{ $labels.cluster }} has needed {{ $value }} repairs within a day.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdrepeatedrepairs
       - alert: EtcdCertificateExpiring
         expr: >-
           max by (cluster, reason) (label_join(quorate_cluster_condition{type="CertificatesValid", status="False"},

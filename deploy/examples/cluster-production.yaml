@@ -17,6 +17,9 @@ spec:
   placement:
     # A member without a node of its own stays Pending, rather than share one.
     spread: Required
+    # In a region with three zones: one member in each, also if an autoscaler must add a node first.
+    # zones: Required
+    # minZones: 3
   resources:
     requests:
       cpu: 200m

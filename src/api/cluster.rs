@@ -27,6 +27,7 @@ use crate::crd::{
 use crate::handover::{HandoverSpec, HandoverStatus};
 use crate::pod::PodMetadata;
 use crate::reference::SecretRef;
+use crate::repair::RepairsStatus;
 use crate::restore::RestoreRecord;
 use crate::window::MaintenanceWindow;
 use crate::{crd, rules};
@@ -455,7 +456,8 @@ pub enum LogLevel {
 }
 
 /// Rules for the nodes on which members run.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Default)]
+#[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Default)]
+#[x_kube(validation = rules::min_zones_are_required())]
 #[serde(rename_all = "camelCase")]
 pub struct PlacementSpec {
     /// Whether members run on different nodes and in different zones: Preferred (if possible), Required (never two
@@ -466,6 +468,11 @@ pub struct PlacementSpec {
     /// quorum. A member that already has a volume runs where the volume is. Default: Preferred.
     #[serde(default)]
     pub zones: Zones,
+    /// With zones Required: while fewer zones than this have a node, no zone gets a second member. The others stay Pending, so
+    /// that an autoscaler adds nodes. From 2 to 7. Default: only the zones that have nodes count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 2, max = 7))]
+    pub min_zones: Option<i32>,
     /// Labels that the members' nodes must have. Default: none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
@@ -877,6 +884,9 @@ pub struct EtcdClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"], "maxItems" = 64))]
     pub members: Vec<MemberStatus>,
+    /// The repairs of failed members; absent before the first. Replacements of healthy members do not count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repairs: Option<RepairsStatus>,
     /// The other side of spec.handover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handover: Option<HandoverStatus>,

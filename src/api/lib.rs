@@ -16,6 +16,7 @@ pub mod pod;
 pub mod quantity;
 pub mod reason;
 pub mod reference;
+pub mod repair;
 pub mod replacement;
 pub mod restore;
 mod rules;

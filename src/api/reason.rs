@@ -111,6 +111,8 @@ reasons! {
     ReplacementRejected,
     /// A replacement was started and could not be finished.
     ReplacementFailed,
+    /// The operator replaces a member that has failed.
+    RepairStarted,
     /// A member should be replaced, but the operator does not do it by itself.
     RepairRefused,
     /// Members are restarted one at a time, because the spec was edited or a user requested it.

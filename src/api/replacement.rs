@@ -91,7 +91,8 @@ pub struct EtcdMemberReplacementSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub member: Option<String>,
-    /// etcd's ID of the member to replace, in hexadecimal digits.
+    /// etcd's ID of the member to replace, in hexadecimal digits. Unlike a name, it never means another member, so use it in
+    /// Git. If no member has this ID, the replacement is complete.
     #[serde(default, rename = "memberID", skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 16))]
     #[x_kube(validation = rules::is_hexadecimal("memberID"))]
@@ -252,7 +253,7 @@ pub enum Phase {
     Pending,
     /// It is in progress.
     Running,
-    /// The new member votes, and the old one has left.
+    /// The old member has left.
     Complete,
     /// It is impossible; nothing was changed.
     Rejected,

@@ -657,6 +657,12 @@ pub(crate) fn replacement_stays() -> Rule {
     )
 }
 
+pub(crate) fn min_zones_are_required() -> Rule {
+    Rule::new("!has(self.minZones) || (has(self.zones) && self.zones == 'Required')").message(
+        "placement.minZones is only used with placement.zones Required. Set zones to Required, or remove minZones.",
+    )
+}
+
 pub(crate) fn one_member_is_named() -> Rule {
     Rule::new("[has(self.member), has(self.memberID), has(self.node)].exists_one(given, given)").message(
         "exactly one of member, memberID and node must name the member to replace. Keep one of them.",

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric};
 use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
@@ -56,7 +56,8 @@ pub enum Amount {
 /// The series of a metric for one object.
 pub type TimeSeries = Vec<(Labels, Amount)>;
 
-/// A metric of all objects of a kind: its name, its help text, and its series for an object.
+/// A metric of all objects of a kind: its name, its help text, and its series for an object. It is a counter of whole
+/// numbers if its name ends with `_total`.
 pub type ObjectGauge<S> = (&'static str, &'static str, fn(&S) -> TimeSeries);
 
 /// The state of an object when it was last observed.
@@ -193,13 +194,19 @@ impl Collector for Objects {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {
         for OfKind { headings, objects } in self.lock().values() {
             for (at, (metric, help)) in headings.iter().enumerate() {
-                let mut family = encoder.encode_descriptor(metric, help, None, MetricType::Gauge)?;
+                // The encoder appends the suffix of a counter.
+                let counter = metric.strip_suffix("_total");
+                let type_ = counter.map_or(MetricType::Gauge, |_| MetricType::Counter);
+                let mut family = encoder.encode_descriptor(counter.unwrap_or(metric), help, None, type_)?;
                 for ((namespace, name), series) in objects {
                     for (labels, amount) in series.get(at).into_iter().flatten() {
                         let own = [("namespace", namespace.clone()), ("name", name.clone())];
                         let labels: Labels = own.into_iter().chain(labels.iter().cloned()).collect();
                         let encoder = family.encode_family(&labels)?;
                         match *amount {
+                            Amount::Whole(number) if counter.is_some() => {
+                                ConstCounter::new(number.unsigned_abs()).encode(encoder)?;
+                            }
                             Amount::Whole(number) => ConstGauge::new(number).encode(encoder)?,
                             Amount::Part(number) => ConstGauge::new(number).encode(encoder)?,
                         }

@@ -32,6 +32,7 @@ pub mod manifests;
 pub mod names;
 pub mod observed;
 pub mod ownership;
+mod repair_status;
 pub mod rules;
 pub mod status;
 pub mod tls;

@@ -54,6 +54,10 @@ pub const WHY: &str = "quorate.dev/why";
 pub const COUNTED: &str = "quorate.dev/counted";
 /// Annotation on an EtcdMemberReplacement of the operator: `true` if its member shares a node or a zone with others.
 pub const APART: &str = "quorate.dev/apart";
+/// Annotation on an EtcdMemberReplacement of the operator: how its member has failed, if it has.
+pub const CAUSE: &str = "quorate.dev/cause";
+/// Annotation beside [`CAUSE`]: the node of the failed member.
+pub const NODE: &str = "quorate.dev/node";
 /// Annotation on an object: hash of the settings that it was created from.
 pub const TEMPLATE: &str = "quorate.dev/template";
 /// Annotation on a member's Pod: hash of the settings that the member can take over only by a restart

@@ -6,8 +6,8 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use quorate_api::backup::RestoredFrom;
 use quorate_api::cluster::{
-    AuthorityStatus, ClusterState, EtcdCluster, EtcdClusterStatus, ExistingVolumes, MemberStatus, RepairMode,
-    RollOutStatus, Spread, VersionStatus,
+    AuthorityStatus, ClusterState, EtcdCluster, EtcdClusterStatus, ExistingVolumes, MemberStatus,
+    RollOutStatus, VersionStatus,
 };
 use quorate_api::condition;
 use quorate_api::condition::{
@@ -26,13 +26,13 @@ use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::Volume;
 use crate::observed::record::Record;
-use crate::observed::topology::shared;
+use crate::observed::topology::single_point_of_failure;
 use crate::observed::{Inputs, Observed, member_pod};
 use crate::rules::replacement::Running;
 use crate::rules::upgrade_backup::awaited_backup;
-use crate::rules::{Finding, last_good, question, restart_cause, restore, trial};
+use crate::rules::{Finding, last_good, question, rebalance, restart_cause, restore, trial};
 use crate::tls::credentials::{Auth, LeafState, RotationStage, SecretState};
-use crate::{handover_status, names};
+use crate::{handover_status, names, repair_status};
 
 /// Number of refused writes whose messages are in a condition.
 const MOST_REFUSALS: usize = 3;
@@ -79,6 +79,7 @@ pub fn status(
         status.leader = status.leader.or(leads.map(|guest| guest.name.clone()));
         status.raft_term = observed.serving().filter_map(|answer| i64::try_from(answer.raft_term).ok()).max();
     }
+    status.repairs = repair_status::counted(status.repairs, observed);
     status.roll_out = roll_out(&facts);
     status.proven_settings = last_good::recorded(facts.inputs);
     status.authority = authority(before, observed);
@@ -573,6 +574,9 @@ fn all_members(facts: &Facts) -> Statement {
     let desired = facts.inputs.desired;
     let (healthy, wanted) = (facts.healthy.len(), facts.names.len().max(desired.replicas));
     if healthy == wanted && facts.voters == desired.replicas {
+        if let Some((reason, message)) = repair_status::in_progress(facts.inputs.observed) {
+            return statement_of(ALL_MEMBERS_HEALTHY, false, reason, message);
+        }
         let cramped = facts.findings.iter().find(|finding| finding.reason == Reason::DefragmentationFailed);
         let mut sentences = vec![format!("All {wanted} members are healthy.")];
         sentences.extend(cramped.map(|finding| finding.message.clone()));
@@ -720,20 +724,9 @@ None => statement_of(
 
 /// Reports a node or zone whose failure stops writes.
 fn shared_place(inputs: Inputs, healthy: &[&str], voters: usize) -> Option<String> {
-    let Inputs { desired, observed } = inputs;
-    let shared = shared(observed, healthy, voters)?;
-    let (what, place, members) = (shared.what, shared.words(), shared.members.join(", "));
-    let last = shared.members.last()?;
-    let moves =
-        desired.spec.repair.mode != RepairMode::Manual && desired.spec.placement.spread != Spread::None;
-    let next = if moves {
-        format!("One of them is replaced when another {what} has capacity.")
-    } else {
-        format!(
-            "When another {what} has capacity, replace one of them: kubectl quorate replace {} {last}.",
-            desired.name
-        )
-    };
+    let shared = single_point_of_failure(inputs, healthy, voters)?;
+    let (place, members) = (shared.words(), shared.members.join(", "));
+    let next = rebalance::outlook(inputs, shared.what, shared.members.last()?);
     Some(format!("{members} run {place}: if it fails, writes stop. {next}"))
 }
 

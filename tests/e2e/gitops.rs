@@ -13,7 +13,7 @@ use quorate_standins::gitops::{argo, kstatus};
 use serde_json::{Value, json};
 
 use crate::certificates::{brought, secret};
-use crate::support::{Story, eventually, kubectl, story};
+use crate::support::{Story, eventually, identities, kubectl, story};
 
 #[tokio::test]
 async fn every_example_becomes_current_and_then_has_no_difference_to_git() {
@@ -84,9 +84,12 @@ async fn example(story: &Story, file: &Path) {
     }
 }
 
-/// A finished replacement stays finished, however often Git applies it.
-async fn replacement(story: &Story, file: &Path) {
-    let file = file.display().to_string();
+/// A finished replacement stays finished, however often Git applies or recreates it.
+async fn replacement(story: &Story, example: &Path) {
+    let id = story.healthy().await.members[2].member_id.clone().unwrap();
+    let edited = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&edited, fs::read_to_string(example).unwrap().replace("91bc3c398fb3c146", &id)).unwrap();
+    let file = edited.path().display().to_string();
     let apply = || kubectl(&["apply", "-n", &story.namespace, "-f", &file, "-o", "json"]);
     let created: Value = serde_json::from_str(&apply()).unwrap();
     assert_eq!(kstatus(&created), "InProgress");
@@ -102,6 +105,13 @@ async fn replacement(story: &Story, file: &Path) {
         let again: Value = serde_json::from_str(&apply()).unwrap();
         assert_eq!(again["status"], object["status"]);
     }
+    assert_eq!(object["status"]["newMember"], "main-3");
+    let before = identities(&story.healthy().await);
+    kubectl(&["delete", "-n", &story.namespace, "-f", &file]);
+    apply();
+    let recreated = eventually("the recreated replacement is Current", done).await;
+    assert_eq!(argo(&recreated).0, "Healthy");
+    assert_eq!(identities(&story.healthy().await), before);
 }
 
 async fn live(story: &Story, name: &str) -> Value {

@@ -9,14 +9,20 @@ use serde_json::json;
 use crate::faults::Fault;
 use crate::faults::cell::cell;
 use crate::faults::harm::change_value_unnoticed;
-use crate::support::{eventually, measured, story};
+use crate::operator::Operator;
+use crate::support::{Story, eventually, kubectl, measured, quorate, story};
 
 /// Runs the fault in one of three members.
 async fn heals(version: &str, fault: Fault) {
     story(&format!("heal{}", (fault as u8)), async |story| {
         story.create(json!({"version": version})).await;
-        story.healthy().await;
+        let before = story.healthy().await.members;
         let told = cell(story, fault, false).await;
+        // A member whose claim is deleted may still be healthy when its replacement begins.
+        if !matches!(fault, Fault::ClaimDeleted | Fault::PodAndClaimDeleted) {
+            let cause = if fault == Fault::ValueChanged { "DataDiffer" } else { "DataUnusable" };
+            repair_is_reported(story, &before, cause).await;
+        }
         let verdict = told.verdict.expect("it was under load");
         measured(&format!(
             "{fault:?} on {version}: three voters again after {:.1} s; {}",
@@ -25,6 +31,26 @@ async fn heals(version: &str, fault: Fault) {
         ));
     })
     .await;
+}
+
+/// The only repair is in the status, a Warning, the command line and the metrics.
+async fn repair_is_reported(story: &Story, before: &[MemberStatus], cause: &str) {
+    let repairs = story.status().await.repairs.unwrap();
+    assert_eq!(json!(repairs.counts), json!({cause: 1}));
+    let failed =
+        before.iter().find(|member| member.member_id.as_ref() == Some(&repairs.last.member_id)).unwrap();
+    let expected = format!("{} on the node {} ({cause})", failed.name, failed.node.as_ref().unwrap());
+    let namespace = &story.namespace;
+    let warnings =
+        kubectl(&["get", "events", "-n", namespace, "--field-selector=type=Warning,reason=RepairStarted"]);
+    assert!(warnings.contains(&expected), "{warnings}");
+    let (_, printed, _) = quorate(&["status", "-n", namespace, "main"]);
+    assert!(printed.contains(&expected), "{printed}");
+    let series =
+        format!(r#"quorate_cluster_repairs_total{{namespace="{namespace}",name="main",cause="{cause}"}}"#);
+    let counted =
+        async || (Operator::find(&story.client).await.metrics().get(&series) == Some(&1.0)).then_some(());
+    eventually("the metric has the repair", counted).await;
 }
 
 #[tokio::test]

@@ -45,5 +45,6 @@ mod replace;
 mod rollout;
 mod scaling;
 mod sizes;
+mod spread;
 mod strangers;
 mod users;

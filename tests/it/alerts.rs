@@ -129,6 +129,12 @@ fn the_alert_for_full_volumes_fires_for_members_only() {
 
 #[test]
 #[ignore = "needs promtool"]
+fn repeated_repairs_cause_an_alert() {
+    judge("alerts_of_repairs.yaml");
+}
+
+#[test]
+#[ignore = "needs promtool"]
 fn backups_that_stop_in_silence_cause_an_alert() {
     judge("alerts_of_backups.yaml");
 }

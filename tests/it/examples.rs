@@ -54,7 +54,7 @@ fn the_example_of_a_replacement_has_no_misspelt_field() {
     let mut found = Vec::new();
     unknown("", &object, &serde_json::to_value(&typed).unwrap(), &mut found);
     assert_eq!(found, Vec::<String>::new());
-    assert_eq!(typed.spec.member.as_deref(), Some("main-2"));
+    assert_eq!(typed.spec.member_id.as_deref(), Some("91bc3c398fb3c146"));
 }
 
 #[test]
@@ -145,6 +145,9 @@ fn the_example_with_all_fields_has_them_all_and_they_are_accepted() {
     // The user's own Secrets and the operator's certificates exclude each other, so another example shows the Secrets.
     assert!(read("cluster-own-certificates.yaml").contains("    secrets:"));
     missing.retain(|path| path != "spec.tls.secrets");
+    // This excludes the default of `zones`.
+    assert!(read("cluster-production.yaml").contains(" minZones: "));
+    missing.retain(|path| path != "spec.placement.minZones");
     // A bucket and a volume exclude each other, too.
     assert!(read("cluster-from-backup.yaml").contains("      claimName:"));
     missing.retain(|path| path != "spec.startFrom.store.claimName");

@@ -28,6 +28,7 @@ fn sample() -> ClusterSample {
             ("member", 1_800_000_001),
             ("operator", 1_800_000_002),
         ]),
+        repairs: BTreeMap::from([("DataDiffer".to_owned(), 2)]),
     }
 }
 
@@ -136,6 +137,10 @@ fn a_cluster_has_these_series() {
         quorate_cluster_cert_expiry_timestamp_seconds{namespace="team",name="main",use="client"} 1800000000
         quorate_cluster_cert_expiry_timestamp_seconds{namespace="team",name="main",use="member"} 1800000001
         quorate_cluster_cert_expiry_timestamp_seconds{namespace="team",name="main",use="operator"} 1800000002
+        quorate_cluster_repairs_total{namespace="team",name="main",cause="DataDiffer"} 2
+        quorate_cluster_repairs_total{namespace="team",name="main",cause="DataUnusable"} 0
+        quorate_cluster_repairs_total{namespace="team",name="main",cause="VolumeLost"} 0
+        quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberDown"} 0
     "#]].assert_eq(&of_clusters(&all()));
 }
 
@@ -154,6 +159,10 @@ fn a_new_sample_replaces_all_earlier_series() {
         quorate_cluster_members{namespace="team",name="main",state="healthy"} 0
         quorate_cluster_quorum_margin{namespace="team",name="main"} -1
         quorate_cluster_condition{namespace="team",name="main",type="Ready",status="False",reason="QuorumLost"} 1
+        quorate_cluster_repairs_total{namespace="team",name="main",cause="DataDiffer"} 0
+        quorate_cluster_repairs_total{namespace="team",name="main",cause="DataUnusable"} 0
+        quorate_cluster_repairs_total{namespace="team",name="main",cause="VolumeLost"} 0
+        quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberDown"} 0
     "#]].assert_eq(&of_clusters(&metrics));
 }
 

@@ -9,7 +9,9 @@
 mod handover;
 mod harm;
 mod plan;
+mod replacements;
 mod rollout;
+mod spread;
 mod status;
 mod user_certificates;
 mod users;

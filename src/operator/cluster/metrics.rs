@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::condition::{READY, is_true};
 use quorate_api::reason::Reason;
+use quorate_api::repair::RepairCause;
 use quorate_etcd::quorum;
 use quorate_plan::desired::Desired;
 use quorate_plan::desired::quota::in_force;
@@ -32,6 +33,8 @@ pub struct ClusterSample {
     pub db_quota_bytes: Option<i64>,
     /// When the first certificate expires, in seconds of the Unix epoch, by use: `member`, `operator`, `client`.
     pub certificate_ends: BTreeMap<&'static str, i64>,
+    /// Number of repairs, by cause.
+    pub repairs: BTreeMap<String, i64>,
 }
 
 impl Sample for ClusterSample {
@@ -69,6 +72,18 @@ impl Sample for ClusterSample {
                 ends.map(|(usage, end)| (vec![("use", (*usage).to_owned())], Amount::Whole(*end))).collect()
             },
         ),
+        (
+            "cluster_repairs_total",
+            "Repairs of failed members, by cause: DataDiffer, DataUnusable, VolumeLost or MemberDown. A restart of the operator does not reset it.",
+            |sample| {
+                // Prometheus sees no increase in a series that begins with 1, so each begins with 0.
+                let of = |cause: String| {
+                    let count = sample.repairs.get(&cause).copied().unwrap_or_default();
+                    (vec![("cause", cause)], Amount::Whole(count))
+                };
+                RepairCause::ALL.iter().map(ToString::to_string).map(of).collect()
+            },
+        ),
     ];
 }
 
@@ -87,6 +102,7 @@ impl ClusterSample {
             db_size_bytes: status.members.iter().filter_map(|member| member.db_size).max(),
             db_quota_bytes: seen
                 .and_then(|(desired, observed)| i64::try_from(in_force(Inputs { desired, observed })).ok()),
+            repairs: status.repairs.as_ref().map(|repairs| repairs.counts.clone()).unwrap_or_default(),
             certificate_ends: seen
                 .map(|(desired, observed)| certificate_ends(desired, observed))
                 .unwrap_or_default(),

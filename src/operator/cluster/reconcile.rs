@@ -82,9 +82,7 @@ impl Kind for EtcdCluster {
     }
 
     fn events(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Notes {
-        let (Some(was), Some(is)) = (&before.leader, &after.leader) else { return Notes::new() };
-        let note = || format!("leader {was} -> {is} (term {})", after.raft_term.unwrap_or_default());
-        (was != is).then(|| (Reason::LeaderChanged, note())).into_iter().collect()
+        leader_change(before, after).into_iter().chain(new_repair(before, after)).collect()
     }
 
     fn measure_invalid(&self, context: &Context, status: &EtcdClusterStatus) {
@@ -102,6 +100,18 @@ impl Kind for EtcdCluster {
     async fn gone(context: &Context, namespace: &str, name: &str) -> Result<(), ReconcileError> {
         reject_orphans(context, namespace, name).await
     }
+}
+
+fn leader_change(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<(Reason, String)> {
+    let (was, is) = (before.leader.as_ref()?, after.leader.as_ref()?);
+    let note = || format!("leader {was} -> {is} (term {})", after.raft_term.unwrap_or_default());
+    (was != is).then(|| (Reason::LeaderChanged, note()))
+}
+
+fn new_repair(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<(Reason, String)> {
+    let repair = &after.repairs.as_ref().filter(|_| after.repairs != before.repairs)?.last;
+    let note = format!("{repair} is repaired: {}. Check its disk and node.", repair.message);
+    Some((Reason::RepairStarted, note))
 }
 
 async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, ReconcileError> {

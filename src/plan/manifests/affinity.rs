@@ -1,13 +1,16 @@
 //! Rules for the scheduler: those that follow from `spec.placement.spread` and `zones`, and the user's own ones.
+//!
+//! No rule of Quorate names a node: Karpenter adds no node for a Pod whose node affinity has `matchFields` or the hostname label.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
     Affinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm,
-    WeightedPodAffinityTerm,
+    TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use quorate_api::cluster::{Spread, Zones};
+use quorate_etcd::quorum::quorum;
 use serde_json::{Value, json};
 
 use crate::desired::Desired;
@@ -17,11 +20,27 @@ use crate::observed::topology::Places;
 
 /// The only field of a node that a selector may name.
 const NAME: &str = "metadata.name";
+const HOST: &str = "kubernetes.io/hostname";
+const HARD: &str = "DoNotSchedule";
+const SOFT: &str = "ScheduleAnyway";
 
-/// The affinity of a member's Pod that must avoid these places.
-pub(super) fn all(desired: &Desired, avoids: &Places) -> Value {
+/// What distinguishes one member's Pod for the scheduler.
+#[derive(Clone, Copy)]
+pub(super) struct Scheduling<'a> {
+    /// Nodes and zones whose failure would stop writes if it ran there.
+    pub(super) avoids: &'a Places,
+    /// The member that leaves for it.
+    pub(super) replaces: Option<&'a str>,
+    /// Whether its volume is bound, and so determines where it runs.
+    pub(super) is_placed: bool,
+    /// Whether a user has chosen nodes for this member.
+    pub(super) has_own_nodes: bool,
+}
+
+/// The affinity of a member's Pod.
+pub(super) fn all(desired: &Desired, Scheduling { avoids, replaces, .. }: Scheduling) -> Value {
     let mut affinity = desired.spec.placement.affinity.clone().unwrap_or_default();
-    let Spreading { required, preferred } = spread(desired);
+    let Spreading { required, preferred } = spread(desired, replaces);
     if !required.is_empty() {
         let rules = affinity.pod_anti_affinity.get_or_insert_default();
         rules.required_during_scheduling_ignored_during_execution.get_or_insert_default().extend(required);
@@ -30,7 +49,7 @@ pub(super) fn all(desired: &Desired, avoids: &Places) -> Value {
         let rules = affinity.pod_anti_affinity.get_or_insert_default();
         rules.preferred_during_scheduling_ignored_during_execution.get_or_insert_default().extend(preferred);
     }
-    if *avoids != Places::default() {
+    if !avoids.zones.is_empty() {
         let rules = affinity.node_affinity.get_or_insert_default();
         let own = rules.required_during_scheduling_ignored_during_execution.take();
         rules.required_during_scheduling_ignored_during_execution =
@@ -39,20 +58,14 @@ pub(super) fn all(desired: &Desired, avoids: &Places) -> Value {
     json!(affinity)
 }
 
-/// The node must match one of the terms, so each of them excludes the places.
+/// The node must match one of the terms, so each of them excludes the zones.
 fn elsewhere(own: Option<NodeSelector>, avoids: &Places) -> Vec<NodeSelectorTerm> {
-    let rule = |key: &str, values: Vec<String>| NodeSelectorRequirement {
-        key: key.to_owned(),
-        operator: "NotIn".to_owned(),
-        values: Some(values),
-    };
     let exclude = |mut term: NodeSelectorTerm| {
-        // Kubernetes allows only one value in a requirement for a node's name.
-        let nodes = avoids.nodes.iter().map(|node| rule(NAME, vec![node.clone()]));
-        term.match_fields.get_or_insert_default().extend(nodes);
-        let zones = avoids.zones.iter().cloned().collect::<Vec<_>>();
-        let zones = (!zones.is_empty()).then(|| rule(ZONE, zones));
-        term.match_expressions.get_or_insert_default().extend(zones);
+        term.match_expressions.get_or_insert_default().push(NodeSelectorRequirement {
+            key: ZONE.to_owned(),
+            operator: "NotIn".to_owned(),
+            values: Some(avoids.zones.iter().cloned().collect()),
+        });
         term
     };
     match own {
@@ -117,42 +130,104 @@ struct Spreading {
 /// spread constraints of a Pod (kubernetes/pkg/scheduler/framework/plugins/podtopologyspread/scoring.go,
 /// `IgnoredNodes`), so members on bare metal would share nodes. And with a skew of 1 four members may share three
 /// nodes.
-fn spread(desired: &Desired) -> Spreading {
-    let anti_affinity = |key: &str| PodAffinityTerm {
+fn spread(desired: &Desired, leaver: Option<&str>) -> Spreading {
+    let anti_affinity = |key: &str, leaver| PodAffinityTerm {
         topology_key: key.to_owned(),
-        label_selector: Some(LabelSelector {
-            match_labels: Some([(names::CLUSTER.to_owned(), desired.name.clone())].into()),
-            ..LabelSelector::default()
-        }),
+        label_selector: Some(without(members(desired), leaver)),
         ..PodAffinityTerm::default()
     };
-    let weighted =
-        |key: &str, weight: i32| WeightedPodAffinityTerm { weight, pod_affinity_term: anti_affinity(key) };
-    let (host, zone) = ("kubernetes.io/hostname", ZONE);
+    let weighted = |key: &str, weight: i32| WeightedPodAffinityTerm {
+        weight,
+        pod_affinity_term: anti_affinity(key, leaver),
+    };
     match desired.spec.placement.spread {
         Spread::None => Spreading::default(),
         Spread::Preferred => {
-            Spreading { required: vec![], preferred: vec![weighted(host, 100), weighted(zone, 50)] }
+            Spreading { required: vec![], preferred: vec![weighted(HOST, 100), weighted(ZONE, 50)] }
         }
+        // Two members never share a node, not even until one of them has left.
         Spread::Required => {
-            Spreading { required: vec![anti_affinity(host)], preferred: vec![weighted(zone, 50)] }
+            Spreading { required: vec![anti_affinity(HOST, None)], preferred: vec![weighted(ZONE, 50)] }
         }
     }
 }
 
-/// The user's constraints, and one that distributes members evenly over the zones. The latter only for a member that is
-/// scheduled for the first time: if its volume is bound to a zone, the member must start there, whatever the
+fn members(desired: &Desired) -> LabelSelector {
+    LabelSelector {
+        match_labels: Some([(names::CLUSTER.to_owned(), desired.name.clone())].into()),
+        ..LabelSelector::default()
+    }
+}
+
+fn without(mut selector: LabelSelector, leaver: Option<&str>) -> LabelSelector {
+    if let Some(leaver) = leaver {
+        selector.match_expressions.get_or_insert_default().push(LabelSelectorRequirement {
+            key: names::MEMBER.to_owned(),
+            operator: "NotIn".to_owned(),
+            values: Some(vec![leaver.to_owned()]),
+        });
+    }
+    selector
+}
+
+/// Quorate's constraints and the user's. The member that leaves counts in none of them.
+pub(super) fn spread_constraints(desired: &Desired, pod: Scheduling) -> Vec<Value> {
+    let own = &desired.spec.placement.topology_spread_constraints;
+    // The apiserver refuses two constraints with the same key and action.
+    let is_free = |ours: &TopologySpreadConstraint| {
+        !own.iter().any(|own| {
+            own.topology_key == ours.topology_key && own.when_unsatisfiable == ours.when_unsatisfiable
+        })
+    };
+    let for_a_replacement =
+        [preferred_zones(desired, pod), limit_for_nodes(desired, pod)].into_iter().flatten().filter(is_free);
+    let all = required_zones(desired, pod).into_iter().chain(for_a_replacement).chain(own.iter().cloned());
+    all.map(|mut constraint| {
+        constraint.label_selector = constraint.label_selector.map(|selector| without(selector, pod.replaces));
+        json!(constraint)
+    })
+    .collect()
+}
+
+fn evenly(desired: &Desired, key: &str, action: &str) -> TopologySpreadConstraint {
+    TopologySpreadConstraint {
+        topology_key: key.to_owned(),
+        max_skew: 1,
+        when_unsatisfiable: action.to_owned(),
+        label_selector: Some(members(desired)),
+        ..TopologySpreadConstraint::default()
+    }
+}
+
+/// Only for a member that is scheduled for the first time: if its volume is bound to a zone, it must start there, whatever the
 /// distribution is.
-pub(super) fn spread_constraints(desired: &Desired, placed: bool) -> Vec<Value> {
+fn required_zones(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadConstraint> {
     let placement = &desired.spec.placement;
-    let even = json!({
-        "topologyKey": ZONE,
-        "maxSkew": 1,
-        "whenUnsatisfiable": "DoNotSchedule",
-        "labelSelector": {"matchLabels": {names::CLUSTER: desired.name}},
-    });
-    let even = (placement.zones == Zones::Required && !placed).then_some(even);
-    even.into_iter().chain(placement.topology_spread_constraints.iter().map(|own| json!(own))).collect()
+    // The scheduler counts only the zones that this Pod may use.
+    let min_domains = placement.min_zones.filter(|_| pod.avoids.zones.is_empty() && !pod.has_own_nodes);
+    (placement.zones == Zones::Required && !pod.is_placed)
+        .then(|| TopologySpreadConstraint { min_domains, ..evenly(desired, ZONE, HARD) })
+}
+
+/// Anti-affinity works in both directions, so that of the leaving member pushes the new one out of the zone that it frees. This
+/// constraint pulls it back.
+fn preferred_zones(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadConstraint> {
+    let placement = &desired.spec.placement;
+    let prefers = placement.zones == Zones::Preferred && placement.spread != Spread::None;
+    (prefers && pod.replaces.is_some()).then(|| evenly(desired, ZONE, SOFT))
+}
+
+/// Keeps the Pod off the nodes that it avoids, by a limit: a node gets only as many members as may fail. The skew is measured from
+/// zero, because either a node has no member or there are fewer nodes than `minDomains`.
+fn limit_for_nodes(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadConstraint> {
+    let may_fail = desired.replicas.saturating_sub(quorum(desired.replicas));
+    let max_skew = i32::try_from(may_fail).ok()?.max(1);
+    let min_domains = i32::try_from(desired.replicas).ok();
+    (!pod.avoids.nodes.is_empty()).then(|| TopologySpreadConstraint {
+        max_skew,
+        min_domains,
+        ..evenly(desired, HOST, HARD)
+    })
 }
 
 #[cfg(test)]
@@ -185,7 +260,8 @@ mod tests {
         }));
         let avoids =
             Places { nodes: ["n1".to_owned(), "n2".to_owned()].into(), zones: ["a".to_owned()].into() };
-        let affinity = all(&own, &avoids);
+        let pod = Scheduling { avoids: &avoids, replaces: None, is_placed: false, has_own_nodes: false };
+        let affinity = all(&own, pod);
         let keys = |rules: &Value| {
             let rules = rules.as_array().unwrap().iter();
             rules.map(|rule| rule["podAffinityTerm"]["topologyKey"].clone()).collect::<Vec<_>>()
@@ -197,14 +273,16 @@ mod tests {
         );
         let terms = &affinity["nodeAffinity"][REQUIRED]["nodeSelectorTerms"];
         for term in [0, 1] {
-            assert_eq!(terms[term]["matchFields"].as_array().unwrap().len(), 2, "{terms}");
             assert_eq!(terms[term]["matchExpressions"][1]["values"], json!(["a"]), "{terms}");
         }
         assert_eq!(terms[2], json!({}), "it matches no node");
-        let of =
-            |placed| spread_constraints(&own, placed).into_iter().map(|rule| rule["topologyKey"].clone());
-        assert_eq!(of(false).collect::<Vec<_>>(), [ZONE, "rack"]);
-        assert_eq!(of(true).collect::<Vec<_>>(), ["rack"]);
+        let of = |is_placed| {
+            spread_constraints(&own, Scheduling { is_placed, ..pod })
+                .into_iter()
+                .map(|rule| rule["topologyKey"].clone())
+        };
+        assert_eq!(of(false).collect::<Vec<_>>(), [ZONE, HOST, "rack"]);
+        assert_eq!(of(true).collect::<Vec<_>>(), [HOST, "rack"]);
     }
 
     #[test]

@@ -53,6 +53,8 @@ pub struct PodIdentity<'a> {
     pub node_selector: &'a BTreeMap<String, String>,
     /// Nodes and zones where it must not be scheduled this time.
     pub avoids: &'a Places,
+    /// The member that leaves for it, and so does not count when it is scheduled.
+    pub replaces: Option<&'a str>,
     /// Size of the largest voter's database. The guard needs it to decide whether there is room to keep old data.
     pub database_bytes: Option<i64>,
     /// Whether the member votes, or belongs to the first members. Then the Pod gets the label of the
@@ -88,6 +90,7 @@ impl<'a> PodIdentity<'a> {
             checked: true,
             node_selector: &NO_LABELS,
             avoids: &NO_PLACES,
+            replaces: None,
             database_bytes: None,
             votes: true,
             serves: false,
@@ -202,6 +205,12 @@ fn spec(desired: &Desired, member: &PodIdentity) -> Value {
     let containers: Vec<Value> =
         std::iter::once(etcd(desired, member)).chain(values(&template.sidecars)).collect();
     let volumes: Vec<Value> = volumes(desired, member).into_iter().chain(values(&template.volumes)).collect();
+    let scheduling = affinity::Scheduling {
+        avoids: member.avoids,
+        replaces: member.replaces,
+        is_placed: member.placed,
+        has_own_nodes: !member.node_selector.is_empty(),
+    };
     let mut spec = json!({
         "hostname": member.name,
         "subdomain": names::peers(&desired.name),
@@ -213,12 +222,12 @@ fn spec(desired: &Desired, member: &PodIdentity) -> Value {
         "initContainers": [guard::copied(desired)],
         "containers": containers,
         "volumes": volumes,
-        "affinity": affinity::all(desired, member.avoids),
+        "affinity": affinity::all(desired, scheduling),
         "nodeSelector": node_selector,
         "tolerations": placement.tolerations,
     });
     if let Some(spec) = spec.as_object_mut() {
-        let spread = affinity::spread_constraints(desired, member.placed);
+        let spread = affinity::spread_constraints(desired, scheduling);
         if !spread.is_empty() {
             spec.insert("topologySpreadConstraints".to_owned(), spread.into());
         }

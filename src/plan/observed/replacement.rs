@@ -1,11 +1,15 @@
 //! An EtcdMemberReplacement, and why it exists.
 
 use kube::ResourceExt;
+use quorate_api::repair::Repair;
 use quorate_api::replacement::{
     EtcdMemberReplacement, EtcdMemberReplacementSpec, EtcdMemberReplacementStatus, Phase, ReplacementStrategy,
 };
 
 use crate::names;
+
+/// The step of a replacement that waits for its turn.
+pub(crate) const WAITING: &str = "Waiting";
 
 /// An EtcdMemberReplacement.
 #[derive(Clone, Debug, PartialEq)]
@@ -18,6 +22,8 @@ pub struct Replacement {
     pub cause: ReplacementCause,
     /// The operator's reason in words.
     pub why: Option<String>,
+    /// Set if the operator has created it for a member that has failed.
+    pub repair: Option<Repair>,
     pub spec: EtcdMemberReplacementSpec,
     pub status: EtcdMemberReplacementStatus,
 }
@@ -82,6 +88,7 @@ impl Replacement {
             deleting: object.metadata.deletion_timestamp.is_some(),
             cause: ReplacementCause::of(object),
             why: object.annotations().get(names::WHY).cloned(),
+            repair: repair(object),
             spec: object.spec.clone(),
             status: object.status.clone().unwrap_or_default(),
         }
@@ -90,4 +97,32 @@ impl Replacement {
     pub fn phase(&self) -> Phase {
         self.status.phase.unwrap_or_default()
     }
+
+    /// Whether it was accepted at some time, and so may have changed something. It may be pending again since.
+    pub(crate) fn has_started(&self) -> bool {
+        self.status.started_at.is_some()
+    }
+
+    /// Whether it has failed in one of its steps, and not while it waited for another replacement.
+    pub(crate) fn has_failed_by_itself(&self) -> bool {
+        self.phase() == Phase::Failed && self.status.step.as_deref() != Some(WAITING)
+    }
+
+    /// The ID of its member: the requested one, or that of the member which had the name or node when the operator first looked.
+    pub(crate) fn member_id(&self) -> Option<&str> {
+        self.spec.member_id.as_deref().or(self.status.member_id.as_deref())
+    }
+}
+
+fn repair(object: &EtcdMemberReplacement) -> Option<Repair> {
+    let annotation = |name: &str| object.annotations().get(name).cloned();
+    Some(Repair {
+        cause: annotation(names::CAUSE)?,
+        time: object.creation_timestamp()?.0.to_string(),
+        member: object.labels().get(names::MEMBER)?.clone(),
+        member_id: object.spec.member_id.clone()?,
+        node: annotation(names::NODE),
+        message: annotation(names::WHY)?,
+        replacement: object.name_any(),
+    })
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_api::cluster::Spread;
+use quorate_api::cluster::{Spread, Zones};
 use quorate_etcd::quorum::quorum;
 
 use super::{Inputs, Observed};
@@ -38,6 +38,27 @@ pub struct Places {
 pub fn shared<'a>(observed: &'a Observed, healthy: &[&'a str], voters: usize) -> Option<Shared<'a>> {
     let several_zones =
         observed.zones.values().any(|zone| observed.zones.values().any(|other| other != zone));
+    most_crowded(observed, healthy, voters, several_zones)
+}
+
+/// Like [`shared`], but if the spec requires zones, a single one counts, too: the node pools of the others may be empty.
+pub(crate) fn single_point_of_failure<'a>(
+    inputs: Inputs<'a>,
+    healthy: &[&'a str],
+    voters: usize,
+) -> Option<Shared<'a>> {
+    match inputs.desired.spec.placement.zones {
+        Zones::Preferred => shared(inputs.observed, healthy, voters),
+        Zones::Required => most_crowded(inputs.observed, healthy, voters, true),
+    }
+}
+
+fn most_crowded<'a>(
+    observed: &'a Observed,
+    healthy: &[&'a str],
+    voters: usize,
+    zones_count: bool,
+) -> Option<Shared<'a>> {
     let decisive = |what, by_place: Option<BTreeMap<&'a str, Vec<&'a str>>>| {
         let (place, members) = by_place?.into_iter().max_by_key(|(_, members)| members.len())?;
         let decisive = members.len() > 1 && healthy.len() - members.len() < quorum(voters);
@@ -45,16 +66,16 @@ pub fn shared<'a>(observed: &'a Observed, healthy: &[&'a str], voters: usize) ->
     };
     let zones = || by_place(healthy, |name| zone(observed, name));
     decisive("node", by_place(healthy, |name| node(observed, name)))
-        .or_else(|| several_zones.then(|| decisive("zone", zones()))?)
+        .or_else(|| zones_count.then(|| decisive("zone", zones()))?)
 }
 
-/// Like [`shared`], but `None` unless all voters are healthy.
+/// The node or zone whose failure would stop writes; `None` unless all voters are healthy.
 pub fn shared_by_all(inputs: Inputs<'_>) -> Option<Shared<'_>> {
     let Inputs { desired, observed } = inputs;
     let voters = observed.record.voters(&desired.name);
     let serves = observed.known_answers().filter(|(_, answer)| answer.quorum.is_some() && !answer.learner);
     let healthy: Vec<&str> = serves.map(|(name, _)| name.as_str()).collect();
-    (healthy.len() == voters).then(|| shared(observed, &healthy, voters))?
+    (healthy.len() == voters).then(|| single_point_of_failure(inputs, &healthy, voters))?
 }
 
 /// Nodes and zones that cannot take the member that replaces `leaver`: with one more member there, their failure would

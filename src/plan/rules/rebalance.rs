@@ -6,7 +6,7 @@
 //! better ([`full`]). Later Pods of the member avoid none, so that a drain may move it anywhere.
 //!
 //! **Invariant:** these replacements come to an end. Each one leaves fewer members in the shared place, it starts only
-//! if a node exists that can take the new member, and after a failure the next one comes a day later.
+//! if a node exists that can take the new member or `minZones` promises one, and after a failure the next one comes a day later.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,7 +22,7 @@ use crate::desired::Desired;
 use crate::observed::member_volume::Volume;
 use crate::observed::replacement::{Replacement, ReplacementCause};
 use crate::observed::topology::{Places, full, shared_by_all};
-use crate::observed::{Inputs, NodeState};
+use crate::observed::{Inputs, NodeState, Observed};
 
 /// Pause after a failure, because free room seldom appears sooner.
 const PAUSE: SignedDuration = SignedDuration::from_hours(24);
@@ -30,23 +30,42 @@ const PAUSE: SignedDuration = SignedDuration::from_hours(24);
 /// Whether one of the members may be replaced now. Only then are nodes searched.
 pub fn is_wanted(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
-    let in_vain = |replacement: &Replacement| {
-        let lately = observed.now.duration_since(replacement.created) < PAUSE;
-        replacement.cause == ReplacementCause::SharesPlace
-            && lately
-            && matches!(replacement.phase(), Phase::Failed | Phase::Rejected)
-    };
     let settled =
         observed.record.voters(&desired.name) == desired.replicas && observed.record.joining.is_empty();
-    let busy = |replacement: &Replacement| in_vain(replacement) || !replacement.phase().is_over();
+    let busy =
+        |replacement: &Replacement| was_in_vain(observed, replacement) || !replacement.phase().is_over();
     let names = observed.record.member_names(&desired.name);
-    desired.spec.repair.mode != RepairMode::Manual
+    is_automatic(desired)
         && names.iter().all(|name| observed.serves(name))
-        && desired.spec.placement.spread != Spread::None
         && settled
         && !super::maintenance::is_closed(inputs)
         && !observed.replacements.iter().any(busy)
         && shared_by_all(inputs).is_some()
+}
+
+fn is_automatic(desired: &Desired) -> bool {
+    desired.spec.repair.mode != RepairMode::Manual && desired.spec.placement.spread != Spread::None
+}
+
+fn was_in_vain(observed: &Observed, replacement: &Replacement) -> bool {
+    replacement.cause == ReplacementCause::SharesPlace
+        && observed.now.duration_since(replacement.created) < PAUSE
+        && matches!(replacement.phase(), Phase::Failed | Phase::Rejected)
+}
+
+/// What happens to members that share a node or zone (`what`), as a sentence. `member` is one of them.
+pub(crate) fn outlook(inputs: Inputs, what: &str, member: &str) -> String {
+    let Inputs { desired, observed } = inputs;
+    let command = format!("kubectl quorate replace {} {member}", desired.name);
+    if !is_automatic(desired) {
+        return format!("When another {what} has capacity, replace one of them: {command}.");
+    }
+    let when = match observed.replacements.iter().rfind(|one| was_in_vain(observed, one)) {
+        Some(last) => format!("a day after the unsuccessful EtcdMemberReplacement {}", last.name),
+        None if super::maintenance::is_closed(inputs) => "when spec.maintenance.window opens".to_owned(),
+        None => return format!("One of them is replaced when another {what} has capacity."),
+    };
+    format!("One of them is replaced {when}, if another {what} has capacity. To do it now: {command}.")
 }
 
 /// The healthy member to replace, if another place has room, and the reason.
@@ -63,7 +82,10 @@ pub(super) fn leaver<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Crow
     let full = full(roster.inputs, &leaver.name);
     let takes =
         |(name, node): (&String, &NodeState)| !full.nodes.contains(name) && fits(desired, &full, name, node);
-    if leaver.volume.is_none_or(own_place) || !observed.room.iter().any(takes) {
+    // An autoscaler adds a node to an empty zone only for a Pod that waits.
+    let zones = desired.spec.placement.min_zones.and_then(|zones| usize::try_from(zones).ok());
+    let has_free_zone = zones.is_some_and(|zones| (1..zones).contains(&full.zones.len()));
+    if leaver.volume.is_none_or(own_place) || !(has_free_zone || observed.room.iter().any(takes)) {
         return None;
     }
     let others = shared.members.iter().copied().filter(|name| *name != leaver.name);
@@ -84,10 +106,8 @@ pub(super) fn is_needed(inputs: Inputs, member: &Member) -> bool {
 
 /// Nodes and zones that the Pod must avoid, if its volume was created for such a replacement.
 pub(super) fn avoided(inputs: Inputs, volume: &Volume) -> Places {
-    let observed = inputs.observed;
-    let replacement = Running::of(observed)
-        .filter(|replacement| replacement.object.cause == ReplacementCause::SharesPlace && !volume.started);
-    let leaver = replacement.filter(|replacement| volume.replaces == Some(replacement.id));
+    let leaver = Running::waiting_for(inputs.observed, volume)
+        .filter(|replacement| replacement.object.cause == ReplacementCause::SharesPlace);
     leaver.map(|replacement| full(inputs, replacement.name)).unwrap_or_default()
 }
 

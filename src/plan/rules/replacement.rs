@@ -62,6 +62,11 @@ impl<'a> Running<'a> {
         observed.replacements.iter().find_map(Self::accepted)
     }
 
+    /// The running replacement, if this volume was created for it and etcd has not run on it yet.
+    pub(crate) fn waiting_for(observed: &'a Observed, volume: &Volume) -> Option<Self> {
+        Self::of(observed).filter(|replacement| volume.replaces == Some(replacement.id) && !volume.started)
+    }
+
     fn accepted(object: &'a Replacement) -> Option<Self> {
         if object.phase() != Phase::Running || object.deleting {
             return None;

@@ -17,6 +17,9 @@ use crate::kubernetes::Kubernetes;
 use crate::process::{find, finish, start, tail, wait};
 use crate::state::Cluster;
 
+/// Each of the stories' four nodes has a zone of its own, so that a member which moves to the spare node is not moved again.
+const ZONES: u8 = 4;
+
 /// Folders whose paths containerd, its shims, the kubelet and network plugins do not let one change. Each node has its
 /// own.
 const FIXED: [&str; 5] =
@@ -78,6 +81,7 @@ pub(crate) fn start_kubelet(cluster: &Cluster, node: u8) -> Result<()> {
         .arg(format!("--root-dir={}", folder.join("kubelet").display()))
         .arg(format!("--cert-dir={}", folder.join("certificates").display()))
         .arg(format!("--hostname-override=n{node}"))
+        .arg(format!("--node-labels=topology.kubernetes.io/zone=z{}", (node - 1) % ZONES + 1))
         .arg(format!("--node-ip={}", cluster.node_address(node)));
     start(&cluster.name, &cluster.log(&format!("kubelet-n{node}")), &mut command)
 }

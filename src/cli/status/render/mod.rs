@@ -7,6 +7,7 @@ use quorate_api::db_usage::DbUsage;
 use quorate_api::handover::{Goal, GuestStatus};
 use quorate_api::quantity::format_bytes;
 use quorate_api::reason::Reason;
+use quorate_api::repair::RepairsStatus;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 use quorate_etcd::version::Version;
 
@@ -30,6 +31,7 @@ pub(super) fn details(cluster: &EtcdCluster, backups: Option<&Backups>, style: &
         ("DB", db(status, style)),
         ("Backup", backups.map(|backups| backups.line.clone())),
         ("Alarms", alarms(status, style)),
+        ("Repair", last_repair(status, style)),
         ("Spec", spec(cluster, status)),
         ("Handover", handover(cluster, status)),
     ];
@@ -197,6 +199,14 @@ fn db(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
 fn alarms(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     let text = printable(&status.alarms.join(", "));
     (!text.is_empty()).then(|| style.paint(&text, Ink::Bad))
+}
+
+fn last_repair(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
+    let RepairsStatus { counts, last } = status.repairs.as_ref()?;
+    let age = last.time.parse().map(|time| format!(", {} ago", style.since(time))).unwrap_or_default();
+    let total = counts.values().copied().fold(0, i64::saturating_add);
+    let others = if total > 1 { format!("; the last of {total}") } else { String::new() };
+    Some(printable(&format!("{last}{age}{others}")))
 }
 
 fn spec(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {

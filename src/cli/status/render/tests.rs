@@ -40,6 +40,19 @@ fn a_newer_patch_than_the_cluster_has_is_named() {
 }
 
 #[test]
+fn the_last_repair_is_shown_with_its_node() {
+    let mut cluster = samples::healthy();
+    let repairs = serde_json::json!({"counts": {"DataDiffer": 2, "MemberDown": 1}, "last": {
+        "time": "2026-02-09T21:00:00Z", "member": "main-2", "memberID": "2", "node": "worker-3",
+        "cause": "DataDiffer", "message": "its data differ", "replacement": "main-2-r1",
+    }});
+    cluster.status.as_mut().unwrap().repairs = serde_json::from_value(repairs).unwrap();
+    let text = details(&cluster, None, &samples::style());
+    let line = "Repair    main-2 on the node worker-3 (DataDiffer), 3h ago; the last of 3\n";
+    assert!(text.contains(line), "{text}");
+}
+
+#[test]
 fn a_single_member_is_healthy_by_choice() {
     check(
         &samples::single(),

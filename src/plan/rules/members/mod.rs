@@ -390,6 +390,7 @@ fn create(member: &Instance, volume: &Volume, plan: &mut Plan) {
             checked: !matches!(volume.intent, Some(Intent::Compare(_))),
             node_selector: &volume.node_selector,
             avoids: &rebalance::avoided(member.inputs, volume),
+            replaces: replacement::Running::waiting_for(observed, volume).map(|running| running.name),
             database_bytes: member.database_bytes().filter(|_| volume.incarnation > 0),
             votes: !member.joins,
             serves: member.serves_from_start(volume),

@@ -4,6 +4,7 @@ use std::fmt;
 
 use jiff::Timestamp;
 use quorate_api::reason::Reason;
+use quorate_api::repair::RepairCause;
 use quorate_etcd::quorum::quorum;
 
 use super::{AGAIN, Diagnosis};
@@ -28,6 +29,21 @@ pub(super) enum Symptom<'a> {
     Node(UnfitNode),
     SharesPlace(Crowded),
     DownSince(Timestamp),
+}
+
+impl Diagnosis<'_> {
+    /// How the member has failed; `None` if it only moves.
+    pub(super) fn failure(&self) -> Option<RepairCause> {
+        match self.why {
+            Symptom::DataDiffer { .. } => Some(RepairCause::DataDiffer),
+            Symptom::Failed(_) => Some(RepairCause::DataUnusable),
+            Symptom::VolumeGone(_) | Symptom::VolumeForeign(_) | Symptom::VolumeDeleting(_) => {
+                (!self.member.healthy).then_some(RepairCause::VolumeLost)
+            }
+            Symptom::DownSince(_) => Some(RepairCause::MemberDown),
+            Symptom::StorageEdited(_) | Symptom::Node(_) | Symptom::SharesPlace(_) => None,
+        }
+    }
 }
 
 impl fmt::Display for Symptom<'_> {

@@ -16,11 +16,11 @@
 
 mod messages;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::cluster::RepairMode;
-use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
+use quorate_api::replacement::{ReplacementStrategy, ReplacementVolume};
 use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Comparison, compare};
 use quorate_etcd::survey::{Alarm, QuorumAnswer};
@@ -183,7 +183,7 @@ fn failed_lately<'a>(observed: &'a Observed, member: &Member) -> Option<&'a Repl
         let of_it = replacement.cause.is_repair() && replacement.spec.member_id.as_ref() == Some(&id);
         let ended = replacement.status.finished_at.as_ref().and_then(|at| at.parse().ok());
         let since = observed.now.duration_since(ended.unwrap_or(replacement.created));
-        replacement.phase() == Phase::Failed && of_it && since < AGAIN
+        replacement.has_failed_by_itself() && of_it && since < AGAIN
     })
 }
 
@@ -326,6 +326,15 @@ fn manifest(inputs: Inputs, found: &Diagnosis) -> serde_json::Value {
     let mut labels = labels(desired);
     labels.insert(names::CREATED_BY.to_owned(), names::REPAIR.into());
     labels.insert(names::MEMBER.to_owned(), name.as_str().into());
+    let mut annotations = BTreeMap::from([
+        (names::WHY, found.why.to_string()),
+        (names::COUNTED, (found.cause == ReplacementCause::Down).to_string()),
+        (names::APART, (found.cause == ReplacementCause::SharesPlace).to_string()),
+    ]);
+    if let Some(cause) = found.failure() {
+        annotations.insert(names::CAUSE, cause.to_string());
+        annotations.extend(found.member.pod.and_then(|pod| Some((names::NODE, pod.node.clone()?))));
+    }
     json!({
         "apiVersion": "quorate.dev/v1alpha1",
         "kind": "EtcdMemberReplacement",
@@ -333,11 +342,7 @@ fn manifest(inputs: Inputs, found: &Diagnosis) -> serde_json::Value {
             "name": format!("{name}-r{number}"),
             "namespace": desired.namespace,
             "labels": labels,
-            "annotations": {
-                names::WHY: found.why.to_string(),
-                names::COUNTED: (found.cause == ReplacementCause::Down).to_string(),
-                names::APART: (found.cause == ReplacementCause::SharesPlace).to_string(),
-            },
+            "annotations": annotations,
             "ownerReferences": owner(desired),
         },
         "spec": {

@@ -41,9 +41,9 @@ impl fmt::Display for Wait<'_> {
             ),
             Self::AnotherReplacement => write!(
                 formatter,
-                "Another member of this cluster is being replaced. This replacement starts after that."
+                "Another replacement is running in this cluster. This one waits for its end."
             ),
-            Self::UrgentRepair => write!(formatter, "Another member is not healthy, and is replaced first."),
+            Self::UrgentRepair => write!(formatter, "A member is not healthy, and is replaced first."),
             Self::CommonCause => write!(
                 formatter,
                 "Another member has bad data, too. Check their storage, then replace one after the other: kubectl quorate replace."
@@ -199,6 +199,11 @@ pub(super) enum Progress<'a> {
     Stopping(&'a str),
     Removing(&'a str),
     Preparing(&'a str),
+    /// With the scheduler's message.
+    Unschedulable {
+        learner: &'a str,
+        why: &'a str,
+    },
     Copying {
         learner: &'a str,
         percent: u64,
@@ -238,6 +243,9 @@ impl fmt::Display for Progress<'_> {
             }
             Self::Removing(name) => write!(formatter, "{name} is being removed from the member list."),
             Self::Preparing(name) => write!(formatter, "The new member for {name} is being prepared."),
+            Self::Unschedulable { learner, why } => {
+                write!(formatter, "{learner} waits for a node: {}.", why.trim_end_matches('.'))
+            }
             Self::Copying { learner, percent } => {
                 write!(formatter, "{learner} copies the data ({percent}%).")
             }
@@ -260,6 +268,13 @@ impl fmt::Display for Progress<'_> {
 /// How a replacement has ended.
 pub(super) enum Outcome<'a> {
     Rejected(&'a Rejection),
+    /// It has run, then waited, and cannot start again.
+    Interrupted(&'a Rejection),
+    /// `has_settings`: it asks for a volume or a node.
+    Gone {
+        id: &'a str,
+        has_settings: bool,
+    },
     /// With the name of the cluster.
     ClusterDeleted(&'a str),
     OthersJoin {
@@ -278,6 +293,18 @@ impl fmt::Display for Outcome<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         match self {
             Self::Rejected(why) => write!(formatter, "{why} Nothing was touched."),
+            Self::Interrupted(why) => write!(formatter, "It was interrupted, and does not continue. {why}"),
+            Self::Gone { id, has_settings } => {
+                let rest = if *has_settings {
+                    " spec.storage and spec.placement apply to no other member."
+                } else {
+                    ""
+                };
+                write!(
+                    formatter,
+                    "The cluster has no member with the ID {id}, so nothing is left to replace.{rest}"
+                )
+            }
             Self::ClusterDeleted(cluster) => {
                 write!(formatter, "{} It was deleted meanwhile.", Rejection::NoCluster((*cluster).to_owned()))
             }

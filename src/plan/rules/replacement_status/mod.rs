@@ -1,7 +1,9 @@
 //! Decides which EtcdMemberReplacement is carried out, and sets the status of each.
 //!
 //! Pending → Running → Complete or Failed. On the change to Running the resolved member, ID, order and volume are
-//! recorded. Or Pending → Rejected, with the calculation of quorum, and nothing was changed.
+//! recorded. Or Pending → Rejected, with the calculation of quorum, and nothing was changed. A running one may have to wait
+//! again; then it is never Rejected, but Failed. A pending one stays with the member that it has meant first, and is Complete when
+//! that member has left.
 //!
 //! At most one replacement runs. The operator's own repairs come before the users' replacements, and before changes of
 //! the number of members. The steps of a running replacement are in `replacement`.
@@ -18,6 +20,7 @@ use quorate_api::reason::Reason;
 use quorate_api::replacement::{
     EtcdMemberReplacementStatus, Phase, ReplacementStrategy, ReplacementVolume, StepStatus,
 };
+use quorate_etcd::MemberId;
 use quorate_etcd::quorum::may_be_replaced;
 
 use self::messages::{Accepted, NoNode, Outcome, Progress, Rejection, Replacing, Timeout, Wait};
@@ -26,7 +29,7 @@ use super::replacement::{How, Running, is_another_bad, is_one_of_several};
 use super::roster::{Member, Roster};
 use super::safety::Disruption;
 use super::{Plan, StatusUpdate, duration_or, is_usable, safety};
-use crate::observed::replacement::{Replacement, ReplacementCause};
+use crate::observed::replacement::{Replacement, ReplacementCause, WAITING};
 use crate::observed::{Inputs, Observed};
 
 /// Space that a volume needs in addition to twice the database: for the log, and for a snapshot that is being received.
@@ -57,7 +60,13 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
                 Assessment::pending(Wait::CommonCause)
             }
             Phase::Running => progress(inputs, roster, replacement),
-            Phase::Pending => consider(inputs, roster, replacement, busy),
+            Phase::Pending => Assessment {
+                member: roster
+                    .and_then(|roster| named(roster, replacement).ok())
+                    .map(|member| (member.name.clone(), member.id)),
+                ..consider(inputs, roster, replacement, busy)
+                    .unwrap_or_else(|why| Assessment::refused(replacement, &why))
+            },
             Phase::Complete | Phase::Rejected | Phase::Failed => continue,
         };
         busy |= assessment.phase == Phase::Running;
@@ -91,12 +100,20 @@ fn forget(observed: &Observed, plan: &mut Plan) {
 
 /// Whether a running replacement must wait again, because another member needs an urgent repair. Either only a learner
 /// has joined so far; or the new member already votes, but an increase of `spec.replicas` has counted it as one of its
-/// own, so that another member would have to join first.
+/// own, so that another member would have to join first. It does not wait for a repair whose work it does itself.
 fn waits_again(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement) -> bool {
     let Inputs { desired, observed } = inputs;
     let (Some(roster), Some(running)) = (roster, Running::of(observed)) else { return false };
     let waits = |other: &Replacement| {
-        let can_start = named(roster, other).is_ok_and(|member| !is_left_to_a_user(roster, other, member));
+        let does_as_much = match running.how {
+            How::NewVolume => true,
+            How::SameVolume => other.spec.volume == ReplacementVolume::Keep,
+            How::AddFirst => false,
+        };
+        let can_start = named(roster, other).is_ok_and(|member| {
+            let is_covered = member.id == running.id && does_as_much;
+            !is_covered && !is_left_to_a_user(roster, other, member)
+        });
         is_urgent(roster, other) && other.phase() == Phase::Pending && !other.deleting && can_start
     };
     let new = new_member(roster, &running);
@@ -111,17 +128,22 @@ fn is_left_to_a_user(roster: &Roster, replacement: &Replacement, member: &Member
     cause.is_repair() && cause != ReplacementCause::Down && !member.healthy && is_another_bad(roster, member)
 }
 
-/// The status of a replacement whose EtcdCluster does not exist; `None` if the replacement is finished. Kubernetes
+/// The status of a replacement whose EtcdCluster does not exist; `None` if it stays as it is. Kubernetes
 /// deletes repairs together with their EtcdCluster.
 pub fn without_cluster(replacement: &Replacement, now: Timestamp) -> Option<EtcdMemberReplacementStatus> {
     let cluster = &replacement.spec.cluster_ref.name;
     let assessment = match replacement.phase() {
-        Phase::Pending => Assessment::rejected(&Rejection::NoCluster(cluster.clone())),
+        // Git may create it before its cluster. A name could mean a member of any later cluster; an ID cannot.
+        Phase::Pending if replacement.spec.member_id.is_some() && !replacement.has_started() => {
+            Assessment::pending(Wait::Preflight(&Rejection::NoCluster(cluster.clone())))
+        }
+        Phase::Pending => Assessment::refused(replacement, &Rejection::NoCluster(cluster.clone())),
         Phase::Running => Assessment::new(Phase::Failed, "Done", Outcome::ClusterDeleted(cluster)),
         Phase::Complete | Phase::Rejected | Phase::Failed => return None,
     };
     (!replacement.deleting && !replacement.cause.is_repair())
         .then(|| new_status(replacement, &assessment, now))
+        .filter(|status| *status != replacement.status)
 }
 
 /// The result of checking a replacement, from which its status is made.
@@ -129,6 +151,8 @@ struct Assessment {
     phase: Phase,
     step: &'static str,
     message: String,
+    /// The member to replace, as soon as it is known.
+    member: Option<(String, MemberId)>,
     /// The resolved values, when the replacement is accepted.
     resolved: Option<Resolved>,
     new_member: Option<String>,
@@ -140,8 +164,6 @@ struct Assessment {
 }
 
 struct Resolved {
-    member: String,
-    id: String,
     strategy: ReplacementStrategy,
     volume: ReplacementVolume,
 }
@@ -152,6 +174,7 @@ impl Assessment {
             phase,
             step,
             message: message.to_string(),
+            member: None,
             resolved: None,
             new_member: None,
             progress: None,
@@ -161,11 +184,16 @@ impl Assessment {
     }
 
     fn pending(why: Wait) -> Self {
-        Self::new(Phase::Pending, "Waiting", why)
+        Self::new(Phase::Pending, WAITING, why)
     }
 
-    fn rejected(why: &Rejection) -> Self {
-        Self::new(Phase::Rejected, "Preflight", Outcome::Rejected(why))
+    /// Rejected promises that nothing was changed.
+    fn refused(replacement: &Replacement, why: &Rejection) -> Self {
+        if replacement.has_started() {
+            Self::new(Phase::Failed, WAITING, Outcome::Interrupted(why))
+        } else {
+            Self::new(Phase::Rejected, "Preflight", Outcome::Rejected(why))
+        }
     }
 
     /// An event if the phase has changed.
@@ -195,9 +223,10 @@ fn new_status(
     let mut status = replacement.status.clone();
     status.observed_generation = Some(replacement.generation);
     status.phase = Some(assessment.phase);
+    if let Some((name, id)) = &assessment.member {
+        (status.member, status.member_id) = (Some(name.clone()), Some(id.to_string()));
+    }
     if let Some(resolved) = &assessment.resolved {
-        status.member = Some(resolved.member.clone());
-        status.member_id = Some(resolved.id.clone());
         status.strategy = Some(resolved.strategy);
         status.volume = Some(resolved.volume);
         status.started_at = Some(now.to_string());
@@ -252,61 +281,72 @@ fn statements(assessment: &Assessment) -> Vec<Statement> {
 }
 
 /// Decides whether a pending replacement starts now.
-fn consider(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement, busy: bool) -> Assessment {
+fn consider(
+    inputs: Inputs,
+    roster: Option<&Roster>,
+    replacement: &Replacement,
+    busy: bool,
+) -> Result<Assessment, Rejection> {
     let Inputs { desired, observed } = inputs;
     if desired.deleting {
-        return Assessment::rejected(&Rejection::ClusterDeleting(desired.name.clone()));
+        return Err(Rejection::ClusterDeleting(desired.name.clone()));
     }
     if desired.spec.paused {
-        return Assessment::pending(Wait::Paused);
+        return Ok(Assessment::pending(Wait::Paused));
     }
     let Some(roster) = roster.filter(|roster| roster.has_quorum() && roster.unknown_ids.is_empty()) else {
-        return Assessment::pending(Wait::NoQuorum { cluster: &desired.name });
+        return Ok(Assessment::pending(Wait::NoQuorum { cluster: &desired.name }));
     };
-    let member = match named(roster, replacement) {
-        Ok(member) => member,
-        Err(why) => return Assessment::rejected(&why),
+    let member = match (named(roster, replacement), replacement.member_id()) {
+        (Err(Rejection::NotAMember { .. }), Some(id)) => return Ok(already_gone(replacement, id, busy)),
+        (found, _) => found?,
     };
     // The running replacement may wait for this member, and gives way only to an urgent repair of it.
     if busy && is_superseded(inputs, member, replacement) {
-        return no_longer_needed(member);
+        return Err(no_longer_needed(member));
     }
     if busy {
-        return Assessment::pending(Wait::AnotherReplacement);
+        return Ok(Assessment::pending(Wait::AnotherReplacement));
     }
     let settled = roster.voters.len() == desired.replicas && roster.learners.is_empty();
     if !settled && !replacement.cause.is_repair() {
         let (voters, learners) = (roster.voters.len(), roster.learners.len());
-        return Assessment::pending(Wait::Scaling { voters, wanted: desired.replicas, learners });
+        return Ok(Assessment::pending(Wait::Scaling { voters, wanted: desired.replicas, learners }));
     }
     if is_left_to_a_user(roster, replacement, member) {
-        return Assessment::pending(Wait::CommonCause);
+        return Ok(Assessment::pending(Wait::CommonCause));
     }
     if replacement.cause.is_repair() && !super::repair::is_needed(inputs, member, replacement) {
-        return no_longer_needed(member);
+        return Err(no_longer_needed(member));
     }
     // If the member is healthy after all, the new one must join first.
     if replacement.spec.strategy == ReplacementStrategy::Auto && is_late(observed, member) {
-        return Assessment::pending(Wait::Late(&member.name));
+        return Ok(Assessment::pending(Wait::Late(&member.name)));
     }
     // A repair waits where a user's replacement would be rejected with advice. Every replacement waits while a voter
     // may only be late.
     let waits = replacement.cause.is_repair() || roster.voters.iter().any(|voter| is_late(observed, voter));
     let refused = |why: Rejection| {
-        if waits { Assessment::pending(Wait::Preflight(&why)) } else { Assessment::rejected(&why) }
+        if waits { Ok(Assessment::pending(Wait::Preflight(&why))) } else { Err(why) }
     };
-    preflight(roster, replacement, member).unwrap_or_else(refused)
+    preflight(roster, replacement, member).or_else(refused)
 }
 
-fn no_longer_needed(member: &Member) -> Assessment {
+/// A user's replacement ends only after the running one, which may be adding the successor. A repair ends at once, because the
+/// next repair would wait for it.
+fn already_gone(replacement: &Replacement, id: &str, busy: bool) -> Assessment {
+    if busy && !replacement.cause.is_repair() {
+        return Assessment::pending(Wait::AnotherReplacement);
+    }
+    let has_settings = replacement.spec.storage.is_some() || replacement.spec.placement.is_some();
+    Assessment::new(Phase::Complete, "Done", Outcome::Gone { id, has_settings })
+}
+
+fn no_longer_needed(member: &Member) -> Rejection {
     // The member may be unhealthy for another reason than before, such as when its Pod has ended while its volume was being
     // deleted.
     let name = member.name.clone();
-    Assessment::rejected(&if member.healthy {
-        Rejection::HealthyAgain(name)
-    } else {
-        Rejection::OtherCause(name)
-    })
+    if member.healthy { Rejection::HealthyAgain(name) } else { Rejection::OtherCause(name) }
 }
 
 /// Whether a member has only just stopped answering, although its Pod is ready.
@@ -321,9 +361,9 @@ pub(super) fn named<'r>(
     replacement: &Replacement,
 ) -> Result<&'r Member<'r>, Rejection> {
     let spec = &replacement.spec;
-    let found: Vec<&Member> = match (&spec.member, &spec.member_id, &spec.node) {
-        (Some(name), _, _) => roster.members().filter(|member| member.name == *name).collect(),
-        (_, Some(id), _) => roster.members().filter(|member| id.parse() == Ok(member.id)).collect(),
+    let found: Vec<&Member> = match (replacement.member_id(), &spec.member, &spec.node) {
+        (Some(id), _, _) => roster.members().filter(|member| id.parse() == Ok(member.id)).collect(),
+        (_, Some(name), _) => roster.members().filter(|member| member.name == *name).collect(),
         (_, _, Some(node)) => {
             let on_it = |member: &&Member| member.pod.and_then(|pod| pod.node.as_ref()) == Some(node);
             roster.members().filter(on_it).collect()
@@ -371,8 +411,7 @@ fn preflight(roster: &Roster, replacement: &Replacement, member: &Member) -> Res
     let why = replacement.why.as_deref();
     let accepted = Accepted { name, why, strategy, volume, beside, others: voters - 1, no_node };
     let mut assessment = Assessment::new(Phase::Running, "Preflight", accepted);
-    assessment.resolved =
-        Some(Resolved { member: name.clone(), id: member.id.to_string(), strategy, volume });
+    assessment.resolved = Some(Resolved { strategy, volume });
     Ok(assessment)
 }
 
@@ -540,6 +579,9 @@ fn at(roster: &Roster, replacement: &Running, new: Option<&str>) -> Assessment {
     let Some(learner) = learner else {
         return running("AddLearner", Progress::Preparing(name));
     };
+    if let Some(why) = learner.pod.and_then(|pod| pod.unschedulable.as_deref()) {
+        return running("CatchUp", Progress::Unschedulable { learner: &learner.name, why });
+    }
     let newest = roster
         .voters
         .iter()

@@ -1,0 +1,53 @@
+//! What the status of an EtcdCluster reports about repairs: the one in progress, and those of the past.
+
+use jiff::Timestamp;
+use quorate_api::reason::Reason;
+use quorate_api::repair::{Repair, RepairsStatus};
+use quorate_api::replacement::Phase;
+
+use crate::observed::Observed;
+use crate::observed::member_volume::Intent;
+use crate::observed::replacement::Replacement;
+use crate::rules::replacement::Running;
+
+/// Adds the repairs that are newer than the last counted one. The counts are in the status, so that they outlast both the operator
+/// and the EtcdMemberReplacements.
+pub(crate) fn counted(mut status: Option<RepairsStatus>, observed: &Observed) -> Option<RepairsStatus> {
+    let order = |repair: &Repair| (repair.time.parse::<Timestamp>().ok(), repair.replacement.clone());
+    // A repair is complete without a start if a user's replacement has removed the member first.
+    let happened = |one: &&Replacement| one.has_started() || one.phase() == Phase::Complete;
+    for repair in observed.replacements.iter().filter(happened).filter_map(|one| one.repair.as_ref()) {
+        let RepairsStatus { counts, last } = status.get_or_insert_default();
+        if order(repair) <= order(last) {
+            continue;
+        }
+        // A second attempt is no second failure.
+        if repair.member_id != last.member_id {
+            let count = counts.entry(repair.cause.clone()).or_default();
+            *count = count.saturating_add(1);
+        }
+        last.clone_from(repair);
+    }
+    status
+}
+
+/// Why the members are not all healthy although all of them answer, as one with wrong data does until it is removed.
+pub(crate) fn in_progress(observed: &Observed) -> Option<(Reason, String)> {
+    if let Some(Running { object, name, .. }) = Running::of(observed) {
+        let message = format!("EtcdMemberReplacement {} for {name} is running.", object.name);
+        return Some((Reason::Replacing, message));
+    }
+    let mut pending =
+        observed.replacements.iter().filter(|one| one.phase() == Phase::Pending && !one.deleting);
+    if let Some(Repair { member, message, .. }) = pending.find_map(|one| one.repair.as_ref()) {
+        return Some((Reason::Replacing, format!("{member} waits for its repair: {message}.")));
+    }
+    let is_suspect = |name: &&String| {
+        observed.volumes.get(*name).is_some_and(|volume| matches!(volume.intent, Some(Intent::Compare(_))))
+    };
+    let name = observed.record.members.keys().find(is_suspect)?;
+    let message = format!(
+        "etcd has reported that the data of {name} differ from another member's. It serves no client until a comparison has shown whose are right."
+    );
+    Some((Reason::Recovering, message))
+}

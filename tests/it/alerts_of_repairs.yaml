@@ -1,0 +1,24 @@
+# Tests of the alert for repeated repairs, for `promtool test rules`; tests/it/alerts.rs runs it.
+rule_files: [../../deploy/chart/alerts.yaml]
+evaluation_interval: 5m
+tests:
+  - name: the second repair within a day causes an alert, also with another cause and another operator Pod
+    interval: 5m
+    input_series:
+      - {series: 'quorate_cluster_repairs_total{namespace="a", name="main", cause="DataDiffer", pod="one"}', values: 0x5 1x18}
+      - {series: 'quorate_cluster_repairs_total{namespace="a", name="main", cause="MemberDown", pod="one"}', values: 0x24}
+      - {series: 'quorate_cluster_repairs_total{namespace="a", name="main", cause="DataDiffer", pod="two"}', values: _x25 1x300}
+      - {series: 'quorate_cluster_repairs_total{namespace="a", name="main", cause="MemberDown", pod="two"}', values: _x25 1x300}
+      # Many repairs long ago, and one today.
+      - {series: 'quorate_cluster_repairs_total{namespace="a", name="old", cause="DataDiffer", pod="one"}', values: 7x5 8x18}
+      - {series: 'quorate_cluster_repairs_total{namespace="a", name="old", cause="DataDiffer", pod="two"}', values: _x25 8x300}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: EtcdRepeatedRepairs, exp_alerts: []}
+      - eval_time: 3h
+        alertname: EtcdRepeatedRepairs
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: a/main}
+            exp_annotations:
+              description: a/main has needed 2 repairs within a day.
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdrepeatedrepairs
+      - {eval_time: 25h, alertname: EtcdRepeatedRepairs, exp_alerts: []}
