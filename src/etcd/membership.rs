@@ -100,7 +100,7 @@ pub trait Members: Send + Sync {
         _depth: Depth,
     ) -> Asked<'_, Result<Compared, Silence>> {
         // Implementations that were written against a released version lack this method.
-        Box::pin(async { Err("this client cannot compare members".to_owned()) })
+        Box::pin(std::future::ready(Err("this client cannot compare members".to_owned())))
     }
 
     /// Defragments one member. Until it has answered it votes and stores the log, but serves no client.

@@ -45,6 +45,7 @@ mod replace;
 mod rollout;
 mod scaling;
 mod sizes;
+mod spread;
 mod strangers;
 mod users;
 mod witnesses;

@@ -76,8 +76,9 @@ async fn decide(story: &Story, damaged: &MemberStatus, good: &MemberStatus) {
         listed.contains("/balance0") && listed.contains(&damaged.name) && !listed.contains("/filler"),
         "{listed}{errors}"
     );
-    let (code, said, errors) = results.next().unwrap();
-    assert_eq!(code, Some(0), "{said}{errors}");
+    for (code, said, errors) in results {
+        assert_eq!(code, Some(0), "{said}{errors}");
+    }
 }
 
 async fn case(story: &Story, role: &str, change: Change, kills_operator: bool) {

@@ -82,12 +82,7 @@ impl Kind for EtcdCluster {
     }
 
     fn events(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Notes {
-        let leaders = before.leader.as_ref().zip(after.leader.as_ref()).filter(|(was, is)| was != is);
-        let term = after.raft_term.unwrap_or_default();
-        let leader =
-            leaders.map(|(was, is)| (Reason::LeaderChanged, format!("leader {was} -> {is} (term {term})")));
-        let was = data_warning(before).map(|(reason, _)| reason);
-        leader.into_iter().chain(data_warning(after).filter(|(reason, _)| Some(*reason) != was)).collect()
+        [leader_change, data_warning, new_repair].into_iter().filter_map(|note| note(before, after)).collect()
     }
 
     fn measure_invalid(&self, context: &Context, status: &EtcdClusterStatus) {
@@ -105,6 +100,18 @@ impl Kind for EtcdCluster {
     async fn gone(context: &Context, namespace: &str, name: &str) -> Result<(), ReconcileError> {
         reject_orphans(context, namespace, name).await
     }
+}
+
+fn leader_change(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<(Reason, String)> {
+    let (was, is) = (before.leader.as_ref()?, after.leader.as_ref()?);
+    let note = || format!("leader {was} -> {is} (term {})", after.raft_term.unwrap_or_default());
+    (was != is).then(|| (Reason::LeaderChanged, note()))
+}
+
+fn new_repair(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<(Reason, String)> {
+    let repair = &after.repairs.as_ref().filter(|_| after.repairs != before.repairs)?.last;
+    let note = format!("{repair} is repaired: {}. Check its disk and node.", repair.message);
+    Some((Reason::RepairStarted, note))
 }
 
 async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, ReconcileError> {
@@ -182,10 +189,11 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     Ok(Pass::Again)
 }
 
-fn data_warning(status: &EtcdClusterStatus) -> Option<(Reason, String)> {
-    let condition = status.conditions.iter().find(|condition| condition.type_ == DATA_CONSISTENT)?;
-    let reason = Reason::parse(&condition.reason).filter(|reason| !reason.is_good_news())?;
-    Some((reason, condition.message.clone()))
+fn data_warning(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<(Reason, String)> {
+    let [was, is] =
+        [before, after].map(|status| status.conditions.iter().find(|one| one.type_ == DATA_CONSISTENT));
+    let is = is.filter(|is| was.is_none_or(|was| was.reason != is.reason))?;
+    Some((Reason::parse(&is.reason).filter(|reason| !reason.is_good_news())?, is.message.clone()))
 }
 
 /// An empty log entry does no harm if the silent member is alive after all, so the status need not wait for its whole deadline.
