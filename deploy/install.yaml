@@ -2825,9 +2825,17 @@ spec:
                   unhealthyAfter: 10m
                 description: "Automatic replacement of members that are down or have bad data. Each repair is an EtcdMemberReplacement with the label quorate.dev/created-by: repair. It starts only if the other healthy voters have quorum and no other replacement runs. An edit takes effect at once."
                 properties:
+                  compareInterval:
+                    description: "How often all data of all members are compared, as a duration of at least 10s. Above 32Mi each member sends its data to the operator for that. Default: 1h for each started Gi of data."
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: "'repair.compareInterval ' + self + ' is not a duration of at least 10s. Use one such as 10m or 1h30m.'"
+                      rule: self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('10s')
                   keepOldData:
                     default: 24h
-                    description: "How long the old data of a replaced member are kept, as a duration of at least 10s: its volume, or the directory bak-N on the volume if the new member uses the same one, which needs room for three more databases and 256Mi. The volume's annotation quorate.dev/delete-after has the time of deletion; remove it to keep the volume permanently. Volumes are deleted only while all members are healthy. Default: 24h. An edit applies to the next replacement."
+                    description: "How long the old data of a replaced member are kept, as a duration of at least 10s: its volume, or the directory bak-N on the volume if the new member uses the same one, which needs room for three more databases and 256Mi. The volume's annotation quorate.dev/delete-after has the time of deletion; remove it to keep the volume permanently. Volumes are deleted only while all members are healthy and have the same data. Default: 24h. An edit applies to the next replacement."
                     maxLength: 16
                     type: string
                     x-kubernetes-validations:
@@ -3530,6 +3538,62 @@ spec:
                 - member
                 - since
                 type: object
+              dispute:
+                description: >-
+                  Present while members have different data. Until it ends no old data and no
+                  backup expire.
+                nullable: true
+                properties:
+                  chosen:
+                    description: ID of the member whose data a user has chosen with kubectl quorate resolve.
+                    nullable: true
+                    type: string
+                  members:
+                    description: The members that it concerns, also those that have left since.
+                    items:
+                      description: One member in a dispute.
+                      properties:
+                        discarded:
+                          description: >-
+                            Whether a majority of the witnesses, or a user, has decided that the member is
+                            rebuilt.
+                          type: boolean
+                        group:
+                          description: >-
+                            Members with the same number have the same data. Absent if the member was not
+                            compared.
+                          format: int32
+                          nullable: true
+                          type: integer
+                        memberID:
+                          description: etcd's member ID in hexadecimal digits.
+                          type: string
+                        name:
+                          description: Name of the member.
+                          type: string
+                      required:
+                      - memberID
+                      - name
+                      type: object
+                    type: array
+                  since:
+                    description: When the difference was found.
+                    type: string
+                  subject:
+                    description: What differs, such as keys or revisions.
+                    type: string
+                  witnesses:
+                    description: >-
+                      How many witnesses the cluster had then. Only a strict majority of that number
+                      decides.
+                    format: int32
+                    type: integer
+                required:
+                - members
+                - since
+                - subject
+                - witnesses
+                type: object
               grownQuota:
                 description: Quota in bytes to which the operator has raised quotaBackend.
                 format: int64
@@ -3662,6 +3726,9 @@ spec:
                       description: Since when the member has not been healthy.
                       nullable: true
                       type: string
+                    unverified:
+                      description: "Whether the member may have copied the leader's data, and has not been found equal to the others since. All other members are witnesses: only they decide whose data are right."
+                      type: boolean
                     version:
                       description: etcd version that the member runs, or ran last if it does not answer.
                       nullable: true
@@ -3722,6 +3789,24 @@ spec:
                 description: Healthy, or the reason of that problem, which kubectl quorate explain describes.
                 nullable: true
                 type: string
+              removalCheck:
+                description: The comparison of the members' data before a healthy voter leaves.
+                nullable: true
+                properties:
+                  since:
+                    description: Since when it has been in this state.
+                    type: string
+                  state:
+                    description: "Waiting, Equal, or NotCompared: the comparisons have failed, so the voter leaves and its volume is kept."
+                    enum:
+                    - Waiting
+                    - Equal
+                    - NotCompared
+                    type: string
+                required:
+                - since
+                - state
+                type: object
               repairs:
                 description: >-
                   The repairs of failed members; absent before the first. Replacements of healthy
@@ -3754,7 +3839,9 @@ spec:
                         nullable: true
                         type: string
                       replacement:
-                        description: Name of the EtcdMemberReplacement.
+                        description: >-
+                          Name of the EtcdMemberReplacement; empty if there is none, as after kubectl
+                          quorate resolve.
                         type: string
                       time:
                         description: When the operator decided on the repair.
