@@ -80,7 +80,8 @@ fn entry(guests: &mut Guests) -> &mut Answer {
 #[test]
 fn each_refusal_says_what_to_do() {
     type Fault = fn(&mut Guests);
-    let cases: [(&str, Fault); 15] = [
+    let cases: [(&str, Fault); 16] = [
+        ("leads to another member", |guests| answered(guests).cluster_id.0 = 0xbad),
         ("has no learners", |guests| answered(guests).version = "3.2.13".to_owned()),
         ("Set spec.version to 3.5", |guests| answered(guests).version = "3.4.23".to_owned()),
         ("old-a does not serve", |guests| first(guests).answer = Err("refused".to_owned())),

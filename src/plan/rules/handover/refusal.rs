@@ -150,7 +150,7 @@ fn one_guest(desired: &Desired, guests: &Guests, member: &ListedMember) -> Resul
     if minor < 4 {
         return Err(Refusal::TooOld(answer.version.clone()));
     }
-    if answer.member_id != member.id {
+    if answer.member_id != member.id || wrong_id(desired, answer.cluster_id).is_some() {
         return Err(ill("its client URL leads to another member"));
     }
     let quorum = answer
