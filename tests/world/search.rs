@@ -287,6 +287,7 @@ fn failure(seed: u64, acts: &[Act], report: &Report, planner: Planner) -> String
 }
 
 /// Returns the number of stories, or the report of the first violation.
+#[expect(clippy::print_stdout, reason = "the output of the calling test")]
 pub(crate) fn search(
     seeds: std::ops::Range<u64>,
     story: fn(u64) -> Vec<Act>,
