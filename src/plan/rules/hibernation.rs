@@ -64,6 +64,14 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) -> 
     true
 }
 
+/// A replacement that begins in this plan has counted on the member that would stop.
+pub(super) fn wait_for_new_replacement(Inputs { desired, observed }: Inputs, plan: &mut Plan) {
+    let begins = plan.replacements.iter().any(|update| update.status.phase == Some(Phase::Running));
+    if begins && restore::named(desired, observed).is_none() {
+        plan.step = None;
+    }
+}
+
 /// The message about a cluster without Pods that sleeps. It also counts while `spec.paused` keeps all rules from acting.
 pub(super) fn idle_finding(inputs: Inputs) -> Option<Finding> {
     let Inputs { desired, observed } = inputs;

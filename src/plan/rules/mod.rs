@@ -112,6 +112,7 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
     }
     if hibernation::rule(inputs, roster, &mut plan) {
         replacement_status::rule(inputs, roster, &mut plan);
+        hibernation::wait_for_new_replacement(inputs, &mut plan);
         return plan;
     }
     if let Some(roster) = in_order {
