@@ -129,7 +129,7 @@ spec:
     # How long what a replaced member left is kept.
     keepOldData: 24h
     # How often all data of all members are compared. Default: 1h for each started Gi.
-    compareInterval: 1h
+    # compareInterval: 24h
   disruption:
     # true: members leave cordoned nodes by themselves, the new one first; none is evicted.
     surge: false

@@ -14,6 +14,7 @@ pub struct Dispute {
     /// How many witnesses the cluster had then. Only a strict majority of that number decides.
     pub witnesses: i32,
     /// The members that it concerns, also those that have left since.
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub members: Vec<DisputedMember>,
     /// ID of the member whose data a user has chosen with kubectl quorate resolve.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -335,15 +335,12 @@ fn schedule(world: &mut World, name: &str) {
     }
     let (claim, claim_uid) = identity(claim);
     let wanted = pod["spec"]["nodeSelector"].as_object().into_iter().flatten();
-    let rules = "/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms/0/matchFields";
-    let avoided = pod.pointer(rules).and_then(Value::as_array).cloned().unwrap_or_default();
     let tied = world.disks.get(&claim_uid).and_then(|disk| disk.node.clone());
     let load = |node: &String| world.api.all("Pod").filter(|pod| pod["spec"]["nodeName"] == **node).count();
     let takes = |node: &str| {
         let object = world.api.get("Node", node).unwrap_or(&Value::Null);
         let fits = wanted.clone().all(|(label, value)| object["metadata"]["labels"][label] == *value);
-        let not_here = json!({"key": "metadata.name", "operator": "NotIn", "values": [node]});
-        let fits = fits && !avoided.contains(&not_here);
+        let fits = fits && !is_full(world, pod, node);
         let open = object["spec"]["unschedulable"] != true
             && object["spec"]["taints"].as_array().is_none_or(Vec::is_empty);
         world.nodes.get(node).copied().unwrap_or(false) && open && fits
@@ -663,4 +660,17 @@ fn volumes(world: &mut World) {
             }
         }
     }
+}
+
+/// Whether a spread constraint over nodes keeps the Pod off this one. Quorate's has a `minDomains` that makes `maxSkew` a limit.
+fn is_full(world: &World, pod: &Value, node: &str) -> bool {
+    let constraints = pod["spec"]["topologySpreadConstraints"].as_array().into_iter().flatten();
+    constraints.filter(|rule| rule["topologyKey"] == super::HOSTNAME).any(|rule| {
+        let leaver = &rule["labelSelector"]["matchExpressions"][0]["values"][0];
+        let counts = |other: &&Value| {
+            let member = &other["metadata"]["labels"]["quorate.dev/member"];
+            other["spec"]["nodeName"] == node && member.is_string() && member != leaver
+        };
+        world.api.all("Pod").filter(counts).count() as u64 >= rule["maxSkew"].as_u64().unwrap()
+    })
 }

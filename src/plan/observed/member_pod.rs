@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 use quorate_api::backup::RestoredFrom;
+use quorate_etcd::MemberId;
 use quorate_etcd::failure::{Exit, Failure, Remedy, telling};
 use quorate_etcd::flags::{PeerPorts, is_checked, is_defragmented, quota};
 use serde::Deserialize;
@@ -88,6 +89,8 @@ pub struct MemberPod {
     pub is_late: bool,
     /// Whether its guard delays etcd's end until the Pod has left the Services. Those of earlier releases do not.
     pub drains: bool,
+    /// The member for which it was created, if that had an ID then.
+    pub member_id: Option<MemberId>,
     /// Why the kubelet has not applied changed resources yet.
     pub resizing: Option<String>,
     /// Whether a user has requested a restart of the member ([`names::RESTART`]).
@@ -245,6 +248,7 @@ phase: status.phase.clone().unwrap_or_default(),
                 .map(|condition| condition.message.unwrap_or_default())
                 // The kubelet has not seen the change yet.
                 .or_else(|| is_behind_its_spec(pod, etcd)?.then(String::new)),
+            member_id: member_id(pod),
             holds_old_data: pod.annotations().get(names::HOLD_OLD_DATA).is_some_and(|value| value == "true"),
             restart_requested: pod.annotations().contains_key(names::RESTART),
             image: etcd_of(pod).and_then(|etcd| etcd.image.clone()),
@@ -393,6 +397,12 @@ impl GuardReport {
             None => how,
         }
     }
+}
+
+fn member_id(pod: &Pod) -> Option<MemberId> {
+    let variable =
+        etcd_of(pod)?.env.iter().flatten().find(|variable| variable.name == "QUORATE_MEMBER_ID")?;
+    variable.value.as_ref()?.parse().ok()
 }
 
 fn etcd_of(pod: &Pod) -> Option<&Container> {

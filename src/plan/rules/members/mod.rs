@@ -507,7 +507,9 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
         && member.initial(volume).is_some_and(|initial| {
             initial.into_iter().map(|(_, url)| url).collect::<BTreeSet<_>>() != pod.initial
         });
-    if behind {
+    // A delayed reconcile may create the Pod of the former member on a volume that is to be wiped.
+    let is_of_former = pod.member_id.zip(member.listed).is_some_and(|(id, listed)| id != listed.id);
+    if behind || member.joins && is_of_former {
         return delete(PodDeletion::MemberListChanged);
     }
     if pod.defragments && !pod.drains && pod.failure() == Some(Failure::DiskFull) {
