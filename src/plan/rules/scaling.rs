@@ -12,6 +12,7 @@ use super::witnesses::Removal;
 use super::{handover, is_ours, safety, witnesses};
 use crate::names;
 use crate::observed::member_volume::{Volume, VolumeState};
+use crate::observed::topology::shared;
 use crate::observed::{Inputs, Observed};
 
 /// The next number of voters on the way from `voters` to `wanted`. It is odd, and differs by at most two. It is even
@@ -210,5 +211,24 @@ pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<'a>> {
         let stays = Some(member.id) != replaced && !repaired.contains(&member.id);
         (stays, Some(member.id) == roster.leader)
     });
-    order.into_iter().take(count).collect()
+    let is_free = replaced.is_none() && repaired.is_empty();
+    let spread = keeping_the_spread(observed, &order, count).filter(|_| is_free);
+    spread.unwrap_or_else(|| order.into_iter().take(count).collect())
+}
+
+/// The first one or two voters without which no node or zone has a quorum. The last in the order is among them only if it must be.
+fn keeping_the_spread<'a>(
+    observed: &Observed,
+    order: &[&'a Member<'a>],
+    count: usize,
+) -> Option<Vec<&'a Member<'a>>> {
+    let mut choices = order.iter().enumerate().flat_map(|(index, last)| match count {
+        1 => vec![vec![*last]],
+        _ => order.iter().take(index).map(|first| vec![*first, *last]).collect(),
+    });
+    choices.find(|leaving| {
+        let stay = order.iter().filter(|member| leaving.iter().all(|left| left.id != member.id));
+        let stay: Vec<&str> = stay.map(|member| member.name.as_str()).collect();
+        shared(observed, &stay, stay.len()).is_none()
+    })
 }
