@@ -3576,6 +3576,7 @@ spec:
                       - name
                       type: object
                     type: array
+                    x-kubernetes-list-type: atomic
                   since:
                     description: When the difference was found.
                     type: string

@@ -147,6 +147,9 @@ impl Arguments {
         let joins_first = strategy == ReplacementStrategy::AddFirst;
         let beside = may_be_replaced(&member.name, is_well(member), healthy, voters.len(), joins_first)
             .map_err(|why| format!("it would be rejected: {why}"))?;
+        if is_well(member) && status.dispute.as_ref().is_some_and(quorate_api::consistency::Dispute::is_tie) {
+            return Err("it would wait, because the members' data differ. Decide that first, with kubectl quorate resolve.".to_owned());
+        }
         let order = if joins_first { "the new member joins first" } else { "the old member leaves first" };
         Ok(format!("{}: {order}; {beside} of the {} other voters are healthy", member.name, voters.len() - 1))
     }

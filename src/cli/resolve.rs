@@ -92,7 +92,7 @@ fn choose(status: &EtcdClusterStatus, keep: &str) -> Result<Choice, String> {
     let answers = matches!(member.role.as_str(), "leader" | "follower");
     let id = member.member_id.as_ref().filter(|_| answers).ok_or_else(|| {
         format!(
-            "{keep} does not answer, so no member can copy its data. Bring it back, or choose another voter"
+            "{keep} does not answer, so no member can copy its data. Bring it back, wake the cluster if it is hibernated, or choose another voter"
         )
     })?;
     let group = |member: &MemberStatus| dispute.member(member.member_id.as_ref()?)?.group;
@@ -118,14 +118,21 @@ fn choose(status: &EtcdClusterStatus, keep: &str) -> Result<Choice, String> {
             .filter(|other| group(other).is_some() && group(other) == group(one))
             .collect::<Vec<_>>()
     };
-    if let Some(majority) = rebuilt.iter().map(side).find(|side| voters(side) * 2 > voters(&all)) {
-        consequences
-            .push_str(&format!("Warning: this overrules a majority with equal data: {}.", names(&majority)));
-        let copies: Vec<_> = majority.into_iter().filter(|member| member.unverified).collect();
-        if !copies.is_empty() {
-            consequences.push_str(&format!(" But {} may only have copied them.", names(&copies)));
-        }
-        consequences.push('\n');
+    let witnesses = |members: &[&MemberStatus]| {
+        members.iter().filter(|member| !member.joining && !member.unverified).count()
+    };
+    if let Some(majority) = rebuilt.iter().map(side).find(|side| witnesses(side) > witnesses(&kept).max(1)) {
+        consequences.push_str(&format!(
+            "Warning: this overrules a majority with equal data: {}.\n",
+            names(&majority)
+        ));
+    }
+    let copies: Vec<_> = all.iter().copied().filter(|member| member.unverified).collect();
+    if !copies.is_empty() {
+        consequences.push_str(&format!(
+            "No evidence for any side, because they may be copies: the data of {}.\n",
+            names(&copies)
+        ));
     }
     Ok(Choice { annotation: dispute.choice_of(id), consequences })
 }
@@ -174,8 +181,12 @@ mod tests {
             Kept: the data of main-0.
             Rebuilt: main-1, main-2. The old data are put aside for spec.repair.keepOldData.
             All leave before any joins, so the cluster has 1 of its 3 voters for a while.
-            Warning: this overrules a majority with equal data: main-1, main-2. But main-2 may only have copied them.
-        "#]].assert_eq(&choice.consequences);
+            No evidence for any side, because they may be copies: the data of main-2.
+        "#]]
+        .assert_eq(&choice.consequences);
+        let mut outvoted = tie();
+        outvoted.members[2].unverified = false;
+        assert!(choose(&outvoted, "main-0").unwrap().consequences.contains("overrules a majority"));
         let other = choose(&tie(), "main-2").unwrap().consequences;
         assert!(other.contains("Rebuilt: main-0.") && !other.contains("Warning"), "{other}");
     }

@@ -49,7 +49,7 @@ async fn until(story: &Story, what: &str, holds: impl Fn(&EtcdClusterStatus) -> 
 }
 
 /// Waits for so many healthy voters that were found equal, without these members.
-async fn verified(story: &Story, voters: usize, without: &[&MemberStatus]) -> EtcdClusterStatus {
+pub(crate) async fn verified(story: &Story, voters: usize, without: &[&MemberStatus]) -> EtcdClusterStatus {
     until(story, "all members are healthy and verified", |status| {
         let stays = |member: &MemberStatus| without.iter().all(|gone| gone.member_id != member.member_id);
         status.reason.as_deref() == Some("Healthy")

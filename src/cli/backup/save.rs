@@ -93,6 +93,9 @@ pub(super) struct Writer {
     /// The cluster ID that a restore has made, the one of its backup, and that backup's revision, with colons between them.
     #[arg(long, env = "QUORATE_RESTORED", hide = true)]
     restored: Option<String>,
+    /// The members have different data, and it is not decided whose are right.
+    #[arg(long, hide = true)]
+    tie: bool,
     #[command(flatten)]
     pub(super) access: StoreOptions,
 }
@@ -197,7 +200,10 @@ impl Saving<'_> {
         let (part, sum, reached) = fetch(&mut client, &member, place.store.begin()?).await?;
         let snapshot =
             examine(part.path(), sum).with_context(|| format!("what {member} has sent cannot be used"))?;
-        let proof = if has_quorum {
+        let proof = if writer.tie {
+            // A member with the same data may only be a copy of this one.
+            Proof::Unknown("The members' data differ, so it may have the wrong ones.".to_owned())
+        } else if has_quorum {
             prove(members, &mut client, &member, &snapshot).await?
         } else {
             Proof::Unknown("No member reads with quorum, so the last writes may be missing.".to_owned())

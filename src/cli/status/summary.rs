@@ -215,7 +215,12 @@ fn running(status: &EtcdClusterStatus) -> Summary {
     let (state, what) =
         if let Some(stalled) = find(status, condition::STALLED).filter(|one| one.status == "True") {
             let undecided = kept_volumes && stalled.reason == Reason::ForeignVolume.to_string();
-            (State::Degraded, if undecided { KEPT_VOLUMES } else { "you have to act" }.to_owned())
+            let act = if data == Some(Reason::DataDiffer) {
+                "members have different data; you have to act"
+            } else {
+                "you have to act"
+            };
+            (State::Degraded, if undecided { KEPT_VOLUMES } else { act }.to_owned())
         } else if let Some(alarm) = status.alarms.first() {
             (State::Degraded, format!("alarm {alarm}"))
         } else if data == Some(Reason::DataDiffer) {

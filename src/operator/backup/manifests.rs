@@ -248,8 +248,9 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
     command.extend(arguments);
     if let Work::Backup = work {
         // Without these flags nothing is deleted. An old backup may be the only evidence of whose data are right.
-        let is_disputed = cluster.status.as_ref().is_some_and(|status| status.dispute.is_some());
-        let retention = task.rhythm.as_ref().filter(|_| !is_disputed);
+        let dispute = cluster.status.as_ref().and_then(|status| status.dispute.as_ref());
+        let retention = task.rhythm.as_ref().filter(|_| dispute.is_none());
+        command.extend(dispute.filter(|dispute| dispute.is_tie()).map(|_| "--tie".to_owned()));
         command.extend(retention.map(|rhythm| format!("--keep={}", rhythm.keep)));
         let also = retention.iter().flat_map(|rhythm| &rhythm.keep_also);
         command.extend(also.map(|(flag, count)| format!("--keep-{flag}={count}")));

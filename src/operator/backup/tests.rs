@@ -136,6 +136,7 @@ fn during_a_dispute_no_backup_is_deleted_or_made_of_a_discarded_member() {
         let rhythm = task.rhythm.as_ref().unwrap();
         let job = manifests::cron_job(&task, rhythm, &cluster, &installation).to_string();
         assert_eq!(job.matches("--keep").count(), keeps, "{job}");
+        assert_eq!(job.contains("--tie"), (keeps, endpoints) == (0, 2), "{job}");
         for manifest in [job, manifests::deployment(&task, rhythm, &cluster, &installation).to_string()] {
             assert_eq!(manifest.matches("--endpoints").count(), endpoints, "{manifest}");
             assert_eq!(manifest.contains("--endpoints=https://main-0."), endpoints == 1, "{manifest}");

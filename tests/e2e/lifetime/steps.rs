@@ -16,10 +16,12 @@ use serde_json::{Value, json};
 
 use super::journal::{Journal, State};
 use super::store::StoreVolume;
+use crate::faults::harm::change_value_unnoticed;
 use crate::handover::move_cluster;
 use crate::support::{Story, eventually, in_namespace, kubectl, processes, quorate};
+use crate::witnesses::verified;
 
-pub(super) const STEPS: [&str; 26] = [
+pub(super) const STEPS: [&str; 27] = [
     "compact",
     "backup-now",
     "pause",
@@ -46,6 +48,7 @@ pub(super) const STEPS: [&str; 26] = [
     "adopt",
     "handover",
     "user",
+    "damage",
 ];
 /// Begins every value that is written while the store has a key.
 pub(super) const SECRET: &str = "confidential";
@@ -156,6 +159,7 @@ impl<'a> Life<'a> {
                 })
                 .await;
             }
+            "damage" => self.damage(random).await,
             "recreate" => self.recreate().await,
             "restart" => drop(self.quorate(&["restart", "main", "--wait"]).unwrap()),
             "handover" => self.hand_over().await,
@@ -405,6 +409,21 @@ impl<'a> Life<'a> {
             (!running.is_empty() && running.iter().all(has_it)).then_some(())
         })
         .await;
+    }
+
+    /// A value changes in one member, and another one is replaced before that is known.
+    async fn damage(&mut self, random: &mut StdRng) {
+        self.scale(3).await;
+        let (sent, mut state) = (Timestamp::now(), self.journal.last().state.clone());
+        state.insert("/app/balance".to_owned(), ("acknowledged".to_owned(), false));
+        let header =
+            self.etcd().await.put("/app/balance", "acknowledged", None).await.unwrap().0.header.unwrap();
+        self.journal.add((header.cluster_id, header.revision), state, sent);
+        let mut members = verified(self.story, 3, &[]).await.members;
+        members.rotate_left(random.random_range(0..3));
+        change_value_unnoticed(self.story, &members[0].name).await;
+        self.quorate(&["replace", "main", &members[1].name]).unwrap();
+        verified(self.story, 3, &[&members[0], &members[1]]).await;
     }
 
     async fn scale(&mut self, replicas: usize) {

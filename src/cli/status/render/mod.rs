@@ -286,6 +286,7 @@ fn member_row(member: &MemberStatus) -> Vec<Cell> {
         None => ("-".to_owned(), Ink::Faint),
     };
     let health = match member.health.as_str() {
+        HEALTHY if member.unverified => ("unverified".to_owned(), Ink::Warning),
         HEALTHY => ("ok".to_owned(), Ink::Good),
         "" => ("-".to_owned(), Ink::Faint),
         reason => (printable(reason), if is_on_its_way(member) { Ink::Warning } else { Ink::Bad }),
