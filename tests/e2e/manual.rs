@@ -12,7 +12,8 @@ use crate::faults::harm::{Damage, damage};
 use crate::support::{Story, kubectl, story};
 
 /// `tests/it/hosts.rs` runs the first two. The others quote commands for particular situations.
-const NOT_RUN: [&str; 4] = ["backups-on-hosts.md", "mirrors-on-hosts.md", "development.md", "operations.md"];
+const NOT_RUN: [&str; 5] =
+    ["simulator.md", "backups-on-hosts.md", "mirrors-on-hosts.md", "development.md", "operations.md"];
 
 /// Commands in `console` blocks: they need a registry, change this machine, or install or remove the operator of all stories.
 const SKIPPED: [&str; 5] =

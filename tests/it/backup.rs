@@ -84,6 +84,16 @@ async fn a_snapshot_is_proven_by_the_hash_of_another_member() {
         }
         let folder = TempDir::new().unwrap();
         let file = folder.path().join("main.db");
+        let in_a_tie = TempDir::new().unwrap();
+        let (code, said) = quorate(&[
+            "backup",
+            "save",
+            in_a_tie.path().to_str().unwrap(),
+            "--tie",
+            "--endpoints",
+            &urls(&etcd),
+        ]);
+        assert!(code == Some(1) && said.contains(".unproven") && said.contains("data differ"), "{said}");
         let (code, said) = save(&etcd, &file);
         assert_eq!(code, Some(0), "{minor}: {said}");
         assert!(said.contains("has the same data (HashKV "), "{minor}: {said}");

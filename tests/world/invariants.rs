@@ -151,6 +151,7 @@ pub(crate) fn after_effect(world: &mut World, before: Option<&Truth>) {
 }
 
 /// Whether a step was right at the last check before it, and a member has failed while the request itself was held.
+/// No operator can prevent that: the preconditions of a deletion name only its own Pod.
 fn failed_in_flight(world: &mut World, was_right: impl Fn(&World, &Truth) -> bool) -> bool {
     world.reads.is_request_held && excuses(world, Excuse::MemberFailed, &Read::Pods, was_right)
 }

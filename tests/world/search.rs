@@ -341,6 +341,7 @@ pub(crate) fn first_seed() -> u64 {
 
 /// With `QUORATE_EXPLORE_MINUTES` (`cargo explore --minutes N`) it runs new seeds for this long. With
 /// `QUORATE_SCHEDULES` it runs this many, however long it takes.
+#[expect(clippy::print_stdout, reason = "the result of a test")]
 pub(crate) fn run(what: &str, story: fn(u64) -> Vec<Act>, usual: u64) {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let first = first_seed();

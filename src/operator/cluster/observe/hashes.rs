@@ -142,7 +142,7 @@ impl HashRounds {
         loop {
             match self.comparisons.next(voters, context.now()) {
                 Some(next) if self.comparisons.so_far().is_some_and(|found| !found.is_empty()) => {
-                    self.ask(context, observed, next)
+                    self.ask(context, observed, next);
                 }
                 Some(first) => self.begin(context, observed, voters, first),
                 None => {}
@@ -192,7 +192,7 @@ impl HashRounds {
             }
             // Lists that cannot be read must not hide keys that differ.
             Reply::Together(Err(_), Some(_)) if voters.at.is_some() => {
-                self.ask_all(context, observed, Depth::Keys, None)
+                self.ask_all(context, observed, Depth::Keys, None);
             }
             Reply::Together(compared, _) => {
                 let compared = compared?;
