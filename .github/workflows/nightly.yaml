@@ -29,6 +29,7 @@ jobs:
           - every-revision
           - roll-outs
           - large-adoption
+          - witnesses
           - lost-quorum
           - buckets
           - scaling

@@ -659,7 +659,7 @@ pub(crate) fn replacement_stays() -> Rule {
 
 pub(crate) fn min_zones_are_required() -> Rule {
     Rule::new("!has(self.minZones) || (has(self.zones) && self.zones == 'Required')").message(
-        "placement.minZones is only used with placement.zones Required. Set zones to Required, or remove minZones.",
+        "placement.minZones is only used with placement.zones Required. Use it with zones Required, or remove it.",
     )
 }
 

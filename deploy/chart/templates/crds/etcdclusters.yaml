@@ -1137,8 +1137,8 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: >-
-                    placement.minZones is only used with placement.zones Required. Set zones to
-                    Required, or remove minZones.
+                    placement.minZones is only used with placement.zones Required. Use it with
+                    zones Required, or remove it.
                   rule: "!has(self.minZones) || (has(self.zones) && self.zones == 'Required')"
               podTemplate:
                 description: >-
