@@ -37,7 +37,7 @@ pub(crate) struct Image<'a> {
 /// The image that every Pod of the built-in cluster needs.
 pub(crate) fn pause() -> Result<PathBuf> {
     // The image has no libraries. Debian's package busybox has the same path as busybox-static.
-    if run(&["ldd", BUSYBOX]).is_ok_and(|libraries| libraries.contains("=>")) {
+    if !libraries(Path::new(BUSYBOX)).is_empty() {
         bail!(
             "{BUSYBOX} needs shared libraries, which a Pod does not have: install busybox-static in its place"
         );
@@ -88,16 +88,13 @@ pub(crate) fn guests(programs: &Path) -> Result<Vec<PathBuf>> {
         }
     }
     let one = |(minor, etcd): (&str, PathBuf)| {
+        let libraries = libraries(&etcd);
         let mut files = vec![
             (PathBuf::from(BUSYBOX), "bin/busybox"),
             (etcd, "bin/etcd"),
             (programs.join("etcd-3.6/etcdctl"), "bin/etcdctl"),
         ];
-        // Debian's build needs them.
-        let libraries = ["lib/x86_64-linux-gnu/libc.so.6", "lib64/ld-linux-x86-64.so.2"]
-            .into_iter()
-            .filter(|_| minor == "3.5");
-        files.extend(libraries.map(|library| (Path::new("/").join(library), library)));
+        files.extend(libraries.iter().map(|library| at_its_path(library)));
         let links = ["bin/sh", "bin/sleep", "bin/grep", "bin/rm", "bin/cut"].map(|link| (link, "busybox"));
         image(&Image { name: &format!("local/guest:{minor}"), files, links: &links, ..Image::default() })
     };
@@ -106,15 +103,23 @@ pub(crate) fn guests(programs: &Path) -> Result<Vec<PathBuf>> {
 
 /// The image of this checkout's programs.
 pub(crate) fn quorate(built: &Built) -> Result<PathBuf> {
-    image(&Image {
-        name: QUORATE,
-        entrypoint: &["/usr/local/bin/quorate"],
-        files: vec![
-            (built.quorate.clone(), "usr/local/bin/quorate"),
-            (built.guard.clone(), "usr/local/bin/quorate-guard"),
-        ],
-        ..Image::default()
-    })
+    let libraries = libraries(&built.quorate);
+    let mut files = vec![
+        (built.quorate.clone(), "usr/local/bin/quorate"),
+        (built.guard.clone(), "usr/local/bin/quorate-guard"),
+    ];
+    files.extend(libraries.iter().map(|library| at_its_path(library)));
+    image(&Image { name: QUORATE, entrypoint: &["/usr/local/bin/quorate"], files, ..Image::default() })
+}
+
+/// The paths of the loader and the shared libraries that a program needs. For a static one `ldd` fails, or names none.
+fn libraries(program: &Path) -> Vec<String> {
+    let listed = run(&["ldd", &program.to_string_lossy()]).unwrap_or_default();
+    listed.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect()
+}
+
+fn at_its_path(file: &str) -> (PathBuf, &str) {
+    (PathBuf::from(file), file.trim_start_matches('/'))
 }
 
 /// Writes the image unless it exists; its file name is the hash of its contents. Clusters that start at the same time

@@ -12,6 +12,9 @@ use anyhow::{Context, Result, bail};
 
 use crate::programs::checkout;
 
+/// The directory in cargo's target directory for the static guard, which would otherwise replace the guard of the tests.
+pub(crate) const STATIC: &str = "static";
+
 /// Begins a run of cargo commands. The folder belongs to this run until the returned lock is dropped.
 pub(crate) fn claim() -> Result<Option<File>> {
     let checkout = checkout()?;
@@ -45,9 +48,9 @@ fn is_another(called_in: &Path, checkout: &Path) -> bool {
         && called_in.canonicalize().is_ok_and(|called_in| called_in != checkout.join(own))
 }
 
-/// The target folder that contains this program: `TARGET/TRIPLE/debug/quorate-cluster`.
+/// The target folder that contains this program: `TARGET/debug/quorate-cluster`.
 fn target_of(program: &Path) -> Option<PathBuf> {
-    let target = program.ancestors().nth(3)?;
+    let target = program.ancestors().nth(2)?;
     target.join("CACHEDIR.TAG").exists().then(|| target.to_owned())
 }
 
@@ -56,7 +59,7 @@ fn fingerprints(target: &Path) -> Vec<PathBuf> {
     let folders = |folder: &Path| {
         fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect::<Vec<_>>()
     };
-    let profiles = folders(target).into_iter().flat_map(|triple| folders(&triple));
+    let profiles = [folders(target), folders(&target.join(STATIC))].into_iter().flatten();
     let all = profiles.flat_map(|profile| folders(&profile.join(".fingerprint")));
     let is_ours = |folder: &PathBuf| {
         folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with("quorate-"))
@@ -84,7 +87,7 @@ mod tests {
     #[test]
     fn only_the_workspaces_crates_are_compiled_again() {
         let target = std::env::temp_dir().join(format!("quorate-target-{}", std::process::id()));
-        let remembered = target.join("triple/debug/.fingerprint");
+        let remembered = target.join("debug/.fingerprint");
         for name in ["quorate-0a", "quorate-guard-0b", "tokio-0c"] {
             fs::create_dir_all(remembered.join(name)).unwrap();
         }

@@ -1,9 +1,9 @@
 //! Compiles the programs and tests of this checkout.
 //!
-//! Every command selects the whole workspace. With one package cargo would resolve other features, and compile the
-//! dependencies once more.
+//! Every command but the guard's selects the whole workspace. With one package cargo would resolve other features, and
+//! compile the dependencies once more.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -11,6 +11,9 @@ use anyhow::{Context, Result};
 use crate::process::{cargo, read};
 use crate::programs::checkout;
 use crate::selection::Selection;
+use crate::target;
+
+const MESSAGES: &str = "--message-format=json-render-diagnostics";
 
 /// The programs of this checkout.
 pub(crate) struct Built {
@@ -20,11 +23,17 @@ pub(crate) struct Built {
 
 /// Builds the programs. cargo prints its own progress.
 pub(crate) fn build() -> Result<Built> {
-    let messages = compile(&["build", "--bin=quorate", "--bin=quorate-guard"])?;
-    Ok(Built {
-        quorate: executable(&messages, "bin", "quorate")?,
-        guard: executable(&messages, "bin", "quorate-guard")?,
-    })
+    let quorate = executable(&compile(&["build", "--bin=quorate"])?, "bin", "quorate")?;
+    let target = quorate.ancestors().nth(2).context("cargo's target directory is unknown")?;
+    Ok(Built { guard: static_guard(&target.join(target::STATIC))?, quorate })
+}
+
+/// The guard runs in etcd's image, which has no libraries. cargo passes flags to the compiler only for a single package.
+fn static_guard(target: &Path) -> Result<PathBuf> {
+    let mut command = cargo();
+    command.current_dir(checkout()?).args(["rustc", "--package=quorate-guard", "--bin=quorate-guard"]);
+    command.args(["--locked", MESSAGES, "--target-dir"]).arg(target);
+    executable(&read(command.args(["--", "-C", "target-feature=+crt-static"]))?, "bin", "quorate-guard")
 }
 
 /// Builds the program with the stories. Root runs it directly, since cargo would leave files of root in the checkout.
@@ -53,7 +62,7 @@ pub(crate) fn test_program(target: &str) -> Result<PathBuf> {
 fn compile(words: &[&str]) -> Result<String> {
     let mut command = cargo();
     command.current_dir(checkout()?).args(words);
-    read(command.args(["--locked", "--workspace", "--message-format=json-render-diagnostics"]))
+    read(command.args(["--locked", "--workspace", MESSAGES]))
 }
 
 /// Finds a program in cargo's build messages.
