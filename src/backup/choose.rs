@@ -4,6 +4,7 @@
 //! - The answer is a snapshot's file and a revision. Asked for these two, the store gives the same state for ever, or none.
 //! - A time is answered only if it is known that all changes until then are kept.
 //! - Where several clusters or timelines could be meant, none is chosen.
+//! - A snapshot from a tie between members is used only by its name.
 
 use std::collections::BTreeSet;
 
@@ -80,6 +81,10 @@ pub enum Refusal {
         "{0} is dated in the future, so the newest backup is not known: check the clocks, and name one file"
     )]
     Future(String),
+    #[error(
+        "{0} was made while the members' data differed, so it may have the wrong ones: make a new backup, or name this file or an earlier one"
+    )]
+    Tie(String),
     #[error("that point in time cannot be restored: {0}")]
     NotKept(Missing),
     /// The time is after the last one that is known, at which etcd had this revision.
@@ -130,6 +135,7 @@ pub async fn choose(
                 return only_foreign(catalog);
             };
             let own = stretches.iter().filter(|stretch| stretch.timeline.id == timeline.id);
+            let own = own.filter(|stretch| request.file.is_some() || !stretch.is_superseded());
             let ahead = own.clone().filter(|stretch| !own.clone().any(|other| stretch.lags_behind(other)));
             let latest = ahead.max_by_key(|stretch| (stretch.window.at, stretch.window.last));
             // The newest backup is in no stretch if it lacks its manifest.
@@ -137,13 +143,13 @@ pub async fn choose(
                 |stretch: &&Stretch| backup.manifest.is_some() || stretch.window.at >= backup.made;
             match latest.filter(is_newest).filter(|_| request.target == Target::Latest) {
                 Some(stretch) => (stretch, stretch.window.last, Some(stretch.window.at)),
-                None => return Ok(whole(timeline, backup, own)),
+                None => return Ok(whole(timeline, undisputed(backup, request)?, own)),
             }
         }
     };
     let (after, base) = stretch.base_for(revision).ok_or(Refusal::NotKept(Missing::TooEarly))?;
     Ok(Choice {
-        file: base.file.clone(),
+        file: undisputed(base, request)?.file.clone(),
         cluster_id: Some(stretch.timeline.id.clone()),
         revision: Some(revision),
         pieces: stretch.between(after, revision),
@@ -171,6 +177,14 @@ pub fn passed_over<'a>(catalog: &'a Catalog, request: &Request, choice: &Choice)
         .timelines
         .iter()
         .rfind(|other| other.cluster == chosen.cluster && other.highest() > chosen.highest())
+}
+
+/// An earlier snapshot is not chosen instead, since that would silently leave writes behind.
+fn undisputed<'a>(backup: &'a Backup, request: &Request) -> Result<&'a Backup, Refusal> {
+    if backup.is_from_tie() && request.file.is_none() {
+        return Err(Refusal::Tie(backup.file.clone()));
+    }
+    Ok(backup)
 }
 
 fn holder<'a>(catalog: &'a Catalog, file: &str) -> Option<&'a Timeline> {

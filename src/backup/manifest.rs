@@ -27,6 +27,9 @@ pub struct Manifest {
     /// Whether etcd had raised the alarm CORRUPT. Not known for those of earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub corrupt_alarm: Option<bool>,
+    /// Whether the members' data differed, and it was not decided whose were right.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tie: bool,
     /// A time at which etcd had reached the revision, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reached: Option<i64>,

@@ -35,6 +35,11 @@ impl Backup {
         self.manifest.as_ref().map(|manifest| manifest.revision)
     }
 
+    /// Whether it may have data that were discarded afterwards.
+    pub fn is_from_tie(&self) -> bool {
+        self.manifest.as_ref().is_some_and(|manifest| manifest.tie)
+    }
+
     /// A time at which etcd had reached its revision.
     pub(crate) fn reached(&self) -> i64 {
         self.manifest.as_ref().and_then(|manifest| manifest.reached).unwrap_or(self.made + SETTLED)
@@ -113,6 +118,13 @@ impl Timeline {
         !self.pieces.is_empty() || !self.notes.is_empty()
     }
 
+    /// The revisions after which a follower continues.
+    pub fn continued(&self) -> Option<Window> {
+        let is_disputed = |stretch: &Stretch| stretch.bases.iter().all(|(_, backup)| backup.is_from_tie());
+        let usable = self.stretches().into_iter().filter(|one| !one.is_superseded() && !is_disputed(one));
+        usable.map(|stretch| stretch.window).max_by_key(|window| (window.last, window.at))
+    }
+
     /// What can be restored, the oldest first.
     pub fn stretches(&self) -> Vec<Stretch<'_>> {
         let mut all: Vec<Stretch> = Vec::new();
@@ -142,6 +154,13 @@ impl<'a> Stretch<'a> {
     /// Whether it has only snapshots of members without quorum, which lagged behind another stretch.
     pub(crate) fn lags_behind(&self, other: &Self) -> bool {
         self.window.last < other.window.last && self.bases.iter().all(|(_, backup)| !backup.proven)
+    }
+
+    /// Whether it does not lead to a later proven snapshot. If it has higher revisions than that, they were rolled back, or are those of
+    /// a member whose data were discarded.
+    pub(crate) fn is_superseded(&self) -> bool {
+        let newest = self.timeline.backups.iter().rfind(|one| one.proven && one.manifest.is_some());
+        newest.is_some_and(|newest| self.bases.iter().all(|(_, backup)| backup.made < newest.made))
     }
 
     fn leads_to(&self, revision: i64, backup: &Backup) -> bool {

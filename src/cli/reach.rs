@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use kube::ResourceExt as _;
 use quorate_api::cluster::ClusterState;
+use quorate_api::consistency::Dispute;
 use quorate_client::connect::{ConnectError, connect as connect_to, log_in_as};
 use quorate_client::error::{EtcdError, classify, error_message};
 use quorate_client::survey::survey;
@@ -71,6 +72,8 @@ pub(crate) struct Members {
     pub(crate) survey: Survey,
     /// Those whose data were found wrong, and that have not left yet.
     pub(crate) discarded: BTreeSet<String>,
+    /// The difference between them that the operator has recorded.
+    pub(crate) dispute: Option<Dispute>,
     _forwards: Vec<Forward>,
 }
 
@@ -147,6 +150,7 @@ impl Target {
             Some(error) if addresses.is_empty() => Err(error),
             Some(_) | None => Ok(Members {
                 discarded: discarded(&cluster),
+                dispute: cluster.status.and_then(|status| status.dispute),
                 _forwards: forwards,
                 ..Members::at((addresses, identity)).await
             }),
@@ -230,7 +234,7 @@ pub(crate) fn credential_file(
 impl Members {
     pub(crate) async fn at((addresses, identity): Reached) -> Self {
         let survey = survey(addresses.clone(), identity.as_ref()).await;
-        Self { addresses, identity, survey, discarded: BTreeSet::new(), _forwards: Vec::new() }
+        Self { addresses, identity, survey, discarded: BTreeSet::new(), dispute: None, _forwards: Vec::new() }
     }
 
     /// The members that read with quorum and are not discarded, followers first, since a command burdens the one that it asks.

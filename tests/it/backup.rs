@@ -93,7 +93,12 @@ async fn a_snapshot_is_proven_by_the_hash_of_another_member() {
             "--endpoints",
             &urls(&etcd),
         ]);
-        assert!(code == Some(1) && said.contains(".unproven") && said.contains("data differ"), "{said}");
+        assert!(code == Some(0) && said.contains(".unproven") && said.contains("data differ"), "{said}");
+        let (store, fetched) = (in_a_tie.path().to_str().unwrap(), file.to_str().unwrap());
+        let (code, said) = quorate(&["backup", "fetch", store, fetched]);
+        assert!(code == Some(3) && said.contains("name this file") && !file.exists(), "{said}");
+        let (_, said) = quorate(&["backup", "list", store]);
+        assert!(said.contains("is restored only by its name"), "{said}");
         let (code, said) = save(&etcd, &file);
         assert_eq!(code, Some(0), "{minor}: {said}");
         assert!(said.contains("has the same data (HashKV "), "{minor}: {said}");

@@ -67,6 +67,13 @@ impl Files {
         file
     }
 
+    fn backup_in_a_tie(&self, series: &Series, second: i64, revision: i64) -> String {
+        let file = self.backup_as(series, second, revision, (false, false));
+        let manifest = Manifest { file: file.clone(), revision, tie: true, ..Manifest::default() };
+        self.write(&beside(&file), json!(manifest).to_string());
+        file
+    }
+
     /// A file with one revision a second. With `since` they were made while nothing watched.
     fn changes(
         &self,
@@ -278,6 +285,43 @@ async fn latest_is_not_the_state_of_a_survivor_that_lagged_behind() {
         files.backup_as(&main(1), 200, lagging, (false, false));
         assert_eq!(files.state(Target::Latest).await.unwrap().1, 20, "{lagging}");
     }
+}
+
+#[tokio::test]
+async fn a_snapshot_from_a_tie_is_restored_only_by_its_name() {
+    let files = Files::new();
+    let earlier = files.backup(&main(0xa), 0, 5);
+    let disputed = files.backup_in_a_tie(&main(0xa), 100, 9);
+    for target in [Target::Backup, Target::Latest, Target::Revision(9)] {
+        let refusal = files.choose(&asking(target)).await.unwrap_err();
+        assert!(matches!(&refusal, Refusal::Tie(file) if *file == disputed), "{target:?}: {refusal}");
+    }
+    for file in [&earlier, &disputed] {
+        let named = Request { file: Some(file.clone()), ..Request::default() };
+        assert_eq!(files.choose(&named).await.unwrap().file, *file);
+    }
+    // The member that was kept had fewer revisions.
+    let new = files.backup(&main(0xa), 200, 7);
+    for target in [Target::Backup, Target::Latest] {
+        assert_eq!(files.choose(&asking(target)).await.unwrap().file, new);
+    }
+}
+
+#[tokio::test]
+async fn a_follower_continues_below_the_revisions_of_a_discarded_member() {
+    let files = Files::new();
+    let continued = async || files.catalog().await.1.timelines[0].continued().unwrap().last;
+    files.backup(&main(0xa), 0, 5);
+    files.changes(&main(0xa), 20, 6..=12, None);
+    files.backup_in_a_tie(&main(0xa), 100, 30);
+    assert_eq!(continued().await, 12);
+    files.backup(&main(0xa), 200, 8);
+    assert_eq!(continued().await, 8);
+    files.changes(&main(0xa), 220, 9..=10, None);
+    files.note(&main(0xa), 230, 10);
+    assert_eq!(continued().await, 10);
+    let latest = files.choose(&asking(Target::Latest)).await.unwrap();
+    assert_eq!(latest.revision, Some(10), "{latest:?}");
 }
 
 #[tokio::test]

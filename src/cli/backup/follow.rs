@@ -16,6 +16,7 @@ use jiff::Timestamp;
 use quorate_backup::catalog::Catalog;
 use quorate_backup::follow::{FollowError, Follower, Start};
 use quorate_backup::store::{Store, StoreError, StoreSettings};
+use quorate_backup::timeline::Timeline;
 use quorate_backup::watch_note::WatchNote;
 use quorate_client::connect::connect_to_watch;
 use quorate_etcd::ClusterId;
@@ -148,11 +149,11 @@ impl Following {
         let now = Timestamp::now().as_millisecond();
         let head = read(&mut client, member).await?.header().map_or(0, etcd_client::ResponseHeader::revision);
         let timeline = catalog.timeline(series.begin());
-        let windows = timeline.iter().flat_map(|timeline| timeline.stretches()).map(|stretch| stretch.window);
-        let before = windows.max_by_key(|window| (window.last, window.at)).filter(|_| !gap);
+        let before = timeline.and_then(Timeline::continued).filter(|_| !gap);
         if let Some(before) = before.filter(|before| before.last > head) {
             let what = format!(
-                "{member} is at revision {head}, but {} is kept already: its data were rolled back. Use another directory",
+                "{member} is at revision {head}, but {} is kept already: its data were rolled back, or those of another member \
+                 were discarded. If its data are right, make a new backup in the same place; otherwise use another directory",
                 before.last
             );
             return Err(Problem::Other(what).into());

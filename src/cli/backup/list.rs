@@ -18,6 +18,8 @@ use crate::style::{Cell, Ink, Style, grouped, printable, table};
 use crate::terminal::Color;
 use crate::{Exit, terminal};
 
+const IN_A_TIE: &str = "was made while the members' data differed, and is restored only by its name";
+
 impl Location {
     /// The whole store, if it has a snapshot.
     async fn catalog(&self) -> anyhow::Result<Catalog> {
@@ -42,8 +44,10 @@ impl Location {
         let rows: Vec<Vec<Cell>> = [head].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
         let style = Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() };
         terminal::print(&table(&rows, &style))?;
-        for backup in backups.filter(|backup| corrupt_alarm(backup) == Some(true)) {
-            let warning = format!("{} {UNDER_ALARM}.", printable(&backup.file));
+        let alarms = backups.clone().filter(|backup| corrupt_alarm(backup) == Some(true));
+        let ties = backups.filter(|backup| backup.is_from_tie()).map(|backup| (backup, IN_A_TIE));
+        for (backup, doubt) in alarms.map(|backup| (backup, UNDER_ALARM)).chain(ties) {
+            let warning = format!("{} {doubt}.", printable(&backup.file));
             terminal::print(&format!("{}\n", style.paint(&warning, Ink::Warning)))?;
         }
         for one in catalog.timelines.iter().filter(|one| one.is_followed() && !one.backups.is_empty()) {
@@ -121,6 +125,7 @@ fn listing(catalog: &Catalog) -> Value {
                 "bytes": backup.bytes,
                 "verified": backup.proven,
                 "corruptAlarm": corrupt_alarm(backup),
+                "tie": backup.is_from_tie(),
                 "encrypted": manifest.and_then(|manifest| manifest.encrypted),
             })
         });

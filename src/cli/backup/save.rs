@@ -10,6 +10,7 @@ use etcd_client::Client;
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use jiff::Timestamp;
+use quorate_api::consistency::Dispute;
 use quorate_backup::catalog::Catalog;
 use quorate_backup::inspect::{Snapshot, Sum, examine};
 use quorate_backup::manifest::{Manifest, Parent, beside};
@@ -156,6 +157,7 @@ pub(super) async fn execute(arguments: Save) -> anyhow::Result<Exit> {
         .into());
     }
     let members = &target.open(name.as_deref()).await?;
+    let retention = retention.filter(|_| members.dispute.is_none());
     let saving = Saving { members, place, name: name.as_deref(), writer: &writer, retention, lasting };
     let (series, mut about) = saving.save().await?;
     if let Some(retention) = retention.filter(|_| about.proven) {
@@ -179,7 +181,8 @@ pub(super) async fn execute(arguments: Save) -> anyhow::Result<Exit> {
         std::fs::write(&report, json!(about).to_string())
             .with_context(|| format!("could not write {}", report.display()))?;
     }
-    Ok(if about.proven { Exit::Done } else { Exit::Degraded })
+    // A Job that failed would save the same snapshot again. Its report says that it is not verified.
+    Ok(if about.proven || writer.tie { Exit::Done } else { Exit::Degraded })
 }
 
 impl Saving<'_> {
@@ -200,7 +203,8 @@ impl Saving<'_> {
         let (part, sum, reached) = fetch(&mut client, &member, place.store.begin()?).await?;
         let snapshot =
             examine(part.path(), sum).with_context(|| format!("what {member} has sent cannot be used"))?;
-        let proof = if writer.tie {
+        let tie = writer.tie || members.dispute.as_ref().is_some_and(Dispute::is_tie);
+        let proof = if tie {
             // A member with the same data may only be a copy of this one.
             Proof::Unknown("The members' data differ, so it may have the wrong ones.".to_owned())
         } else if has_quorum {
@@ -229,6 +233,7 @@ impl Saving<'_> {
             proven,
             encrypted: Some(place.store.encrypts()),
             corrupt_alarm: Some(snapshot.metadata.corrupt_alarm),
+            tie,
             reached,
             timeline_began: began,
             parent: writer.parent(id),

@@ -110,6 +110,7 @@ impl Location {
             Refusal::OnlyOthers { .. }
             | Refusal::SeveralClusters(_)
             | Refusal::SeveralFiles(_)
+            | Refusal::Tie(_)
             | Refusal::Future(_) => Problem::Usage(format!("{here}: {refusal}")).into(),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use etcd_client::{Client, LeaseLeasesResponse, LeaseStatus, RoleListResponse, UserListResponse};
+use futures::future::join_all;
 use quorate_etcd::MemberId;
 
 use super::member::{Member, NotCompared, each};
@@ -26,11 +27,13 @@ pub enum Account {
 }
 
 pub(super) async fn leases(voters: &[Member]) -> Result<Partial<i64>, NotCompared> {
-    match lasting(voters, leases_of).await {
-        // etcd has no pages for them, and the client takes 4 MiB. With an error, such a cluster would never get a new witness.
-        Err(error) if error.kind == Some(EtcdError::ResponseTooLarge) => Ok(Partial::new()),
-        found => found,
-    }
+    lasting(voters, leases_of).await
+}
+
+/// etcd has no pages for leases, and the client takes 4 MiB.
+pub(super) async fn all_have_too_many_leases(voters: &[Member]) -> bool {
+    let lists = join_all(voters.iter().map(leases_of)).await;
+    lists.into_iter().all(|list| list.is_err_and(|error| error.kind == Some(EtcdError::ResponseTooLarge)))
 }
 
 pub(super) async fn accounts(voters: &[Member]) -> Result<Partial<Account>, NotCompared> {

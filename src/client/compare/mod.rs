@@ -18,6 +18,7 @@ use self::groups::Groups;
 pub use self::lists::{Account, Partial};
 use self::member::Connected;
 pub use self::member::{NotCompared, Record};
+use crate::error::EtcdError;
 
 /// Compares the members up to `depth`. The hashes only tell who equals whom in this comparison. They include learners if the subject is
 /// the keys.
@@ -44,7 +45,17 @@ pub async fn compare(
 
 async fn compare_lists(members: &Connected) -> Result<Compared, NotCompared> {
     let mut groups = Groups::of(&members.voters);
-    for holders in lists::leases(&members.voters).await?.values() {
+    let leases = match lists::leases(&members.voters).await {
+        // With an error, such a cluster would never get a new witness.
+        Err(error)
+            if error.kind == Some(EtcdError::ResponseTooLarge)
+                && lists::all_have_too_many_leases(&members.voters).await =>
+        {
+            Partial::new()
+        }
+        leases => leases?,
+    };
+    for holders in leases.values() {
         groups.split(|id| holders.contains(&id));
     }
     if groups.differ() {

@@ -119,6 +119,12 @@ impl HashRounds {
             self.occasions.contains(&Occasion::Dispute) && !occasions.contains(&Occasion::Dispute);
         // The comparison that has led to a dispute is new enough for it.
         let is_new = occasions.difference(&self.occasions).any(|new| !differs || *new != Occasion::Dispute);
+        // One earlier failure must not end the wait of a removal whose own comparison is merely long.
+        if !self.comparisons.keeps_failing()
+            && occasions.difference(&self.occasions).any(|new| matches!(new, Occasion::Removal(_)))
+        {
+            self.error = None;
+        }
         if is_new || differs && is_settled {
             self.begin_again();
             self.result.take_if(|_| !differs || is_settled);
@@ -379,5 +385,21 @@ fn voters(desired: &Desired, observed: &Observed) -> Voters {
         urgent: waits || is_doubted(observed),
         bytes,
         changes_minor,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{HashRounds, Occasion};
+
+    #[test]
+    fn a_failure_counts_only_for_a_removal_that_waited_then() {
+        let removal = || [Occasion::Removal("noon".to_owned())].into();
+        let mut rounds = HashRounds { error: Some("earlier".to_owned()), ..HashRounds::default() };
+        rounds.note(removal());
+        assert_eq!(rounds.error, None);
+        rounds.error = Some("its own".to_owned());
+        rounds.note(removal());
+        assert!(rounds.error.is_some());
     }
 }
