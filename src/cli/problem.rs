@@ -1,5 +1,7 @@
 //! Errors between the user and the Kubernetes API, with messages that say what to do.
 
+use kube::client::AuthError;
+
 use crate::Exit;
 
 /// An error with its own message and exit code.
@@ -63,6 +65,17 @@ pub(crate) enum Problem {
     },
 }
 
+impl Problem {
+    /// kube's own message may quote a program's arguments and output.
+    pub(crate) fn login(error: &AuthError) -> Self {
+        Self::Other(if let AuthError::ReadTokenFile(cause, file) = error {
+            format!("the kubeconfig's token file {} cannot be read: {cause}", file.display())
+        } else {
+            "the kubeconfig's user has no usable credentials; `kubectl version` shows why".to_owned()
+        })
+    }
+}
+
 /// A request to the Kubernetes API, in the terms of RBAC.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request<'a> {
@@ -121,7 +134,14 @@ pub(crate) fn classify(error: kube::Error, request: &Request<'_>, address: &str)
             forbidden(request)
         }
         kube::Error::HyperError(source) => unreachable(innermost(&source)),
-        kube::Error::Service(source) => unreachable(innermost(source.as_ref())),
+        kube::Error::Auth(error) => Problem::login(&error),
+        // A login may have to be repeated before a request.
+        kube::Error::Service(source) => match source.downcast::<Problem>() {
+            Ok(problem) => *problem,
+            Err(source) => {
+                source.downcast_ref().map_or_else(|| unreachable(innermost(source.as_ref())), Problem::login)
+            }
+        },
         other => Problem::Request { request: request.to_string(), source: Box::new(other) },
     }
 }

@@ -8,5 +8,6 @@
 )]
 
 pub mod gitops;
+pub mod proxy;
 pub mod s3;
 pub mod schema;

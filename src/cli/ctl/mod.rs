@@ -33,6 +33,7 @@ use crate::{Exit, connect, status, terminal};
 
 /// Arguments of `ctl`.
 #[derive(clap::Args, Debug)]
+#[command(mut_arg("impersonated", |flag| flag.alias(None).long(connect::AS_USER)))]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
     #[arg(value_name = "NAME")]

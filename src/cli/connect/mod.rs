@@ -1,17 +1,24 @@
 //! The connection to the Kubernetes API: options of all commands that use it, and requests with a deadline.
 
+mod kubeconfig;
+mod login;
+mod proxy;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use http::Uri;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{Api, PostParams};
-use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
 use quorate_api::duration::parse_duration;
 
+use self::kubeconfig::Selection;
 use crate::problem::{Problem, Request, classify};
 use crate::terminal::quoted;
+
+/// The name of `--as` that every command has: in `ctl`, `--as` names an EtcdUser.
+pub(crate) const AS_USER: &str = "as-user";
 
 /// Options for the Kubernetes cluster and the namespace.
 #[derive(clap::Args, Debug)]
@@ -22,9 +29,15 @@ pub(crate) struct Options {
     /// Context of the kubeconfig.
     #[arg(long, value_name = "CONTEXT")]
     context: Option<String>,
-    /// Kubeconfig file; default: the file in KUBECONFIG, else ~/.kube/config.
+    /// Kubeconfig file; default: the files in KUBECONFIG, else ~/.kube/config.
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
+    /// Kubernetes user to impersonate.
+    #[arg(long = "as", alias = AS_USER, value_name = "USER")]
+    impersonated: Option<String>,
+    /// Kubernetes group to impersonate; can be repeated.
+    #[arg(long, value_name = "GROUP", requires = "impersonated")]
+    as_group: Vec<String>,
     /// How long to wait for an answer of the Kubernetes API, such as 30s.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = positive)]
     timeout: Duration,
@@ -43,70 +56,40 @@ pub(crate) struct Host {
 }
 
 impl Options {
-    /// Reads the kubeconfig, without sending a request.
+    /// Reads the kubeconfig and logs in, without sending a request.
     pub(crate) async fn open(&self) -> anyhow::Result<Host> {
-        let mut config = self.config().await?;
+        let selection = Selection { file: self.kubeconfig.clone(), context: self.context.clone() };
+        let mut config = selection.load()?;
         // Only the deadline of `Host::call` applies, so that a timeout always has the same message.
         config.connect_timeout = None;
+        if let Some(user) = &self.impersonated {
+            config.auth_info.impersonate = Some(user.clone());
+        }
+        if !self.as_group.is_empty() {
+            config.auth_info.impersonate_groups = Some(self.as_group.clone());
+        }
         let namespace = self.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
-        let address = config.cluster_url.to_string().trim_end_matches('/').to_owned();
-        let client = kube::Client::try_from(config).context("the kubeconfig cannot be used")?;
-        Ok(Host { client, namespace, address, timeout: self.timeout })
+        let proxy = config.proxy_url.as_ref().map(|proxy| format!(" (through the proxy {})", shown(proxy)));
+        let address = shown(&config.cluster_url) + &proxy.unwrap_or_default();
+        Ok(Host { client: login::client(config, selection).await?, namespace, address, timeout: self.timeout })
     }
 
-    /// The flags that lead another command to the same Kubernetes cluster and namespace.
+    /// The flags that lead another command to the same Kubernetes cluster and namespace, as the same user.
     pub(crate) fn arguments(&self, host: &Host) -> String {
-        let context = self.context.as_ref().map(|context| format!(" --context={}", quoted(context)));
-        let file =
-            self.kubeconfig.as_ref().map(|file| format!(" --kubeconfig={}", quoted(&file.to_string_lossy())));
-        format!("-n {}{}{}", host.namespace, context.unwrap_or_default(), file.unwrap_or_default())
-    }
-
-    async fn config(&self) -> Result<Config, Problem> {
-        let options = KubeConfigOptions { context: self.context.clone(), ..KubeConfigOptions::default() };
-        if let Some(file) = &self.kubeconfig {
-            let kubeconfig = Kubeconfig::read_from(file).map_err(|error| unusable(&error))?;
-            return Config::from_custom_kubeconfig(kubeconfig, &options)
-                .await
-                .map_err(|error| unusable(&error));
-        }
-        match Config::from_kubeconfig(&options).await {
-            Ok(config) => Ok(config),
-            // A Pod has no kubeconfig but a service account.
-            Err(KubeconfigError::ReadConfig(..) | KubeconfigError::FindPath) if self.context.is_none() => {
-                Config::incluster().map_err(|_| {
-                    Problem::Usage(
-                        "no kubeconfig was found; set KUBECONFIG or give --kubeconfig FILE".to_owned(),
-                    )
-                })
-            }
-            Err(error) => Err(unusable(&error)),
-        }
+        let flag = |name: &str, value: &str| format!(" --{name}={}", quoted(value));
+        let mut flags = format!("-n {}", host.namespace);
+        flags.extend(self.context.iter().map(|context| flag("context", context)));
+        flags.extend(self.kubeconfig.iter().map(|file| flag("kubeconfig", &file.to_string_lossy())));
+        flags.extend(self.impersonated.iter().map(|user| flag(AS_USER, user)));
+        flags.extend(self.as_group.iter().map(|group| flag("as-group", group)));
+        flags
     }
 }
 
-fn unusable(error: &KubeconfigError) -> Problem {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "kube's enum depends on its features")]
-    Problem::Usage(match error {
-        KubeconfigError::LoadContext(name) if name.is_empty() => no_context(),
-        KubeconfigError::CurrentContextNotSet => no_context(),
-        KubeconfigError::LoadContext(name) => {
-            format!("the kubeconfig has no context {name}; see `kubectl config get-contexts`")
-        }
-        KubeconfigError::ReadConfig(source, file) => {
-            format!("the kubeconfig {} cannot be read: {source}", file.display())
-        }
-        // Only the first line is shown, because the next ones quote the file with its tokens.
-        other => {
-            let text = other.to_string();
-            format!("the kubeconfig cannot be used: {}", text.lines().next().unwrap_or_default())
-        }
-    })
-}
-
-fn no_context() -> String {
-    "the kubeconfig has no current context; give --context, or set one with `kubectl config use-context`"
-        .to_owned()
+/// A URL without its user and password.
+fn shown(url: &Uri) -> String {
+    let address = url.authority().and_then(|all| all.as_str().rsplit('@').next()).unwrap_or_default();
+    format!("{}://{address}{}", url.scheme_str().unwrap_or_default(), url.path().trim_end_matches('/'))
 }
 
 impl Host {

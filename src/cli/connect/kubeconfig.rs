@@ -1,0 +1,134 @@
+//! Finds the cluster and the user as kubectl does. kube's own loader refuses lists and proxies that kubectl accepts.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use http::Uri;
+use kube::config::{Cluster, Config, ExecAuthCluster, Kubeconfig, KubeconfigError};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+use super::proxy;
+use crate::problem::Problem;
+
+/// What the flags say.
+#[derive(Clone, Debug)]
+pub(super) struct Selection {
+    pub(super) file: Option<PathBuf>,
+    pub(super) context: Option<String>,
+}
+
+impl Selection {
+    /// The service account of a Pod is used only if nothing names another cluster.
+    pub(super) fn load(&self) -> Result<Config, Problem> {
+        if let Some(file) = &self.file {
+            let missing = || Problem::Usage(format!("the kubeconfig {} does not exist", file.display()));
+            return self.select(&read(file)?.ok_or_else(missing)?);
+        }
+        let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
+        if !listed.is_empty() {
+            let missing = || Problem::Usage(format!("no file in KUBECONFIG exists: {}", listed.display()));
+            return self.select(&merge(std::env::split_paths(&listed))?.ok_or_else(missing)?);
+        }
+        if let Some(kubeconfig) = merge(std::env::home_dir().map(|home| home.join(".kube/config")))? {
+            return self.select(&kubeconfig);
+        }
+        Config::incluster().ok().filter(|_| self.context.is_none()).ok_or_else(|| {
+            Problem::Usage("no kubeconfig was found; set KUBECONFIG or give --kubeconfig FILE".to_owned())
+        })
+    }
+
+    fn select(&self, kubeconfig: &Kubeconfig) -> Result<Config, Problem> {
+        let name = self.context.as_ref().filter(|name| !name.is_empty());
+        let Some(name) = name.or(kubeconfig.current_context.as_ref()) else {
+            return Err(lacks(
+                "current context; give --context, or set one with `kubectl config use-context`",
+            ));
+        };
+        let context = kubeconfig.contexts.iter().find(|one| one.name == *name);
+        let Some(context) = context.and_then(|one| one.context.as_ref()) else {
+            return Err(lacks(&format!("context {name}; see `kubectl config get-contexts`")));
+        };
+        let cluster = kubeconfig.clusters.iter().find(|one| one.name == context.cluster);
+        let Some(cluster) = cluster.and_then(|one| one.cluster.as_ref()) else {
+            return Err(lacks(&format!("cluster {}, which its context {name} names", context.cluster)));
+        };
+        let user = kubeconfig.auth_infos.iter().find(|one| Some(&one.name) == context.user.as_ref());
+        let mut user = user.and_then(|one| one.auth_info.clone()).unwrap_or_default();
+
+        let details = ExecAuthCluster::try_from(cluster).map_err(|error| unusable(&error))?;
+        let has_certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
+        let uses_tls = has_certificate
+            || details.certificate_authority_data.is_some()
+            || cluster.insecure_skip_tls_verify == Some(true);
+        let Some(server) = server(cluster, uses_tls) else {
+            return Err(lacks(&format!("valid URL as the server of its cluster {}", context.cluster)));
+        };
+        let mut config = Config::new(server);
+        if let Some(namespace) = context.namespace.clone().filter(|namespace| !namespace.is_empty()) {
+            config.default_namespace = namespace;
+        }
+        config.root_cert = details.certificate_authority_data.as_deref().map(certificates).transpose()?;
+        config.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or_default();
+        config.tls_server_name.clone_from(&cluster.tls_server_name);
+        config.proxy_url =
+            proxy::choose(&config.cluster_url, cluster.proxy_url.as_deref(), |name| std::env::var(name).ok())?;
+        if let Some(plugin) = user.exec.as_mut().filter(|plugin| plugin.provide_cluster_info) {
+            plugin.cluster = Some(details);
+        }
+        config.auth_info = user;
+        Ok(config)
+    }
+}
+
+/// The files that exist, of which the first wins; `None` if there is none.
+fn merge(files: impl IntoIterator<Item = PathBuf>) -> Result<Option<Kubeconfig>, Problem> {
+    let mut merged: Option<Kubeconfig> = None;
+    for file in files {
+        if let Some(next) = read(&file)? {
+            merged = Some(merged.unwrap_or_default().merge(next).map_err(|error| unusable(&error))?);
+        }
+    }
+    Ok(merged)
+}
+
+fn read(file: &Path) -> Result<Option<Kubeconfig>, Problem> {
+    let name = file.display();
+    match Kubeconfig::read_from(file) {
+        Ok(mut kubeconfig) => {
+            // kubectl writes this for a file without a current context.
+            kubeconfig.current_context.take_if(|context| context.is_empty());
+            Ok(Some(kubeconfig))
+        }
+        Err(KubeconfigError::ReadConfig(error, _)) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(KubeconfigError::ReadConfig(error, _)) => {
+            Err(Problem::Usage(format!("the kubeconfig {name} cannot be read: {error}")))
+        }
+        // The parser's message quotes the file, with its tokens.
+        Err(KubeconfigError::Parse(error)) => {
+            let line = error.location().map(|at| format!(" in line {}", at.line())).unwrap_or_default();
+            Err(Problem::Usage(format!("the kubeconfig {name} is invalid{line}; correct it")))
+        }
+        Err(error) => Err(unusable(&error)),
+    }
+}
+
+fn server(cluster: &Cluster, uses_tls: bool) -> Option<Uri> {
+    let server = cluster.server.as_deref()?;
+    let scheme = if uses_tls { "https" } else { "http" };
+    let url = if server.contains("://") { server.to_owned() } else { format!("{scheme}://{server}") };
+    url.parse().ok().filter(|url: &Uri| url.host().is_some_and(|host| !host.is_empty()))
+}
+
+fn certificates(pem: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
+    let all: Vec<_> = CertificateDer::pem_slice_iter(pem).flatten().map(|one| one.to_vec()).collect();
+    if all.is_empty() { Err(lacks("PEM certificate in its certificate-authority")) } else { Ok(all) }
+}
+
+fn lacks(what: &str) -> Problem {
+    Problem::Usage(format!("the kubeconfig has no {what}"))
+}
+
+fn unusable(error: &KubeconfigError) -> Problem {
+    Problem::Usage(format!("the kubeconfig cannot be used: {error}"))
+}

@@ -1,0 +1,194 @@
+//! Credentials that a program provides and that expire: exec plugins and OIDC.
+//!
+//! kube would run a plugin three times for one client and quote its arguments, variables and output in errors. And it would not store
+//! a new refresh token, after which kubectl's own is no longer valid.
+
+use std::io::IsTerminal as _;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use http::Request;
+use jiff::Timestamp;
+use kube::client::Body;
+use kube::config::{AuthInfo, ExecConfig, ExecInteractiveMode};
+use kube::{Client, Config};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::io::AsyncReadExt as _;
+use tokio::process::Command;
+use tokio::sync::Mutex;
+use tower::BoxError;
+
+use super::kubeconfig::Selection;
+use super::proxy;
+use crate::problem::Problem;
+
+/// A person may have to log in with a browser.
+const DEADLINE: Duration = Duration::from_mins(10);
+const LONGEST_OUTPUT: u64 = 1 << 20;
+
+enum Source {
+    Plugin(Box<ExecConfig>),
+    Oidc(Selection),
+}
+
+/// The status of an ExecCredential.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Credentials {
+    token: Option<String>,
+    client_certificate_data: Option<String>,
+    client_key_data: Option<String>,
+    expiration_timestamp: Option<Timestamp>,
+}
+
+/// A client that logs in now, and again when its credentials have expired.
+pub(super) async fn client(mut config: Config, selection: Selection) -> Result<Client, Problem> {
+    let Some(source) = Source::take(&mut config.auth_info, selection) else { return plain(config) };
+    let current = Mutex::new(source.log_in(&config).await?);
+    let namespace = config.default_namespace.clone();
+    let shared = Arc::new((source, config, current));
+    let send = move |request: Request<Body>| {
+        let shared = Arc::clone(&shared);
+        async move {
+            let (source, config, current) = &*shared;
+            let client = {
+                let mut current = current.lock().await;
+                if has_expired(current.1) {
+                    *current = source.log_in(config).await?;
+                }
+                current.0.clone()
+            };
+            Ok::<_, BoxError>(client.send(request).await?)
+        }
+    };
+    Ok(Client::new(tower::service_fn(send), namespace))
+}
+
+fn plain(config: Config) -> Result<Client, Problem> {
+    proxy::client(config).map_err(|error| {
+        if let kube::Error::Auth(error) = &error {
+            return Problem::login(error);
+        }
+        Problem::Other(format!("the kubeconfig cannot be used: {error}"))
+    })
+}
+
+fn has_expired(at: Option<Timestamp>) -> bool {
+    at.is_some_and(|at| at <= Timestamp::now())
+}
+
+impl Source {
+    /// Removes it from the user, so that kube does not use it. As in kubectl, fixed credentials win over a plugin.
+    fn take(user: &mut AuthInfo, selection: Selection) -> Option<Self> {
+        let plugin = user.exec.take();
+        if user.auth_provider.take_if(|provider| provider.name == "oidc").is_some() {
+            return Some(Self::Oidc(selection));
+        }
+        let fixed = [&user.token_file, &user.username, &user.client_certificate, &user.client_certificate_data];
+        let has_fixed = user.token.is_some() || fixed.into_iter().flatten().any(|text| !text.is_empty());
+        plugin.filter(|_| !has_fixed).map(|plugin| Self::Plugin(Box::new(plugin)))
+    }
+
+    /// A client with new credentials, and when these expire.
+    async fn log_in(&self, config: &Config) -> Result<(Client, Option<Timestamp>), Problem> {
+        let credentials = async {
+            match self {
+                Self::Plugin(plugin) => run(plugin).await,
+                Self::Oidc(selection) => id_token(selection).await,
+            }
+        };
+        let credentials = tokio::time::timeout(DEADLINE, credentials).await.map_err(|_| {
+            Problem::Late(format!("the login to Kubernetes did not end within {} s", DEADLINE.as_secs()))
+        })??;
+        let mut config = config.clone();
+        let (user, encode) = (&mut config.auth_info, |pem: String| STANDARD.encode(pem));
+        user.token = credentials.token.map(Into::into);
+        if let Some((certificate, key)) = credentials.client_certificate_data.zip(credentials.client_key_data) {
+            user.client_certificate_data = Some(encode(certificate));
+            user.client_key_data = Some(encode(key).into());
+        }
+        Ok((plain(config)?, credentials.expiration_timestamp))
+    }
+}
+
+/// The plugin's own messages go to the terminal. An error names only its program.
+async fn run(plugin: &ExecConfig) -> Result<Credentials, Problem> {
+    #[derive(Deserialize)]
+    struct ExecCredential {
+        status: Credentials,
+    }
+    let program = plugin.command.as_deref().unwrap_or_default();
+    let failed = |what: String| Problem::Other(format!("the kubeconfig's login plugin {program} {what}"));
+    let interactive =
+        plugin.interactive_mode != Some(ExecInteractiveMode::Never) && std::io::stdin().is_terminal();
+    if !interactive && plugin.interactive_mode == Some(ExecInteractiveMode::Always) {
+        return Err(failed("needs a terminal as its standard input".to_owned()));
+    }
+    let spec = json!({"interactive": interactive, "cluster": plugin.cluster});
+    let request = json!({"apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec});
+    let mut child = Command::new(program)
+        .args(plugin.args.iter().flatten())
+        .envs(plugin.env.iter().flatten().filter_map(|variable| variable.get("name").zip(variable.get("value"))))
+        .env("KUBERNETES_EXEC_INFO", request.to_string())
+        .stdin(if interactive { Stdio::inherit() } else { Stdio::null() })
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .map_err(|error| {
+            let hint = plugin.install_hint.as_deref().map_or("Install it", str::trim);
+            failed(format!("cannot be started: {error}. {hint}"))
+        })?;
+    let mut output = Vec::new();
+    let ended = async {
+        if let Some(stdout) = child.stdout.take() {
+            stdout.take(LONGEST_OUTPUT).read_to_end(&mut output).await?;
+        }
+        child.wait().await
+    };
+    let status = ended.await.map_err(|error| failed(format!("cannot be read: {error}")))?;
+    if !status.success() {
+        return Err(failed(format!("has failed ({status}); log in again")));
+    }
+    let credentials = serde_saphyr::from_slice(&output).ok().map(|all: ExecCredential| all.status);
+    credentials
+        .filter(|one| one.token.is_some() || one.client_certificate_data.is_some() && one.client_key_data.is_some())
+        .ok_or_else(|| failed("has printed no ExecCredential with a token or a certificate".to_owned()))
+}
+
+/// kubectl refreshes an expired token before any request, and stores the new ones in the kubeconfig.
+async fn id_token(selection: &Selection) -> Result<Credentials, Problem> {
+    if let Some(valid) = stored_id_token(selection)? {
+        return Ok(valid);
+    }
+    let mut kubectl = Command::new("kubectl");
+    kubectl.args(["get", "--raw=/version", "--request-timeout=30s"]);
+    kubectl.args(selection.context.iter().flat_map(|context| ["--context", context]));
+    kubectl.args(selection.file.iter().flat_map(|file| ["--kubeconfig".as_ref(), file.as_os_str()]));
+    let ended = kubectl.stdin(Stdio::null()).kill_on_drop(true).output().await;
+    stored_id_token(selection)?.ok_or_else(|| {
+        let what = match ended {
+            Ok(_) => "kubectl could not refresh it; log in again".to_owned(),
+            Err(error) => format!("kubectl, which refreshes it, cannot be started: {error}"),
+        };
+        Problem::Forbidden(format!("the OIDC token in the kubeconfig has expired, and {what}"))
+    })
+}
+
+fn stored_id_token(selection: &Selection) -> Result<Option<Credentials>, Problem> {
+    let provider = selection.load()?.auth_info.auth_provider;
+    let token = provider.and_then(|mut provider| provider.config.remove("id-token"));
+    let Some(token) = token.filter(|token| !token.is_empty()) else { return Ok(None) };
+    let expires = expiry(&token);
+    let valid = Credentials { token: Some(token), expiration_timestamp: expires, ..Credentials::default() };
+    Ok(Some(valid).filter(|_| !has_expired(expires)))
+}
+
+/// The claim `exp` of a JSON Web Token.
+fn expiry(token: &str) -> Option<Timestamp> {
+    let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
+    Timestamp::from_second(serde_json::from_slice::<Value>(&claims).ok()?.get("exp")?.as_i64()?).ok()
+}
