@@ -155,7 +155,7 @@ async fn saves(plan: &Plan, folder: &Path, table: &mut Table) {
         against_theirs.push((theirs, ours));
     }
     table.compare("99th percentile of puts during it, against no backup, ms", &against_none, MEANWHILE);
-    table.compare("the same against a backup by `etcdctl`, ms", &against_theirs, MEANWHILE);
+    table.compare("p99 of puts during it, against a backup by `etcdctl`, ms", &against_theirs, MEANWHILE);
 }
 
 /// From a backup in a folder to a member that serves it. Both sides copy it first, as from a store.
