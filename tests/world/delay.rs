@@ -19,6 +19,7 @@ pub(crate) enum Excuse {
     ClusterRecreated,
     ClusterWoken,
     DamageFound,
+    DataReplaced,
     FormatRaised,
     GoalChanged,
     LeaderChanged,

@@ -224,10 +224,14 @@ fn before_record(world: &mut World, request: &Request) {
     let is_unrecorded = |cluster: &&Value| cluster["status"]["clusterID"].is_null();
     let is_of_former = world.cluster().is_some_and(|cluster| *owner != uid_of(cluster))
         && cluster_as_read(world).is_some_and(|read| !is_unrecorded(&read));
+    // No precondition stops the creation of a Pod after a restore. Without the former peers its member answers no client.
+    let as_read = world.reads.since(&Read::Observation).first().and_then(|then| Truth::of(then));
+    let lacks_quorum = request.method == "POST" && as_read.is_some_and(|truth| truth.voters.len() > 1);
     if world.cluster().as_ref().is_some_and(is_unrecorded)
         && request.kind == "Pod"
         && request.body["metadata"]["labels"]["quorate.dev/role"] == "voter"
         && !count_if(world, Excuse::ClusterRecreated, is_of_former)
+        && !count_if(world, Excuse::DataReplaced, lacks_quorum)
     {
         world.violate("I-12 record first", "lets clients in before the cluster is on record");
     }

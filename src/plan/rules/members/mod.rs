@@ -171,8 +171,14 @@ impl<'a> Instance<'a> {
         Some(known && votes && !is_another && is_compared && !is_withdrawn && is_up)
     }
 
-    /// Whether its new Pod gets the Service's label at once, so that only its readiness decides. The guard starts nothing on it but
-    /// this recorded voter.
+    /// The Pod of such a member gets the Service's label only by a patch, which names its UID. A request that creates a Pod has no
+    /// precondition: if it arrived after a restore, this member would serve its former data.
+    fn has_quorum_alone(&self) -> bool {
+        self.inputs.observed.record.voters(&self.inputs.desired.name) == 1
+    }
+
+    /// Whether its new Pod gets the Service's label before it answers, so that only its readiness decides. The guard starts nothing on
+    /// it but this recorded voter.
     fn serves_from_start(&self, volume: &Volume) -> bool {
         let record = &self.inputs.observed.record;
         let recorded = record.cluster_id.zip(record.members.get(self.name).copied());
@@ -229,7 +235,8 @@ fn label(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
     if member.leaves && member.listed.is_some_and(|listed| !listed.healthy) {
         return;
     }
-    let serves = member.serves(volume).unwrap_or(pod.voter_label);
+    let starts_alone = member.has_quorum_alone() && !member.leaves && member.serves_from_start(volume);
+    let serves = member.serves(volume).unwrap_or(pod.voter_label || starts_alone);
     let counts = pod.in_budget || member.must_be_counted();
     if (serves, counts) != (pod.voter_label, pod.in_budget) {
         let manifest = pods::role_labels(member.inputs.desired, member.name, pod, serves, counts);
@@ -392,7 +399,7 @@ fn create(member: &Instance, volume: &Volume, plan: &mut Plan) {
             replaces: replacement::Running::waiting_for(observed, volume).map(|running| running.name),
             database_bytes: member.database_bytes().filter(|_| volume.incarnation > 0),
             votes: !member.joins,
-            serves: member.serves_from_start(volume),
+            serves: member.serves_from_start(volume) && !member.has_quorum_alone(),
             is_template: false,
             volume_bytes: volume.bytes(),
             placed: volume.bound,
