@@ -4,7 +4,6 @@
 //! same content, so an interrupted run continues where it stopped. The result of each part is written to `docs/full.md`
 //! at once.
 
-use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -15,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::parts::{self, PARTS, Part};
-use crate::process::{command, finish, stop_flag};
+use crate::process::{self, command, finish, stop_flag};
 use crate::programs::{cache, checkout, hex, short};
 use crate::setup;
 use crate::tally::Tally;
@@ -29,7 +28,6 @@ struct Outcome {
     passed: u64,
     failed: u64,
     seconds: u64,
-    numbers: Vec<String>,
 }
 
 /// Runs all parts that have not passed yet, or those of one name.
@@ -63,9 +61,10 @@ pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
         tally.ended(result);
         let (passed, failed) = tally.sums();
         let seconds = begun.elapsed().as_secs();
-        let outcome = Outcome { passed, failed, seconds, numbers: tally.measured };
+        let outcome = Outcome { passed, failed, seconds };
+        whole.measured.extend(tally.measured);
         whole.failures.extend(tally.failures);
-        record(name, part.shows, &outcome)?;
+        record(name, &outcome)?;
         whole.count(name, outcome.time(), outcome.counts());
         if failed == 0 {
             remember(&memory.join(name), &outcome)?;
@@ -115,44 +114,36 @@ fn remember(memory: &Path, outcome: &Outcome) -> Result<()> {
     write(memory, &serde_json::to_string(outcome)?)
 }
 
-/// Writes a part's row into the document and keeps the other rows.
-fn record(name: &str, shows: &str, outcome: &Outcome) -> Result<()> {
+/// Writes a part's result into the document and keeps the others.
+fn record(name: &str, Outcome { passed, failed, seconds }: &Outcome) -> Result<()> {
     let path = checkout()?.join(DOCUMENT);
     let before = fs::read_to_string(&path).unwrap_or_default();
-    write(&path, &document(&before, name, &row(name, shows, outcome)))
+    let (date, emphasis) = (process::run(&["date", "--utc", "+%F"])?, if *failed == 0 { "" } else { "**" });
+    let result = format!("{emphasis}{passed} passed, {failed} failed{emphasis}");
+    write(&path, &document(&before, name, &format!("{} | {result} | {}", date.trim(), seconds.div_ceil(60))))
 }
 
-fn document(before: &str, name: &str, row: &str) -> String {
-    let mut text = HEAD.to_owned();
-    for part in PARTS.iter().map(|part| part.name) {
-        let old = before.lines().find(|line| line.starts_with(&format!("| {part} |")));
-        let line = if part == name { Some(row) } else { old };
-        if let Some(line) = line {
-            text += line;
-            text.push('\n');
-        }
-    }
-    text
+/// `result` has the last three cells of the part `name`.
+fn document(before: &str, name: &str, result: &str) -> String {
+    let row = |part: &Part| {
+        let begin = format!("| {} | ", part.name);
+        let old =
+            before.lines().find_map(|line| line.strip_prefix(&begin)?.strip_suffix(" |")?.split_once(" | "));
+        let result = if part.name == name { result } else { old.map_or(NO_RESULT, |(_, result)| result) };
+        format!("{begin}{} | {result} |\n", part.shows)
+    };
+    HEAD.to_owned() + &PARTS.iter().map(row).collect::<String>()
 }
 
+const NO_RESULT: &str = "- | none recorded | -";
 const HEAD: &str = "\
 # Results of the long tests
 
-Written by `cargo verify --full`, a row as soon as its part has ended; do not edit. All on 2 cores.
+The last run of each part, on two cores. `cargo verify --full --part NAME` rewrites its row, and prints what it has measured.
 
-| part | what it showed | numbers | seconds |
-|---|---|---|---|
+| part | what it shows | date | result | minutes |
+|---|---|---|---|---|
 ";
-
-fn row(name: &str, shows: &str, outcome: &Outcome) -> String {
-    let Outcome { passed, failed, seconds, numbers } = outcome;
-    let mut told = format!("{passed} passed, {failed} failed");
-    for number in numbers {
-        write!(told, "; {}", number.replace('|', "\\|")).unwrap_or_default();
-    }
-    let shows = if *failed == 0 { shows.to_owned() } else { format!("**failed**: {shows}") };
-    format!("| {name} | {shows} | {told} | {seconds} |")
-}
 
 fn write(path: &Path, text: &str) -> Result<()> {
     let draft: PathBuf = path.with_extension("draft");
@@ -165,19 +156,19 @@ fn write(path: &Path, text: &str) -> Result<()> {
 mod tests {
     use super::*;
 
-    const FIRST: &str = "thorough-tests";
+    #[test]
+    fn a_new_result_replaces_the_old_one_and_keeps_the_others() {
+        let first = document(&document("", "kind", "a | b | 1"), "buckets", "c | d | 2");
+        let second = document(&first, "kind", "e | f | 3");
+        let end =
+            |name: &str, end: &str| second.lines().any(|row| row.starts_with(name) && row.ends_with(end));
+        assert!(end("| kind |", " | e | f | 3 |") && end("| buckets |", " | c | d | 2 |"), "{second}");
+        assert_eq!(second.matches(NO_RESULT).count(), PARTS.len() - 2);
+    }
 
     #[test]
-    fn a_new_row_replaces_the_old_one_and_keeps_the_others() {
-        let outcome = |failed| Outcome { passed: 3, failed, seconds: 40, numbers: vec!["a | b".to_owned()] };
-        let first = document("", "many-at-once", &row("many-at-once", "shown", &outcome(0)));
-        assert!(first.ends_with("| many-at-once | shown | 3 passed, 0 failed; a \\| b | 40 |\n"), "{first}");
-        let second = document(&first, FIRST, &row(FIRST, "all", &outcome(1)));
-        let rows: Vec<&str> = second.lines().skip_while(|line| !line.starts_with("|---")).skip(1).collect();
-        assert_eq!(rows.len(), 2);
-        assert!(rows[0].starts_with("| thorough-tests | **failed**: all | 3 passed, 1 failed"), "{second}");
-        assert!(rows[1].starts_with("| many-at-once | shown |"), "{second}");
-        let third = document(&second, FIRST, &row(FIRST, "all", &outcome(0)));
-        assert_eq!(third.lines().count(), second.lines().count());
+    fn the_document_has_every_part() {
+        let page = fs::read_to_string(checkout().unwrap().join(DOCUMENT)).unwrap();
+        assert_eq!(page, document(&page, "", ""), "left: {DOCUMENT}, right: what it should be");
     }
 }
