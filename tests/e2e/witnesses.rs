@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
+use etcd_client::{Compare, CompareOp, Txn, TxnOp};
 use futures::StreamExt;
 use quorate::api::cluster::{EtcdClusterStatus, MemberStatus};
 use quorate::api::condition::{DATA_CONSISTENT, STALLED, is_true};
@@ -70,6 +71,12 @@ async fn decide(story: &Story, damaged: &MemberStatus, good: &MemberStatus) {
     let run = |words: Vec<String>| {
         quorate(&words.iter().map(String::as_str).chain(["-n", &story.namespace]).collect::<Vec<_>>())
     };
+    if !full() {
+        let store = tempfile::tempdir().unwrap();
+        let save = ["backup", "save", "main", store.path().to_str().unwrap(), "--keep=1"];
+        let (code, said, errors) = run(save.map(str::to_owned).into());
+        assert!(code == Some(1) && said.contains("data differ"), "{said}{errors}");
+    }
     let mut results = deciding_a_tie(&good.name).into_iter().map(run);
     let (_, listed, errors) = results.next().unwrap();
     assert!(
@@ -136,6 +143,33 @@ async fn a_replacement_does_not_spread_a_leaders_damage() {
     story("witness", async |story| {
         create(story, 1).await;
         case(story, "leader", Change::Replacement, false).await;
+    })
+    .await;
+}
+
+/// No member restarts, so only the check of the revisions can find it before the next hourly comparison.
+#[tokio::test]
+async fn a_member_that_has_diverged_and_missed_a_compaction_is_found_within_a_minute() {
+    story_alone("diverged", async |story| {
+        create(story, 1).await;
+        let before = verified(story, 3, &[]).await;
+        let damaged = before.members.iter().find(|member| member.role == "follower").unwrap();
+        change_value_unnoticed(story, &damaged.name).await;
+        let mut etcd = story.etcd(before.leader.as_ref().unwrap()).await;
+        let is_intact = Compare::value("/balance0", CompareOp::Equal, "acknowledged");
+        let write = Txn::new().when([is_intact]).and_then([TxnOp::put("/lock", "taken", None)]);
+        let revision = etcd.txn(write).await.unwrap().header().unwrap().revision();
+        let begun = Instant::now();
+        etcd.compact(revision, None).await.unwrap();
+        let status = until(story, "the difference is found", |status| status.dispute.is_some()).await;
+        let seconds = begun.elapsed().as_secs();
+        assert_eq!(status.dispute.unwrap().subject, "revisions");
+        // The time that the check itself takes on a busy machine comes on top.
+        assert!(seconds < 90, "{seconds} s");
+        for member in verified(story, 3, &[damaged]).await.members {
+            assert_eq!(story.count(&member.name, "/lock").await, 1, "{}", member.name);
+        }
+        measured(&format!("revisions that differ: found after {seconds} s"));
     })
     .await;
 }
