@@ -443,7 +443,7 @@ spec:
                     description: >-
                       Number of guests when they are complete, from 1 to 9. With Give no member
                       leaves before so many are healthy.
-                    format: uint8
+                    format: int32
                     maximum: 9.0
                     minimum: 1.0
                     type: integer
@@ -3758,7 +3758,7 @@ spec:
                 type: integer
               plainPeerPort:
                 description: "Port of the members' peer URLs without TLS, while any has one: 2380 as in tls.mode Disabled, or 2382 beside TLS."
-                format: uint16
+                format: int32
                 maximum: 65535.0
                 minimum: 0.0
                 nullable: true

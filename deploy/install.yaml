@@ -443,7 +443,7 @@ spec:
                     description: >-
                       Number of guests when they are complete, from 1 to 9. With Give no member
                       leaves before so many are healthy.
-                    format: uint8
+                    format: int32
                     maximum: 9.0
                     minimum: 1.0
                     type: integer
@@ -3758,7 +3758,7 @@ spec:
                 type: integer
               plainPeerPort:
                 description: "Port of the members' peer URLs without TLS, while any has one: 2380 as in tls.mode Disabled, or 2382 beside TLS."
-                format: uint16
+                format: int32
                 maximum: 65535.0
                 minimum: 0.0
                 nullable: true
@@ -7295,13 +7295,11 @@ spec:
               app.kubernetes.io/component: operator
       containers:
         - name: operator
+          # The operator reads this from its Pod, for the guard, agents and backups.
           image: ghcr.io/quorate/quorate:v0.2.0
           imagePullPolicy: IfNotPresent
           args: [operator]
           env:
-            # The guard comes from the operator's own image.
-            - name: QUORATE_IMAGE
-              value: ghcr.io/quorate/quorate:v0.2.0
             - name: POD_NAME
               valueFrom:
                 fieldRef:
@@ -7357,7 +7355,8 @@ spec:
       resourceRules:
         - apiGroups: [coordination.k8s.io]
           resources: [leases]
-          namespaces: ["quorate-system"]
+          # The operator has only one lease, and kustomize cannot change a namespace in a list.
+          namespaces: ["*"]
           verbs: [get, create, update]
 
 ---

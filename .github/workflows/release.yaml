@@ -27,7 +27,7 @@ jobs:
           docker build --build-arg VERSION="$GITHUB_REF_NAME" --build-arg REVISION="$GITHUB_SHA" \
             --tag "$IMAGE:$GITHUB_REF_NAME-${{ matrix.architecture }}" .
           docker push "$IMAGE:$GITHUB_REF_NAME-${{ matrix.architecture }}"
-      # The image's program is static, so it is the command line, too.
+      # The image's program is the command line, too. It needs glibc 2.36 or newer.
       - run: |
           docker cp "$(docker create "$IMAGE:$GITHUB_REF_NAME-${{ matrix.architecture }}"):/usr/local/bin/quorate" kubectl-quorate
           tar --create --gzip --file "kubectl-quorate-linux-${{ matrix.architecture }}.tar.gz" kubectl-quorate LICENSE

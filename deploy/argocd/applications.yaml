@@ -37,9 +37,9 @@ spec:
   project: default
   source:
     # Your own repository, with a directory of EtcdClusters.
-    repoURL: https://github.com/quorate/quorate
+    repoURL: https://git.example/platform/etcd
     targetRevision: main
-    path: deploy/examples
+    path: ./clusters
   destination:
     server: https://kubernetes.default.svc
     namespace: etcd

@@ -899,6 +899,7 @@ pub struct EtcdClusterStatus {
     pub handover: Option<HandoverStatus>,
     /// Port of the members' peer URLs without TLS, while any has one: 2380 as in tls.mode Disabled, or 2382 beside TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "int32"))]
     pub plain_peer_port: Option<u16>,
     /// Services for which the operator may have created an EndpointSlice.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

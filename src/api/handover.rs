@@ -40,7 +40,7 @@ pub struct HandoverSpec {
     #[x_kube(validation = rules::are_urls("handover.peers"))]
     pub peers: Vec<String>,
     /// Number of guests when they are complete, from 1 to 9. With Give no member leaves before so many are healthy.
-    #[schemars(range(min = 1, max = 9))]
+    #[schemars(range(min = 1, max = 9), extend("format" = "int32"))]
     pub voters: u8,
     /// Secret in this namespace with the username and password of the guests' root. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]

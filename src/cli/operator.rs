@@ -2,12 +2,20 @@
 
 use std::net::SocketAddr;
 use std::str::FromStr;
+use std::time::Duration;
 
 use anyhow::Context as _;
+use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
 use quorate_operator::run::{OperatorConfig, run};
 use quorate_plan::installation::{ETCD_REPOSITORY, Installation};
 
 use crate::{Exit, logging};
+
+/// The operator's container in the chart.
+const CONTAINER: &str = "operator";
+/// Below the 30 s after which the liveness probe would end the operator without a message.
+const DEADLINE: Duration = Duration::from_secs(15);
 
 /// Arguments of `operator`.
 #[derive(clap::Args, Debug)]
@@ -24,9 +32,9 @@ pub(crate) struct Arguments {
     /// Name of this replica in the lease; default: the host name.
     #[arg(long, env = "POD_NAME", value_name = "NAME")]
     identity: Option<String>,
-    /// Image of this program, for the guard in members and for the agents of mirrors.
-    #[arg(long, env = "QUORATE_IMAGE", value_name = "IMAGE")]
-    image: String,
+    /// Image of this program, for the guard in members and for the agents of mirrors; default: that of its own Pod.
+    #[arg(long, env = "QUORATE_IMAGE", value_name = "IMAGE", required_unless_present = "identity")]
+    image: Option<String>,
     /// User ID and group ID of members and agents, unless their spec sets one; "none": the namespace's own, as on
     /// OpenShift.
     #[arg(long, env = "QUORATE_RUN_AS_USER", value_name = "ID", default_value = "65532")]
@@ -87,16 +95,6 @@ impl FromStr for Group {
 /// Runs the operator until it gets a signal to stop, or loses its lease.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { namespaces, listen, lease_namespace, identity, log_format, .. } = arguments;
-    let User(user) = arguments.run_as_user;
-    let groups = [("runAsGroup", arguments.run_as_group), ("fsGroup", arguments.fs_group)];
-    let installation = Installation {
-        image: arguments.image,
-        user,
-        groups: groups.into_iter().filter_map(|(field, group)| Some((field, group?.0))).collect(),
-        etcd_repository: arguments.etcd_repository,
-        etcd_tag_prefix: arguments.etcd_tag_prefix,
-        pull_secrets: named(arguments.pull_secrets),
-    };
     logging::start(log_format)?;
     let lease_namespace = match lease_namespace {
         Some(namespace) => namespace,
@@ -106,9 +104,37 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         Some(identity) => identity,
         None => host_name()?,
     };
+    let image = match arguments.image {
+        Some(image) => image,
+        None => own_image(&lease_namespace, &identity).await?,
+    };
+    let User(user) = arguments.run_as_user;
+    let groups = [("runAsGroup", arguments.run_as_group), ("fsGroup", arguments.fs_group)];
+    let installation = Installation {
+        image,
+        user,
+        groups: groups.into_iter().filter_map(|(field, group)| Some((field, group?.0))).collect(),
+        etcd_repository: arguments.etcd_repository,
+        etcd_tag_prefix: arguments.etcd_tag_prefix,
+        pull_secrets: named(arguments.pull_secrets),
+    };
     run(OperatorConfig { namespaces: named(namespaces), listen, lease_namespace, identity, installation })
         .await?;
     Ok(Exit::Done)
+}
+
+/// So one override of the operator's image, as by kustomize or an admission policy, reaches all Pods that it creates.
+async fn own_image(namespace: &str, name: &str) -> anyhow::Result<String> {
+    let read = async {
+        let pods: Api<Pod> = Api::namespaced(kube::Client::try_default().await?, namespace);
+        let containers =
+            tokio::time::timeout(DEADLINE, pods.get(name)).await??.spec.unwrap_or_default().containers;
+        let own = containers.into_iter().find(|container| container.name == CONTAINER);
+        own.and_then(|container| container.image).with_context(|| format!("it has no container {CONTAINER}"))
+    };
+    read.await.with_context(|| {
+        format!("cannot read the operator's image from its Pod {namespace}/{name}; permit that, or set QUORATE_IMAGE")
+    })
 }
 
 /// Removes empty names, as from `env: {value: ""}` in a manifest.

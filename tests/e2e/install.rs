@@ -6,7 +6,24 @@ use kube::api::{DeleteParams, ListParams};
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use crate::support::{eventually, pod_is_ready, quorate, story};
+use crate::support::{eventually, kubectl, pod_is_ready, quorate, story};
+
+#[test]
+fn an_overlay_changes_the_image_and_the_namespace_everywhere() {
+    let overlay = tempfile::tempdir().unwrap();
+    let path = overlay.path().canonicalize().unwrap();
+    // kustomize refuses an absolute path.
+    let base =
+        format!("{}{}/deploy", "../".repeat(path.components().count() - 1), env!("CARGO_MANIFEST_DIR"));
+    let image = json!({"name": "ghcr.io/quorate/quorate", "newName": "registry.example/q"});
+    let kustomization = json!({"resources": [base], "namespace": "elsewhere", "images": [image]});
+    std::fs::write(path.join("kustomization.yaml"), kustomization.to_string()).unwrap();
+    let rendered = kubectl(&["kustomize", path.to_str().unwrap()]);
+    let is_unchanged = |line: &&str| line.contains("quorate-system") || line.contains("ghcr.io");
+    let unchanged: Vec<&str> = rendered.lines().filter(is_unchanged).map(str::trim).collect();
+    assert_eq!(unchanged, ["name: quorate-lease-quorate-system"]);
+    assert!(rendered.contains("image: registry.example/q:"));
+}
 
 #[tokio::test]
 async fn a_new_object_is_in_progress_before_the_operator_has_seen_it() {

@@ -240,13 +240,14 @@ fn operator_members_and_agents_keep_to_the_same_architectures() {
 
 #[test]
 #[ignore = "needs Helm"]
-fn operator_and_guard_come_from_one_image() {
+fn the_image_is_named_once() {
     let deployment = objects(&["--set=image.repository=registry.example/q,image.tag=v9"])
         .remove("Deployment quorate-system quorate-operator")
         .unwrap();
     let container = deployment.pointer("/spec/template/spec/containers/0").unwrap();
     assert_eq!(container["image"], "registry.example/q:v9");
-    assert_eq!(container["env"][0], json!({"name": "QUORATE_IMAGE", "value": "registry.example/q:v9"}));
+    assert_eq!(deployment.to_string().matches("registry.example").count(), 1, "{deployment}");
+    assert_eq!(container["name"], "operator", "by this name the operator finds its image");
 }
 
 #[test]
@@ -264,6 +265,8 @@ fn an_operator_for_certain_namespaces_has_rights_only_there() {
         ])
     );
     assert!(!some.contains_key("ClusterRole quorate-operator"), "it has rights in all namespaces");
+    let own_pod = json!({"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]});
+    assert_eq!(some["Role quorate-system quorate-operator"]["rules"][1], own_pod);
     for namespace in ["team-a", "team-b"] {
         let role = &some[&format!("Role {namespace} quorate-operator-clusters")]["rules"];
         let both: Vec<&Value> = role.as_array().unwrap().iter().chain(beyond.as_array().unwrap()).collect();

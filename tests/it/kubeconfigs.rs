@@ -61,7 +61,8 @@ impl Machine {
 
     fn plugin(&self, script: &str) {
         let variable = json!({"name": "KEY", "value": "secret-variable"});
-        let exec = json!({"command": "/bin/sh", "args": ["-c", script, "--secret-argument"], "env": [variable]});
+        let exec =
+            json!({"command": "/bin/sh", "args": ["-c", script, "--secret-argument"], "env": [variable]});
         self.kubeconfig("config", &self.near(), &json!({"exec": exec}));
     }
 
@@ -147,7 +148,10 @@ async fn a_failed_login_names_only_the_program() {
     let machine = Machine::new().await;
     let expired = r#"{"status": {"token": "t", "expirationTimestamp": "2001-01-01T00:00:00Z"}}"#;
     for (script, expected) in [
-        ("echo secret; echo 'session over' >&2; exit 7", "session over\nError: the kubeconfig's login plugin /bin/sh has failed"),
+        (
+            "echo secret; echo 'session over' >&2; exit 7",
+            "session over\nError: the kubeconfig's login plugin /bin/sh has failed",
+        ),
         ("echo 'status: secret'", "has printed no ExecCredential"),
         ("while :; do echo secret-secret-secret; done", "has failed"),
         (&format!("[ ! -e ran ] && : > ran && echo '{expired}'"), "/bin/sh has failed"),

@@ -41,8 +41,11 @@ impl Proxy {
 }
 
 async fn serve(mut client: Client, server: SocketAddr, tunnels: Arc<AtomicUsize>) -> io::Result<()> {
-    let is_accepted =
-        if client.read_u8().await? == SOCKS5 { socks(&mut client).await? } else { connect(&mut client).await? };
+    let is_accepted = if client.read_u8().await? == SOCKS5 {
+        socks(&mut client).await?
+    } else {
+        connect(&mut client).await?
+    };
     if is_accepted {
         tunnels.fetch_add(1, Ordering::SeqCst);
         tokio::io::copy_bidirectional(&mut client, &mut TcpStream::connect(server).await?).await?;

@@ -78,13 +78,11 @@ spec:
               app.kubernetes.io/component: operator
       containers:
         - name: operator
+          # The operator reads this from its Pod, for the guard, agents and backups.
           image: {{ $image }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [operator]
           env:
-            # The guard comes from the operator's own image.
-            - name: QUORATE_IMAGE
-              value: {{ $image }}
             {{- if ne $user "65532" }}
             - name: QUORATE_RUN_AS_USER
               value: {{ $user | quote }}

@@ -19,6 +19,7 @@ spec:
       resourceRules:
         - apiGroups: [coordination.k8s.io]
           resources: [leases]
-          namespaces: [{{ .Release.Namespace | quote }}]
+          # The operator has only one lease, and kustomize cannot change a namespace in a list.
+          namespaces: ["*"]
           verbs: [get, create, update]
 {{- end }}

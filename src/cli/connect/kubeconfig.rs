@@ -71,8 +71,9 @@ impl Selection {
         config.root_cert = details.certificate_authority_data.as_deref().map(certificates).transpose()?;
         config.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or_default();
         config.tls_server_name.clone_from(&cluster.tls_server_name);
-        config.proxy_url =
-            proxy::choose(&config.cluster_url, cluster.proxy_url.as_deref(), |name| std::env::var(name).ok())?;
+        config.proxy_url = proxy::choose(&config.cluster_url, cluster.proxy_url.as_deref(), |name| {
+            std::env::var(name).ok()
+        })?;
         if let Some(plugin) = user.exec.as_mut().filter(|plugin| plugin.provide_cluster_info) {
             plugin.cluster = Some(details);
         }

@@ -88,7 +88,8 @@ impl Source {
         if user.auth_provider.take_if(|provider| provider.name == "oidc").is_some() {
             return Some(Self::Oidc(selection));
         }
-        let fixed = [&user.token_file, &user.username, &user.client_certificate, &user.client_certificate_data];
+        let fixed =
+            [&user.token_file, &user.username, &user.client_certificate, &user.client_certificate_data];
         let has_fixed = user.token.is_some() || fixed.into_iter().flatten().any(|text| !text.is_empty());
         plugin.filter(|_| !has_fixed).map(|plugin| Self::Plugin(Box::new(plugin)))
     }
@@ -107,7 +108,8 @@ impl Source {
         let mut config = config.clone();
         let (user, encode) = (&mut config.auth_info, |pem: String| STANDARD.encode(pem));
         user.token = credentials.token.map(Into::into);
-        if let Some((certificate, key)) = credentials.client_certificate_data.zip(credentials.client_key_data) {
+        if let Some((certificate, key)) = credentials.client_certificate_data.zip(credentials.client_key_data)
+        {
             user.client_certificate_data = Some(encode(certificate));
             user.client_key_data = Some(encode(key).into());
         }
@@ -132,7 +134,13 @@ async fn run(plugin: &ExecConfig) -> Result<Credentials, Problem> {
     let request = json!({"apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec});
     let mut child = Command::new(program)
         .args(plugin.args.iter().flatten())
-        .envs(plugin.env.iter().flatten().filter_map(|variable| variable.get("name").zip(variable.get("value"))))
+        .envs(
+            plugin
+                .env
+                .iter()
+                .flatten()
+                .filter_map(|variable| variable.get("name").zip(variable.get("value"))),
+        )
         .env("KUBERNETES_EXEC_INFO", request.to_string())
         .stdin(if interactive { Stdio::inherit() } else { Stdio::null() })
         .stdout(Stdio::piped())
@@ -155,7 +163,9 @@ async fn run(plugin: &ExecConfig) -> Result<Credentials, Problem> {
     }
     let credentials = serde_saphyr::from_slice(&output).ok().map(|all: ExecCredential| all.status);
     credentials
-        .filter(|one| one.token.is_some() || one.client_certificate_data.is_some() && one.client_key_data.is_some())
+        .filter(|one| {
+            one.token.is_some() || one.client_certificate_data.is_some() && one.client_key_data.is_some()
+        })
         .ok_or_else(|| failed("has printed no ExecCredential with a token or a certificate".to_owned()))
 }
 

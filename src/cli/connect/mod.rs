@@ -71,7 +71,12 @@ impl Options {
         let namespace = self.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         let proxy = config.proxy_url.as_ref().map(|proxy| format!(" (through the proxy {})", shown(proxy)));
         let address = shown(&config.cluster_url) + &proxy.unwrap_or_default();
-        Ok(Host { client: login::client(config, selection).await?, namespace, address, timeout: self.timeout })
+        Ok(Host {
+            client: login::client(config, selection).await?,
+            namespace,
+            address,
+            timeout: self.timeout,
+        })
     }
 
     /// The flags that lead another command to the same Kubernetes cluster and namespace, as the same user.

@@ -31,8 +31,9 @@ pub(super) fn choose(
     let port = server.port_u16().unwrap_or(port);
     let is_direct = host == "localhost"
         || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
-        || either("NO_PROXY")
-            .is_some_and(|list| list.to_lowercase().split(',').any(|entry| covers(entry.trim(), &host, port)));
+        || either("NO_PROXY").is_some_and(|list| {
+            list.to_lowercase().split(',').any(|entry| covers(entry.trim(), &host, port))
+        });
     either(name).filter(|_| !is_direct).map(|url| parse(&url, name)).transpose()
 }
 
@@ -63,7 +64,9 @@ fn covers(entry: &str, host: &str, port: u16) -> bool {
 fn parse(url: &str, origin: &str) -> Result<Uri, Problem> {
     // The URL may have a password, so it is not shown.
     let invalid = || {
-        Problem::Usage(format!("{origin} is no URL of a proxy; write http://, https:// or socks5://HOST:PORT"))
+        Problem::Usage(format!(
+            "{origin} is no URL of a proxy; write http://, https:// or socks5://HOST:PORT"
+        ))
     };
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     let (scheme, port) = match scheme.to_lowercase().as_str() {
@@ -148,7 +151,10 @@ mod tests {
         let variables = [("https_proxy", "http://a:1"), ("HTTP_PROXY", "http://b:2"), ("NO_PROXY", "near")];
         assert_eq!(proxy("https://far", None, &variables), "http://a:1/");
         assert_eq!(proxy("http://far", None, &variables), "http://b:2/");
-        assert_eq!(proxy("https://near", Some("socks5h://u:p@s%21@c"), &variables), "socks5://u:p%40s%21@c:1080/");
+        assert_eq!(
+            proxy("https://near", Some("socks5h://u:p@s%21@c"), &variables),
+            "socks5://u:p%40s%21@c:1080/"
+        );
         let refusal = proxy("https://far", Some("ftp://u:secret@c"), &[]);
         assert!(refusal.starts_with("proxy-url in the kubeconfig is no URL") && !refusal.contains("secret"));
     }

@@ -1,0 +1,3 @@
+# The base for an overlay that sets `images` or `namespace`.
+resources: [install.yaml]
+configurations: [kustomize-fields.yaml]
