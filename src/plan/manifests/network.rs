@@ -18,14 +18,15 @@ pub fn all(inputs: Inputs, budget: &Budget, authority: Option<&str>) -> Vec<(Obj
     let Inputs { desired, observed } = inputs;
     let found = observed.children.get(&(ObjectKind::Service, desired.name.clone()));
     vec![
-        (ObjectKind::Service, clients(desired, &selector(inputs, Some(names::VOTER)), found)),
+        (ObjectKind::Service, clients(desired, &selector(inputs, Some((names::ROLE, names::VOTER))), found)),
         (ObjectKind::Service, peers(inputs)),
-        (ObjectKind::PodDisruptionBudget, disruption_budget(desired, budget)),
+        (ObjectKind::PodDisruptionBudget, disruption_budget(inputs, budget)),
         (ObjectKind::ConfigMap, connection(inputs, authority)),
     ]
 }
 
-fn selector(Inputs { desired, observed }: Inputs, role: Option<&str>) -> Value {
+/// While Pods are adopted, some have the earlier UID and some the new one, so none is named.
+fn selector(Inputs { desired, observed }: Inputs, label: Option<(&str, &str)>) -> Value {
     let is_adopted = |name: &String| {
         observed.pods.get(name).is_some_and(|pod| {
             pod.owner_uid.is_none()
@@ -36,16 +37,17 @@ fn selector(Inputs { desired, observed }: Inputs, role: Option<&str>) -> Value {
     };
     let uid = (!observed.record.members.keys().any(is_adopted)).then_some(desired.uid.as_str());
     let labels =
-        [(names::CLUSTER, Some(desired.name.as_str())), (names::CLUSTER_UID, uid), (names::ROLE, role)];
-    labels.into_iter().filter_map(|(label, value)| Some((label, value?))).collect()
+        [Some((names::CLUSTER, desired.name.as_str())), uid.map(|uid| (names::CLUSTER_UID, uid)), label];
+    labels.into_iter().flatten().collect()
 }
 
-/// The UID by which a Service selects Pods.
-pub(crate) fn selected_uid(service: &Value) -> Option<&str> {
-    service.pointer("/spec/selector")?.get(names::CLUSTER_UID)?.as_str()
+/// The UID by which a Service or a PodDisruptionBudget selects Pods.
+pub(crate) fn selected_uid(object: &Value) -> Option<&str> {
+    let selector = object.pointer("/spec/selector")?;
+    selector.get("matchLabels").unwrap_or(selector).get(names::CLUSTER_UID)?.as_str()
 }
 
-/// Whether the Services select Pods with this EtcdCluster's UID.
+/// Whether the Services and the PodDisruptionBudget select Pods with this EtcdCluster's UID.
 pub(crate) fn would_select(Inputs { desired, observed }: Inputs) -> bool {
     observed.children.values().filter_map(selected_uid).all(|uid| uid == desired.uid)
 }
@@ -132,15 +134,15 @@ impl Budget {
     }
 }
 
-fn disruption_budget(desired: &Desired, budget: &Budget) -> Value {
-    let (label, value) = budget.selector();
+fn disruption_budget(inputs: Inputs, budget: &Budget) -> Value {
+    let desired = inputs.desired;
     json!({
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
         "metadata": metadata(desired, &desired.name),
         "spec": {
             "minAvailable": budget.min_available,
-            "selector": {"matchLabels": {names::CLUSTER: desired.name, names::CLUSTER_UID: desired.uid, label: value}},
+            "selector": {"matchLabels": selector(inputs, Some(budget.selector()))},
             // A Pod that is not ready may be evicted if enough others are ready, because it contributes nothing to
             // quorum.
             "unhealthyPodEvictionPolicy": "IfHealthyBudget",
