@@ -29,6 +29,7 @@ mod mirror_plan;
 mod moments;
 mod reference;
 mod released;
+mod released_objects;
 mod released_store;
 mod restores;
 mod rotation;
