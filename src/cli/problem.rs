@@ -16,6 +16,9 @@ pub(crate) enum Problem {
     /// Kubernetes has refused the request.
     #[error("{0}")]
     Forbidden(String),
+    /// kube's own message may quote a program's arguments and output.
+    #[error("the kubeconfig's user has no usable credentials; `kubectl version` shows why")]
+    NoCredentials,
     /// There was no answer within the deadline.
     #[error(
         "the Kubernetes API at {address} did not answer within {seconds} s; check that it is the right one \
@@ -63,17 +66,6 @@ pub(crate) enum Problem {
         /// The error of kube.
         source: Box<kube::Error>,
     },
-}
-
-impl Problem {
-    /// kube's own message may quote a program's arguments and output.
-    pub(crate) fn login(error: &AuthError) -> Self {
-        Self::Other(if let AuthError::ReadTokenFile(cause, file) = error {
-            format!("the kubeconfig's token file {} cannot be read: {cause}", file.display())
-        } else {
-            "the kubeconfig's user has no usable credentials; `kubectl version` shows why".to_owned()
-        })
-    }
 }
 
 /// A request to the Kubernetes API, in the terms of RBAC.
@@ -134,13 +126,12 @@ pub(crate) fn classify(error: kube::Error, request: &Request<'_>, address: &str)
             forbidden(request)
         }
         kube::Error::HyperError(source) => unreachable(innermost(&source)),
-        kube::Error::Auth(error) => Problem::login(&error),
+        kube::Error::Auth(_) => Problem::NoCredentials,
         // A login may have to be repeated before a request.
         kube::Error::Service(source) => match source.downcast::<Problem>() {
             Ok(problem) => *problem,
-            Err(source) => {
-                source.downcast_ref().map_or_else(|| unreachable(innermost(source.as_ref())), Problem::login)
-            }
+            Err(source) if source.is::<AuthError>() => Problem::NoCredentials,
+            Err(source) => unreachable(innermost(source.as_ref())),
         },
         other => Problem::Request { request: request.to_string(), source: Box::new(other) },
     }
@@ -173,6 +164,7 @@ pub(crate) fn exit(error: &anyhow::Error) -> Exit {
         Some(
             Problem::Other(_)
             | Problem::Unreachable { .. }
+            | Problem::NoCredentials
             | Problem::NotInstalled
             | Problem::Refused { .. }
             | Problem::Request { .. },

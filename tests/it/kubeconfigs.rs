@@ -144,6 +144,27 @@ async fn a_plugin_runs_once_and_again_when_its_token_has_expired() {
 }
 
 #[tokio::test]
+async fn empty_fields_are_not_set_and_a_token_file_may_end_with_a_line_break() {
+    let machine = Machine::new().await;
+    let mut cluster = machine.near();
+    for field in ["certificate-authority", "certificate-authority-data", "tls-server-name", "proxy-url"] {
+        cluster[field] = json!("");
+    }
+    let status = json!({"status": {"token": "t", "clientCertificateData": "", "clientKeyData": ""}});
+    let mut user = json!({"exec": {"command": "/bin/echo", "args": [status.to_string()]}});
+    for field in ["token", "tokenFile", "client-certificate", "client-key", "client-key-data", "username"] {
+        user[field] = json!("");
+    }
+    machine.write("token", "t\n");
+    let file = machine.directory.path().join("config");
+    for user in [user, json!({"tokenFile": "token"})] {
+        machine.kubeconfig("config", &cluster, &user);
+        machine.prints("in reached", &[("KUBECONFIG", file.to_str().unwrap())]).await;
+        assert_eq!(machine.headers("authorization"), ["Bearer t", "Bearer t"]);
+    }
+}
+
+#[tokio::test]
 async fn a_failed_login_names_only_the_program() {
     let machine = Machine::new().await;
     let expired = r#"{"status": {"token": "t", "expirationTimestamp": "2001-01-01T00:00:00Z"}}"#;

@@ -7,6 +7,7 @@ use http::Uri;
 use kube::config::{Cluster, Config, ExecAuthCluster, Kubeconfig, KubeconfigError};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use secrecy::ExposeSecret as _;
 
 use super::proxy;
 use crate::problem::Problem;
@@ -57,15 +58,11 @@ impl Selection {
         let mut user = user.and_then(|one| one.auth_info.clone()).unwrap_or_default();
 
         let details = ExecAuthCluster::try_from(cluster).map_err(|error| unusable(&error))?;
-        let has_certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
-        let uses_tls = has_certificate
-            || details.certificate_authority_data.is_some()
-            || cluster.insecure_skip_tls_verify == Some(true);
-        let Some(server) = server(cluster, uses_tls) else {
+        let Some(server) = server(cluster) else {
             return Err(lacks(&format!("valid URL as the server of its cluster {}", context.cluster)));
         };
         let mut config = Config::new(server);
-        if let Some(namespace) = context.namespace.clone().filter(|namespace| !namespace.is_empty()) {
+        if let Some(namespace) = context.namespace.clone() {
             config.default_namespace = namespace;
         }
         config.root_cert = details.certificate_authority_data.as_deref().map(certificates).transpose()?;
@@ -96,11 +93,7 @@ fn merge(files: impl IntoIterator<Item = PathBuf>) -> Result<Option<Kubeconfig>,
 fn read(file: &Path) -> Result<Option<Kubeconfig>, Problem> {
     let name = file.display();
     match Kubeconfig::read_from(file) {
-        Ok(mut kubeconfig) => {
-            // kubectl writes this for a file without a current context.
-            kubeconfig.current_context.take_if(|context| context.is_empty());
-            Ok(Some(kubeconfig))
-        }
+        Ok(kubeconfig) => Ok(Some(without_empty_values(kubeconfig))),
         Err(KubeconfigError::ReadConfig(error, _)) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(KubeconfigError::ReadConfig(error, _)) => {
             Err(Problem::Usage(format!("the kubeconfig {name} cannot be read: {error}")))
@@ -114,10 +107,40 @@ fn read(file: &Path) -> Result<Option<Kubeconfig>, Problem> {
     }
 }
 
-fn server(cluster: &Cluster, uses_tls: bool) -> Option<Uri> {
+/// To kubectl they mean that a field is not set.
+fn without_empty_values(mut kubeconfig: Kubeconfig) -> Kubeconfig {
+    let (mut texts, mut paths) = (vec![&mut kubeconfig.current_context], Vec::new());
+    for context in kubeconfig.contexts.iter_mut().filter_map(|one| one.context.as_mut()) {
+        texts.push(&mut context.namespace);
+    }
+    for cluster in kubeconfig.clusters.iter_mut().filter_map(|one| one.cluster.as_mut()) {
+        texts.extend([
+            &mut cluster.certificate_authority_data,
+            &mut cluster.tls_server_name,
+            &mut cluster.proxy_url,
+        ]);
+        paths.push(&mut cluster.certificate_authority);
+    }
+    for user in kubeconfig.auth_infos.iter_mut().filter_map(|one| one.auth_info.as_mut()) {
+        texts.extend([&mut user.username, &mut user.client_certificate_data, &mut user.impersonate]);
+        paths.extend([&mut user.token_file, &mut user.client_certificate, &mut user.client_key]);
+        for secret in [&mut user.token, &mut user.client_key_data] {
+            secret.take_if(|secret| secret.expose_secret().is_empty());
+        }
+    }
+    for text in texts {
+        text.take_if(|text| text.is_empty());
+    }
+    // kube has put the kubeconfig's directory before each.
+    for path in paths {
+        path.take_if(|path| path.is_empty() || path.ends_with(std::path::MAIN_SEPARATOR));
+    }
+    kubeconfig
+}
+
+fn server(cluster: &Cluster) -> Option<Uri> {
     let server = cluster.server.as_deref()?;
-    let scheme = if uses_tls { "https" } else { "http" };
-    let url = if server.contains("://") { server.to_owned() } else { format!("{scheme}://{server}") };
+    let url = if server.contains("://") { server.to_owned() } else { format!("https://{server}") };
     url.parse().ok().filter(|url: &Uri| url.host().is_some_and(|host| !host.is_empty()))
 }
 

@@ -1,4 +1,4 @@
-//! Credentials that a program provides and that expire: exec plugins and OIDC.
+//! Credentials that expire: those of exec plugins, OIDC and token files.
 //!
 //! kube would run a plugin three times for one client and quote its arguments, variables and output in errors. And it would not store
 //! a new refresh token, after which kubectl's own is no longer valid.
@@ -33,6 +33,8 @@ const LONGEST_OUTPUT: u64 = 1 << 20;
 enum Source {
     Plugin(Box<ExecConfig>),
     Oidc(Selection),
+    /// kube would send the line break at its end.
+    TokenFile(String),
 }
 
 /// The status of an ExecCredential.
@@ -70,8 +72,8 @@ pub(super) async fn client(mut config: Config, selection: Selection) -> Result<C
 
 fn plain(config: Config) -> Result<Client, Problem> {
     proxy::client(config).map_err(|error| {
-        if let kube::Error::Auth(error) = &error {
-            return Problem::login(error);
+        if matches!(error, kube::Error::Auth(_)) {
+            return Problem::NoCredentials;
         }
         Problem::Other(format!("the kubeconfig cannot be used: {error}"))
     })
@@ -88,9 +90,11 @@ impl Source {
         if user.auth_provider.take_if(|provider| provider.name == "oidc").is_some() {
             return Some(Self::Oidc(selection));
         }
-        let fixed =
-            [&user.token_file, &user.username, &user.client_certificate, &user.client_certificate_data];
-        let has_fixed = user.token.is_some() || fixed.into_iter().flatten().any(|text| !text.is_empty());
+        if let Some(file) = user.token_file.take_if(|_| user.token.is_none()) {
+            return Some(Self::TokenFile(file));
+        }
+        let fixed = [&user.username, &user.client_certificate, &user.client_certificate_data];
+        let has_fixed = user.token.is_some() || fixed.into_iter().any(Option::is_some);
         plugin.filter(|_| !has_fixed).map(|plugin| Self::Plugin(Box::new(plugin)))
     }
 
@@ -100,6 +104,7 @@ impl Source {
             match self {
                 Self::Plugin(plugin) => run(plugin).await,
                 Self::Oidc(selection) => id_token(selection).await,
+                Self::TokenFile(file) => token_in(file),
             }
         };
         let credentials = tokio::time::timeout(DEADLINE, credentials).await.map_err(|_| {
@@ -161,12 +166,23 @@ async fn run(plugin: &ExecConfig) -> Result<Credentials, Problem> {
     if !status.success() {
         return Err(failed(format!("has failed ({status}); log in again")));
     }
-    let credentials = serde_saphyr::from_slice(&output).ok().map(|all: ExecCredential| all.status);
-    credentials
-        .filter(|one| {
-            one.token.is_some() || one.client_certificate_data.is_some() && one.client_key_data.is_some()
-        })
-        .ok_or_else(|| failed("has printed no ExecCredential with a token or a certificate".to_owned()))
+    let mut found =
+        serde_saphyr::from_slice(&output).map(|all: ExecCredential| all.status).unwrap_or_default();
+    for text in [&mut found.token, &mut found.client_certificate_data, &mut found.client_key_data] {
+        text.take_if(|text| text.is_empty());
+    }
+    if found.token.is_none() && (found.client_certificate_data.is_none() || found.client_key_data.is_none()) {
+        return Err(failed("has printed no ExecCredential with a token or a certificate".to_owned()));
+    }
+    Ok(found)
+}
+
+/// The kubelet replaces the token of a service account, so the file is read again after a minute.
+fn token_in(file: &str) -> Result<Credentials, Problem> {
+    let token = std::fs::read_to_string(file)
+        .map_err(|error| Problem::Other(format!("the token file {file} cannot be read: {error}")))?;
+    let expiration_timestamp = Timestamp::now().checked_add(Duration::from_mins(1)).ok();
+    Ok(Credentials { token: Some(token.trim().to_owned()), expiration_timestamp, ..Credentials::default() })
 }
 
 /// kubectl refreshes an expired token before any request, and stores the new ones in the kubeconfig.

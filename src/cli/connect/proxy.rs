@@ -20,7 +20,7 @@ pub(super) fn choose(
     configured: Option<&str>,
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<Option<Uri>, Problem> {
-    if let Some(url) = configured.filter(|url| !url.is_empty()) {
+    if let Some(url) = configured {
         return parse(url, "proxy-url in the kubeconfig").map(Some);
     }
     let set = |name: &str| variable(name).filter(|value| !value.is_empty());

@@ -114,6 +114,7 @@ fn endure(error: watcher::Error, request: &Request<'_>, host: &Host, shown: bool
         | Problem::Late(_)
         | Problem::Other(_)
         | Problem::Forbidden(_)
+        | Problem::NoCredentials
         | Problem::NotInstalled) => Err(problem),
     }
 }
