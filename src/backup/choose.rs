@@ -82,7 +82,7 @@ pub enum Refusal {
     )]
     Future(String),
     #[error(
-        "{0} was made while the members' data differed, so it may have the wrong ones: make a new backup, or name this file or an earlier one"
+        "{0} was made while the members' data differed, so it may have the wrong ones: make a new backup, or name this file or an earlier one, with the time latest for the changes after it. In a manifest, file replaces orEmpty"
     )]
     Tie(String),
     #[error("that point in time cannot be restored: {0}")]
@@ -135,7 +135,7 @@ pub async fn choose(
                 return only_foreign(catalog);
             };
             let own = stretches.iter().filter(|stretch| stretch.timeline.id == timeline.id);
-            let own = own.filter(|stretch| request.file.is_some() || !stretch.is_superseded());
+            let own = own.filter(|stretch| request.file.is_some() || !stretch.is_superseded);
             let ahead = own.clone().filter(|stretch| !own.clone().any(|other| stretch.lags_behind(other)));
             let latest = ahead.max_by_key(|stretch| (stretch.window.at, stretch.window.last));
             // The newest backup is in no stretch if it lacks its manifest.

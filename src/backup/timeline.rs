@@ -80,6 +80,9 @@ pub struct Stretch<'a> {
     pub(crate) bases: Vec<Base<'a>>,
     /// The files that lead from the first revision to the last one.
     pub(crate) pieces: Vec<&'a Piece>,
+    /// Whether it does not lead to a later proven snapshot, and nothing in it is newer than that one's stretch. If it has higher
+    /// revisions, they were rolled back, or are those of a member whose data were discarded.
+    pub(crate) is_superseded: bool,
 }
 
 impl Timeline {
@@ -121,7 +124,7 @@ impl Timeline {
     /// The revisions after which a follower continues.
     pub fn continued(&self) -> Option<Window> {
         let is_disputed = |stretch: &Stretch| stretch.bases.iter().all(|(_, backup)| backup.is_from_tie());
-        let usable = self.stretches().into_iter().filter(|one| !one.is_superseded() && !is_disputed(one));
+        let usable = self.stretches().into_iter().filter(|one| !one.is_superseded && !is_disputed(one));
         usable.map(|stretch| stretch.window).max_by_key(|window| (window.last, window.at))
     }
 
@@ -137,10 +140,23 @@ impl Timeline {
             let pieces = chain(revision, self.pieces.iter().filter(|piece| !backup.abandons(piece)));
             let last = pieces.last().map_or(revision, |piece| *piece.revisions.end());
             let window = Window { first: revision, last, since: backup.reached(), at: 0 };
-            all.push(Stretch { timeline: self, window, bases: vec![(revision, backup)], pieces });
+            let bases = vec![(revision, backup)];
+            all.push(Stretch { timeline: self, window, bases, pieces, is_superseded: false });
         }
         for stretch in &mut all {
             stretch.window.at = stretch.known_until();
+        }
+        let proven = all.iter().flat_map(|stretch| {
+            let backups = stretch.bases.iter().filter(|(_, backup)| backup.proven);
+            backups.map(|(_, backup)| (backup.made, stretch.window.at))
+        });
+        if let Some((made, known_until)) = proven.max() {
+            for stretch in &mut all {
+                // If the clock of that snapshot was ahead, the changes after it are in an earlier stretch, which goes on.
+                let has_ended = stretch.window.at <= known_until;
+                stretch.is_superseded =
+                    has_ended && stretch.bases.iter().all(|(_, backup)| backup.made < made);
+            }
         }
         all
     }
@@ -154,13 +170,6 @@ impl<'a> Stretch<'a> {
     /// Whether it has only snapshots of members without quorum, which lagged behind another stretch.
     pub(crate) fn lags_behind(&self, other: &Self) -> bool {
         self.window.last < other.window.last && self.bases.iter().all(|(_, backup)| !backup.proven)
-    }
-
-    /// Whether it does not lead to a later proven snapshot. If it has higher revisions than that, they were rolled back, or are those of
-    /// a member whose data were discarded.
-    pub(crate) fn is_superseded(&self) -> bool {
-        let newest = self.timeline.backups.iter().rfind(|one| one.proven && one.manifest.is_some());
-        newest.is_some_and(|newest| self.bases.iter().all(|(_, backup)| backup.made < newest.made))
     }
 
     fn leads_to(&self, revision: i64, backup: &Backup) -> bool {

@@ -71,6 +71,11 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             return Ok(Exit::Timeout);
         }
     }
+    if !dry_run {
+        terminal::print(
+            "When the members are rebuilt, make a new backup, and restart applications that cache keys: both may have the discarded data.\n",
+        )?;
+    }
     Ok(Exit::Done)
 }
 

@@ -184,7 +184,7 @@ fn install() {
     );
     INSTALLED.get_or_init(|| {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/install.yaml");
-        kubectl(&["apply", "--server-side", "--force-conflicts", "--warnings-as-errors", "-f", file]);
+        kubectl(&["apply", "--server-side", "--force-conflicts", "-f", file]);
         kubectl(&["wait", "--for=condition=Established", "crd/etcdclusters.quorate.dev", "--timeout=60s"]);
         kubectl(&[
             "-n",

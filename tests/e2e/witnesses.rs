@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use etcd_client::{Compare, CompareOp, Txn, TxnOp};
 use futures::StreamExt;
+use k8s_openapi::api::batch::v1::CronJob;
 use quorate::api::cluster::{EtcdClusterStatus, MemberStatus};
 use quorate::api::condition::{DATA_CONSISTENT, STALLED, is_true};
 use quorate::api::consistency::Dispute;
@@ -15,7 +16,7 @@ use crate::faults::harm::{Damage, change_value_unnoticed, damage};
 use crate::manual::deciding_a_tie;
 use crate::nodes::Drained;
 use crate::operator::kill_operators_once;
-use crate::support::{Story, eventually, full, measured, quorate, story, story_alone};
+use crate::support::{Story, eventually, full, kubectl, measured, quorate, story, story_alone};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
@@ -61,6 +62,20 @@ pub(crate) async fn verified(story: &Story, voters: usize, without: &[&MemberSta
     .await
 }
 
+async fn no_backup_is_verified(story: &Story) {
+    let store = tempfile::tempdir().unwrap();
+    let schedule = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/examples/backup.yaml");
+    kubectl(&["-n", &story.namespace, "apply", "-f", schedule]);
+    let exists = async || story.api::<CronJob>().get("main").await.ok();
+    eventually("the schedule has its CronJob", exists).await;
+    for words in [&["save", "main", store.path().to_str().unwrap(), "--keep=1"][..], &["now", "main"]] {
+        let (code, said, errors) = quorate(&[&["backup"], words, &["-n", &story.namespace]].concat());
+        assert!(code == Some(1) && said.contains("data differ"), "{words:?}: {said}{errors}");
+    }
+    // Its Pods would hold the drains that follow.
+    kubectl(&["-n", &story.namespace, "delete", "ebs", "main", "--cascade=foreground"]);
+}
+
 /// Does what the status says in a tie.
 async fn decide(story: &Story, damaged: &MemberStatus, good: &MemberStatus) {
     let is_tie = |status: &EtcdClusterStatus| status.dispute.as_ref().is_some_and(Dispute::is_tie);
@@ -72,10 +87,7 @@ async fn decide(story: &Story, damaged: &MemberStatus, good: &MemberStatus) {
         quorate(&words.iter().map(String::as_str).chain(["-n", &story.namespace]).collect::<Vec<_>>())
     };
     if !full() {
-        let store = tempfile::tempdir().unwrap();
-        let save = ["backup", "save", "main", store.path().to_str().unwrap(), "--keep=1"];
-        let (code, said, errors) = run(save.map(str::to_owned).into());
-        assert!(code == Some(1) && said.contains("data differ"), "{said}{errors}");
+        no_backup_is_verified(story).await;
     }
     let mut results = deciding_a_tie(&good.name).into_iter().map(run);
     let (_, listed, errors) = results.next().unwrap();

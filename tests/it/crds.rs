@@ -145,6 +145,14 @@ fn acronyms_are_written_as_kubernetes_writes_them() {
 }
 
 #[test]
+fn no_field_has_a_format_that_the_apiserver_warns_of() {
+    for (path, property) in all_properties() {
+        let format = text(&property, "format");
+        assert!(["", "int32", "int64", "date-time"].contains(&format), "{path} has the format {format}");
+    }
+}
+
+#[test]
 fn every_list_has_a_list_type_for_server_side_apply() {
     let wrong: Vec<String> = all_properties()
         .into_iter()

@@ -325,6 +325,18 @@ async fn a_follower_continues_below_the_revisions_of_a_discarded_member() {
 }
 
 #[tokio::test]
+async fn a_backup_by_a_clock_that_is_ahead_hides_no_later_changes() {
+    let files = Files::new();
+    files.backup(&main(0xa), 0, 5);
+    files.changes(&main(0xa), 20, 6..=8, None);
+    files.backup(&main(0xa), 90, 8);
+    files.changes(&main(0xa), 40, 9..=12, None);
+    files.changes(&main(0xa), 200, 13..=15, None);
+    assert_eq!(files.state(Target::Latest).await.unwrap().1, 15);
+    assert_eq!(files.catalog().await.1.timelines[0].continued().unwrap().last, 15);
+}
+
+#[tokio::test]
 async fn files_that_only_look_like_backups_are_never_deleted() {
     let (files, series) = (Files::new(), Series::new("etcd", ClusterId(1)));
     for name in ["etcd-backup-20200101T000000Z.db", "etcd-backup-20200102T000000Z.db"] {

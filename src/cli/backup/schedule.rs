@@ -14,7 +14,7 @@ use quorate_api::cluster::ClusterState;
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster};
 use quorate_backup::manifest::Manifest;
 use quorate_operator::backup::manifests::{
-    CONTAINER, LONGEST_SECONDS, endpoints, member_endpoints, pod_for_command,
+    CONTAINER, LONGEST_SECONDS, endpoints, member_endpoints, pod_for_command, tie_flag,
 };
 use quorate_operator::backup::observed::stuck;
 use quorate_operator::backup::task::{Asks as _, Task};
@@ -113,10 +113,12 @@ impl ClusterName {
 
     pub(super) async fn save(self) -> anyhow::Result<Exit> {
         let schedule = self.choice.find(&self.connection, &self.name).await?;
-        let flags = vec![format!("--name={}", self.name), "--report=/dev/termination-log".to_owned()];
-        schedule
-            .run(&["backup", "save"], schedule.with_endpoints(flags).await?, Role::Backup, terminal::print)
-            .await
+        let cluster = schedule.running_cluster().await?;
+        let tie = tie_flag(&cluster);
+        let mut flags = vec![format!("--name={}", self.name), "--report=/dev/termination-log".to_owned()];
+        flags.extend(endpoints(&schedule.task, &cluster).into_iter().chain(tie.clone()));
+        let exit = schedule.run(&["backup", "save"], flags, Role::Backup, terminal::print).await?;
+        Ok(if tie.is_some() && matches!(exit, Exit::Program(0)) { Exit::Degraded } else { exit })
     }
 }
 
@@ -175,8 +177,9 @@ impl Schedule {
     }
 
     /// Runs a command that also talks to the members.
-    pub(crate) async fn run_with_etcd(&self, verb: &[&str], flags: Vec<String>) -> anyhow::Result<Exit> {
-        self.run_alone(verb, self.with_endpoints(flags).await?).await
+    pub(crate) async fn run_with_etcd(&self, verb: &[&str], mut flags: Vec<String>) -> anyhow::Result<Exit> {
+        flags.extend(endpoints(&self.task, &self.running_cluster().await?));
+        self.run_alone(verb, flags).await
     }
 
     /// The same with an endpoint for each member.
@@ -187,11 +190,6 @@ impl Schedule {
     ) -> anyhow::Result<Exit> {
         flags.extend(member_endpoints(&self.task, &self.running_cluster().await?, |_| true));
         self.run_alone(verb, flags).await
-    }
-
-    async fn with_endpoints(&self, mut flags: Vec<String>) -> anyhow::Result<Vec<String>> {
-        flags.extend(endpoints(&self.task, &self.running_cluster().await?));
-        Ok(flags)
     }
 
     async fn running_cluster(&self) -> anyhow::Result<EtcdCluster> {

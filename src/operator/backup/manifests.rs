@@ -172,6 +172,11 @@ pub fn discarded(cluster: &EtcdCluster) -> BTreeSet<String> {
     disputed.filter(|member| member.discarded).map(|member| member.name.clone()).collect()
 }
 
+/// The flag that tells `backup save` of a tie. It gets only endpoints, so it cannot read the status.
+pub fn tie_flag(cluster: &EtcdCluster) -> Option<String> {
+    cluster.status.as_ref()?.dispute.as_ref()?.is_tie().then(|| "--tie".to_owned())
+}
+
 /// The flags with which such a Pod reaches the members.
 pub fn endpoints(task: &Task, cluster: &EtcdCluster) -> Vec<String> {
     let discarded = discarded(cluster);
@@ -250,7 +255,7 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
         // Without these flags nothing is deleted. An old backup may be the only evidence of whose data are right.
         let dispute = cluster.status.as_ref().and_then(|status| status.dispute.as_ref());
         let retention = task.rhythm.as_ref().filter(|_| dispute.is_none());
-        command.extend(dispute.filter(|dispute| dispute.is_tie()).map(|_| "--tie".to_owned()));
+        command.extend(tie_flag(cluster));
         command.extend(retention.map(|rhythm| format!("--keep={}", rhythm.keep)));
         let also = retention.iter().flat_map(|rhythm| &rhythm.keep_also);
         command.extend(also.map(|(flag, count)| format!("--keep-{flag}={count}")));

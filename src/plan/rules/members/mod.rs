@@ -174,7 +174,8 @@ impl<'a> Instance<'a> {
     /// The Pod of such a member gets the Service's label only by a patch, which names its UID. A request that creates a Pod has no
     /// precondition: if it arrived after a restore, this member would serve its former data.
     fn has_quorum_alone(&self) -> bool {
-        self.inputs.observed.record.voters(&self.inputs.desired.name) == 1
+        let record = &self.inputs.observed.record;
+        record.voters(&self.inputs.desired.name) == 1 && record.guests.is_empty()
     }
 
     /// Whether its new Pod gets the Service's label before it answers, so that only its readiness decides. The guard starts nothing on
@@ -235,7 +236,7 @@ fn label(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
     if member.leaves && member.listed.is_some_and(|listed| !listed.healthy) {
         return;
     }
-    let starts_alone = member.has_quorum_alone() && !member.leaves && member.serves_from_start(volume);
+    let starts_alone = member.has_quorum_alone() && member.serves_from_start(volume);
     let serves = member.serves(volume).unwrap_or(pod.voter_label || starts_alone);
     let counts = pod.in_budget || member.must_be_counted();
     if (serves, counts) != (pod.voter_label, pod.in_budget) {
