@@ -18,12 +18,13 @@ use super::deletion::PodDeletion;
 use super::finding::IntoFinding;
 use super::restart_cause::RestartCause;
 use super::roster::Roster;
-use super::{Ensure, Finding, Plan, Step, owns, restart_cause, restore};
+use super::{Ensure, Finding, Plan, Step, is_usable, owns, restart_cause, restore};
 use crate::desired::Desired;
 use crate::kind::ObjectKind;
 use crate::manifests::pod::role_labels;
 use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
+use crate::observed::member_volume::{Volume, VolumeState};
 
 /// Stops the next member, if the cluster should sleep and nothing is unfinished. Returns whether no other rule may change
 /// the members.
@@ -34,7 +35,7 @@ pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) -> 
     }
     let pods: Vec<(&String, &MemberPod)> =
         observed.pods.iter().filter(|(_, pod)| owns(desired, pod)).collect();
-    if let Some(unfinished) = unfinished(inputs, &pods) {
+    if let Some(unfinished) = unfinished(inputs, roster, &pods) {
         plan.report(Hibernation::WaitsFor(unfinished));
         return false;
     }
@@ -84,17 +85,24 @@ fn hibernated(desired: &Desired) -> Finding {
 }
 
 /// What a running cluster finishes first. A cluster without Pods sleeps, whatever is edited.
-fn unfinished(inputs: Inputs, pods: &[(&String, &MemberPod)]) -> Option<Unfinished> {
+fn unfinished(inputs: Inputs, roster: Option<&Roster>, pods: &[(&String, &MemberPod)]) -> Option<Unfinished> {
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
     let edited = |(name, pod): &(&String, &MemberPod)| {
         !pod.deleting && restart_cause::cause(inputs, name, pod) == Some(RestartCause::Edited)
     };
+    // Without the member list, as in an election, only its volume shows a learner that was just added. That matters until the
+    // members have left the Service.
+    let is_new = |volume: &Volume| volume.state == VolumeState::Joining && is_usable(desired, volume);
+    let may_join = roster.is_none()
+        && pods.iter().any(|(_, pod)| pod.voter_label)
+        && observed.volumes.values().any(is_new);
+    let joins = may_join || !record.joining.is_empty();
     if pods.is_empty() || restore::named(desired, observed).is_some() {
         None
     } else if observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running) {
         Some(Unfinished::Replacement)
-    } else if !record.joining.is_empty() || record.voters(&desired.name) != desired.replicas {
+    } else if joins || record.voters(&desired.name) != desired.replicas {
         Some(Unfinished::Scaling)
     } else if observed.trial.is_some() || desired.release.next.is_some() || pods.iter().any(edited) {
         Some(Unfinished::RollOut)
