@@ -223,6 +223,7 @@ fn member(member: &Instance, plan: &mut Plan) {
 fn ending(member: &Instance, plan: &mut Plan) {
     let volume = member.volume.filter(|volume| is_ours(member.inputs.desired, volume));
     if let (Some(volume), Some(pod)) = (volume, member.pod)
+        && !adopt(member, pod, plan)
         && owns(member.inputs.desired, pod)
         && !pod.deleting
     {
@@ -427,17 +428,24 @@ fn certificates_exist(observed: &Observed, member: &str) -> bool {
     matches!(leaf, Some(LeafState::Good(_) | LeafState::Unjudged))
 }
 
-fn existing(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
-    let (desired, name) = (member.inputs.desired, member.name);
+/// Adopts a Pod that has lost its owner. Returns whether it is such a one.
+fn adopt(member: &Instance, pod: &MemberPod, plan: &mut Plan) -> bool {
+    let desired = member.inputs.desired;
     let was_ours = pod
         .cluster_uid
         .as_ref()
         .is_some_and(|uid| *uid == desired.uid || Some(uid) == desired.adopt.as_ref());
-    if pod.owner_uid.is_none() && was_ours && !pod.deleting {
-        if would_select(member.inputs) {
-            plan.ensure
-                .push(Ensure::Apply { kind: ObjectKind::Pod, manifest: pods::adoption(desired, name, pod) });
-        }
+    let is_orphan = pod.owner_uid.is_none() && was_ours && !pod.deleting;
+    if is_orphan && would_select(member.inputs) {
+        let manifest = pods::adoption(desired, member.name, pod);
+        plan.ensure.push(Ensure::Apply { kind: ObjectKind::Pod, manifest });
+    }
+    is_orphan
+}
+
+fn existing(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
+    let (desired, name) = (member.inputs.desired, member.name);
+    if adopt(member, pod, plan) {
         return;
     }
     if !owns(desired, pod) {
