@@ -108,7 +108,7 @@ async fn after_a_corrupt_alarm_the_differing_member_is_replaced_and_the_alarm_di
         let leads = |member: &&MemberStatus| member.role == "leader";
         let follower = before.members.iter().find(|member| !leads(member)).unwrap().clone();
         story.write("key-", 200).await;
-        change_value_unnoticed(story, &follower.name).await;
+        change_value_unnoticed(story, &follower.name, "key-0").await;
         let mut etcd = story.etcd(&before.leader.clone().unwrap()).await;
         let revision = etcd.status().await.unwrap().header().unwrap().revision();
         etcd.compact(revision - 1, None).await.unwrap();

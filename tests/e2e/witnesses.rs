@@ -106,8 +106,7 @@ async fn case(story: &Story, role: &str, change: Change, kills_operator: bool) {
     let mut others: Vec<_> = before.members.iter().filter(|member| member.name != damaged.name).collect();
     others.sort_by_key(|member| member.role == "leader");
     let (changed, third) = (others[0], others[1]);
-    change_value_unnoticed(story, &damaged.name).await;
-    assert_ne!(balance(story, &damaged.name).await, "acknowledged");
+    change_value_unnoticed(story, &damaged.name, "/balance0").await;
     assert_eq!(story.status().await.dispute, None, "the damage is to be unknown when the change begins");
     let begun = Instant::now();
     let act = async {
@@ -166,7 +165,7 @@ async fn a_member_that_has_diverged_and_missed_a_compaction_is_found_within_a_mi
         create(story, 1).await;
         let before = verified(story, 3, &[]).await;
         let damaged = before.members.iter().find(|member| member.role == "follower").unwrap();
-        change_value_unnoticed(story, &damaged.name).await;
+        change_value_unnoticed(story, &damaged.name, "/balance0").await;
         let mut etcd = story.etcd(before.leader.as_ref().unwrap()).await;
         let is_intact = Compare::value("/balance0", CompareOp::Equal, "acknowledged");
         let write = Txn::new().when([is_intact]).and_then([TxnOp::put("/lock", "taken", None)]);

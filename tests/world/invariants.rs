@@ -508,7 +508,8 @@ fn labels_pod(world: &mut World, request: &Request, truth: &Truth) {
             .map(|(_, process)| process)
             .is_some_and(|process| world.etcd.read(&process).is_err());
     let votes = |truth: &Truth| truth.voters.values().any(|member| *member == name);
-    if !voter || ends || known || votes(truth) {
+    // etcd always has a voter. The list is empty if all data are lost but those of a learner that has received nothing yet.
+    if !voter || ends || known || votes(truth) || truth.voters.is_empty() {
         return;
     }
     if !is_removed || !excuses(world, Excuse::MemberListChanged, &Read::Observation, |_, truth| votes(truth))

@@ -206,7 +206,7 @@ impl Scene<'_> {
             Fault::RolledBack => self.roll_back().await,
             Fault::RolledBackBesideOneThatLags => self.roll_back_beside_one_that_lags().await,
             Fault::HealthyRestartedBesideChangedValue => {
-                harm::change_value_unnoticed(story, target).await;
+                harm::change_value_unnoticed(story, target, &format!("{}0", self.prefix)).await;
                 harm::kill(story, self.other(0)).await;
                 Undo::Nothing
             }

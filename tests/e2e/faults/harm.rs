@@ -251,21 +251,31 @@ fn used(database: &Path) -> u64 {
 pub(crate) fn change_value(database: &Path) {
     let places = places(database);
     assert!(!places.is_empty(), "the value is not in the database");
+    overwrite(database, &places);
+}
+
+fn overwrite(database: &Path, places: &[u64]) {
     let file = fs::File::options().write(true).open(database).unwrap();
     let (_, changed) = VALUE;
     for at in places {
-        file.write_all_at(changed, at).unwrap();
+        file.write_all_at(changed, *at).unwrap();
     }
 }
 
-/// Changes a value in the database of a running member, which does not notice it.
-pub(crate) async fn change_value_unnoticed(story: &Story, member: &str) {
+/// Changes the values in the database of a running member, which does not notice it. Returns when the member serves the
+/// changed value for this key.
+pub(crate) async fn change_value_unnoticed(story: &Story, member: &str, key: &str) {
     let database = story.volume(member).await.join("data/member/snap/db");
-    // An acknowledged write is in the log at once, but in the database only a moment later.
-    eventually("the value is in the database", async || (!places(&database).is_empty()).then_some(())).await;
-    freeze(story, member).await;
-    change_value(&database);
-    thaw(story, member).await;
+    // An acknowledged write reaches the file only with a later commit, and a commit that is under way writes pages from etcd's
+    // memory, which still have the old value. So only a read shows that the change has taken effect.
+    eventually("the member serves the changed value", async || {
+        freeze(story, member).await;
+        overwrite(&database, &places(&database));
+        thaw(story, member).await;
+        let read = story.etcd(member).await.get(key, None).await.ok()?;
+        (read.kvs().first()?.value() == VALUE.1).then_some(())
+    })
+    .await;
 }
 
 /// Swaps the contents of two members' volumes and kills their processes.

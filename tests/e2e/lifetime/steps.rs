@@ -421,7 +421,7 @@ impl<'a> Life<'a> {
         self.journal.add((header.cluster_id, header.revision), state, sent);
         let mut members = verified(self.story, 3, &[]).await.members;
         members.rotate_left(random.random_range(0..3));
-        change_value_unnoticed(self.story, &members[0].name).await;
+        change_value_unnoticed(self.story, &members[0].name, "/app/balance").await;
         self.quorate(&["replace", "main", &members[1].name]).unwrap();
         verified(self.story, 3, &[&members[0], &members[1]]).await;
     }
