@@ -60,10 +60,11 @@ enum Act {
     Damaged,
     Joined,
     Gone,
+    Moved,
 }
 
 impl Act {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Restarted,
         Self::RolledBack,
         Self::Halved,
@@ -71,6 +72,7 @@ impl Act {
         Self::Damaged,
         Self::Joined,
         Self::Gone,
+        Self::Moved,
     ];
 
     fn words(self) -> &'static str {
@@ -80,7 +82,8 @@ impl Act {
             Self::Halved => "the log cut in half",
             Self::Wiped => "the volume wiped",
             Self::Damaged => "random bytes over the database's first 64 KiB",
-            Self::Joined => "floor B: a new member, from MemberAdd to its vote",
+            Self::Joined => "floor B: a new member, from MemberAdd until it has caught up",
+            Self::Moved => "a healthy member replaced, from MemberAdd to the new one's vote",
             Self::Gone => "Pod and volume deleted",
         }
     }
@@ -88,7 +91,7 @@ impl Act {
     /// The act that it is compared with, and the allowed ratio.
     fn budget(self) -> Option<(Self, f64)> {
         match self {
-            Self::Restarted | Self::Joined => None,
+            Self::Restarted | Self::Joined | Self::Moved => None,
             Self::RolledBack | Self::Halved | Self::Wiped | Self::Damaged => Some((Self::Restarted, 2.0)),
             Self::Gone => Some((Self::Joined, 1.5)),
         }
@@ -192,7 +195,7 @@ impl<'a> Patient<'a> {
             Act::Wiped,
             Act::Damaged,
             Act::Gone,
-            Act::Joined,
+            Act::Moved,
         ] {
             let seconds = match act {
                 Act::Restarted => {
@@ -203,7 +206,11 @@ impl<'a> Patient<'a> {
                     self.healed(&member, |volume| harm(act, volume, &older)).await
                 }
                 Act::Gone => self.replaced(&member).await,
-                Act::Joined => self.joined().await,
+                Act::Joined | Act::Moved => {
+                    let (caught_up, votes) = self.moved().await;
+                    samples.push(Sample { size: self.size, act: Act::Joined, seconds: caught_up });
+                    votes
+                }
             };
             println!("{} MiB, {}: {seconds:.2} s", self.size, act.words());
             samples.push(Sample { size: self.size, act, seconds });
@@ -248,26 +255,39 @@ impl<'a> Patient<'a> {
         begun.elapsed().as_secs_f64()
     }
 
-    /// Measured by etcd's own member list.
-    async fn joined(&self) -> f64 {
+    /// The seconds until the new member has caught up, and until it votes, by etcd's own answers. In between the data are compared.
+    async fn moved(&self) -> (f64, f64) {
         let member = self.member("follower").await.name;
         let mut etcd = self.etcd().await;
         let listed = etcd.member_list().await.unwrap();
         let old: Vec<u64> = listed.members().iter().map(etcd_client::Member::id).collect();
+        let index = etcd.status().await.unwrap().raft_index();
         let name = format!("join-{member}");
         let spec = json!({"clusterRef": {"name": "main"}, "member": member, "strategy": "AddFirst"});
         self.ask("EtcdMemberReplacement", &name, spec).await;
-        let mut added = None;
+        let (mut added, mut caught_up) = (None, None);
         until("a new member votes", async || {
             let listed = etcd.member_list().await.unwrap();
             let Some(new) = listed.members().iter().find(|member| !old.contains(&member.id())) else {
                 return false;
             };
-            added.get_or_insert_with(Instant::now);
+            let added = *added.get_or_insert_with(Instant::now);
+            if caught_up.is_none() && self.applied_index(new.name()).await > Some(index) {
+                caught_up = Some(added.elapsed());
+            }
             !new.is_learner()
         })
         .await;
-        added.unwrap().elapsed().as_secs_f64()
+        let votes = added.unwrap().elapsed();
+        (caught_up.unwrap_or(votes).as_secs_f64(), votes.as_secs_f64())
+    }
+
+    /// `None` if the member does not answer yet. It has no name until it has started.
+    async fn applied_index(&self, member: &str) -> Option<u64> {
+        let pod = self.api::<Pod>().get(Some(member).filter(|name| !name.is_empty())?).await.ok()?;
+        pod.status.as_ref()?.pod_ip.as_ref()?;
+        let status = async { dial(&self.bench.client, "main", &pod).await.ok()?.status().await.ok() };
+        Some(tokio::time::timeout(Duration::from_secs(1), status).await.ok()??.raft_applied_index())
     }
 
     /// Waits for three healthy voters without the harmed one: a healed member has a new ID.
@@ -395,7 +415,7 @@ fn harm(act: Act, volume: &Path, older: &Path) {
             let file = fs::File::options().write(true).open(data.join("snap/db")).unwrap();
             file.write_all_at(&bytes, 0).unwrap();
         }
-        Act::Restarted | Act::Joined | Act::Gone => unreachable!("{act:?} harms no volume"),
+        Act::Restarted | Act::Joined | Act::Gone | Act::Moved => unreachable!("{act:?} harms no volume"),
     }
 }
 

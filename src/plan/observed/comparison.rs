@@ -142,6 +142,10 @@ impl Comparisons {
         if self.about.0 != voters.starts {
             (self.round, self.asked_for_minor) = (None, false);
         }
+        // The member that has left may have been the cause. A restart is different: reading a damaged page can end etcd each time.
+        if self.about.0.keys().any(|id| !voters.starts.contains_key(id)) {
+            self.failures = 0;
+        }
         self.asked_for_minor &= voters.changes_minor;
         if (&self.about.0, self.about.1) != (&voters.starts, voters.urgent) {
             (self.about, self.rounds) = ((voters.starts.clone(), voters.urgent), 0);
@@ -184,6 +188,13 @@ impl Comparisons {
     pub fn failed_together(&mut self, voters: &Voters, now: Timestamp) {
         self.asked = self.asked.map(|asked| Asked { at: now, ..asked });
         self.answered(voters, None, now);
+    }
+
+    /// The same if a member's Pod was deleted meanwhile. That does not count as a failure, or every roll-out could report three.
+    pub fn interrupted(&mut self, voters: &Voters, now: Timestamp) {
+        let failures = self.failures;
+        self.failed_together(voters, now);
+        self.failures = failures;
     }
 
     /// Records the answers of all members, which were asked together with the asked one; `None` if one has returned no hash.
@@ -323,6 +334,24 @@ mod tests {
         assert!(comparisons.next(&voters, at(0)).is_some());
         comparisons.failed_together(&voters, at(600));
         assert_eq!(watch(&mut comparisons, &voters, 600..700, |_| EQUAL), [(610, 2), (610, 3), (610, 1)]);
+    }
+
+    #[test]
+    fn failures_add_up_over_restarts_but_not_over_repairs_or_deleted_pods() {
+        type End = fn(&mut Comparisons, &Voters, Timestamp);
+        let keeps_failing = |is_replaced: bool, end: End| {
+            let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+            for second in [100, 200, 300] {
+                let (MemberId(id), _) = voters.starts.pop_last().unwrap();
+                voters.starts.insert(MemberId(id + u64::from(is_replaced)), Some(at(second - 50)));
+                assert!(comparisons.next(&voters, at(second)).is_some());
+                end(&mut comparisons, &voters, at(second));
+            }
+            comparisons.keeps_failing()
+        };
+        assert!(keeps_failing(false, Comparisons::failed_together));
+        assert!(!keeps_failing(true, Comparisons::failed_together));
+        assert!(!keeps_failing(false, Comparisons::interrupted));
     }
 
     #[test]
