@@ -24,6 +24,7 @@ jobs:
           - dashboards
           - diagnosis
           - kind
+          - installation
           - quiet-clusters
           - many-at-once
           - every-revision

@@ -1,4 +1,4 @@
-# A tag such as v0.2.0 publishes the image and the command line, for two architectures, the chart, and a manifest for krew.
+# A tag such as v0.2.0 publishes a release, if it passes the tests. deploy/release does the work.
 name: release
 on:
   push:
@@ -6,54 +6,59 @@ on:
 
 permissions:
   contents: read
-  packages: write
-
-env:
-  TOKEN: ${{ secrets.GITHUB_TOKEN }}
-  IMAGE: ghcr.io/${{ github.repository_owner }}/quorate
 
 jobs:
-  image:
-    strategy:
-      matrix:
-        include:
-          - {architecture: amd64, machine: ubuntu-24.04}
-          - {architecture: arm64, machine: ubuntu-24.04-arm}
-    runs-on: ${{ matrix.machine }}
+  verify:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
-      - run: echo "$TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
-      - run: |
-          docker build --build-arg VERSION="$GITHUB_REF_NAME" --build-arg REVISION="$GITHUB_SHA" \
-            --tag "$IMAGE:$GITHUB_REF_NAME-${{ matrix.architecture }}" .
-          docker push "$IMAGE:$GITHUB_REF_NAME-${{ matrix.architecture }}"
-      # The image's program is the command line, too. It needs glibc 2.36 or newer.
-      - run: |
-          docker cp "$(docker create "$IMAGE:$GITHUB_REF_NAME-${{ matrix.architecture }}"):/usr/local/bin/quorate" kubectl-quorate
-          tar --create --gzip --file "kubectl-quorate-linux-${{ matrix.architecture }}.tar.gz" kubectl-quorate LICENSE
+      - uses: ./.github/actions/cluster
+        with:
+          cache: verify
+      - run: deploy/release verify "$GITHUB_REPOSITORY" "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v4
         with:
-          name: ${{ matrix.architecture }}
-          path: kubectl-quorate-linux-*.tar.gz
+          name: verified
+          path: target/release-files
+
+  dependencies:
+    uses: ./.github/workflows/dependencies.yaml
+
+  build:
+    strategy:
+      matrix:
+        machine: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-15-intel]
+    runs-on: ${{ matrix.machine }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - if: runner.os == 'macOS'
+        run: rustup toolchain install --no-self-update
+      - run: deploy/release build "$GITHUB_REPOSITORY" "$GITHUB_REF_NAME"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.machine }}
+          path: target/release-files
 
   publish:
-    needs: image
+    needs: [verify, dependencies, build]
     permissions:
       contents: write
       packages: write
+      id-token: write # cosign signs with the identity of this workflow
     runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    env:
+      GH_TOKEN: ${{ secrets.GITHUB_TOKEN }}
     steps:
       - uses: actions/checkout@v4
-      - run: echo "$TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
-      # One name for both: each node pulls its own.
-      - run: docker buildx imagetools create --tag "$IMAGE:$GITHUB_REF_NAME" "$IMAGE:$GITHUB_REF_NAME-amd64" "$IMAGE:$GITHUB_REF_NAME-arm64"
-      - run: |
-          echo "$TOKEN" | helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
-          helm package deploy/chart --version "${GITHUB_REF_NAME#v}" --app-version "$GITHUB_REF_NAME"
-          helm push "quorate-${GITHUB_REF_NAME#v}.tgz" "oci://ghcr.io/${GITHUB_REPOSITORY_OWNER}/charts"
+      - uses: sigstore/cosign-installer@v4.0.0
+      - uses: anchore/sbom-action/download-syft@v0
       - uses: actions/download-artifact@v4
         with:
+          path: target/release-files
           merge-multiple: true
-      - run: |
-          deploy/krew-manifest "$GITHUB_REPOSITORY" "$GITHUB_REF_NAME" kubectl-quorate-linux-*.tar.gz > quorate.yaml
-          GH_TOKEN="$TOKEN" gh release create "$GITHUB_REF_NAME" --notes-file CHANGELOG.md kubectl-quorate-linux-*.tar.gz quorate.yaml
+      # Helm and cosign read Docker's credentials.
+      - run: echo "$GH_TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
+      - run: deploy/release publish "$GITHUB_REPOSITORY" "$GITHUB_REF_NAME"

@@ -28,6 +28,7 @@ mod guard;
 mod handover;
 mod heal;
 mod install;
+mod installation;
 mod large;
 mod lifetime;
 mod limits;

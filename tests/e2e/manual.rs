@@ -16,8 +16,17 @@ const NOT_RUN: [&str; 5] =
     ["simulator.md", "backups-on-hosts.md", "mirrors-on-hosts.md", "development.md", "operations.md"];
 
 /// Commands in `console` blocks: they need a registry, change this machine, or install or remove the operator of all stories.
-const SKIPPED: [&str; 5] =
-    ["cargo ", "docker ", "ln -s ", "helm upgrade ", "kubectl delete -f deploy/install.yaml"];
+const SKIPPED: [&str; 9] = [
+    "cargo ",
+    "PROTOC=",
+    "deploy/",
+    "docker ",
+    "kind ",
+    "ln -s",
+    "helm upgrade ",
+    "sed ",
+    "kubectl delete -f deploy/install.yaml",
+];
 
 fn read(page: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap()
@@ -26,6 +35,10 @@ fn read(page: &str) -> String {
 /// The language and the text of each block.
 fn blocks(markdown: &str) -> impl Iterator<Item = (&str, &str)> {
     markdown.split("\n```").skip(1).step_by(2).map(|block| block.split_once('\n').unwrap())
+}
+
+pub(crate) fn first_block(page: &str) -> String {
+    blocks(&read(page)).next().unwrap().1.to_owned()
 }
 
 fn script(page: &str) -> String {

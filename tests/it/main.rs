@@ -21,6 +21,7 @@ mod gitops;
 mod hashes;
 mod heartbeat;
 mod hosts;
+mod installer;
 mod kubeconfigs;
 mod logins;
 mod metrics;

@@ -3,6 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{BufReader, Read, Write};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
@@ -17,7 +18,7 @@ use crate::workspace::Built;
 /// The image of the container that holds a Pod's network namespace.
 pub(crate) const PAUSE: &str = "local/pause:1";
 const BUSYBOX: &str = "/bin/busybox";
-const QUORATE: &str = "ghcr.io/quorate/quorate:v0.2.0";
+const QUORATE: &str = concat!("ghcr.io/quorate/quorate:v", env!("CARGO_PKG_VERSION"));
 
 /// The contents of an image.
 #[derive(Default)]
@@ -146,6 +147,19 @@ pub(crate) fn image(image: &Image) -> Result<PathBuf> {
         fs::rename(&unfinished, &file)?;
     }
     Ok(file)
+}
+
+/// Deletes the archive that had this name before. For images that are large and change often.
+pub(crate) fn replace_former(name: &str, archive: PathBuf) -> Result<PathBuf> {
+    let newest = cache()?.join(format!("{name}.tar"));
+    if let Ok(former) = fs::read_link(&newest) {
+        fs::remove_file(&newest)?;
+        if former != archive && former.exists() {
+            fs::remove_file(former)?;
+        }
+    }
+    symlink(&archive, newest)?;
+    Ok(archive)
 }
 
 /// The SHA-256 of a file.

@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -23,8 +22,8 @@ use sha2::{Digest, Sha256};
 use crate::demo::OnKind;
 use crate::images::Image;
 use crate::kubernetes::Kubernetes;
-use crate::process::{aloud, command, finish, finish_aloud, run, start, tail, wait};
-use crate::programs::{Extent, cache, checkout, short};
+use crate::process::{aloud, finish, finish_aloud, run, start, tail, wait};
+use crate::programs::{Extent, Go, cache, checkout, short};
 use crate::root::Root;
 use crate::selection::Selection;
 use crate::session::{self, Job};
@@ -35,7 +34,7 @@ use crate::{demo, images, lifecycle, network, node, programs, setup, stories, wo
 /// The name of the cluster that contains the Docker started here.
 pub(crate) const NAME: &str = "kind";
 const VERSION: &str = include_str!("../kind/node/kind/version");
-const IMAGE: &str = concat!("quorate/kind-node:", include_str!("../kind/node/kind/version"));
+pub(crate) const IMAGE: &str = concat!("quorate/kind-node:", include_str!("../kind/node/kind/version"));
 
 /// The paths at which a node's services expect the programs.
 const PROGRAMS: [&str; 7] = [
@@ -99,10 +98,11 @@ pub(crate) fn load(name: &str, images: &[PathBuf]) -> Result<()> {
     Ok(())
 }
 
-/// Builds the image's archive. It is large, so the previous one is deleted.
+/// Builds the image's archive.
 fn archive(root: &Root, programs: &Path) -> Result<PathBuf> {
     let here = checkout()?.join("tests/cluster");
-    let mut module = command(&["go", "mod", "download", "-json", "sigs.k8s.io/kind"]);
+    let mut module = Go::find()?.command();
+    module.args(["mod", "download", "-json", "sigs.k8s.io/kind"]);
     let module: serde_json::Value =
         serde_json::from_str(&finish(module.current_dir(here.join("programs/kind")))?)?;
     let module = module.pointer("/Dir").and_then(serde_json::Value::as_str).context("kind has no source")?;
@@ -115,7 +115,7 @@ fn archive(root: &Root, programs: &Path) -> Result<PathBuf> {
         files.insert(path.to_owned(), programs.join(path.rsplit('/').next().unwrap_or(path)));
     }
     files.insert("usr/bin/quorate-cluster".to_owned(), std::env::current_exe()?);
-    let debian = debian(root)?;
+    let debian = debian(root, &["--include=systemd-sysv,iptables,iproute2,mount", NO_SERVICES])?;
     for (number, image) in preloaded(programs, &debian)?.into_iter().enumerate() {
         files.insert(format!("kind/images/{number}.tar"), image);
     }
@@ -126,19 +126,11 @@ fn archive(root: &Root, programs: &Path) -> Result<PathBuf> {
         files: files.iter().map(|(to, from)| (from.clone(), to.as_str())).collect(),
         ..Image::default()
     })?;
-    let newest = cache()?.join("kind-node.tar");
-    if let Ok(former) = fs::read_link(&newest) {
-        fs::remove_file(&newest)?;
-        if former != archive && former.exists() {
-            fs::remove_file(former)?;
-        }
-    }
-    symlink(&archive, newest)?;
-    Ok(archive)
+    images::replace_former("kind-node", archive)
 }
 
 /// Adds all files of a folder under their paths in the image. A later file replaces an earlier one with the same path.
-fn lay(files: &mut BTreeMap<String, PathBuf>, folder: &Path, to: &str) -> Result<()> {
+pub(crate) fn lay(files: &mut BTreeMap<String, PathBuf>, folder: &Path, to: &str) -> Result<()> {
     for entry in fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))? {
         let path = entry?.path();
         let to = format!("{to}{}", path.file_name().unwrap_or_default().display());
@@ -151,11 +143,11 @@ fn lay(files: &mut BTreeMap<String, PathBuf>, folder: &Path, to: &str) -> Result
     Ok(())
 }
 
-/// The images that a node contains from the start: those that kubeadm needs, under the names that it uses.
+/// The images that a node contains from the start: etcd's, and those that kubeadm needs, under the names that it uses.
 fn preloaded(programs: &Path, debian: &Path) -> Result<Vec<PathBuf>> {
     let mut names = Command::new(programs.join("kubeadm"));
     let names = finish(names.args(["config", "images", "list", "--kubernetes-version", VERSION]))?;
-    let mut images = vec![images::pause()?];
+    let mut images = [vec![images::pause()?], images::etcds(programs)?].concat();
     for name in names.lines().filter(|name| !name.contains("/pause:")) {
         let program = name.rsplit('/').next().and_then(|name| name.split(':').next()).unwrap_or(name);
         let folder = if program == "etcd" { programs.join("etcd-3.6") } else { programs.to_owned() };
@@ -172,11 +164,11 @@ fn preloaded(programs: &Path, debian: &Path) -> Result<Vec<PathBuf>> {
     Ok(images)
 }
 
-/// The base system of a node. It has the same Debian release as this machine, since runc is linked with its libraries.
-fn debian(root: &Root) -> Result<PathBuf> {
+/// A base system, with these options of mmdebstrap. It has the same Debian release as this machine, since programs that are built
+/// here are linked with its libraries.
+pub(crate) fn debian(root: &Root, options: &[&str]) -> Result<PathBuf> {
     let release = run(&["sh", "-c", ". /etc/os-release && echo $VERSION_CODENAME"])?;
-    let packages = "--include=systemd-sysv,iptables,iproute2,mount";
-    let words = ["--variant=apt", "--dpkgopt=force-unsafe-io", packages, NO_SERVICES, release.trim()];
+    let words = [&["--variant=apt", "--dpkgopt=force-unsafe-io"], options, &[release.trim()]].concat();
     let name = short(Sha256::new_with_prefix(words.concat()));
     let file = cache()?.join(format!("images/{name}.tar"));
     if !file.exists() {
@@ -186,7 +178,7 @@ fn debian(root: &Root) -> Result<PathBuf> {
         fs::create_dir_all(cache()?.join("images"))?;
         let mut make = root.command("mmdebstrap");
         make.arg("--format=tar").args(words).stdout(fs::File::create(&unfinished)?);
-        eprintln!("making a Debian for nodes of kind …");
+        eprintln!("making a Debian for an image …");
         aloud("mmdebstrap", || finish(&mut make))?;
         fs::rename(unfinished, &file)?;
     }
@@ -284,7 +276,7 @@ pub(crate) fn enter() -> Result<()> {
 }
 
 /// The demo and the main stories on kind.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Stories {
     demo: OnKind,
     program: PathBuf,
@@ -330,11 +322,11 @@ impl Stories {
     }
 }
 
-/// The part `kind` of `cargo verify --full`: both of the above, and then nothing must be left.
+/// A part of `cargo verify --full`: the image for the nodes, a job that uses it, and then nothing must be left.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Part {
     pub(crate) image: NodeImage,
-    pub(crate) stories: Stories,
+    pub(crate) stories: Box<Job>,
     pub(crate) deadline: Duration,
     pub(crate) keep: bool,
 }
@@ -342,10 +334,10 @@ pub(crate) struct Part {
 impl Part {
     /// Runs as root. Each step is a process, since the second one moves into the network that the first one creates.
     pub(crate) fn run(&self, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
-        let (image, stories) = (Job::KindImage(self.image.clone()), Job::KindStories(self.stories.clone()));
+        let image = Job::KindImage(self.image.clone());
         stories::cleaning_up(&[NAME], self.keep, tally, |tally| {
-            for (name, job) in [("an image for kind", image), ("demo and stories on kind", stories)] {
-                let mut command = session::command(&Root::obtain()?, &job)?;
+            for (name, job) in [("an image for kind", &image), ("stories on kind", &*self.stories)] {
+                let mut command = session::command(&Root::obtain()?, job)?;
                 command.env("QUORATE_FULL", "1").env("PATH", path(&self.image.programs));
                 tally.step(name, self.deadline, stop, &mut command)?;
             }

@@ -32,6 +32,7 @@ mod faults;
 mod faulty;
 mod full;
 mod images;
+mod installation;
 mod kind;
 mod kubernetes;
 mod lifecycle;

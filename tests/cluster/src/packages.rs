@@ -1,6 +1,6 @@
 //! Programs that are downloaded, which takes seconds where a build takes minutes. None of this needs root.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
 
@@ -17,7 +17,7 @@ pub(crate) struct Package {
     file: &'static str,
     /// Its SHA-256.
     digest: &'static str,
-    /// The programs in it that a cluster needs.
+    /// The programs in it that are needed. A path that ends with a slash is a whole directory.
     programs: &'static [&'static str],
 }
 
@@ -82,35 +82,67 @@ pub(crate) const HELM: &[Package] = &[Package {
     programs: &["bin/helm"],
 }];
 
+pub(crate) const GO: &[Package] = &[Package {
+    file: "go-1.26.3-h282a287_0.conda",
+    digest: "55e33ea26cb7d52150b3fa7f8cab54a114ba26171d81fd62740c90ca20a86c73",
+    programs: &["go/"],
+}];
+
+pub(crate) const RUNC: &[Package] = &[Package {
+    file: "runc-1.4.1-hc050d84_0.conda",
+    digest: "6966bf948a415cb97c4858720245dfe7083d9ecbd3a5260671bb65f92c891250",
+    programs: &["bin/runc"],
+}];
+
+pub(crate) const CNI: &[Package] = &[Package {
+    file: "cni-plugins-1.3.0-ha8f183a_0.conda",
+    digest: "0bc7985c802700112d0e6de90bebf300518a7bf68d2767b5654ce7f90bc98245",
+    programs: &["lib/cni/host-local", "lib/cni/ptp"],
+}];
+
+/// What `deploy/release` needs besides Docker and Helm.
+pub(crate) const FOR_RELEASES: &[Package] = &[
+    Package {
+        file: "cosign-3.0.4-ha1ccbab_0.conda",
+        digest: "047e710de2ebe65c847d811f9f9d8cc39fec1ecca160ef2d38522bd5e825793b",
+        programs: &["bin/cosign"],
+    },
+    Package {
+        file: "syft-1.44.0-hfc2019e_0.conda",
+        digest: "52dd0df33a38f6c4d226431bba6da36e6af9a7ed85d1f30c6909bb307bca5f90",
+        programs: &["bin/syft"],
+    },
+];
+
 pub(crate) const ACTIONLINT: &[Package] = &[Package {
     file: "actionlint-1.7.12-h8bc977c_0.conda",
     digest: "1fff5ee0d83045ef90104ca83f52b4c44feb4ab2036fc7903fe9733f50721209",
     programs: &["bin/actionlint"],
 }];
 
-/// conda-forge has no promtool, and to build it takes longer than all tests. So apt downloads it, with package lists of
-/// its own, and checks it against the distribution's signature. Nothing is installed, which would also start a
-/// Prometheus. Since Debian 13 promtool has a package of its own. Hooks of `update` may fail without root.
-const FROM_PROMETHEUS: &str = r#"
+/// For programs that conda-forge lacks. apt downloads them, with package lists of its own, and checks them against the
+/// distribution's signature. Nothing is installed, which would also start a server. Before Debian 13 promtool is in the
+/// package prometheus. Hooks of `update` may fail without root.
+const FROM_DEBIAN: &str = r#"
 mkdir -p apt/lists/partial
 cd apt
 get() { timeout 300 apt-get -qq -o "Dir::State::lists=$PWD/lists" -o "Dir::Cache=$PWD" "$@"; }
 get update || true
-get download "$0" || get download prometheus
+get download "$0" || { [ "$0" = promtool ] && get download prometheus; }
 dpkg-deb --extract ./*.deb files
 mv "files/usr/bin/$0" ..
 cd ..
 rm -r apt
 "#;
 
-/// Downloads promtool or prometheus into a directory.
-pub(crate) fn from_prometheus(program: &str, directory: &Path) -> Result<()> {
+/// Downloads the program of the Debian package of the same name into a directory.
+pub(crate) fn from_debian(program: &str, directory: &Path) -> Result<()> {
     if !Path::new("/usr/bin/apt-get").exists() {
         bail!("this machine has no apt-get");
     }
     eprintln!("downloading {program} …");
     aloud("downloading", || {
-        finish(Command::new("sh").args(["-ec", FROM_PROMETHEUS, program]).current_dir(directory))
+        finish(Command::new("sh").args(["-ec", FROM_DEBIAN, program]).current_dir(directory))
     })?;
     Ok(())
 }
@@ -147,14 +179,37 @@ pub(crate) fn check_machine() -> Result<()> {
     Ok(())
 }
 
-/// Downloads the programs of these packages into a directory. `unpack` is the program in `programs/unpack`.
-pub(crate) fn download(packages: &[Package], unpack: &Path, folder: &Path) -> Result<()> {
+/// Downloads the programs of these packages into a directory.
+pub(crate) fn download(packages: &[Package], folder: &Path) -> Result<()> {
     for package in packages {
         eprintln!("downloading {} …", package.file);
         let file = folder.join(package.file);
         aloud("downloading", || fetch(&format!("{FOLDER}/{}", package.file), package.digest, &file))?;
-        finish(Command::new(unpack).arg(&file).args(package.programs).current_dir(folder))?;
+        unpack(&file, package.programs, folder).with_context(|| format!("cannot unpack {}", package.file))?;
         fs::remove_file(file)?;
+    }
+    Ok(())
+}
+
+/// A package is a zip archive that contains a tar archive, compressed with zstd.
+fn unpack(file: &Path, wanted: &[&str], directory: &Path) -> Result<()> {
+    let name = format!("pkg-{}.tar.zst", file.file_stem().unwrap_or_default().display());
+    let mut outer = zip::ZipArchive::new(File::open(file)?)?;
+    let mut inner = tar::Archive::new(zstd::Decoder::new(outer.by_name(&name)?)?);
+    let mut missing = wanted.to_vec();
+    for entry in inner.entries()? {
+        let mut entry = entry?;
+        let path = entry.path()?.into_owned();
+        let Some(found) = wanted.iter().find(|wanted| path.starts_with(wanted)) else { continue };
+        if found.ends_with('/') {
+            entry.unpack_in(directory)?;
+        } else {
+            entry.unpack(directory.join(path.file_name().unwrap_or_default()))?;
+        }
+        missing.retain(|wanted| wanted != found);
+    }
+    if !missing.is_empty() {
+        bail!("it has no {}", missing.join(" and no "));
     }
     Ok(())
 }

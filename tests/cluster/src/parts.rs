@@ -13,7 +13,7 @@ use crate::session::{self, Job};
 use crate::state::Kind;
 use crate::stories::{Plan, Stage};
 use crate::tally::Tally;
-use crate::{kind, setup, thorough, tiers, workspace};
+use crate::{installation, kind, setup, thorough, tiers, workspace};
 
 /// These stories have no short form.
 pub(crate) const BUCKETS: &str = "buckets::";
@@ -24,6 +24,9 @@ pub(crate) const CLIENTS: &str = "users::clients::";
 
 /// These need Prometheus.
 pub(crate) const DASHBOARDS: &str = "diagnosis::dashboards::";
+
+/// These need Docker and kind.
+pub(crate) const INSTALLATION: &str = "installation::";
 
 /// The group of the parts that run every test once, with the usual numbers.
 pub(crate) const THOROUGH: &str = "thorough";
@@ -39,11 +42,11 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "thorough-stories",
-        shows: "all stories but those of buckets, addons, clients and dashboards, on Kubernetes 1.34 with IPv6 and on 1.36; the operator uses each of \
+        shows: "all stories but those of buckets, addons, clients, dashboards and installation, on Kubernetes 1.34 with IPv6 and on 1.36; the operator uses each of \
                 its permissions; the demo",
         run: Run::ThoroughStories,
         variables: &[],
-        minutes: 90,
+        minutes: 120,
     },
     Part {
         name: "kubernetes-1.30",
@@ -93,6 +96,14 @@ pub(crate) const PARTS: &[Part] = &[
         run: Run::Kind,
         variables: &[],
         minutes: 60,
+    },
+    Part {
+        name: "installation",
+        shows: "on kind: the README's first screen, the example for pipelines, and a release with its chart, install.yaml and an overlay; the \
+                command line from Git, from its crates and from its Debian package",
+        run: Run::Installation,
+        variables: &[],
+        minutes: 90,
     },
     Part {
         name: "quiet-clusters",
@@ -233,6 +244,8 @@ enum Run {
     Stories(&'static str),
     /// The same as `cargo cluster kind-image` and `kind-stories`.
     Kind,
+    /// The stories of installations, with that image.
+    Installation,
     /// The tests of these filters in a test target, without a cluster.
     Tests(&'static str, &'static [&'static str]),
 }
@@ -288,7 +301,7 @@ impl Part {
                 if filter == DASHBOARDS {
                     plan.variables.push((
                         "QUORATE_PROMETHEUS".to_owned(),
-                        programs::prometheus()?.display().to_string(),
+                        programs::from_debian("prometheus")?.join("prometheus").display().to_string(),
                     ));
                 }
                 if filter == CLIENTS {
@@ -298,9 +311,14 @@ impl Part {
                 }
                 session::checks(&root, &Job::Stories(plan), stop, tally)
             }
-            Run::Kind => {
+            Run::Kind | Run::Installation => {
                 let root = setup::for_a_cluster()?;
-                let (stories, image) = (kind::Stories::build()?, kind::NodeImage::build(&root)?);
+                let image = kind::NodeImage::build(&root)?;
+                let stories = Box::new(if matches!(self.run, Run::Kind) {
+                    Job::KindStories(kind::Stories::build()?)
+                } else {
+                    Job::Installation(installation::Stories::build(&root, &image.programs)?)
+                });
                 session::checks(
                     &root,
                     &Job::KindPart(kind::Part { image, stories, deadline, keep }),

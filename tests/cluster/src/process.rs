@@ -123,6 +123,12 @@ pub(crate) fn finish_aloud(what: &str, command: &mut Command) -> Result<()> {
 /// everything that uses it).
 pub(crate) fn cargo() -> Command {
     let mut command = Command::new("cargo");
+    as_user(&mut command);
+    command
+}
+
+/// The same for a script that calls cargo.
+pub(crate) fn as_user(command: &mut Command) -> &mut Command {
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|ours| name.to_string_lossy().starts_with(ours)) {
             command.env_remove(name);

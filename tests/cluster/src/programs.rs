@@ -148,10 +148,6 @@ const MODULES: &[Module] = &[
     },
 ];
 
-/// It is needed only to download the others.
-const UNPACK: Module =
-    Module { name: "unpack", apart: false, packages: &["."], flags: SMALL, c: false, extents: &[] };
-
 const ADDONS: Module = Module {
     name: "addons",
     apart: false,
@@ -203,7 +199,9 @@ pub(crate) fn checkout() -> Result<PathBuf> {
 
 /// Builds the missing programs. Returns the directory with all programs of this extent; `None`: without Kubernetes.
 pub(crate) fn ensure(kubernetes: Option<Kubernetes>, extent: Extent) -> Result<PathBuf> {
-    let (cache, go) = (cache()?, go()?);
+    let (cache, go) = (cache()?, Go::find()?);
+    // The other extents test the newest versions, also with IPv6 and in kind's nodes.
+    let is_quick = matches!(extent, Extent::Demo | Extent::Verify);
     let mut parts = Vec::new();
     for module in MODULES.iter().filter(|module| module.extents.contains(&extent)) {
         let programs = match (module.name, kubernetes) {
@@ -211,15 +209,15 @@ pub(crate) fn ensure(kubernetes: Option<Kubernetes>, extent: Extent) -> Result<P
             ("kubernetes", Some(Kubernetes::Oldest)) => download(packages::KUBERNETES_1_30)?,
             ("kubernetes", Some(Kubernetes::Resizing)) => download(packages::KUBERNETES_1_33)?,
             ("kubernetes", Some(Kubernetes::Downloaded)) => download(packages::KUBERNETES)?,
-            ("helm", _) => helm(&cache, module, &go)?,
+            ("helm", _) => download_or_build(packages::HELM, &cache, module, &go)?,
+            ("runc", _) if is_quick => download_or_build(packages::RUNC, &cache, module, &go)?,
+            ("cni", _) if is_quick => download_or_build(packages::CNI, &cache, module, &go)?,
             _ => build(&cache, module, &go)?,
         };
         parts.push((if module.apart { module.name } else { "" }, programs));
     }
     if MAIN_TESTS.contains(&extent) && !setup::is_on_path("promtool") {
-        match once(cache.join("programs/promtool"), |directory| {
-            packages::from_prometheus("promtool", directory)
-        }) {
+        match from_debian("promtool") {
             Ok(programs) => parts.push(("", programs)),
             Err(error) => eprintln!(
                 "promtool cannot be downloaded, and the tests of alerts fail without it; install Prometheus: {error:#}"
@@ -229,12 +227,9 @@ pub(crate) fn ensure(kubernetes: Option<Kubernetes>, extent: Extent) -> Result<P
     view(&cache, &parts)
 }
 
-/// Downloads Prometheus, and returns its path.
-pub(crate) fn prometheus() -> Result<PathBuf> {
-    Ok(once(cache()?.join("programs/prometheus"), |directory| {
-        packages::from_prometheus("prometheus", directory)
-    })?
-    .join("prometheus"))
+/// Downloads a program of Debian's, and returns its directory.
+pub(crate) fn from_debian(program: &str) -> Result<PathBuf> {
+    once(cache()?.join("programs").join(program), |directory| packages::from_debian(program, directory))
 }
 
 /// Provides the programs for tests without a cluster, in the directory where these look for them. Returns it.
@@ -254,16 +249,12 @@ pub(crate) fn for_tests() -> Result<PathBuf> {
 
 /// Builds Flux's and cert-manager's controllers. Returns their directory, which has the CRDs of each in `crds/PROGRAM`.
 pub(crate) fn addons() -> Result<PathBuf> {
-    let source = source(&ADDONS)?;
-    once(place(&cache()?, &ADDONS, &go()?)?, |directory| {
-        go_build(&ADDONS, &source, directory)?;
+    let (source, go) = (source(&ADDONS)?, Go::find()?);
+    once(place(&cache()?, &ADDONS, &go)?, |directory| {
+        go_build(&go, &ADDONS, &source, directory)?;
         for (module, crds) in CRDS {
-            let from = finish(
-                Command::new("go")
-                    .current_dir(&source)
-                    .env("GOWORK", "off")
-                    .args(["list", "-m", "-f", "{{.Dir}}", module]),
-            )?;
+            let from =
+                finish(go.command().current_dir(&source).args(["list", "-m", "-f", "{{.Dir}}", module]))?;
             let to = directory.join("crds").join(module.rsplit('/').next().unwrap_or(module));
             fs::create_dir_all(&to)?;
             for file in fs::read_dir(Path::new(from.trim()).join(crds))?.flatten() {
@@ -279,9 +270,9 @@ pub(crate) fn clients() -> Result<PathBuf> {
     const PACKAGES: [&str; 2] = ["patroni[etcd3,psycopg3]==4.1.5", "etcd3gw==2.8.0"];
     let example = checkout()?.join("deploy/examples/users/client.go");
     let key = short(Sha256::new_with_prefix(fs::read(&example)?).chain_update(PACKAGES.concat()));
+    let mut build = Go::find()?.command();
     once(cache()?.join(format!("programs/clients-{key}")), |directory| {
-        let mut build = Command::new("go");
-        build.current_dir(source(&etcd("etcd-3.6", ALWAYS))?).envs([("CGO_ENABLED", "0"), ("GOWORK", "off")]);
+        build.current_dir(source(&etcd("etcd-3.6", ALWAYS))?).env("CGO_ENABLED", "0");
         finish(
             build
                 .args(["build", "-trimpath", "-gcflags=all=-dwarf=false", "-o"])
@@ -312,8 +303,47 @@ pub(crate) fn sooner() -> Kubernetes {
     Kubernetes::Downloaded
 }
 
-fn go() -> Result<String> {
-    finish(Command::new("go").arg("version"))
+/// The Go that builds the programs.
+pub(crate) struct Go {
+    /// The directory of a downloaded one; `None`: that on the PATH.
+    root: Option<PathBuf>,
+    /// The output of `go version`.
+    version: String,
+}
+
+impl Go {
+    /// The oldest one that builds the modules in `programs/`.
+    const OLDEST: (u32, u32) = (1, 26);
+
+    /// The machine's own or, if that is missing or too old, one that is downloaded into the cache.
+    pub(crate) fn find() -> Result<Self> {
+        let own = Self::at(None).ok().filter(|go| Self::number(&go.version) >= Some(Self::OLDEST));
+        own.map_or_else(|| Self::at(Some(download(packages::GO)?.join("go"))), Ok).with_context(|| {
+            let (major, minor) = Self::OLDEST;
+            format!("Go cannot be downloaded: install Go {major}.{minor} or newer from https://go.dev/dl")
+        })
+    }
+
+    fn at(root: Option<PathBuf>) -> Result<Self> {
+        let go = Self { root, version: String::new() };
+        Ok(Self { version: finish(go.command().arg("version"))?, ..go })
+    }
+
+    /// The version in `go version go1.26.8 linux/amd64`.
+    fn number(said: &str) -> Option<(u32, u32)> {
+        let mut numbers = said.split(' ').nth(2)?.strip_prefix("go")?.split('.');
+        Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+    }
+
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(self.root.as_ref().map_or("go".into(), |root| root.join("bin/go")));
+        if let Some(root) = &self.root {
+            // GOROOT may name the machine's older Go, and conda-forge's would call conda-forge's C compiler.
+            command.env("GOROOT", root).env("CC", "gcc");
+        }
+        command.env("GOWORK", "off");
+        command
+    }
 }
 
 /// Makes a directory unless it exists. `fill` gets a temporary directory, which is then renamed.
@@ -348,34 +378,28 @@ fn once(directory: PathBuf, fill: impl FnOnce(&Path) -> Result<()>) -> Result<Pa
 /// Downloads these packages unless that was done before. Returns the directory with their programs.
 pub(crate) fn download(wanted: &[Package]) -> Result<PathBuf> {
     packages::check_machine()?;
-    let (cache, key) = (cache()?, short(Sha256::new_with_prefix(format!("{wanted:?}"))));
-    let directory = cache.join("programs").join(format!("downloaded-{key}"));
-    if directory.exists() {
-        return Ok(directory);
-    }
-    let unpack = build(&cache, &UNPACK, &go()?)?.join(UNPACK.name);
-    once(directory, |directory| packages::download(wanted, &unpack, directory))
+    let key = short(Sha256::new_with_prefix(format!("{wanted:?}")));
+    once(cache()?.join(format!("programs/downloaded-{key}")), |directory| {
+        packages::download(wanted, directory)
+    })
 }
 
-/// Downloads Helm or, where that is impossible, builds it.
-fn helm(cache: &Path, module: &Module, go: &str) -> Result<PathBuf> {
-    if !place(cache, module, go)?.exists() {
-        match download(packages::HELM) {
-            Ok(folder) => return Ok(folder),
-            Err(error) => eprintln!("Helm cannot be downloaded, so it is built from source: {error:#}"),
-        }
-    }
-    build(cache, module, go)
+/// Downloads the programs of a module or, where that is impossible, builds them.
+fn download_or_build(wanted: &[Package], cache: &Path, module: &Module, go: &Go) -> Result<PathBuf> {
+    download(wanted).or_else(|error| {
+        eprintln!("{} cannot be downloaded, so it is built from source: {error:#}", module.name);
+        build(cache, module, go)
+    })
 }
 
 /// Builds a module unless that was done before. Returns the folder with its programs.
-fn build(cache: &Path, module: &Module, go: &str) -> Result<PathBuf> {
-    once(place(cache, module, go)?, |folder| go_build(module, &source(module)?, folder))
+fn build(cache: &Path, module: &Module, go: &Go) -> Result<PathBuf> {
+    once(place(cache, module, go)?, |folder| go_build(go, module, &source(module)?, folder))
 }
 
 /// The folder for the programs of a module.
-fn place(cache: &Path, module: &Module, go: &str) -> Result<PathBuf> {
-    let key = key(&source(module)?, module, go)?;
+fn place(cache: &Path, module: &Module, go: &Go) -> Result<PathBuf> {
+    let key = key(&source(module)?, module, &go.version)?;
     Ok(cache.join("programs").join(format!("{}-{key}", module.name)))
 }
 
@@ -383,12 +407,12 @@ fn source(module: &Module) -> Result<PathBuf> {
     Ok(checkout()?.join("tests/cluster/programs").join(module.name))
 }
 
-fn go_build(module: &Module, source: &Path, folder: &Path) -> Result<()> {
+fn go_build(go: &Go, module: &Module, source: &Path, folder: &Path) -> Result<()> {
     let begun = Instant::now();
-    let mut build = Command::new("go");
+    let mut build = go.command();
     build
         .current_dir(source)
-        .envs([("CGO_ENABLED", if module.c { "1" } else { "0" }), ("GOFLAGS", "-mod=mod"), ("GOWORK", "off")])
+        .envs([("CGO_ENABLED", if module.c { "1" } else { "0" }), ("GOFLAGS", "-mod=mod")])
         // The compiler spends much of its time on its garbage, and on debug information that the linker drops.
         .env("GOGC", "400")
         // With -v it prints each package that it builds.
@@ -454,4 +478,16 @@ fn view(cache: &Path, built: &[(&str, PathBuf)]) -> Result<PathBuf> {
         }
         Ok(())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Go;
+
+    #[test]
+    fn the_version_of_go_is_read() {
+        assert_eq!(Go::number("go version go1.26.8 linux/amd64"), Some((1, 26)));
+        assert!(Go::number("go version go1.9 linux/amd64") < Some(Go::OLDEST));
+        assert_eq!(Go::number("command not found"), None);
+    }
 }

@@ -15,7 +15,6 @@ use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 
 use crate::demo::OnKind;
-use crate::kind;
 use crate::lifecycle::{self, Blueprint};
 use crate::process::{check_not_stopped, stop_flag, wait};
 use crate::programs::cache;
@@ -23,6 +22,7 @@ use crate::root::Root;
 use crate::state::Cluster;
 use crate::stories::Plan;
 use crate::tally::Tally;
+use crate::{installation, kind};
 
 /// The time that a job may take besides its stories.
 const BESIDES: Duration = Duration::from_hours(1);
@@ -38,6 +38,7 @@ pub(crate) enum Job {
     KindImage(kind::NodeImage),
     KindDemo(OnKind),
     KindStories(kind::Stories),
+    Installation(installation::Stories),
     KindPart(kind::Part),
 }
 
@@ -138,6 +139,7 @@ impl Job {
             Self::KindImage(image) => image.load(),
             Self::KindDemo(demo) => kind::enter().and_then(|()| demo.show()),
             Self::KindStories(stories) => kind::enter().and_then(|()| stories.run()),
+            Self::Installation(stories) => kind::enter().and_then(|()| stories.run()),
             Self::KindPart(part) => part.run(stop, tally),
         }
     }
@@ -150,7 +152,8 @@ impl Job {
             | Self::Load { .. }
             | Self::KindImage(_)
             | Self::KindDemo(_)
-            | Self::KindStories(_) => BESIDES,
+            | Self::KindStories(_)
+            | Self::Installation(_) => BESIDES,
         }
     }
 }

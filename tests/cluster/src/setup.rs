@@ -1,15 +1,11 @@
 //! What the machine needs. It is installed if possible; otherwise the error names it.
 
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
 use crate::process::{aloud, finish};
 use crate::root::{Root, User};
-
-/// The oldest Go that builds the programs in `programs/`.
-const GO: (u32, u32) = (1, 26);
 
 /// The Debian packages that a cluster needs, each with the files that show that it is installed.
 const CLUSTER: &[(&str, &[&str])] = &[
@@ -32,12 +28,11 @@ const CURL: &[(&str, &[&str])] = &[("ca-certificates", &[]), ("curl", &[])];
 
 /// Checks what builds and downloads need. It never asks for root.
 pub(crate) fn for_building() -> Result<()> {
-    check_go()?;
     if is_on_path("curl") {
         return Ok(());
     }
     if !User::current()?.is_root() {
-        bail!("there is no `curl` on the PATH, and it downloads Kubernetes and Helm: install it");
+        bail!("there is no `curl` on the PATH, and it downloads Kubernetes and other programs: install it");
     }
     install(&Root::obtain()?, CURL)
 }
@@ -93,39 +88,4 @@ pub(crate) fn install(root: &Root, packages: &[(&str, &[&str])]) -> Result<()> {
         format!("cannot install {list}: run `apt-get update && apt-get install {list}` as root")
     })?;
     Ok(())
-}
-
-fn check_go() -> Result<()> {
-    let said = Command::new("go").arg("version").output();
-    let Ok(said) = said else {
-        bail!("there is no `go` on the PATH: install Go {}.{} or newer from https://go.dev/dl", GO.0, GO.1)
-    };
-    let said = String::from_utf8_lossy(&said.stdout).into_owned();
-    if go_version(&said).is_none_or(|version| version < GO) {
-        bail!(
-            "{} is too old: the programs of the test cluster are built with Go {}.{} or newer; install it from https://go.dev/dl",
-            said.trim(),
-            GO.0,
-            GO.1
-        );
-    }
-    Ok(())
-}
-
-/// The version in `go version go1.26.8 linux/amd64`.
-fn go_version(said: &str) -> Option<(u32, u32)> {
-    let mut numbers = said.split(' ').nth(2)?.strip_prefix("go")?.split('.');
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::go_version;
-
-    #[test]
-    fn the_version_of_go_is_read() {
-        assert_eq!(go_version("go version go1.26.8 linux/amd64"), Some((1, 26)));
-        assert!(go_version("go version go1.9 linux/amd64") < Some((1, 26)));
-        assert_eq!(go_version("command not found"), None);
-    }
 }

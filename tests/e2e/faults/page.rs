@@ -53,7 +53,9 @@ impl Page {
         let text = outcome.unwrap_or_else(|why| format!("{FAILED}: {}", in_a_cell(&why)));
         self.cells.insert((fault.words(), column.words), text);
         let draft = self.path.with_extension("draft");
-        fs::write(&draft, format!("{HEAD}{}", table(&self.cells))).unwrap();
+        let today = jiff::Timestamp::now().strftime("%F");
+        let page = format!("{HEAD}{}\nThe newest cell was measured on {today}.\n", table(&self.cells));
+        fs::write(&draft, page).unwrap();
         fs::rename(&draft, &self.path).unwrap();
     }
 }

@@ -1,0 +1,61 @@
+# shellcheck shell=sh
+# What `install` and `release` share. They read this file in the root of the checkout.
+
+# The name of the image in deploy/install.yaml and in the chart.
+placeholder=ghcr.io/quorate/quorate
+version=v$(sed -n 's/^version: //p' deploy/chart/Chart.yaml)
+
+fail() {
+    printf 'error: %s\n' "$*" >&2
+    exit 1
+}
+
+# need PROGRAM…
+need() {
+    for program; do
+        command -v "$program" > /dev/null || fail "there is no $program on the PATH: install it"
+    done
+}
+
+# check_registry HOST[:PORT][/PATH]. The name goes into sed scripts and YAML, so it may have no other characters.
+check_registry() {
+    case $1 in
+        "" | *[!abcdefghijklmnopqrstuvwxyz0123456789._:/-]* | *://* | [!a-z0-9]*)
+            fail "\"$1\" is not a registry: write it in lower case and without a scheme, such as registry.example/team" ;;
+    esac
+}
+
+# Docker speaks plain HTTP with such a registry by itself. Other programs need a flag.
+is_on_loopback() {
+    case $1 in
+        localhost[:/]* | 127.0.0.1[:/]*) return 0 ;;
+        *) return 1 ;;
+    esac
+}
+
+# build_image NAME ARCHITECTURE [OPTION OF docker build…]
+build_image() (
+    name=$1 architecture=$2
+    shift 2
+    # With attestations the image would be an index, which cannot be part of another one.
+    BUILDX_NO_DEFAULT_ATTESTATIONS=1 docker build --platform "linux/$architecture" --tag "$name" --build-arg "VERSION=$version" \
+        ${QUORATE_RUST_IMAGE:+--build-arg "RUST_IMAGE=$QUORATE_RUST_IMAGE"} "$@" .
+)
+
+# push_image NAME LOCAL ARCHITECTURE…: pushes the images LOCAL-ARCHITECTURE under one name, from which each node pulls its own.
+push_image() (
+    name=$1 built=$2 insecure=
+    shift 2
+    if is_on_loopback "$name"; then insecure=--insecure; fi
+    for architecture; do
+        docker tag "$built-$architecture" "$name-$architecture" && docker push "$name-$architecture" || exit
+        shift
+        set -- "$@" "$name-$architecture"
+    done
+    docker manifest create --amend $insecure "$name" "$@" && docker manifest push --purge $insecure "$name"
+)
+
+# manifests IMAGE: prints deploy/install.yaml with this image.
+manifests() {
+    sed "s|image: $placeholder:$version\$|image: $1|" deploy/install.yaml
+}

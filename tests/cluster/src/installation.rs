@@ -1,0 +1,101 @@
+//! What the stories of installations and releases need. They run beside kind's Docker, which may have no network, so
+//! everything that they would download has a stand-in.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, bail};
+use serde::{Deserialize, Serialize};
+
+use crate::images::{self, Image};
+use crate::parts::INSTALLATION;
+use crate::process::{self, finish_aloud, run};
+use crate::programs::{self, checkout};
+use crate::root::Root;
+use crate::selection::Selection;
+use crate::{kind, packages, stories, workspace};
+
+/// The stand-in for the image in which the Dockerfile compiles.
+const RUST_IMAGE: &str = "quorate/rust:local";
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Stories {
+    program: PathBuf,
+    arguments: Vec<String>,
+    rust_image: PathBuf,
+    /// Directories with programs, for the PATH.
+    programs: Vec<PathBuf>,
+    /// Where `tests/cluster/installs` has put its results.
+    installs: PathBuf,
+    toolchain: PathBuf,
+    /// cargo's cache of crates.
+    crates: PathBuf,
+}
+
+impl Stories {
+    pub(crate) fn build(root: &Root, programs: &Path) -> Result<Self> {
+        let (program, installs) = (workspace::stories()?, checkout()?.join("target/installs"));
+        let mut script = Command::new(checkout()?.join("tests/cluster/installs"));
+        finish_aloud("installing the command line", process::as_user(script.arg(&installs)))?;
+        let toolchain = PathBuf::from(run(&["rustc", "--print", "sysroot"])?.trim());
+        let cargo = std::env::var_os("CARGO_HOME").map(PathBuf::from);
+        let cargo = cargo.or_else(|| Some(std::env::home_dir()?.join(".cargo")));
+        let crates = cargo.context("neither CARGO_HOME nor HOME is set")?.join("registry");
+        Ok(Self {
+            arguments: Selection::list(&program)?.only(&[INSTALLATION])?.arguments()?,
+            program,
+            rust_image: rust_image(root, &toolchain, &crates)?,
+            programs: vec![
+                programs.to_owned(),
+                programs.join("etcd-3.6"),
+                programs::download(packages::FOR_RELEASES)?,
+                programs::from_debian("docker-registry")?,
+            ],
+            installs,
+            toolchain,
+            crates,
+        })
+    }
+
+    /// Runs them as root, in Docker's network.
+    pub(crate) fn run(&self) -> Result<()> {
+        let mut load = Command::new("docker");
+        finish_aloud(
+            "loading Rust's image into Docker",
+            load.args(["load", "--input"]).arg(&self.rust_image),
+        )?;
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let path = std::env::join_paths(self.programs.iter().cloned().chain(std::env::split_paths(&path)))?;
+        let mut stories = stories::command(&self.program)?;
+        stories.arg("--test-threads=1").args(&self.arguments).env("PATH", path);
+        stories.env("QUORATE_KIND_IMAGE", kind::IMAGE).env("QUORATE_RUST_IMAGE", RUST_IMAGE);
+        stories.env("QUORATE_INSTALLS", &self.installs);
+        stories.env("QUORATE_TOOLCHAIN", &self.toolchain).env("QUORATE_CRATES", &self.crates);
+        if !stories.status()?.success() {
+            bail!("an installation has failed: what it printed is above");
+        }
+        Ok(())
+    }
+}
+
+/// Debian with gcc, and with this machine's Rust and crates.
+fn rust_image(root: &Root, toolchain: &Path, crates: &Path) -> Result<PathBuf> {
+    let mut files = BTreeMap::new();
+    for (from, directory, to) in [
+        (toolchain, "bin", "usr/local"),
+        (toolchain, "lib", "usr/local"),
+        (crates, "cache", "usr/local/cargo/registry"),
+        (crates, "index", "usr/local/cargo/registry"),
+    ] {
+        kind::lay(&mut files, &from.join(directory), &format!("{to}/{directory}/"))?;
+    }
+    let archive = images::image(&Image {
+        name: RUST_IMAGE,
+        environment: &["CARGO_HOME=/usr/local/cargo", "CARGO_NET_OFFLINE=true"],
+        base: Some(&kind::debian(root, &["--include=gcc,libc6-dev"])?),
+        files: files.iter().map(|(to, from)| (from.clone(), to.as_str())).collect(),
+        ..Image::default()
+    })?;
+    images::replace_former("rust", archive)
+}

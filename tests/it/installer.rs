@@ -1,0 +1,103 @@
+//! What `deploy/install` refuses, and what it builds, with stand-ins for kubectl, Docker and kind. `tests/e2e/installation.rs` has the
+//! real ones.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::process::Command;
+
+struct Outcome {
+    has_succeeded: bool,
+    printed: String,
+    /// One line for each call of a program.
+    calls: String,
+    applied: Option<String>,
+}
+
+/// The variables are those of `tests/it/installer.sh`.
+fn install(arguments: &[&str], variables: &[(&str, &str)]) -> Outcome {
+    let directory = tempfile::tempdir().unwrap();
+    for program in ["kubectl", "docker", "kind"] {
+        let stand_in = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/installer.sh");
+        symlink(stand_in, directory.path().join(program)).unwrap();
+    }
+    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/install"));
+    script.args(arguments).env_clear().envs(variables.iter().copied()).env("RECORD", directory.path());
+    let output =
+        script.env("PATH", format!("{}:/usr/bin:/bin", directory.path().display())).output().unwrap();
+    let read = |file| fs::read_to_string(directory.path().join(file)).ok();
+    Outcome {
+        has_succeeded: output.status.success(),
+        printed: String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+        calls: read("calls").unwrap_or_default(),
+        applied: read("applied"),
+    }
+}
+
+#[test]
+fn what_cannot_work_is_refused_before_the_build() {
+    for (arguments, variable, why) in [
+        (&["--registry", "https://registry.example"][..], ("", ""), "is not a registry"),
+        (&["--registry=a|b"], ("", ""), "is not a registry"),
+        (&["--registry"], ("", ""), "needs a value"),
+        (&["--namespace", "other"], ("", ""), "is not understood"),
+        (&[], ("FAILS", "current-context"), "no current context"),
+        (&[], ("FAILS", "/version"), "cannot be reached"),
+        (&[], ("MINOR", "29"), "needs 1.30 or newer"),
+        (&[], ("FAILS", "can-i"), "may not create customresourcedefinitions"),
+        (&[], ("OPERATORS", "quorate-system/release/a/quorate:v1-0123456789ab"), "by other means"),
+        (&[], ("OPERATORS", "quorate-system//a/quorate:v1"), "by other means"),
+        (&[], ("OPERATORS", "elsewhere//a/quorate:v1-0123456789ab"), "in the namespace elsewhere by"),
+        (&[], ("ARCHITECTURES", " "), "no Linux node"),
+        (&[], ("PROVIDER", "aws:///eu-west-1a/i-0"), "nodes need a registry"),
+        (&[], ("PROVIDER", "kind://docker/other/node"), "does not run in this machine's Docker"),
+        (&[], ("FAILS", "docker version"), "Docker does not answer"),
+    ] {
+        let variables = if variable.0.is_empty() { vec![] } else { vec![variable] };
+        let Outcome { has_succeeded, printed, calls, applied } = install(arguments, &variables);
+        assert!(!has_succeeded && printed.contains(why), "{why}: {printed}");
+        assert!(!calls.contains("docker build") && applied.is_none(), "{why}: {calls}");
+    }
+}
+
+#[test]
+fn nothing_is_applied_without_its_image() {
+    let several =
+        ["docker build", "docker push", "manifest create", "manifest push"].map(|step| (step, "amd64 arm64"));
+    for (step, architectures) in several.into_iter().chain([("docker push", "amd64")]) {
+        let outcome = install(
+            &["--registry", "registry.example"],
+            &[("FAILS", step), ("ARCHITECTURES", architectures)],
+        );
+        assert!(!outcome.has_succeeded && outcome.applied.is_none(), "{step}: {}", outcome.printed);
+    }
+}
+
+#[test]
+fn each_architecture_of_the_nodes_gets_an_image_under_one_name() {
+    let Outcome { has_succeeded, printed, calls, applied } =
+        install(&["--registry", "registry.example/team/"], &[("ARCHITECTURES", "arm64 amd64 arm64")]);
+    assert!(has_succeeded && !printed.contains("warning"), "{printed}");
+    let image =
+        format!("registry.example/team/quorate:v{}-0123456789ab-0123456789ab", env!("CARGO_PKG_VERSION"));
+    assert_eq!(calls.matches("docker build --platform").count(), 2, "{calls}");
+    assert!(
+        calls.contains(&format!("manifest create --amend {image} {image}-amd64 {image}-arm64\n")),
+        "{calls}"
+    );
+    let applied = applied.unwrap();
+    assert!(applied.contains(&format!("image: {image}\n")) && !applied.contains("ghcr.io"));
+}
+
+#[test]
+fn every_request_goes_to_the_context_that_was_named_first() {
+    let Outcome { has_succeeded, printed, calls, .. } = install(&[], &[("DEFAULT_CLASS", "false")]);
+    assert!(
+        has_succeeded && printed.starts_with("Installing Quorate into the context current ("),
+        "{printed}"
+    );
+    assert!(
+        printed.contains("no default storage class") && calls.contains("kind load docker-image --name mine ")
+    );
+    let mut requests = calls.lines().filter(|call| call.starts_with("kubectl ")).skip(1);
+    assert!(requests.all(|call| call.starts_with("kubectl --context current ")), "{calls}");
+}
