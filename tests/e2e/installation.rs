@@ -14,6 +14,8 @@ use crate::support::measured;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
+/// `status` exits with 1 if the members share a node.
+const ON_ONE_NODE: &str = "|| [ $? = 1 ]";
 const ALL_HEALTHY: &str = "kubectl wait ec/main --for=condition=AllMembersHealthy --timeout=2m";
 const CLUSTER_AND_BACKUP: &str = r"
     kubectl wait --for=condition=Established crd --all
@@ -182,7 +184,7 @@ fn the_first_screen_of_the_readme_gives_a_cluster_and_a_plugin() {
     user.run(r#"mkdir -p ~/.cargo/registry && cp -R "$QUORATE_CRATES/cache" "$QUORATE_CRATES/index" ~/.cargo/registry"#);
     let settings = "net.offline = true\nprofile.release = { opt-level = 0 }\n";
     fs::write(user.path(".cargo/config.toml"), settings).unwrap();
-    let printed = user.run(&first_block("README.md"));
+    let printed = user.run(&format!("{} {ON_ONE_NODE}", first_block("README.md")));
     assert!(printed.contains("voters healthy") && !printed.to_lowercase().contains("warning:"), "{printed}");
     user.run(ALL_HEALTHY);
 
@@ -205,7 +207,7 @@ fn the_example_for_pipelines_gives_a_cluster_that_each_installed_program_shows()
     user.run(ALL_HEALTHY);
     for way in ["git", "crates", "deb"] {
         let quorate = format!(r#""$QUORATE_INSTALLS/{way}/bin/quorate""#);
-        assert!(user.run(&format!("{quorate} status main")).contains("3/3 voters healthy"));
+        assert!(user.run(&format!("{quorate} status main {ON_ONE_NODE}")).contains("3/3 voters healthy"));
         let [(_source, source), (_target, target)] = ["source", "target"].map(|site| etcd(&user, way, site));
         let copied = user.run(&format!(
             "etcdctl --endpoints {source} put /key 'from {way}'

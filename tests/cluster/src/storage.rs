@@ -76,7 +76,7 @@ fn follow(cluster: &Cluster, kind: &str, each: impl Fn(&Value) -> Result<()>) ->
 }
 
 fn watch(cluster: &Cluster, kind: &str, each: impl Fn(&Value) -> Result<()>) -> Result<()> {
-    let mut child = request(cluster, &format!("/api/v1/{kind}{WATCH}"))
+    let mut child = call(cluster, &Verb::Get, &format!("/api/v1/{kind}{WATCH}"))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()?;
@@ -97,6 +97,35 @@ fn watch(cluster: &Cluster, kind: &str, each: impl Fn(&Value) -> Result<()>) -> 
     ended
 }
 
+enum Verb<'a> {
+    Get,
+    Create(&'a Path),
+    Delete,
+}
+
+/// A request to the apiserver. A node of kind has neither curl nor certificates as files, so there kubectl sends it.
+fn call(cluster: &Cluster, verb: &Verb, path: &str) -> Command {
+    if cluster.path("pki").exists() {
+        let mut curl = request(cluster, path);
+        match verb {
+            Verb::Get => &mut curl,
+            Verb::Create(file) => curl
+                .args(["--header", "Content-Type: application/json", "--data"])
+                .arg(format!("@{}", file.display())),
+            Verb::Delete => curl.args(["--request", "DELETE"]),
+        };
+        return curl;
+    }
+    let mut kubectl = Command::new(cluster.program("kubectl"));
+    match verb {
+        Verb::Get => kubectl.arg("get"),
+        Verb::Create(file) => kubectl.args(["create", "--filename"]).arg(file),
+        Verb::Delete => kubectl.arg("delete"),
+    };
+    kubectl.args(["--raw", path, "--kubeconfig"]).arg(cluster.kubeconfig());
+    kubectl
+}
+
 /// Creates a folder and a volume for a claim that waits for them.
 fn make(cluster: &Cluster, unlimited: bool, claim: &Value) -> Result<()> {
     let Some((folder, volume)) = volume_for(claim, &cluster.path("volumes")) else { return Ok(()) };
@@ -110,11 +139,10 @@ fn make(cluster: &Cluster, unlimited: bool, claim: &Value) -> Result<()> {
     fs::set_permissions(&folder, fs::Permissions::from_mode(0o777))?;
     let file = cluster.path("volume.json");
     fs::write(&file, volume.to_string())?;
-    let mut create = request(cluster, VOLUMES);
-    create.args(["--header", "Content-Type: application/json", "--data"]).arg(format!("@{}", file.display()));
     // 409: it exists, and is right already. The number alone could also be a part of a path.
-    match finish(&mut create) {
-        Err(error) if !format!("{error:#}").contains("returned error: 409") => Err(error),
+    let exists = |error: String| error.contains("returned error: 409") || error.contains("(AlreadyExists)");
+    match finish(&mut call(cluster, &Verb::Create(&file), VOLUMES)) {
+        Err(error) if !exists(format!("{error:#}")) => Err(error),
         Ok(_) | Err(_) => Ok(()),
     }
 }
@@ -164,7 +192,7 @@ fn remove(cluster: &Cluster, volume: &Value) -> Result<()> {
         fs::remove_dir_all(&folder)?;
     }
     let name = volume["metadata"]["name"].as_str().context("a volume has a name")?;
-    finish(request(cluster, &format!("{VOLUMES}/{name}")).args(["--request", "DELETE"]))?;
+    finish(&mut call(cluster, &Verb::Delete, &format!("{VOLUMES}/{name}")))?;
     Ok(())
 }
 
