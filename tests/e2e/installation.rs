@@ -112,7 +112,9 @@ impl<'a> Kind<'a> {
 impl Drop for Kind<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            println!("{}", self.user.attempt("kubectl get pods,ec,ebs,events --all-namespaces").1);
+            let list =
+                format!("kubectl --context kind-{} get pods,ec,ebs,events --all-namespaces", self.name);
+            println!("{}", self.user.attempt(&list).1);
         }
         self.user.attempt(&format!("kind delete cluster --name {}", self.name));
     }
@@ -182,7 +184,7 @@ fn the_first_screen_of_the_readme_gives_a_cluster_and_a_plugin() {
     let user = User::new();
     let _kind = Kind::create(&user);
     user.run(r#"mkdir -p ~/.cargo/registry && cp -R "$QUORATE_CRATES/cache" "$QUORATE_CRATES/index" ~/.cargo/registry"#);
-    let settings = "net.offline = true\nprofile.release = { opt-level = 0 }\n";
+    let settings = "net.offline = true\nprofile.release = { opt-level = 0, lto = \"off\" }\n";
     fs::write(user.path(".cargo/config.toml"), settings).unwrap();
     let printed = user.run(&format!("{} {ON_ONE_NODE}", first_block("README.md")));
     assert!(printed.contains("voters healthy") && !printed.to_lowercase().contains("warning:"), "{printed}");
