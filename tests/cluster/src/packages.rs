@@ -88,12 +88,6 @@ pub(crate) const GO: &[Package] = &[Package {
     programs: &["go/"],
 }];
 
-pub(crate) const RUNC: &[Package] = &[Package {
-    file: "runc-1.4.1-hc050d84_0.conda",
-    digest: "6966bf948a415cb97c4858720245dfe7083d9ecbd3a5260671bb65f92c891250",
-    programs: &["bin/runc"],
-}];
-
 pub(crate) const CNI: &[Package] = &[Package {
     file: "cni-plugins-1.3.0-ha8f183a_0.conda",
     digest: "0bc7985c802700112d0e6de90bebf300518a7bf68d2767b5654ce7f90bc98245",

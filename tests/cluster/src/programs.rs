@@ -210,7 +210,6 @@ pub(crate) fn ensure(kubernetes: Option<Kubernetes>, extent: Extent) -> Result<P
             ("kubernetes", Some(Kubernetes::Resizing)) => download(packages::KUBERNETES_1_33)?,
             ("kubernetes", Some(Kubernetes::Downloaded)) => download(packages::KUBERNETES)?,
             ("helm", _) => download_or_build(packages::HELM, &cache, module, &go)?,
-            ("runc", _) if is_quick => download_or_build(packages::RUNC, &cache, module, &go)?,
             ("cni", _) if is_quick => download_or_build(packages::CNI, &cache, module, &go)?,
             _ => build(&cache, module, &go)?,
         };
