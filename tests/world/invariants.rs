@@ -56,6 +56,8 @@ pub(crate) struct Witness {
     given_up: Option<(BTreeSet<u64>, BTreeSet<ClusterId>)>,
     /// Names of the current members.
     present: BTreeSet<String>,
+    /// The last member list of each cluster, which stays true when all data that contain it are lost.
+    lists: BTreeMap<ClusterId, etcd::Members>,
 }
 
 /// The real state of the recorded cluster.
@@ -75,9 +77,7 @@ impl Truth {
         let cluster: ClusterId = text(world.cluster()?, "/status/clusterID")?.parse().ok()?;
         let running =
             || world.etcd.running().filter_map(|process| Some((process, world.etcd.data(process)?)));
-        let lying = world.disks.values().filter_map(|disk| disk.data.data.as_deref());
-        let all = running().map(|(_, data)| data).chain(lying).filter(|data| data.cluster == cluster);
-        let store = &all.max_by_key(|data| data.store.applied)?.store;
+        let members = member_list(world, cluster)?;
         let stays = |process: &str| {
             super::guests::is_guest(process)
                 || world.api.all("Pod").any(|pod| {
@@ -105,7 +105,7 @@ impl Truth {
                 .unwrap_or_default()
                 .to_owned()
         };
-        let (learners, voters): (Vec<_>, Vec<_>) = store.members.values().partition(|member| member.learner);
+        let (learners, voters): (Vec<_>, Vec<_>) = members.values().partition(|member| member.learner);
         let voters: BTreeMap<MemberId, String> =
             voters.into_iter().map(|member| (member.id, name(member))).collect();
         alive.retain(|id| voters.contains_key(id));
@@ -120,6 +120,16 @@ impl Truth {
     pub(crate) fn names(&self) -> BTreeSet<String> {
         self.voters.values().chain(self.learners.values()).cloned().collect()
     }
+}
+
+/// The newest applied member list in any data of the cluster.
+fn member_list(world: &World, cluster: ClusterId) -> Option<&etcd::Members> {
+    let running = world.etcd.running().filter_map(|process| world.etcd.data(process));
+    let lying = world.disks.values().filter_map(|disk| disk.data.data.as_deref());
+    let all = running.chain(lying).filter(|data| data.cluster == cluster);
+    let newest = &all.max_by_key(|data| data.store.applied)?.store.members;
+    // A learner that has received nothing yet has no list.
+    Some(world.witness.lists.get(&cluster).filter(|_| newest.is_empty()).unwrap_or(newest))
 }
 
 /// After a write of the operator, which may not have cost the quorum.
@@ -508,8 +518,7 @@ fn labels_pod(world: &mut World, request: &Request, truth: &Truth) {
             .map(|(_, process)| process)
             .is_some_and(|process| world.etcd.read(&process).is_err());
     let votes = |truth: &Truth| truth.voters.values().any(|member| *member == name);
-    // etcd always has a voter. The list is empty if all data are lost but those of a learner that has received nothing yet.
-    if !voter || ends || known || votes(truth) || truth.voters.is_empty() {
+    if !voter || ends || known || votes(truth) {
         return;
     }
     if !is_removed || !excuses(world, Excuse::MemberListChanged, &Read::Observation, |_, truth| votes(truth))
@@ -904,6 +913,8 @@ pub(crate) fn after_time(world: &mut World) {
         }
     }
     let Some(truth) = Truth::of(world) else { return };
+    let list = member_list(world, truth.cluster).cloned();
+    world.witness.lists.extend(list.map(|list| (truth.cluster, list)));
     let now = truth.names();
     let gone: Vec<String> = world.witness.present.difference(&now).cloned().collect();
     world.witness.former.extend(gone);
