@@ -166,21 +166,38 @@ fn amounts_without_quotation_marks_are_accepted_and_reach_the_pod_and_the_volume
 
 /// The operator's plan for a member that has never run and whose volume of this class is not bound.
 fn unbound(class: Option<&str>, spec: &Value) -> Plan {
+    let why = "0/3 nodes are available: pod has unbound immediate PersistentVolumeClaims";
+    pending(class, spec, Some(why), 5)
+}
+
+/// The same with the scheduler's message, if it has one, and the Pod's age in seconds.
+fn pending(class: Option<&str>, spec: &Value, why: Option<&str>, age: i64) -> Plan {
     let mut observed = quorate_fixtures::healthy();
     let volume = Volume {
         bound: false,
         storage_class: class.map(str::to_owned),
         ..quorate_fixtures::volume("main-0", None)
     };
-    let why = "0/3 nodes are available: pod has unbound immediate PersistentVolumeClaims".to_owned();
+    let (unschedulable, node) = (why.map(str::to_owned), None);
+    let created = Some(observed.now - jiff::SignedDuration::from_secs(age));
     let waits = MemberPod { running: false, ran: false, ready: false, ..quorate_fixtures::pod("main-0") };
     observed.record = Record { bootstrap: observed.record.bootstrap, ..Record::default() };
     observed.survey.clear();
     observed.volumes.insert("main-0".to_owned(), volume);
     let desired = quorate_fixtures::desired(&json!({}), spec);
     let template = Some(template_hash(&desired));
-    observed.pods.insert("main-0".to_owned(), MemberPod { unschedulable: Some(why), template, ..waits });
+    observed.pods.insert("main-0".to_owned(), MemberPod { unschedulable, node, created, template, ..waits });
     plan(&desired, &observed)
+}
+
+#[test]
+fn a_provisioner_that_creates_no_volume_is_reported_before_the_scheduler_gives_up() {
+    let is_reported = |age| {
+        let findings = pending(Some("standard"), &json!({}), None, age).findings;
+        findings.iter().any(|finding| finding.message.contains("kubectl describe pvc main-0"))
+    };
+    assert!(!is_reported(59));
+    assert!(is_reported(60));
 }
 
 #[test]

@@ -97,7 +97,7 @@ impl Restore {
         let flags = [source::flags(&from), pin(&from, &backup)].concat().join(" ");
         let place = &self.target.place;
         let command = format!("kubectl quorate restore {name} {flags} --gives-up={present} {place}");
-        self.target.output.text(&format!("Nothing was changed. To restore, run:\n  {command}\n"))?;
+        self.target.output.text(&format!("The cluster was not changed. To restore, run:\n  {command}\n"))?;
         self.target
             .output
             .json(&json!({"changed": false, "clusterID": present, "backup": backup, "command": command}))?;

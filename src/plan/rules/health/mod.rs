@@ -29,6 +29,9 @@ const NO_MEMBER: &str = "0";
 /// Time within which the members of a first start find each other.
 const FORMING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 
+/// Time within which a provisioner creates a volume for the node that the scheduler has chosen.
+const PROVISIONING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+
 pub(super) fn rule(inputs: Inputs, roster: Option<&Roster>, plan: &mut Plan) {
     let Inputs { desired, observed } = inputs;
     // Before what other rules have found about single members, whose remedies need a quorum.
@@ -94,7 +97,15 @@ fn pod_problem<'a>(observed: &'a Observed, name: &str, pod: &'a MemberPod) -> Op
         return Some(MemberProblem::BackupMissing { why, has_former_data: observed.record.gives_data_up() });
     }
     if let Some(why) = &pod.unschedulable {
-        return Some(unbound(observed, name, why).unwrap_or(MemberProblem::Unschedulable(why)));
+        let awaits_class = why.contains("unbound immediate PersistentVolumeClaims");
+        return Some(unbound(observed, name, awaits_class).unwrap_or(MemberProblem::Unschedulable(why)));
+    }
+    // With WaitForFirstConsumer the scheduler waits ten minutes for the provisioner before it sets a condition.
+    if pod.node.is_none()
+        && pod.created.is_some_and(|created| observed.now.duration_since(created) >= PROVISIONING)
+        && let Some(problem) = unbound(observed, name, true)
+    {
+        return Some(problem);
     }
     if let Some(waiting) = pod.waiting.as_deref().filter(|waiting| is_image_trouble(waiting)) {
         return Some(MemberProblem::ImagePull { waiting, field: image_field(pod, waiting) });
@@ -149,15 +160,12 @@ fn silent<'a>(observed: &'a Observed, name: &str, pod: &'a MemberPod) -> Option<
 
 /// Reports a volume for which a Pod finds no node, with the scheduler's words in `why`. If there were a default class, Kubernetes
 /// would have set it on the claim. The scheduler does not tell a missing class from a slow one, and the operator may lack the right to.
-fn unbound<'a>(observed: &'a Observed, name: &str, why: &str) -> Option<MemberProblem<'a>> {
+fn unbound<'a>(observed: &'a Observed, name: &str, awaits_class: bool) -> Option<MemberProblem<'a>> {
     let volume = observed.volumes.get(name).filter(|volume| !volume.bound)?;
     match volume.storage_class.as_deref() {
         None => Some(MemberProblem::NoDefaultClass),
         Some("") => Some(MemberProblem::EmptyClass),
-        Some(class) if why.contains("unbound immediate PersistentVolumeClaims") => {
-            Some(MemberProblem::Unbound { class })
-        }
-        Some(_) => None,
+        Some(class) => awaits_class.then_some(MemberProblem::Unbound { class }),
     }
 }
 
