@@ -63,3 +63,14 @@ fn a_cluster_that_recovers_from_something_else_loses_its_quorum_at_once() {
         assert_eq!(reason_of_ready(&next(&before, &without_pods(), &[], 1)), Reason::QuorumLost.to_string());
     }
 }
+
+/// A comparison that fails then does not count towards DataNotCompared.
+#[test]
+fn only_the_pod_of_a_member_that_has_joined_counts_as_lost() {
+    let mut observed = quorate_fixtures::healthy();
+    assert!(!observed.has_lost_a_pod());
+    observed.pods.remove("main-2");
+    assert!(observed.has_lost_a_pod());
+    observed.record.joining.insert("main-2".to_owned());
+    assert!(!observed.has_lost_a_pod());
+}

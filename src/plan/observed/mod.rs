@@ -176,6 +176,12 @@ impl Observed {
         })
     }
 
+    /// Whether the Pod of a member that has joined is gone or being deleted. A joining member may never get one.
+    pub fn has_lost_a_pod(&self) -> bool {
+        let mut joined = self.record.members.keys().filter(|name| !self.record.joining.contains(*name));
+        joined.any(|name| self.pods.get(name).is_none_or(|pod| pod.deleting))
+    }
+
     /// Whether a recorded member has answered a linearizable read in this observation.
     pub fn serves(&self, name: &str) -> bool {
         self.known_answers().any(|(known, answer)| known == name && answer.quorum.is_some())

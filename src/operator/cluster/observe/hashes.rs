@@ -160,7 +160,7 @@ impl HashRounds {
             let ended = context.now() - at.elapsed();
             if let Err(error) = self.take(context, observed, voters, reply, ended) {
                 tracing::info!(cluster = desired.name, "the members' data were not compared: {error}");
-                if self.reads_keys && has_lost_a_pod(observed) {
+                if self.reads_keys && observed.has_lost_a_pod() {
                     self.comparisons.interrupted(voters, ended);
                 } else if self.reads_keys {
                     self.comparisons.failed_together(voters, ended);
@@ -321,10 +321,6 @@ fn learners(observed: &Observed) -> BTreeSet<MemberId> {
     };
     let waits = record.removal_state() == Some(RemovalCheckState::Waiting);
     observed.participants(|answer| answer.learner).into_keys().filter(|id| waits || is_disputed(id)).collect()
-}
-
-fn has_lost_a_pod(observed: &Observed) -> bool {
-    observed.record.members.keys().any(|name| observed.pods.get(name).is_none_or(|pod| pod.deleting))
 }
 
 fn is_large(observed: &Observed) -> bool {
