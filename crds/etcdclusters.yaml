@@ -90,6 +90,16 @@ spec:
                   effect at once and restarts nothing.
                 nullable: true
                 properties:
+                  advertise:
+                    description: "A URL that every member advertises to clients beside its own, such as https://etcd.example.org:2379, for clients outside Kubernetes that read the member list. The certificates must have its host. An edit restarts the members one at a time. Default: none."
+                    maxLength: 280
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        access.advertise must be one URL with a host and a port, and without a path.
+                        Use one such as https://etcd.example.org:2379.
+                      rule: self.matches('^https?://([a-zA-Z0-9.-]+|\\[[0-9a-fA-F:.]+\\]):[0-9]{1,5}$')
                   aliases:
                     description: "Other Services in this namespace that lead to the members, such as those of an adopted etcd. The operator adds an EndpointSlice to each and changes nothing else; one that does not exist is created. Default: none."
                     items:
@@ -3373,6 +3383,10 @@ spec:
                 none in this tls.mode. Use the names in your own certificates, and remove
                 access.names.
               rule: "!has(self.access) || !has(self.access.names) || self.tls.mode == 'OperatorManaged'"
+            - message: >-
+                access.advertise has a host that the members' certificates lack, so clients
+                would refuse them. Use a host from access.names, or http:// without TLS.
+              rule: "!has(self.access) || !has(self.access.advertise) || !self.access.advertise.startsWith('https') || self.tls.mode == 'Secrets' || (has(self.access.names) && self.access.names.exists(name, self.access.advertise.contains('//' + name + ':') || self.access.advertise.contains('[' + name + ']') || (name.startsWith('*.') && self.access.advertise.contains(name.substring(1) + ':'))))"
             - fieldPath: .version
               message: "version cannot be changed while state is Hibernated, because members take it one at a time. Use state: Running first."
               rule: "!has(oldSelf.state) || oldSelf.state != 'Hibernated' || self.version == oldSelf.version"

@@ -90,6 +90,16 @@ spec:
                   effect at once and restarts nothing.
                 nullable: true
                 properties:
+                  advertise:
+                    description: "A URL that every member advertises to clients beside its own, such as https://etcd.example.org:2379, for clients outside Kubernetes that read the member list. The certificates must have its host. An edit restarts the members one at a time. Default: none."
+                    maxLength: 280
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        access.advertise must be one URL with a host and a port, and without a path.
+                        Use one such as https://etcd.example.org:2379.
+                      rule: self.matches('^https?://([a-zA-Z0-9.-]+|\\[[0-9a-fA-F:.]+\\]):[0-9]{1,5}$')
                   aliases:
                     description: "Other Services in this namespace that lead to the members, such as those of an adopted etcd. The operator adds an EndpointSlice to each and changes nothing else; one that does not exist is created. Default: none."
                     items:
@@ -3373,6 +3383,10 @@ spec:
                 none in this tls.mode. Use the names in your own certificates, and remove
                 access.names.
               rule: "!has(self.access) || !has(self.access.names) || self.tls.mode == 'OperatorManaged'"
+            - message: >-
+                access.advertise has a host that the members' certificates lack, so clients
+                would refuse them. Use a host from access.names, or http:// without TLS.
+              rule: "!has(self.access) || !has(self.access.advertise) || !self.access.advertise.startsWith('https') || self.tls.mode == 'Secrets' || (has(self.access.names) && self.access.names.exists(name, self.access.advertise.contains('//' + name + ':') || self.access.advertise.contains('[' + name + ']') || (name.startsWith('*.') && self.access.advertise.contains(name.substring(1) + ':'))))"
             - fieldPath: .version
               message: "version cannot be changed while state is Hibernated, because members take it one at a time. Use state: Running first."
               rule: "!has(oldSelf.state) || oldSelf.state != 'Hibernated' || self.version == oldSelf.version"
@@ -4649,6 +4663,11 @@ spec:
                         resources.requests may not be above resources.limits of the same name. Lower
                         the request or raise the limit.
                       rule: "!has(self.requests) || !has(self.limits) || !('ephemeral-storage' in self.requests) || !('ephemeral-storage' in self.limits) || (string(self.requests['ephemeral-storage']) == self.requests['ephemeral-storage'] && !isQuantity(self.requests['ephemeral-storage'])) || (string(self.limits['ephemeral-storage']) == self.limits['ephemeral-storage'] && !isQuantity(self.limits['ephemeral-storage'])) || (string(self.requests['ephemeral-storage']) == self.requests['ephemeral-storage'] ? quantity(self.requests['ephemeral-storage']) : quantity('0').add(self.requests['ephemeral-storage'])).compareTo((string(self.limits['ephemeral-storage']) == self.limits['ephemeral-storage'] ? quantity(self.limits['ephemeral-storage']) : quantity('0').add(self.limits['ephemeral-storage']))) <= 0"
+                  site:
+                    description: "Name of the site at which this EtcdMirror is declared, if it is also declared at the other one. Then the agent beside the site that follows copies, and the other one observes. Default: none, for a mirror that is declared once."
+                    maxLength: 63
+                    nullable: true
+                    type: string
                 type: object
               fence:
                 description: "How writers of the old site are kept out while the sites are switched. Without it a switch is refused, unless you confirm for this one switch that the writers are stopped: kubectl quorate mirror switch --writers-stopped."
@@ -4656,13 +4675,13 @@ spec:
                 properties:
                   mode:
                     default: Roles
-                    description: "Roles (at the old site the named roles lose their permissions to write mirrored keys before the last changes are copied, and get them back when the site is active again; a switch is refused if auth is off or another role may still write) or Manual (you promise to stop the writers before every change of active). To promise it for one switch only, leave fence out and use kubectl quorate mirror switch --writers-stopped. Default: Roles."
+                    description: "Roles (at the old site the writers' roles lose their permissions to write mirrored keys before the last changes are copied, and get them back when the site is active again; a switch is refused if auth is off or another role may still write) or Manual (you promise to stop the writers before every change of active). To promise it for one switch only, leave fence out and use kubectl quorate mirror switch --writers-stopped. Default: Roles."
                     enum:
                     - Roles
                     - Manual
                     type: string
                   roles:
-                    description: "Names of the writers' roles in etcd, in mode Roles. Default: none."
+                    description: "Names of the writers' roles in etcd, in mode Roles. The roles of EtcdUsers and of an EtcdCluster's client Secret need not be named. Default: none."
                     items:
                       maxLength: 128
                       minLength: 1
@@ -4719,11 +4738,6 @@ spec:
                     x-kubernetes-list-type: map
                 type: object
                 x-kubernetes-validations:
-                - message: >-
-                    fence.mode Roles needs fence.roles with the etcd roles of the applications that
-                    write to the active site. Use their names, or mode Manual if you stop the
-                    writers yourself.
-                  rule: self.mode != 'Roles' || (has(self.roles) && self.roles.size() > 0)
                 - message: "fence.roles and fence.root are only used in mode Roles: mode Manual does not keep writers out. Use mode Roles, or remove them."
                   rule: self.mode != 'Manual' || (!has(self.roles) && !has(self.root))
               foreignWrites:
@@ -4733,6 +4747,36 @@ spec:
                 - Report
                 - Repair
                 type: string
+              givesUp:
+                description: "Your decision that a site is lost: the site in active goes on without it, and without the writes that were not copied. status.failover has the value to write. It counts once, and is refused if that site answers. Default: none."
+                nullable: true
+                properties:
+                  attempt:
+                    description: "Number of this decision within the term. A refusal is final, so the next decision needs a higher number. Default: 1."
+                    format: int32
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  site:
+                    description: Name of the lost site.
+                    maxLength: 63
+                    type: string
+                  term:
+                    description: >-
+                      The term that the failover ends. In any other term this has no effect, so it
+                      may stay in Git.
+                    format: int64
+                    maximum: 1000000000.0
+                    minimum: 1.0
+                    type: integer
+                  unfinishedScan:
+                    description: "Whether the remaining site may become active although a scan has not ended, with a mix of old and new keys. Default: false."
+                    type: boolean
+                required:
+                - site
+                - term
+                type: object
               id:
                 default: default
                 description: "Name of the mirror inside etcd, where its checkpoint is stored: 1 to 63 small letters, digits and dashes. A new EtcdMirror with the same id continues where the earlier one stopped. Default: default. It cannot be changed."
@@ -4844,6 +4888,13 @@ spec:
                 default: false
                 description: "Whether a first sync may delete mirrored keys that only the target has. If false, it stops with their number. Default: false."
                 type: boolean
+              revisions:
+                default: Independent
+                description: "Independent (each site counts its own revisions, so a client that resumes a watch at the other site silently misses changes) or Rising (a site becomes active only above the other one's revision, with all of its history compacted, so such a client is told to list again). Rising cannot be used with mappings. Default: Independent."
+                enum:
+                - Independent
+                - Rising
+                type: string
               sites:
                 description: >-
                   The two sites, with names of your choice, such as those of two data centres.
@@ -4887,10 +4938,14 @@ spec:
                           required:
                           - name
                           type: object
+                        clientSecret:
+                          description: "Name of the Secret with which applications reach this site. It is only published, in the ConfigMap of the active site. Default: tlsSecretRef; but none with a fence of roles, which the agent's own user passes."
+                          maxLength: 253
+                          minLength: 1
+                          nullable: true
+                          type: string
                         endpoints:
-                          description: >-
-                            Client URLs, such as https://etcd-0.north.example:2379. List all members,
-                            because the agent uses no other addresses.
+                          description: "Client URLs, such as https://etcd-0.north.example:2379. List all members, or a TCP load balancer in front of them: the agent uses no other addresses."
                           items:
                             maxLength: 512
                             type: string
@@ -5020,6 +5075,20 @@ spec:
               rule: "!has(self.mappings) || self.mappings.exists(mapping, self.sites.exists(site, !(site.name in mapping.prefixes))) || self.sites.all(site, self.mappings.all(one, self.mappings.exists_one(other, one.prefixes[site.name].startsWith(other.prefixes[site.name]))))"
             - messageExpression: "'fence.root must have one entry for each site: roles are changed at the old one and at the new one. Use ' + self.sites[0].name + ' and ' + self.sites[1].name + '.'"
               rule: "!has(self.fence) || self.fence.mode != 'Roles' || self.sites.size() != 2 || (has(self.fence.root) && self.fence.root.size() == 2 && self.sites.all(site, self.fence.root.exists(root, root.site == site.name)))"
+            - message: >-
+                agent.site must name the site of this Kubernetes cluster. Use the name of the
+                site with clusterRef.
+              rule: "!has(self.agent) || !has(self.agent.site) || self.sites.exists(site, site.name == self.agent.site && (has(site.clusterRef) || self.sites.all(other, !has(other.clusterRef))))"
+            - message: "state Stopped cannot be used with agent.site: without an agent, applications here would not learn of a switch. Use Paused."
+              rule: "!has(self.agent) || !has(self.agent.site) || !has(self.state) || self.state != 'Stopped'"
+            - message: >-
+                givesUp.site must name the lost site, and active the other one. Use both as
+                status.failover says; or remove givesUp to switch back to a site that has returned.
+              rule: "!has(self.givesUp) || (self.givesUp.site != self.active && self.sites.exists(site, site.name == self.givesUp.site))"
+            - message: >-
+                revisions Rising compacts the history of all keys, also of other applications
+                outside the mappings. Use Independent, or remove mappings.
+              rule: "!has(self.revisions) || self.revisions != 'Rising' || !has(self.mappings) || self.mappings.size() == 0"
           status:
             default:
               observedGeneration: -1
@@ -5046,7 +5115,7 @@ spec:
                 nullable: true
                 type: integer
               conditions:
-                description: "Conditions of the mirror: Ready (the target follows within lagObjective; absent while Paused or Stopped), InitialSyncComplete, InSync (the lag is within lagObjective), SourceReachable, TargetReachable and Verified. Present only while true: HistoryRisk (the source may compact changes that the target still lacks), Reconciling (work is in progress), Stalled (you have to act) and Paused."
+                description: "Conditions of the mirror: Ready (the target follows within lagObjective; absent while Paused or Stopped), InitialSyncComplete, InSync (the lag is within lagObjective), SourceReachable, TargetReachable, Verified, SwitchoverReady (a change of active would succeed) and CertificatesValid (of external sites). Present only while true: HistoryRisk (the source may compact changes that the target still lacks), Reconciling (work is in progress), Stalled (you have to act) and Paused."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -5096,6 +5165,64 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              failover:
+                description: >-
+                  What to write into spec.givesUp if its site is lost for good. Present while
+                  that site does not answer, and no other one can take writes; or while both sites are
+                  active.
+                nullable: true
+                properties:
+                  attempt:
+                    description: "Number of this decision within the term. A refusal is final, so the next decision needs a higher number. Default: 1."
+                    format: int32
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  site:
+                    description: Name of the lost site.
+                    maxLength: 63
+                    type: string
+                  term:
+                    description: >-
+                      The term that the failover ends. In any other term this has no effect, so it
+                      may stay in Git.
+                    format: int64
+                    maximum: 1000000000.0
+                    minimum: 1.0
+                    type: integer
+                  unfinishedScan:
+                    description: "Whether the remaining site may become active although a scan has not ended, with a mix of old and new keys. Default: false."
+                    type: boolean
+                required:
+                - site
+                - term
+                type: object
+              ignored:
+                description: What each pattern of spec.ignore matches.
+                items:
+                  description: A pattern of spec.ignore.
+                  properties:
+                    keys:
+                      description: >-
+                        Number of the active site's keys that it matches, counted after each edit and
+                        once a day.
+                      format: int64
+                      nullable: true
+                      type: integer
+                    pattern:
+                      description: The regular expression.
+                      type: string
+                    warning:
+                      description: Why it probably does not match what is meant.
+                      nullable: true
+                      type: string
+                  required:
+                  - pattern
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               lag:
                 description: How far the target is behind.
                 nullable: true
@@ -5147,6 +5274,9 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              observes:
+                description: Whether the agent at the other site copies, and this one observes.
+                type: boolean
               phase:
                 description: "What the mirror is doing: Starting, InitialSync, Streaming, Resyncing, Switching, Waiting (for a site that does not answer), Paused, Stopped or Stalled."
                 nullable: true
@@ -5184,6 +5314,12 @@ spec:
                 description: Requests by annotation that are done, and are not repeated.
                 nullable: true
                 properties:
+                  committed:
+                    description: >-
+                      Value of the annotation quorate.dev/git-has, once Git has the site that kubectl
+                      quorate mirror switch has chosen.
+                    nullable: true
+                    type: string
                   resync:
                     description: Value of the annotation quorate.dev/resync that requested the last scan.
                     nullable: true
@@ -5199,6 +5335,11 @@ spec:
                       switch.
                     type: boolean
                 type: object
+              revisionGap:
+                description: "By how much the revision would go back in a switch. With revisions: Rising, how many revisions the agent has yet to add."
+                format: int64
+                nullable: true
+                type: integer
               sites:
                 description: Both sites as last seen.
                 items:

@@ -25,6 +25,7 @@ jobs:
           - diagnosis
           - kind
           - installation
+          - sites
           - quiet-clusters
           - many-at-once
           - every-revision

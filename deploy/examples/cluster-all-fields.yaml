@@ -173,6 +173,8 @@ spec:
   #   # Beside those of the Services, in the certificates that members serve.
   #   names:
   #   - etcd.example.org
+  #   # For clients outside Kubernetes that read the member list.
+  #   advertise: https://etcd.example.org:2379
   #   namespaces:
   #   - name: shop
   #     prefixes: [/shop/]

@@ -17,10 +17,15 @@ spec:
         # Where etcd asks for user and password rather than for a certificate.
         authSecretRef:
           name: north-user
+        # What applications mount to reach north; it is published in the ConfigMap catalogs-active.
+        clientSecret: north-application
   # Writes go here.
   active: south
   # What follows are defaults, or examples of what has none.
   id: default
+  # Only after the loss of a site, as status.failover says. It counts in that term only.
+  givesUp: {site: north, term: 7, attempt: 2, unfinishedScan: true}
+  revisions: Independent
   mappings:
     - prefixes:
         south: /catalogs/
@@ -58,8 +63,9 @@ spec:
   limits:
     keysPerSecond: 20000
     bytesPerSecond: 50000000
-  # Put it near the site that follows.
   agent:
+    # Only if the mirror is declared at north, too.
+    site: south
     resources:
       requests:
         cpu: 50m

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::rules;
 
-/// How clients reach the members, and which namespaces may have users. An edit takes effect at once and restarts nothing.
+/// How clients reach the members, and which namespaces may have users. An edit takes effect at once and restarts nothing, except one of advertise.
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Default)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessSpec {
@@ -24,6 +24,13 @@ pub struct AccessSpec {
     #[schemars(inner(length(max = 253)))]
     #[x_kube(validation = rules::names_are_names())]
     pub names: Vec<String>,
+    /// A URL that every member advertises to clients beside its own, such as https://etcd.example.org:2379, for clients outside
+    /// Kubernetes that read the member list. The certificates must have its host. An edit restarts the members one at a time.
+    /// Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 280))]
+    #[x_kube(validation = rules::advertise_is_a_url())]
+    pub advertise: Option<String>,
     /// The Service for clients. Default: a Service that is reachable inside the Kubernetes cluster only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ClientServiceSpec>,

@@ -153,6 +153,7 @@ use crate::{crd, rules};
 #[x_kube(validation = rules::quota_grows_upwards())]
 #[x_kube(validation = rules::auth_needs_certificates())]
 #[x_kube(validation = rules::names_are_of_the_operator())]
+#[x_kube(validation = rules::advertise_fits_the_certificates())]
 #[x_kube(validation = rules::version_stays_while_hibernated())]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdClusterSpec {

@@ -27,6 +27,8 @@ pub const SOURCE_REACHABLE: &str = "SourceReachable";
 pub const TARGET_REACHABLE: &str = "TargetReachable";
 /// Both sides of a mirror were compared and are equal.
 pub const VERIFIED: &str = "Verified";
+/// A change of a mirror's active site would succeed.
+pub const SWITCHOVER_READY: &str = "SwitchoverReady";
 /// The source may compact what a mirror still needs (present only while true).
 pub const HISTORY_RISK: &str = "HistoryRisk";
 /// A backup of a schedule was restored as a test (present only with `spec.drillEveryDays`, after the first test).

@@ -133,6 +133,10 @@ use crate::{crd, mirror_rules, rules};
 #[x_kube(validation = mirror_rules::mappings_name_both_sites())]
 #[x_kube(validation = mirror_rules::mappings_are_disjoint())]
 #[x_kube(validation = mirror_rules::fence_reaches_both_sites())]
+#[x_kube(validation = mirror_rules::agent_is_at_a_site())]
+#[x_kube(validation = mirror_rules::pair_is_not_stopped())]
+#[x_kube(validation = mirror_rules::gives_up_the_other_site())]
+#[x_kube(validation = mirror_rules::rising_has_all_keys())]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdMirrorSpec {
     /// The two sites, with names of your choice, such as those of two data centres. The names cannot be changed.
@@ -148,6 +152,15 @@ pub struct EtcdMirrorSpec {
     /// active.
     #[schemars(length(max = 63))]
     pub active: String,
+    /// Your decision that a site is lost: the site in active goes on without it, and without the writes that were not copied.
+    /// status.failover has the value to write. It counts once, and is refused if that site answers. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gives_up: Option<GivesUp>,
+    /// Independent (each site counts its own revisions, so a client that resumes a watch at the other site silently misses
+    /// changes) or Rising (a site becomes active only above the other one's revision, with all of its history compacted, so
+    /// such a client is told to list again). Rising cannot be used with mappings. Default: Independent.
+    #[serde(default)]
+    pub revisions: Revisions,
     /// Name of the mirror inside etcd, where its checkpoint is stored: 1 to 63 small letters, digits and dashes. A new
     /// EtcdMirror with the same id continues where the earlier one stopped. Default: default. It cannot be changed.
     #[serde(default = "default_id")]
@@ -216,6 +229,36 @@ pub struct EtcdMirrorSpec {
     pub agent: AgentSpec,
 }
 
+/// A site that is lost.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq, Default)]
+#[serde(rename_all = "camelCase")]
+pub struct GivesUp {
+    /// Name of the lost site.
+    #[schemars(length(max = 63))]
+    pub site: String,
+    /// The term that the failover ends. In any other term this has no effect, so it may stay in Git.
+    #[schemars(range(min = 1, max = 1_000_000_000))]
+    pub term: i64,
+    /// Number of this decision within the term. A refusal is final, so the next decision needs a higher number. Default: 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_000_000))]
+    pub attempt: Option<i32>,
+    /// Whether the remaining site may become active although a scan has not ended, with a mix of old and new keys.
+    /// Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unfinished_scan: bool,
+}
+
+/// What happens to the revision when another site becomes active.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Revisions {
+    /// Each site counts its own.
+    #[default]
+    Independent,
+    /// The new site begins above the old one.
+    Rising,
+}
+
 /// A site of the mirror.
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Eq, Default)]
 #[x_kube(validation = mirror_rules::site_is_one_thing())]
@@ -253,8 +296,8 @@ pub struct SiteClusterRef {
 #[x_kube(validation = mirror_rules::external_uses_its_certificates())]
 #[serde(rename_all = "camelCase")]
 pub struct ExternalSite {
-    /// Client URLs, such as https://etcd-0.north.example:2379. List all members, because the agent uses no other
-    /// addresses.
+    /// Client URLs, such as https://etcd-0.north.example:2379. List all members, or a TCP load balancer in front of them: the
+    /// agent uses no other addresses.
     #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 16), inner(length(max = 512)))]
     #[x_kube(validation = mirror_rules::endpoints_are_there())]
     #[x_kube(validation = mirror_rules::endpoints_are_urls())]
@@ -267,6 +310,11 @@ pub struct ExternalSite {
     /// Secret in this namespace with the username and password of an etcd user. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth_secret_ref: Option<SecretRef>,
+    /// Name of the Secret with which applications reach this site. It is only published, in the ConfigMap of the active site.
+    /// Default: tlsSecretRef; but none with a fence of roles, which the agent's own user passes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub client_secret: Option<String>,
 }
 
 /// A key prefix to mirror.
@@ -365,16 +413,16 @@ pub struct LagObjective {
 
 /// How writers of the old site are kept out while the sites are switched.
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Eq, Default)]
-#[x_kube(validation = mirror_rules::fence_names_roles())]
 #[x_kube(validation = mirror_rules::fence_uses_its_roles())]
 pub struct FenceSpec {
-    /// Roles (at the old site the named roles lose their permissions to write mirrored keys before the last changes are
+    /// Roles (at the old site the writers' roles lose their permissions to write mirrored keys before the last changes are
     /// copied, and get them back when the site is active again; a switch is refused if auth is off or another role may
     /// still write) or Manual (you promise to stop the writers before every change of active). To promise it for one
     /// switch only, leave fence out and use kubectl quorate mirror switch --writers-stopped. Default: Roles.
     #[serde(default)]
     pub mode: FenceMode,
-    /// Names of the writers' roles in etcd, in mode Roles. Default: none.
+    /// Names of the writers' roles in etcd, in mode Roles. The roles of EtcdUsers and of an EtcdCluster's client Secret need
+    /// not be named. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 32), inner(length(min = 1, max = 128)))]
     pub roles: Vec<String>,
@@ -431,6 +479,11 @@ pub struct MirrorLimits {
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct AgentSpec {
+    /// Name of the site at which this EtcdMirror is declared, if it is also declared at the other one. Then the agent beside the
+    /// site that follows copies, and the other one observes. Default: none, for a mirror that is declared once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63))]
+    pub site: Option<String>,
     /// CPU and memory of the agent's container, as in a Pod. Default: requests of 50m CPU and 64Mi memory, a limit of
     /// 256Mi memory.
     #[serde(default = "default_agent_resources")]
@@ -524,6 +577,20 @@ pub struct EtcdMirrorStatus {
     /// The current switch of the sites, or the last one.
     #[serde(default, rename = "switch", skip_serializing_if = "Option::is_none")]
     pub switch: Option<SwitchStatus>,
+    /// What to write into spec.givesUp if its site is lost for good. Present while that site does not answer, and no other one
+    /// can take writes; or while both sites are active.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<GivesUp>,
+    /// By how much the revision would go back in a switch. With revisions: Rising, how many revisions the agent has yet to add.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision_gap: Option<i64>,
+    /// Whether the agent at the other site copies, and this one observes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub observes: bool,
+    /// What each pattern of spec.ignore matches.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 64))]
+    pub ignored: Vec<PatternStatus>,
     /// Requests by annotation that are done, and are not repeated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests_done: Option<RequestsDone>,
@@ -538,12 +605,26 @@ pub struct EtcdMirrorStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub measured_at: Option<String>,
     /// Conditions of the mirror: Ready (the target follows within lagObjective; absent while Paused or Stopped),
-    /// InitialSyncComplete, InSync (the lag is within lagObjective), SourceReachable, TargetReachable and Verified.
+    /// InitialSyncComplete, InSync (the lag is within lagObjective), SourceReachable, TargetReachable, Verified,
+    /// SwitchoverReady (a change of active would succeed) and CertificatesValid (of external sites).
     /// Present only while true: HistoryRisk (the source may compact changes that the target still lacks), Reconciling
     /// (work is in progress), Stalled (you have to act) and Paused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+}
+
+/// A pattern of spec.ignore.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq, Default)]
+pub struct PatternStatus {
+    /// The regular expression.
+    pub pattern: String,
+    /// Number of the active site's keys that it matches, counted after each edit and once a day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<i64>,
+    /// Why it probably does not match what is meant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// How far the target is behind the source.
@@ -584,6 +665,9 @@ pub struct RequestsDone {
     /// wrote spec.fence. That fence counts for no other switch.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub writers_stopped: bool,
+    /// Value of the annotation quorate.dev/git-has, once Git has the site that kubectl quorate mirror switch has chosen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub committed: Option<String>,
 }
 
 /// Changes that wait for approval.
@@ -726,6 +810,6 @@ impl Default for LagObjective {
 
 impl Default for AgentSpec {
     fn default() -> Self {
-        Self { resources: default_agent_resources(), pod_template: None }
+        Self { site: None, resources: default_agent_resources(), pod_template: None }
     }
 }

@@ -190,11 +190,38 @@ pub(crate) fn external_uses_its_certificates() -> Rule {
     .message("external.tlsSecretRef is only used with https, and ignored with http. Use https, or remove it.")
 }
 
-pub(crate) fn fence_names_roles() -> Rule {
-    Rule::new("self.mode != 'Roles' || (has(self.roles) && self.roles.size() > 0)").message(
-        "fence.mode Roles needs fence.roles with the etcd roles of the applications that write to the active site. Use their \
-         names, or mode Manual if you stop the writers yourself.",
+/// An agent beside an `external` site would copy and observe at the wrong times, and be lost with the wrong site.
+pub(crate) fn agent_is_at_a_site() -> Rule {
+    Rule::new(
+        "!has(self.agent) || !has(self.agent.site) || self.sites.exists(site, site.name == self.agent.site && \
+         (has(site.clusterRef) || self.sites.all(other, !has(other.clusterRef))))",
     )
+    .message("agent.site must name the site of this Kubernetes cluster. Use the name of the site with clusterRef.")
+}
+
+pub(crate) fn pair_is_not_stopped() -> Rule {
+    Rule::new("!has(self.agent) || !has(self.agent.site) || !has(self.state) || self.state != 'Stopped'").message(
+        "state Stopped cannot be used with agent.site: without an agent, applications here would not learn of a switch. \
+         Use Paused.",
+    )
+}
+
+pub(crate) fn gives_up_the_other_site() -> Rule {
+    Rule::new(
+        "!has(self.givesUp) || (self.givesUp.site != self.active && self.sites.exists(site, site.name == self.givesUp.site))",
+    )
+    .message(
+        "givesUp.site must name the lost site, and active the other one. Use both as status.failover says; or remove givesUp \
+         to switch back to a site that has returned.",
+    )
+}
+
+pub(crate) fn rising_has_all_keys() -> Rule {
+    Rule::new("!has(self.revisions) || self.revisions != 'Rising' || !has(self.mappings) || self.mappings.size() == 0")
+        .message(
+            "revisions Rising compacts the history of all keys, also of other applications outside the mappings. Use \
+             Independent, or remove mappings.",
+        )
 }
 
 pub(crate) fn fence_uses_its_roles() -> Rule {

@@ -285,6 +285,14 @@ reasons! {
     SiteReturned,
     /// Another client writes to mirrored keys of the target.
     ForeignWrites,
+    /// `spec.givesUp` of a mirror is not carried out.
+    FailoverRefused,
+    /// The site of this declaration is given up, and the other site does not answer.
+    SiteGivenUp,
+    /// The other declaration of a mirror pair is missing, or differs from this one.
+    PairIncomplete,
+    /// The endpoints of one site belong to different clusters.
+    EndpointsDisagree,
     /// The EtcdCluster that should be backed up does not exist.
     ClusterMissing,
     /// A backup waits, or is being made.

@@ -519,6 +519,25 @@ pub(crate) fn names_are_names() -> Rule {
         )
 }
 
+pub(crate) fn advertise_is_a_url() -> Rule {
+    Rule::new(r"self.matches('^https?://([a-zA-Z0-9.-]+|\\[[0-9a-fA-F:.]+\\]):[0-9]{1,5}$')").message(
+        "access.advertise must be one URL with a host and a port, and without a path. Use one such as \
+         https://etcd.example.org:2379.",
+    )
+}
+
+pub(crate) fn advertise_fits_the_certificates() -> Rule {
+    Rule::new(
+        "!has(self.access) || !has(self.access.advertise) || !self.access.advertise.startsWith('https') || self.tls.mode == 'Secrets' \
+         || (has(self.access.names) && self.access.names.exists(name, self.access.advertise.contains('//' + name + ':') || \
+         self.access.advertise.contains('[' + name + ']') || (name.startsWith('*.') && self.access.advertise.contains(name.substring(1) + ':'))))",
+    )
+    .message(
+        "access.advertise has a host that the members' certificates lack, so clients would refuse them. Use a host from \
+         access.names, or http:// without TLS.",
+    )
+}
+
 pub(crate) fn names_are_of_the_operator() -> Rule {
     Rule::new("!has(self.access) || !has(self.access.names) || self.tls.mode == 'OperatorManaged'").message(
         "access.names are for certificates that the operator creates, and it creates none in this tls.mode. Use the \

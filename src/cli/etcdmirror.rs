@@ -13,9 +13,11 @@ use kube::ResourceExt as _;
 use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::{WatchStreamExt as _, watcher};
 use quorate_api::EtcdMirror;
+use quorate_api::condition::SWITCHOVER_READY;
 use quorate_api::duration::parse_duration;
-use quorate_api::mirror::{EtcdMirrorStatus, FenceMode, SwitchStatus};
+use quorate_api::mirror::{EtcdMirrorStatus, FenceMode, GivesUp, PatternStatus, Revisions, SwitchStatus};
 use quorate_api::reason::Reason;
+use quorate_operator::mirror::self_heal::{GIT_HAS, git_has, overridden};
 use quorate_operator::mirror::writers::{COMMAND, WRITERS_STOPPED, is_left_over, said, stopped};
 use quorate_plan::names::{RESYNC, VERIFY};
 use serde_json::{Value, json};
@@ -23,7 +25,7 @@ use serde_json::{Value, json};
 use crate::connect::Host;
 use crate::output::Output;
 use crate::problem::{Problem, Request};
-use crate::{Exit, connect, terminal};
+use crate::{Exit, connect, git, terminal};
 
 /// Plural name and group, in the terms of RBAC.
 const RESOURCE: &str = "etcdmirrors.quorate.dev";
@@ -93,6 +95,12 @@ pub(crate) struct SwitchArguments {
     /// Confirm for this switch that you have stopped the writers. Only for a mirror whose spec.fence does not do it.
     #[arg(long)]
     writers_stopped: bool,
+    /// Go on without this site, which is lost, and without the writes that only it has. Refused if it answers.
+    #[arg(long, value_name = "SITE", conflicts_with_all = ["to", "writers_stopped"])]
+    gives_up: Option<String>,
+    /// With --gives-up: accept that a scan has not ended, so that the remaining site has a mix of old and new keys.
+    #[arg(long, requires = "gives_up")]
+    unfinished_scan: bool,
     /// Show the steps until the switch has ended, or until this time is over.
     #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "15m", value_parser = duration)]
     wait: Option<Duration>,
@@ -111,7 +119,7 @@ pub(crate) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
         Verb::Verify(change) => verify(&change).await,
         Verb::Resync(ResyncArguments { change, approve }) => {
             let annotation_value = approve.unwrap_or_else(|| Timestamp::now().to_string());
-            patch(&change, &annotation(RESYNC, &annotation_value)).await
+            request(&change, RESYNC, &annotation_value).await.map(|_| Exit::Done)
         }
         Verb::Switch(switch) => switch_over(&switch).await,
     }
@@ -141,13 +149,46 @@ async fn get(host: &Host, name: &str) -> Result<EtcdMirror, Problem> {
 
 async fn patch(change: &EditArguments, what: &Value) -> anyhow::Result<Exit> {
     let host = change.named.connection.open().await?;
+    let object = get_if_allowed(&host, &change.named.name).await?;
     write(&host, change, what).await?;
+    if let Some(object) = object {
+        warn_of_git(&object, what);
+    }
     Ok(Exit::Done)
 }
 
-async fn verify(change: &EditArguments) -> anyhow::Result<Exit> {
+/// `None` without the permission, which these commands did not need in earlier releases.
+async fn get_if_allowed(host: &Host, name: &str) -> Result<Option<EtcdMirror>, Problem> {
+    match get(host, name).await {
+        Err(Problem::Forbidden(_)) => Ok(None),
+        object => object.map(Some),
+    }
+}
+
+fn warn_of_git(before: &EtcdMirror, what: &Value) {
+    if let Some(warning) = what.get("spec").and_then(|spec| git::warning(&before.metadata, spec)) {
+        terminal::print_error(warning.trim_end());
+    }
+}
+
+/// Writes a request for the agent that copies.
+async fn request(change: &EditArguments, name: &str, value: &str) -> anyhow::Result<Host> {
     let host = change.named.connection.open().await?;
-    write(&host, change, &annotation(VERIFY, &Timestamp::now().to_string())).await?;
+    let object = get_if_allowed(&host, &change.named.name).await?;
+    let observer = object.filter(|object| object.status.as_ref().is_some_and(|status| status.observes));
+    if let Some(EtcdMirror { spec, .. }) = observer {
+        let other = spec.sites.iter().find(|site| Some(&site.name) != spec.agent.site.as_ref());
+        let other = other.map_or("", |site| &site.name);
+        let why =
+            format!("this declaration only observes: run the command in the Kubernetes cluster of {other}");
+        return Err(Problem::Usage(why).into());
+    }
+    write(&host, change, &annotation(name, value)).await?;
+    Ok(host)
+}
+
+async fn verify(change: &EditArguments) -> anyhow::Result<Exit> {
+    let host = request(change, VERIFY, &Timestamp::now().to_string()).await?;
     if !change.dry_run {
         terminal::print(&format!(
             "The result will be in the line Verified of: kubectl quorate mirror status {} -n {}\n",
@@ -195,7 +236,10 @@ async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit> {
     if switch.writers_stopped {
         what = with_confirmation(&object, &to).map_err(Problem::Usage)?;
     }
+    let what = completed(what, &object, &to, switch.gives_up.is_some());
     let mut changed = write(&host, &switch.change, &what).await?;
+    terminal::print(&consequences(&object, &to, switch.gives_up.as_deref()))?;
+    warn_of_git(&object, &what);
     // The confirmation is valid for one generation of the spec only. If the spec was edited meanwhile, write it again.
     for _ in 0..EDITS {
         let counts = !switch.writers_stopped || switch.change.dry_run || stopped(&changed).is_some();
@@ -211,6 +255,90 @@ async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit> {
             follow(&host, name, (&to, &before), longest).await
         }
         None => Ok(Exit::Done),
+    }
+}
+
+/// Adds `givesUp` to the change, or removes an old one that names the new site; and notes the value that Git has.
+fn completed(mut what: Value, object: &EtcdMirror, to: &str, gives_up: bool) -> Value {
+    let failover = object.status.as_ref().and_then(|status| status.failover.as_ref()).filter(|_| gives_up);
+    // A merge patch would keep the optional fields of an earlier value.
+    let value = failover.map(|GivesUp { site, term, attempt, unfinished_scan }| {
+        json!({"site": site, "term": term, "attempt": attempt, "unfinishedScan": unfinished_scan.then_some(true)})
+    });
+    let is_in_the_way = object.spec.gives_up.as_ref().is_some_and(|old| old.site == to);
+    if let Some(spec) = what.get_mut("spec").and_then(Value::as_object_mut)
+        && (value.is_some() || is_in_the_way)
+    {
+        spec.insert("givesUp".to_owned(), value.into());
+    }
+    let overrides = object.spec.active != to && git::owner(&object.metadata, "active").is_some();
+    let noted = overridden(&object.spec.active, object.metadata.generation.unwrap_or_default());
+    let note = if git_has(object) == Some(to) { Some(Value::Null) } else { overrides.then(|| noted.into()) };
+    if let (Some(note), Some(fields)) = (note, what.as_object_mut()) {
+        let metadata = fields.entry("metadata").or_insert_with(|| json!({"annotations": {}}));
+        if let Some(annotations) = metadata.get_mut("annotations").and_then(Value::as_object_mut) {
+            annotations.insert(GIT_HAS.to_owned(), note);
+        }
+    }
+    what
+}
+
+/// What a user must know about the switch to `to`, one sentence per line.
+fn consequences(object: &EtcdMirror, to: &str, gives_up: Option<&str>) -> String {
+    let status = object.status.clone().unwrap_or_default();
+    let changes = gives_up.is_some() || status.source.as_deref() != Some(to);
+    let lost = gives_up.map(|site| missing(&status, site));
+    let revisions = (changes && object.spec.revisions == Revisions::Independent).then(|| {
+        format!(
+            "Warning: {to} has unrelated revisions. A client that resumes a watch there silently misses changes: restart all \
+             clients, and those that cache their data. spec.revisions: Rising prevents that."
+        )
+    });
+    let twin = object
+        .spec
+        .agent
+        .site
+        .as_ref()
+        .map(|_| "Make the same change in the other site's declaration.".to_owned());
+    [lost, revisions, twin].into_iter().flatten().map(|line| line + "\n").collect()
+}
+
+/// What is lost if a site is given up.
+fn missing(status: &EtcdMirrorStatus, site: &str) -> String {
+    let age =
+        status.lag.as_ref().and_then(|lag| lag.time.as_ref()).map(|time| format!(", which is {time} old"));
+    match status.checkpoint.filter(|_| status.source.as_deref() == Some(site)) {
+        Some(revision) => {
+            format!(
+                "Writes at {site} after its revision {revision}{} will be missing.",
+                age.map(|age| age + ",").unwrap_or_default()
+            )
+        }
+        None => format!("Writes that only {site} has will be missing."),
+    }
+}
+
+/// The site that remains if this one is given up, or why that is not possible.
+fn remaining(object: &EtcdMirror, lost: &str, unfinished_scan: bool) -> Result<String, String> {
+    let names: Vec<&str> = object.spec.sites.iter().map(|site| site.name.as_str()).collect();
+    let Some(other) = names.iter().find(|name| **name != lost).filter(|_| names.contains(&lost)) else {
+        return Err(format!("{lost} is not a site of this mirror; its sites are {}", names.join(" and ")));
+    };
+    if object.spec.agent.site.as_deref() == Some(lost) {
+        return Err(format!(
+            "this is the declaration at {lost}: run the command in the Kubernetes cluster of {other}"
+        ));
+    }
+    let failover = object.status.as_ref().and_then(|status| status.failover.as_ref());
+    match failover.filter(|failover| failover.site == lost) {
+        None => Err(format!(
+            "the agent does not report {lost} as lost, or {other} is active without it already. If {lost} has just failed, try \
+             again in ten seconds; if it answers, switch without --gives-up, which loses nothing"
+        )),
+        Some(failover) if failover.unfinished_scan && !unfinished_scan => Err(format!(
+            "a scan has not ended, so {other} has a mix of old and new keys; to accept that, add --unfinished-scan"
+        )),
+        Some(_) => Ok((*other).to_owned()),
     }
 }
 
@@ -240,6 +368,9 @@ fn asked_already(object: &EtcdMirror) -> (String, Exit) {
 
 /// The site to make active; `None` if there is nothing to change.
 fn wanted(object: &EtcdMirror, switch: &SwitchArguments) -> Result<Option<String>, String> {
+    if let Some(lost) = &switch.gives_up {
+        return remaining(object, lost, switch.unfinished_scan).map(Some);
+    }
     let active = &object.spec.active;
     let names: Vec<&str> = object.spec.sites.iter().map(|site| site.name.as_str()).collect();
     let source = object.status.as_ref().and_then(|status| status.source.as_deref());
@@ -314,7 +445,14 @@ async fn follow(
 /// have had the same sites, and the reasons why nothing was switched, because this command has solved them.
 fn since(mut status: EtcdMirrorStatus, before: &EtcdMirrorStatus) -> EtcdMirrorStatus {
     status.switch.take_if(|switch| switch.finished_at.is_some() && Some(&*switch) == before.switch.as_ref());
-    let answered = [Reason::FenceMissing.to_string(), Reason::SwitchRefused.to_string()];
+    let answered = [
+        Reason::FenceMissing,
+        Reason::SwitchRefused,
+        Reason::FailoverRefused,
+        Reason::ActiveMismatch,
+        Reason::WritersKeptOut,
+    ]
+    .map(|reason| reason.to_string());
     status
         .conditions
         .retain(|condition| !answered.contains(&condition.reason) || !before.conditions.contains(condition));
@@ -324,7 +462,9 @@ fn since(mut status: EtcdMirrorStatus, before: &EtcdMirrorStatus) -> EtcdMirrorS
 /// A line about the switch to `to`, and the exit code if it has ended.
 fn progress(status: &EtcdMirrorStatus, to: &str) -> (String, Option<Exit>) {
     let switch = status.switch.clone().filter(|switch| switch.to == to).unwrap_or_default();
-    if let Some(stalled) = status.conditions.iter().find(|condition| condition.type_ == "Stalled") {
+    let stalled = status.conditions.iter().find(|condition| condition.type_ == "Stalled");
+    // The EtcdCluster of a site that is given up may be gone.
+    if let Some(stalled) = stalled.filter(|stalled| stalled.reason != Reason::SiteMissing.to_string()) {
         return (format!("Stalled    {}\n", stalled.message), Some(Exit::Unavailable));
     }
     // An agent that was restarted after the switch does not know its steps. The active site is recorded in etcd.
@@ -335,6 +475,7 @@ fn progress(status: &EtcdMirrorStatus, to: &str) -> (String, Option<Exit>) {
         "Done" if is_active => (format!("Done       {to} is active\n"), Some(Exit::Done)),
         "" if is_active && is_ready => (format!("Done       {to} is active\n"), Some(Exit::Done)),
         "Aborted" => ("Aborted    the old site stays active\n".to_owned(), Some(Exit::Unavailable)),
+        "" | "Done" if status.observes => ("Waiting    for the agent at the other site\n".to_owned(), None),
         "" | "Done" => ("Waiting    the agent is restarting\n".to_owned(), None),
         step => (format!("{step:<10} {} -> {}\n", switch.from, switch.to), None),
     }
@@ -398,6 +539,21 @@ fn details(object: &EtcdMirror) -> String {
             )
         }),
     );
+    for PatternStatus { pattern, keys, warning } in &status.ignored {
+        let keys = keys.map_or_else(|| "not counted yet".to_owned(), |keys| format!("{} keys", number(keys)));
+        line(
+            "Ignored",
+            Some(
+                format!("{pattern}  {keys}  {}", warning.as_deref().unwrap_or_default())
+                    .trim_end()
+                    .to_owned(),
+            ),
+        );
+    }
+    line("Agent", status.observes.then(|| format!("observes; the one at {} copies", text(&status.target))));
+    let ready = status.conditions.iter().find(|condition| condition.type_ == SWITCHOVER_READY);
+    line("Switchover", ready.map(|ready| ready.message.clone()));
+    line("Failover", status.failover.as_ref().map(|failover| missing(&status, &failover.site)));
     line("Switch", status.switch.as_ref().map(steps));
     line("Lost", status.switch.as_ref().and_then(|switch| switch.lost.clone()));
     for site in &status.sites {
@@ -456,6 +612,11 @@ fn advice(status: &EtcdMirrorStatus) -> String {
     let worst = bad_if("Stalled", "True")
         .or_else(|| bad_if("Paused", "True"))
         .or_else(|| bad_if("Ready", "False"))
+        .or_else(|| bad_if("CertificatesValid", "False"))
+        .or_else(|| {
+            of(SWITCHOVER_READY)
+                .filter(|ready| Some(&ready.reason) == status.reason.as_ref() && ready.status == "False")
+        })
         .or_else(|| bad_if("Verified", "False"))
         .or_else(|| bad_if("HistoryRisk", "True"));
     match worst {

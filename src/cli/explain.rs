@@ -54,8 +54,10 @@ fn entries(runbook: &str) -> impl Iterator<Item = (&str, &str)> {
 /// A word may have several entries, such as the state STALLED and the condition Stalled.
 fn explain(runbook: &str, word: &str) -> Option<String> {
     let other = OTHER_NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
-    let word = other.map_or(word, |(_, known)| *known);
-    let found = entries(runbook).filter(|(known, _)| known.eq_ignore_ascii_case(word));
+    // Another name never hides a reason of the same name.
+    let words = std::iter::once(word).chain(other.map(|(_, known)| *known));
+    let found =
+        words.flat_map(|word| entries(runbook).filter(move |(known, _)| known.eq_ignore_ascii_case(word)));
     let texts: Vec<String> = found.map(|(word, text)| format!("{word}\n\n{}\n", plain(text))).collect();
     (!texts.is_empty()).then(|| texts.join("\n"))
 }
@@ -191,7 +193,10 @@ It is down.
     #[test]
     fn the_last_word_of_a_mirror_leads_to_its_entry() {
         for (name, reason) in OTHER_NAMES {
-            assert_eq!(explain(RUNBOOK, name).unwrap().lines().next(), Some(*reason));
+            let text = explain(RUNBOOK, name).unwrap();
+            let is_own_reason = entries(RUNBOOK).any(|(word, _)| word == *name);
+            assert_eq!(text.lines().next(), Some(if is_own_reason { *name } else { *reason }));
+            assert!(text.lines().any(|line| line == *reason), "{text}");
         }
     }
 

@@ -15,6 +15,7 @@ mod diff_members;
 mod etcdmirror;
 mod examples;
 mod explain;
+mod git;
 mod health;
 mod logging;
 mod mirror;

@@ -86,7 +86,7 @@ impl Target {
     /// Connects to the members of the EtcdCluster `name`, as etcd's user root, or to the endpoints.
     pub(crate) async fn open(&self, name: Option<&str>) -> anyhow::Result<Members> {
         match (name, self.endpoints.urls.is_empty()) {
-            (Some(name), true) => self.forward(name).await,
+            (Some(name), true) => forward(&self.connection, name).await,
             (None, false) => Ok(Members::at(self.log_in(self.endpoints.open()?).await?).await),
             (Some(_), false) | (None, true) => {
                 let what = "name an EtcdCluster, or give the URLs of another etcd with --endpoints";
@@ -122,39 +122,40 @@ impl Target {
         }
         Ok((addresses, identity))
     }
+}
 
-    async fn forward(&self, name: &str) -> anyhow::Result<Members> {
-        let host = self.connection.open().await?;
-        let cluster = status::understand(&status::get(&host, name).await?)?;
-        let identity = match secret(&cluster, name, true)? {
-            Some(secret) => Some(identity_of(&host, name, &secret).await?),
-            None => None,
-        };
-        let namespace = cluster.namespace().unwrap_or_default();
-        let (mut addresses, mut forwards, mut refused) = (BTreeMap::new(), Vec::new(), None);
-        for member in cluster.status.iter().flat_map(|status| &status.members) {
-            match Forward::open(&host, &member.name).await {
-                Ok(forward) => {
-                    let dial = format!("127.0.0.1:{}", forward.port);
-                    let own = names::address(&namespace, name, &member.name);
-                    addresses.insert(member.name.clone(), Address { dial, name: own });
-                    forwards.push(forward);
-                }
-                Err(error) => refused = Some(error),
+/// Connects to the members of an EtcdCluster, as etcd's user root.
+pub(crate) async fn forward(connection: &connect::Options, name: &str) -> anyhow::Result<Members> {
+    let host = connection.open().await?;
+    let cluster = status::understand(&status::get(&host, name).await?)?;
+    let identity = match secret(&cluster, name, true)? {
+        Some(secret) => Some(identity_of(&host, name, &secret).await?),
+        None => None,
+    };
+    let namespace = cluster.namespace().unwrap_or_default();
+    let (mut addresses, mut forwards, mut refused) = (BTreeMap::new(), Vec::new(), None);
+    for member in cluster.status.iter().flat_map(|status| &status.members) {
+        match Forward::open(&host, &member.name).await {
+            Ok(forward) => {
+                let dial = format!("127.0.0.1:{}", forward.port);
+                let own = names::address(&namespace, name, &member.name);
+                addresses.insert(member.name.clone(), Address { dial, name: own });
+                forwards.push(forward);
             }
+            Err(error) => refused = Some(error),
         }
-        match refused {
-            Some(_) if addresses.is_empty() && cluster.spec.state == ClusterState::Hibernated => {
-                Err(hibernated(name).into())
-            }
-            Some(error) if addresses.is_empty() => Err(error),
-            Some(_) | None => Ok(Members {
-                discarded: discarded(&cluster),
-                dispute: cluster.status.and_then(|status| status.dispute),
-                _forwards: forwards,
-                ..Members::at((addresses, identity)).await
-            }),
+    }
+    match refused {
+        Some(_) if addresses.is_empty() && cluster.spec.state == ClusterState::Hibernated => {
+            Err(hibernated(name).into())
         }
+        Some(error) if addresses.is_empty() => Err(error),
+        Some(_) | None => Ok(Members {
+            discarded: discarded(&cluster),
+            dispute: cluster.status.and_then(|status| status.dispute),
+            _forwards: forwards,
+            ..Members::at((addresses, identity)).await
+        }),
     }
 }
 

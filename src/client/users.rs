@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use etcd_client::{
-    Client, Error, GetOptions, Permission, PermissionType, RoleRevokePermissionOptions, UserAddOptions,
+    Client, Compare, CompareOp, Error, GetOptions, Permission, PermissionType, RoleRevokePermissionOptions,
+    Txn, TxnOp, UserAddOptions,
 };
 use futures::future::try_join_all;
 use quorate_etcd::ClusterId;
@@ -56,6 +57,14 @@ impl Admin {
             return Err(format!("{} is not a member of cluster {expected}", self.address.name));
         }
         Ok(found.kvs().iter().map(|pair| (pair.key().to_vec(), pair.value().to_vec())).collect())
+    }
+
+    /// Replaces the value of a key, and fails if it has another one than `stored`.
+    pub async fn replace(&self, key: &[u8], stored: &[u8], value: &[u8]) -> Result<(), Silence> {
+        let unchanged = Compare::value(key, CompareOp::Equal, stored);
+        let put = Txn::new().when([unchanged]).and_then([TxnOp::put(key, value, None)]);
+        let is_done = ask(self.client.kv_client().txn(put)).await?.succeeded();
+        is_done.then_some(()).ok_or_else(|| format!("{} has changed meanwhile", key.escape_ascii()))
     }
 
     /// The number of changes of users and roles, from the member's metrics: etcd's `AuthStatus` would write to the log.

@@ -36,3 +36,9 @@ impl Address {
         Some(Self { dial: dial.to_owned(), name: host.trim_matches(['[', ']']).to_owned() })
     }
 }
+
+/// The client URL that leads to one member alone. It may also advertise a Service or a load balancer, and etcd sorts the URLs.
+pub fn own_client_url<'a>(peer_urls: &[String], client_urls: &'a [String]) -> Option<&'a String> {
+    let host = |url: &String| Address::of_url(url).map(|address| address.name);
+    client_urls.iter().find(|url| host(url) == peer_urls.first().and_then(host)).or(client_urls.first())
+}

@@ -87,6 +87,8 @@ pub struct Flags<'a> {
     pub plain_clients: bool,
     pub peer_ports: PeerPorts,
     pub peer_url: &'a str,
+    /// A client URL of the whole cluster, which is advertised beside the member's own.
+    pub advertise: Option<&'a str>,
     /// etcd's release.
     pub version: Version,
     /// `--quota-backend-bytes`.
@@ -136,6 +138,8 @@ impl Flags<'_> {
             InitialState::New => "new",
             InitialState::Existing => "existing",
         };
+        let own = url(self.tls && !self.plain_clients, self.address, CLIENT_PORT);
+        let clients: Vec<&str> = std::iter::once(own.as_str()).chain(self.advertise).collect();
         vec![
             format!("--name={}", self.name),
             format!("--data-dir={DATA_DIR}"),
@@ -143,10 +147,7 @@ impl Flags<'_> {
             format!("--initial-cluster-state={state}"),
             format!("--initial-cluster-token={}", self.token),
             format!("--initial-advertise-peer-urls={}", self.peer_url),
-            format!(
-                "--advertise-client-urls={}",
-                url(self.tls && !self.plain_clients, self.address, CLIENT_PORT)
-            ),
+            format!("--advertise-client-urls={}", clients.join(",")),
         ]
     }
 

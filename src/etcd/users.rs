@@ -4,6 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+/// The role with this prefix marks the user and the role that follow it as Quorate's.
+pub const MARKER: &str = "quorate.dev/owns/";
+
+/// The names of the users and roles that these roles mark.
+pub fn marked<'a>(roles: impl IntoIterator<Item = &'a String>) -> impl Iterator<Item = &'a str> {
+    roles.into_iter().filter_map(|role| role.strip_prefix(MARKER)).filter(|name| name.contains('/'))
+}
+
 /// What a permission allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

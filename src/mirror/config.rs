@@ -118,6 +118,13 @@ impl Config {
         self
     }
 
+    /// The same keys in the other direction.
+    pub(crate) fn reversed(&self) -> Self {
+        let back = |Mapping { source, target }: Mapping| Mapping { source: target, target: source };
+        let mappings = self.mappings.iter().cloned().map(back).collect();
+        Self { mappings, ignore_at: self.ignore_at.other(), ..self.clone() }.in_order()
+    }
+
     /// Checks mappings and compiles patterns.
     pub fn keyspace(&self) -> Result<Keyspace, InvalidKeyspace> {
         Keyspace::new(&self.mappings, &self.ignore, self.ignore_at)

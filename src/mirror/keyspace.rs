@@ -146,6 +146,16 @@ impl Keyspace {
         if self.patterns.is_match(judged) { Fate::Ignored } else { Fate::Mirrored(other) }
     }
 
+    /// Indexes of the patterns that match a source key.
+    pub(crate) fn patterns_of(&self, key: &[u8]) -> Vec<usize> {
+        if self.of_source(key) != Fate::Ignored {
+            return Vec::new();
+        }
+        let renamed = self.mappings.iter().find_map(|mapping| renamed(key, mapping, Side::Source));
+        let judged = renamed.as_deref().filter(|_| self.ignore_at == Side::Target).unwrap_or(key);
+        self.patterns.matches(judged).into_iter().collect()
+    }
+
     /// One span per mapping, in the order of the source.
     pub fn spans(&self, side: Side) -> Vec<Span> {
         self.mappings.iter().map(|mapping| Span::of_prefix(mapping.prefix(side).as_bytes())).collect()

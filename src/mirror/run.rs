@@ -17,6 +17,7 @@ use crate::client::error::{ErrorKind, RequestError};
 use crate::client::leases::Lessor;
 use crate::client::quirks::warnings;
 use crate::client::source::Source;
+use crate::client::strays::sift;
 use crate::client::target::Target;
 use crate::client::wire::Reply;
 use crate::engine::lag::Lag;
@@ -178,13 +179,36 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
     let mut settings = request.settings.clone();
     let (begun, mut wait, mut before) = (Instant::now(), RETRY_AFTER_STOP, None);
     let mut read_at: Option<Heads> = None;
+    let sift = async || sift(&request.source, &request.target, &request.settings.id).await;
     loop {
+        let [source, target] = match sift().await {
+            Ok(sides) => sides,
+            Err(why) => {
+                let stop = Stop::Strays(why);
+                shared_report.read().stopped = Some(stop.clone());
+                if settings.mode != Mode::Follow {
+                    return Ok(Ended::Stopped(stop));
+                }
+                tracing::warn!("stopped, checks again in {} s: {stop}", RETRY_AFTER_STOP.as_secs());
+                drop(tokio::time::timeout(RETRY_AFTER_STOP, shared_report.grow_older()).await);
+                continue;
+            }
+        };
+        let request = RunRequest { source, target, ..request.clone() };
         settings.epoch = format!("{:032x}", rand::random::<u128>());
         let session = Session::new(settings.clone(), &keyspace, &request, &shared_report, begun);
         let (stop, ran) = tokio::select! {
             ended = session.go() => ended,
             never = poll_compaction(&request.source, &keyspace, &shared_report) => match never {},
         };
+        // An endpoint may have strayed meanwhile, and what it has answered is no reason to stop.
+        let is_as_before =
+            |[source, target]: [Access; 2]| (&source, &target) == (&request.source, &request.target);
+        if !matches!(stop, Stop::Done | Stop::Counted { .. }) && !sift().await.is_ok_and(is_as_before) {
+            (settings.resync, settings.ran) = (false, settings.ran || ran);
+            tokio::time::sleep(PAUSES.0).await;
+            continue;
+        }
         // To have caught up is no problem, and an agent goes on after it.
         shared_report.read().stopped = (stop != Stop::Done).then(|| stop.clone());
         if stop.is_final() || settings.mode != Mode::Follow {

@@ -96,6 +96,8 @@ pub enum Stop {
     TooManyLeases(usize),
     /// A side denies what the mirror needs, so that a run that is to end cannot.
     Denied(String, Option<Denial>),
+    /// The endpoints of one side belong to different clusters, and none is the recorded one.
+    Strays(String),
     /// The user may watch the mapped ranges only one by one, and this release of the source does not tell whether the
     /// watches are level.
     Apart(String),
@@ -158,6 +160,7 @@ impl Stop {
             Self::TooFewOperations => "TooFewOperations",
             Self::TooManyLeases(_) => "TooManyLeases",
             Self::Denied(..) => "Denied",
+            Self::Strays(_) => "EndpointsDisagree",
             Self::Apart(_) => "RoleTooNarrow",
             Self::Agent(_) => "AgentWaits",
         }
@@ -303,7 +306,7 @@ impl Stop {
                 "mirrored keys have {count} leases, more than one mirror can keep alive; ignore some of these keys, or \
                  do not recreate leases"
             ),
-            Self::Denied(problem, _) => write!(to, "{problem}"),
+            Self::Denied(problem, _) | Self::Strays(problem) => write!(to, "{problem}"),
             Self::Agent(Problem { message, .. }) => write!(to, "{message}"),
             Self::Apart(version) => write!(
                 to,

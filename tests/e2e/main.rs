@@ -45,6 +45,7 @@ mod recovery;
 mod replace;
 mod rollout;
 mod scaling;
+mod sites;
 mod sizes;
 mod spread;
 mod strangers;

@@ -11,9 +11,15 @@ use serde_json::json;
 use crate::faults::harm::{Damage, damage};
 use crate::support::{Story, kubectl, story};
 
-/// `tests/it/hosts.rs` runs the first two. The others quote commands for particular situations.
-const NOT_RUN: [&str; 5] =
-    ["simulator.md", "backups-on-hosts.md", "mirrors-on-hosts.md", "development.md", "operations.md"];
+/// `tests/it/hosts.rs` runs the pages for hosts, and `sites` its own. The others quote commands for particular situations.
+const NOT_RUN: [&str; 6] = [
+    "simulator.md",
+    "backups-on-hosts.md",
+    "mirrors-on-hosts.md",
+    "two-sites.md",
+    "development.md",
+    "operations.md",
+];
 
 /// Commands in `console` blocks: they need a registry, change this machine, or install or remove the operator of all stories.
 const SKIPPED: [&str; 9] = [
@@ -41,7 +47,7 @@ pub(crate) fn first_block(page: &str) -> String {
     blocks(&read(page)).next().unwrap().1.to_owned()
 }
 
-fn script(page: &str) -> String {
+pub(crate) fn script(page: &str) -> String {
     let command = |(language, text): (&str, &str)| match language {
         "sh" => Some(text.to_owned()),
         "yaml" if text.starts_with("spec:") => Some(format!(
@@ -187,6 +193,32 @@ async fn backups_and_restores() {
 #[tokio::test]
 async fn mirrors() {
     guides("mirrors", &["docs/mirrors.md", "docs/switchover.md"]).await;
+}
+
+/// The steps that the guide of 0.2.0 gave, with the active site stopped.
+#[tokio::test]
+async fn mirrors_are_still_promoted_by_hand() {
+    const RELEASED: &str = r#"
+kubectl patch ec main --type=merge -p '{"spec": {"state": "Hibernated"}}'
+kubectl wait ec/main --for=jsonpath='{.status.reason}'=Hibernated --timeout=3m
+keys=$(mktemp -d)
+for file in ca.crt tls.crt tls.key; do
+  kubectl get secret standby-operator -o go-template="{{index .data \"$file\" | base64decode}}" > "$keys/$file"
+done
+kubectl port-forward service/standby 12379:2379 > /dev/null 2>&1 &
+sleep 3
+kubectl quorate mirror promote --target https://localhost:12379 --target-ca "$keys/ca.crt" --target-cert "$keys/tls.crt" --target-key "$keys/tls.key"
+kill $!; rm -r "$keys"
+kubectl patch em dc --type=merge -p '{"spec": {"active": "north", "fence": {"mode": "Manual"}}}'
+kubectl wait configmap/dc-active --for=jsonpath='{.data.site}'=north --timeout=2m
+kubectl wait em/dc --for=jsonpath='{.status.sites[?(@.name=="south")].reachable}'=false --timeout=1m
+kubectl quorate mirror status dc | grep 'north  ok'
+"#;
+    story("promoted", async |story| {
+        create(story).await;
+        shell(story, &(script("docs/mirrors.md") + RELEASED)).await;
+    })
+    .await;
 }
 
 #[tokio::test]

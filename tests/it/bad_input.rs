@@ -368,6 +368,7 @@ fn every_flag_that_the_operator_sets_is_refused_in_extra_args() {
             plain_clients: false,
             peer_ports: quorate_etcd::flags::PeerPorts::Single,
             peer_url: "https://main-0.main-peers.default.svc:2380",
+            advertise: None,
             quota_bytes: 1,
             compaction: Some(("periodic", "1h")),
             log_level: "info",
@@ -391,4 +392,22 @@ fn the_refusal_of_a_flag_says_what_to_do_instead() {
     let found = refusals(&cluster(&json!({"extraArgs": arguments})), None);
     expect!["extraArgs may not set these flags. quota-backend-bytes: use spec.quotaBackend. data-dir: the operator sets the identity, directories and addresses of every member, remove it."]
         .assert_eq(&found.join("\n"));
+}
+
+#[test]
+fn a_url_is_advertised_beside_the_members_own_if_the_certificates_have_its_host() {
+    let spec = |url: &str| json!({"access": {"names": ["etcd.example.org", "*.eu.example", "2001:db8::1"], "advertise": url}});
+    for (url, refusal) in [
+        ("https://etcd.example.org:2379", ""),
+        ("https://a.eu.example:443", ""),
+        ("https://[2001:db8::1]:2379", ""),
+        ("https://other.example.org:2379", "certificates lack"),
+        ("https://etcd.example.org:2379,https://other:1", "must be one URL"),
+    ] {
+        let found = refusals(&cluster(&spec(url)), None).concat();
+        assert!(found.contains(refusal) && found.is_empty() == refusal.is_empty(), "{url}: {found}");
+    }
+    let desired = quorate_fixtures::desired(&json!({}), &spec("https://etcd.example.org:2379"));
+    let command = pod(&desired, &PodIdentity::any("main-0"))["spec"]["containers"][0]["command"].to_string();
+    assert!(command.contains(".svc:2379,https://etcd.example.org:2379"), "{command}");
 }

@@ -631,10 +631,11 @@ fn a_missing_secret_or_cluster_is_reported_and_a_running_agent_is_left_alone() {
         &desired,
         &observed,
         &expect![[r#"
-        Stalled | south -> north | SecretDamaged: The Secret north-client of the site north does not exist.
-        not Ready SecretDamaged: The Secret north-client of the site north does not exist. The operator checks again every few seconds. Create it, or correct its name in spec.
-        Stalled SecretDamaged: The Secret north-client of the site north does not exist. The operator checks again every few seconds. Create it, or correct its name in spec.
-    "#]],
+            Stalled | south -> north | SecretDamaged: The Secret north-client of the site north does not exist.
+            not Ready SecretDamaged: The Secret north-client of the site north does not exist. The operator checks again every few seconds. Create it, or correct its name in spec.
+            not SwitchoverReady SecretDamaged: A switchover would not succeed now: the mirror is not Ready.
+            Stalled SecretDamaged: The Secret north-client of the site north does not exist. The operator checks again every few seconds. Create it, or correct its name in spec.
+        "#]],
     );
     observed.clusters.clear();
     observed.secrets.insert("north-client".to_owned(), fields(&["tls.crt", "tls.key"]));
@@ -743,10 +744,11 @@ fn a_missing_pod_of_the_agent_is_reported_with_the_apiservers_message() {
         &desired,
         &observed,
         &expect![[r#"
-        Starting | south -> north | ReconcileError: The agent's Pod cannot be created: pods "dc-agent-7d9-x" is forbidden: exceeded quota: small, requested: limits.memory=256Mi.
-        not Ready ReconcileError: The agent's Pod cannot be created: pods "dc-agent-7d9-x" is forbidden: exceeded quota: small, requested: limits.memory=256Mi. Kubernetes keeps retrying. Remove the cause, such as a quota or an admission policy, or change spec.agent.
-        Reconciling ReconcileError: The agent's Pod cannot be created: pods "dc-agent-7d9-x" is forbidden: exceeded quota: small, requested: limits.memory=256Mi. Kubernetes keeps retrying. Remove the cause, such as a quota or an admission policy, or change spec.agent.
-    "#]],
+            Starting | south -> north | ReconcileError: The agent's Pod cannot be created: pods "dc-agent-7d9-x" is forbidden: exceeded quota: small, requested: limits.memory=256Mi.
+            not Ready ReconcileError: The agent's Pod cannot be created: pods "dc-agent-7d9-x" is forbidden: exceeded quota: small, requested: limits.memory=256Mi. Kubernetes keeps retrying. Remove the cause, such as a quota or an admission policy, or change spec.agent.
+            not SwitchoverReady ReconcileError: A switchover would not succeed now: the mirror is not Ready.
+            Reconciling ReconcileError: The agent's Pod cannot be created: pods "dc-agent-7d9-x" is forbidden: exceeded quota: small, requested: limits.memory=256Mi. Kubernetes keeps retrying. Remove the cause, such as a quota or an admission policy, or change spec.agent.
+        "#]],
     );
 }
 
@@ -762,10 +764,11 @@ fn a_mirror_that_would_close_a_circle_has_no_agent() {
         &desired,
         &observed,
         &expect![[r#"
-        Stalled | south -> north | MirrorLoop: Together with team/back this EtcdMirror would form a replication loop: its changes would return to its own source.
-        not Ready MirrorLoop: Together with team/back this EtcdMirror would form a replication loop: its changes would return to its own source. Nothing is copied. To switch between two sites, use one EtcdMirror and change spec.active; else use other prefixes for each direction in spec.mappings.
-        Stalled MirrorLoop: Together with team/back this EtcdMirror would form a replication loop: its changes would return to its own source. Nothing is copied. To switch between two sites, use one EtcdMirror and change spec.active; else use other prefixes for each direction in spec.mappings.
-    "#]],
+            Stalled | south -> north | MirrorLoop: Together with team/back this EtcdMirror would form a replication loop: its changes would return to its own source.
+            not Ready MirrorLoop: Together with team/back this EtcdMirror would form a replication loop: its changes would return to its own source. Nothing is copied. To switch between two sites, use one EtcdMirror and change spec.active; else use other prefixes for each direction in spec.mappings.
+            not SwitchoverReady MirrorLoop: A switchover would not succeed now: the mirror is not Ready.
+            Stalled MirrorLoop: Together with team/back this EtcdMirror would form a replication loop: its changes would return to its own source. Nothing is copied. To switch between two sites, use one EtcdMirror and change spec.active; else use other prefixes for each direction in spec.mappings.
+        "#]],
     );
     assert!(
         !decide(&desired, &observed).ensure.iter().any(|ensure| format!("{ensure:?}").contains("Deployment"))
@@ -824,14 +827,15 @@ fn a_mirror_that_follows_is_reported_as_healthy() {
         &desired,
         &observed,
         &expect![[r#"
-        Streaming | south -> north | Healthy
-        Ready Healthy: The target follows within spec.lagObjective (1m).
-        InitialSyncComplete InitialSyncDone: The target was equal to the source once; since then changes are copied.
-        InSync Healthy: The lag is within 1m.
-        SourceReachable Healthy: south answers with quorum.
-        TargetReachable Healthy: north answers with quorum.
-        not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
-    "#]],
+            Streaming | south -> north | Healthy
+            Ready Healthy: The target follows within spec.lagObjective (1m).
+            InitialSyncComplete InitialSyncDone: The target was equal to the source once; since then changes are copied.
+            InSync Healthy: The lag is within 1m.
+            SourceReachable Healthy: south answers with quorum.
+            TargetReachable Healthy: north answers with quorum.
+            not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
+            not SwitchoverReady AgentStarting: The agent has not checked that yet.
+        "#]],
     );
     let status = told(&desired, &observed);
     let shown = (status.synced.as_deref(), status.lag.as_ref().and_then(|lag| lag.time.as_deref()));
@@ -863,15 +867,16 @@ fn the_agents_report_becomes_conditions() {
         &desired,
         &answering(&desired, stopped),
         &expect![[r#"
-        Stalled | south -> north | SourceRewound: The source is at revision 700, and was at 1000.
-        not Ready SourceRewound: The source is at revision 700, and was at 1000.
-        InitialSyncComplete InitialSyncDone: The target was equal to the source once; since then changes are copied.
-        InSync Healthy: The lag is within 1m.
-        SourceReachable Healthy: south answers with quorum.
-        TargetReachable Healthy: north answers with quorum.
-        not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
-        Stalled SourceRewound: The source is at revision 700, and was at 1000.
-    "#]],
+            Stalled | south -> north | SourceRewound: The source is at revision 700, and was at 1000.
+            not Ready SourceRewound: The source is at revision 700, and was at 1000.
+            InitialSyncComplete InitialSyncDone: The target was equal to the source once; since then changes are copied.
+            InSync Healthy: The lag is within 1m.
+            SourceReachable Healthy: south answers with quorum.
+            TargetReachable Healthy: north answers with quorum.
+            not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
+            not SwitchoverReady SourceRewound: A switchover would not succeed now: the mirror is not Ready.
+            Stalled SourceRewound: The source is at revision 700, and was at 1000.
+        "#]],
     );
     let mut sites = streaming().sites;
     sites[1].reachable = false;
@@ -887,15 +892,16 @@ fn the_agents_report_becomes_conditions() {
         &desired,
         &answering(&desired, cut),
         &expect![[r#"
-        Waiting | south -> north | TargetUnreachable: No endpoint of north answers.
-        not Ready TargetUnreachable: No endpoint of north answers.
-        InitialSyncComplete InitialSyncDone: The target was equal to the source once; since then changes are copied.
-        not InSync LagHigh: The lag is above 1m.
-        SourceReachable Healthy: south answers with quorum.
-        not TargetReachable TargetUnreachable: north does not answer with quorum: https://etcd.north.example:2379: connection refused.
-        not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
-        Reconciling TargetUnreachable: No endpoint of north answers.
-    "#]],
+            Waiting | south -> north | TargetUnreachable: No endpoint of north answers.
+            not Ready TargetUnreachable: No endpoint of north answers.
+            InitialSyncComplete InitialSyncDone: The target was equal to the source once; since then changes are copied.
+            not InSync LagHigh: The lag is above 1m.
+            SourceReachable Healthy: south answers with quorum.
+            not TargetReachable TargetUnreachable: north does not answer with quorum: https://etcd.north.example:2379: connection refused.
+            not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
+            not SwitchoverReady TargetUnreachable: A switchover would not succeed now: the mirror is not Ready.
+            Reconciling TargetUnreachable: No endpoint of north answers.
+        "#]],
     );
     let late = AgentStatus {
         lag_seconds: Some(372.0),
@@ -914,16 +920,17 @@ fn the_agents_report_becomes_conditions() {
         &desired,
         &answering(&desired, late),
         &expect![[r#"
-        Streaming | south -> north | LagHigh: The target is further behind than spec.lagObjective (1m).
-        not Ready LagHigh: The target is further behind than spec.lagObjective (1m). The agent continues. Check status.lag, and the load of both sides and of the network between them.
-        InitialSyncComplete InitialSyncDone: The target was equal to the source once; since then changes are copied.
-        not InSync LagHigh: The lag is above 1m.
-        SourceReachable Healthy: south answers with quorum.
-        TargetReachable Healthy: north answers with quorum.
-        not Verified MismatchFound: When both sides were last compared, the target lacked 1 keys, had 0 others, and 2 differed. The mirror does not repair that by itself. Find the client that writes to the target; then: kubectl quorate mirror resync.
-        HistoryRisk HistoryAtRisk: More than half of the source's history behind the checkpoint is compacted: after the next compactions a scan of both sides will be needed. Let the source keep more (spec.compaction of an EtcdCluster), or reduce the lag.
-        Reconciling LagHigh: The target is further behind than spec.lagObjective (1m). The agent continues. Check status.lag, and the load of both sides and of the network between them.
-    "#]],
+            Streaming | south -> north | LagHigh: The target is further behind than spec.lagObjective (1m).
+            not Ready LagHigh: The target is further behind than spec.lagObjective (1m). The agent continues. Check status.lag, and the load of both sides and of the network between them.
+            InitialSyncComplete InitialSyncDone: The target was equal to the source once; since then changes are copied.
+            not InSync LagHigh: The lag is above 1m.
+            SourceReachable Healthy: south answers with quorum.
+            TargetReachable Healthy: north answers with quorum.
+            not Verified MismatchFound: When both sides were last compared, the target lacked 1 keys, had 0 others, and 2 differed. The mirror does not repair that by itself. Find the client that writes to the target; then: kubectl quorate mirror resync.
+            HistoryRisk HistoryAtRisk: More than half of the source's history behind the checkpoint is compacted: after the next compactions a scan of both sides will be needed. Let the source keep more (spec.compaction of an EtcdCluster), or reduce the lag.
+            not SwitchoverReady LagHigh: A switchover would not succeed now: the mirror is not Ready.
+            Reconciling LagHigh: The target is further behind than spec.lagObjective (1m). The agent continues. Check status.lag, and the load of both sides and of the network between them.
+        "#]],
     );
 }
 
@@ -974,15 +981,16 @@ fn a_refused_switch_does_not_stop_the_copying() {
         &desired,
         &observed,
         &expect![[r#"
-        Streaming | south -> north | FenceMissing: spec.active is north, and nothing keeps writers out of south.
-        Ready Healthy: The target follows within spec.lagObjective (1m).
-        InitialSyncComplete InitialSyncDone: The target was equal to the source once; since then changes are copied.
-        InSync Healthy: The lag is within 1m.
-        SourceReachable Healthy: south answers with quorum.
-        TargetReachable Healthy: north answers with quorum.
-        not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
-        Stalled FenceMissing: spec.active is north, and nothing keeps writers out of south.
-    "#]],
+            Streaming | south -> north | FenceMissing: spec.active is north, and nothing keeps writers out of south.
+            Ready Healthy: The target follows within spec.lagObjective (1m).
+            InitialSyncComplete InitialSyncDone: The target was equal to the source once; since then changes are copied.
+            InSync Healthy: The lag is within 1m.
+            SourceReachable Healthy: south answers with quorum.
+            TargetReachable Healthy: north answers with quorum.
+            not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
+            not SwitchoverReady AgentStarting: The agent has not checked that yet.
+            Stalled FenceMissing: spec.active is north, and nothing keeps writers out of south.
+        "#]],
     );
 }
 
@@ -1007,6 +1015,7 @@ fn a_promoted_switch_that_does_not_end_is_reported() {
         SourceReachable Healthy: north answers with quorum.
         TargetReachable Healthy: south answers with quorum.
         not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
+        not SwitchoverReady SwitchUnfinished: A switchover would not succeed now: the mirror is not Ready.
         Stalled SwitchUnfinished: south does not follow it yet.
 
         Ready Healthy: The target follows within spec.lagObjective (1m).
@@ -1015,6 +1024,7 @@ fn a_promoted_switch_that_does_not_end_is_reported() {
         SourceReachable Healthy: north answers with quorum.
         TargetReachable Healthy: south answers with quorum.
         not Verified NeverVerified: The sites have not been compared yet. To do so: kubectl quorate mirror verify dc.
+        not SwitchoverReady WritersKeptOut: A switchover would not succeed now: see the condition Stalled.
         Stalled WritersKeptOut: Writers of north are still kept out.
     "#]]
     .assert_eq(&told.join("\n"));
@@ -1055,10 +1065,11 @@ fn a_silent_agent_is_distinguished_from_a_starting_one() {
         &desired,
         &observed,
         &expect![[r#"
-        Starting | south -> north | AgentDown: The agent does not answer the operator: no answer from 10.0.0.9:8080 within 2 s.
-        not Ready AgentDown: The agent does not answer the operator: no answer from 10.0.0.9:8080 within 2 s. It may still copy; the operator asks again every few seconds. Check its log, and the NetworkPolicies between the operator and its port 8080.
-        Reconciling AgentDown: The agent does not answer the operator: no answer from 10.0.0.9:8080 within 2 s. It may still copy; the operator asks again every few seconds. Check its log, and the NetworkPolicies between the operator and its port 8080.
-    "#]],
+            Starting | south -> north | AgentDown: The agent does not answer the operator: no answer from 10.0.0.9:8080 within 2 s.
+            not Ready AgentDown: The agent does not answer the operator: no answer from 10.0.0.9:8080 within 2 s. It may still copy; the operator asks again every few seconds. Check its log, and the NetworkPolicies between the operator and its port 8080.
+            not SwitchoverReady AgentDown: A switchover would not succeed now: the mirror is not Ready.
+            Reconciling AgentDown: The agent does not answer the operator: no answer from 10.0.0.9:8080 within 2 s. It may still copy; the operator asks again every few seconds. Check its log, and the NetworkPolicies between the operator and its port 8080.
+        "#]],
     );
     let pod = observed.pods.get_mut("dc-agent-1").unwrap();
     pod.running = false;
@@ -1069,10 +1080,11 @@ fn a_silent_agent_is_distinguished_from_a_starting_one() {
         &desired,
         &observed,
         &expect![[r#"
-        Starting | south -> north | AgentDown: The agent does not stay up: it ended with code 1: Error: the file cannot be read.
-        not Ready AgentDown: The agent does not stay up: it ended with code 1: Error: the file cannot be read. The kubelet keeps restarting it. See: kubectl logs dc-agent-1 --previous.
-        Reconciling AgentDown: The agent does not stay up: it ended with code 1: Error: the file cannot be read. The kubelet keeps restarting it. See: kubectl logs dc-agent-1 --previous.
-    "#]],
+            Starting | south -> north | AgentDown: The agent does not stay up: it ended with code 1: Error: the file cannot be read.
+            not Ready AgentDown: The agent does not stay up: it ended with code 1: Error: the file cannot be read. The kubelet keeps restarting it. See: kubectl logs dc-agent-1 --previous.
+            not SwitchoverReady AgentDown: A switchover would not succeed now: the mirror is not Ready.
+            Reconciling AgentDown: The agent does not stay up: it ended with code 1: Error: the file cannot be read. The kubelet keeps restarting it. See: kubectl logs dc-agent-1 --previous.
+        "#]],
     );
 }
 
@@ -1151,4 +1163,95 @@ fn every_reason_of_the_agent_is_a_reason_of_the_api() {
 fn large_numbers_are_grouped() {
     let texts: Vec<String> = [0, 999, 1000, 1_204_331].into_iter().map(thousands).collect();
     assert_eq!(texts, ["0", "999", "1,000", "1,204,331"]);
+}
+
+/// The data of `dc-active` after an agent's answer; `None` if there is no such ConfigMap.
+fn published(desired: &Desired, mut observed: Observed, answer: Option<AgentStatus>) -> Option<Value> {
+    observed.answer = answer.map(Ok);
+    let after = carried_out(&observed, &decide(desired, &observed));
+    Some(after.children.get(&(ObjectKind::ConfigMap, "dc-active".to_owned()))?["data"].clone())
+}
+
+#[test]
+fn one_half_of_a_pair_publishes_only_what_its_agent_reports() {
+    let desired = desired(&json!({"agent": {"site": "south"}}));
+    let site = |answer| Some(published(&desired, ready_to_start(), answer)?["site"].clone());
+    assert_eq!(site(None), None, "the other site may be active");
+    assert_eq!(site(Some(AgentStatus::default())), None);
+    assert_eq!(
+        site(Some(AgentStatus { active: Some("north".to_owned()), ..streaming() })),
+        Some(json!("north"))
+    );
+    let withdrawn =
+        published(&desired, ready_to_start(), Some(AgentStatus { withdrawn: true, ..streaming() }));
+    assert_eq!(withdrawn, Some(json!({"site": "", "endpoints": "", "ETCDCTL_ENDPOINTS": ""})));
+}
+
+#[test]
+fn applications_do_not_get_the_identity_that_passes_the_fence() {
+    let root = ["south", "north"].map(|site| json!({"site": site, "tlsSecretRef": {"name": "north-client"}}));
+    let secret = |more: &Value, own: Option<&str>| {
+        let mut desired = desired(more);
+        desired.sites[1].external.as_mut().unwrap().client_secret = own.map(str::to_owned);
+        published(&desired, ready_to_start(), None).unwrap()["clientSecret"].clone()
+    };
+    let (bare, fenced) = (json!({"active": "north"}), json!({"active": "north", "fence": {"root": root}}));
+    assert_eq!(secret(&bare, None), "north-client", "as released");
+    assert_eq!(secret(&fenced, None), Value::Null);
+    assert_eq!(secret(&fenced, Some("north-app")), "north-app");
+}
+
+#[test]
+fn a_site_whose_etcd_cluster_is_deleted_can_be_given_up() {
+    let mut observed = ready_to_start();
+    observed.clusters.insert("south".to_owned(), ClusterSeen::Missing);
+    assert_eq!(decide(&desired(&json!({"active": "north"})), &observed).fingerprint, None);
+    let gives_up = json!({"active": "north", "givesUp": {"site": "south", "term": 1}});
+    let config = file(&decide(&desired(&gives_up), &observed));
+    assert_eq!((config.gives_up.unwrap().site.as_str(), config.sites[0].endpoints.len()), ("south", 0));
+}
+
+#[test]
+fn a_copied_certificate_is_reported_before_it_expires() {
+    let desired = desired(&json!({}));
+    let reason = |(year, month, day)| {
+        let mut parameters = rcgen::CertificateParams::default();
+        parameters.not_after = rcgen::date_time_ymd(year, month, day);
+        let pem = parameters.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
+        let mut observed = answering(&desired, streaming());
+        observed.secrets.get_mut("north-client").unwrap().0.insert("tls.crt".to_owned(), pem.into_bytes());
+        told(&desired, &observed).reason.unwrap()
+    };
+    let ends = [(2026, 2, 3), (2026, 1, 31), (2026, 1, 1)];
+    assert_eq!(ends.map(reason), ["Healthy", "CertificateExpiring", "CertificateExpired"]);
+}
+
+#[test]
+fn a_fence_that_would_be_refused_is_not_healthy() {
+    let desired = desired(&json!({"fence": {"mode": "Manual"}}));
+    let of = |obstacle| {
+        let readiness = Some(quorate_mirror::agent::status::Readiness { obstacle });
+        told(&desired, &answering(&desired, AgentStatus { readiness, ..streaming() }))
+    };
+    let ready = conditions(&of(None));
+    assert!(
+        ready.contains("\nSwitchoverReady Healthy") && ready.contains("silently misses changes"),
+        "{ready}"
+    );
+    let refused =
+        of(Some(Problem { reason: ProblemReason::FenceRefused, message: "auth is off".to_owned() }));
+    assert_eq!(refused.summary.unwrap(), "FenceRefused: Before a switchover, solve this: auth is off.");
+}
+
+#[test]
+fn gits_old_value_does_not_reach_the_agent() {
+    let mut object = json!(object(&json!({"fence": {"mode": "Manual"}})));
+    object["metadata"]["annotations"] = json!({"quorate.dev/git-has": "south in generation 1"});
+    object["metadata"]["managedFields"] =
+        json!([{"manager": "argocd-controller", "fieldsV1": {"f:spec": {"f:active": {}}}}]);
+    object["status"] = json!({"source": "north", "term": 2});
+    let desired =
+        Desired::of(&serde_json::from_value(object).unwrap(), &Installation::of("quorate:test")).unwrap();
+    let plan = decide(&desired, &ready_to_start());
+    assert_eq!((file(&plan).active.as_str(), plan.findings[0].reason), ("north", Reason::ActiveMismatch));
 }

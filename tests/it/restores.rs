@@ -212,7 +212,16 @@ async fn a_majority_that_comes_back_after_a_restore_does_not_mix_with_it() {
 
 /// Starts a kube-apiserver on this etcd, with its files in `folder`.
 pub(crate) async fn apiserver(etcd: &str, folder: &Path, flags: &[&str]) -> (Running, kube::Client) {
-    let ([address, _], key) = (own_addresses(), rcgen::KeyPair::generate().unwrap());
+    apiserver_at(own_addresses()[0], etcd, folder, flags).await
+}
+
+pub(crate) async fn apiserver_at(
+    address: std::net::SocketAddr,
+    etcd: &str,
+    folder: &Path,
+    flags: &[&str],
+) -> (Running, kube::Client) {
+    let key = rcgen::KeyPair::generate().unwrap();
     fs::write(folder.join("accounts.key"), key.serialize_pem()).unwrap();
     fs::write(folder.join("accounts.pub"), key.public_key_pem()).unwrap();
     fs::write(folder.join("tokens"), "secret,admin,admin,system:masters\n").unwrap();

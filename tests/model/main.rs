@@ -14,6 +14,7 @@ mod bugs;
 mod etcd;
 mod judge;
 mod pair;
+mod sites;
 mod slow;
 
 use std::cell::RefCell;

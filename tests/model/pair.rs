@@ -191,6 +191,7 @@ impl Pair {
             ran: false,
             active: None,
             repair: self.repair,
+            observed: false,
         };
         let keyspace = Keyspace::clone(&keyspace(&self.bug.keyspace(&self.config)));
         let ranges = keyspace.spans(Side::Source);

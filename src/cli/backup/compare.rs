@@ -8,7 +8,7 @@ use quorate_backup::inspect::Snapshot;
 use quorate_client::key_hash::hash_keys;
 use quorate_client::survey::{HASH_DEADLINE, PATIENCE as HASHING, hash, survey};
 use quorate_etcd::MemberId;
-use quorate_etcd::address::Address;
+use quorate_etcd::address::{Address, own_client_url};
 use quorate_etcd::flags::SMALL_DATABASE;
 
 use super::PATIENCE;
@@ -169,9 +169,7 @@ async fn others(members: &Members, client: &mut Client, source: &str) -> Option<
             others.push(Other { id, name: name.clone(), address: address.clone() });
             continue;
         }
-        let Some((url, address)) = member
-            .client_urls()
-            .first()
+        let Some((url, address)) = own_client_url(member.peer_urls(), member.client_urls())
             .and_then(|url| addresses(std::slice::from_ref(url)).ok()?.pop_first())
         else {
             continue;

@@ -22,7 +22,7 @@ use quorate_backup::timeline::Timeline;
 use quorate_client::connect::connect;
 use quorate_client::survey::survey;
 use quorate_etcd::ClusterId;
-use quorate_etcd::address::Address;
+use quorate_etcd::address::{Address, own_client_url};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -387,7 +387,8 @@ async fn fetch(
 async fn majority(members: &Members, client: &mut Client) -> Option<String> {
     let list = tokio::time::timeout(PATIENCE, client.member_list()).await.ok()?.ok()?;
     let own = list.header()?;
-    let urls = list.members().iter().flat_map(etcd_client::Member::client_urls);
+    let urls =
+        list.members().iter().filter_map(|member| own_client_url(member.peer_urls(), member.client_urls()));
     let listed = urls.filter_map(|url| addresses(std::slice::from_ref(url)).ok()?.pop_first());
     let mut found = None;
     for (url, answer) in survey(listed.collect(), members.identity.as_ref()).await {

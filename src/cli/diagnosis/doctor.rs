@@ -8,10 +8,11 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use quorate_api::quantity::parse_billionths;
+use quorate_api::reason::Reason;
 use quorate_client::handshake::{Handshake, probe};
 use quorate_client::survey::survey;
 use quorate_diagnosis::doctor::agreement::Data;
-use quorate_diagnosis::doctor::{Facts, Finding, Member, Report};
+use quorate_diagnosis::doctor::{Check, Facts, Finding, Member, Report};
 use quorate_etcd::hash::Depth;
 use quorate_etcd::survey::Answer;
 use quorate_plan::names;
@@ -21,6 +22,7 @@ use super::bundle::{self, Bundle};
 use super::screen::paragraph;
 use super::source::{Failure, metrics, parsed};
 use crate::comparison::{compare, settled};
+use crate::mirror::unfence::orphans;
 use crate::output::Output;
 use crate::problem::{self, Problem};
 use crate::reach::{Members, Target};
@@ -72,7 +74,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         });
         (facts.cluster, kubernetes) = (Some(cluster), Some((host, name)));
     }
-    let mut unreached = None;
+    let (mut unreached, mut fences) = (None, Vec::new());
     match target.open(name.as_deref()).await {
         Ok(members) => {
             facts.members = observe(&members, &arguments, &pods, bundle.as_mut()).await?;
@@ -88,6 +90,12 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             };
             // Only now, so that its requests are not in the metrics.
             facts.data = compare(&members, &survey, depth).await;
+            if let Some((host, name)) = &kubernetes {
+                match orphans(host, name, &members).await {
+                    Ok(found) => fences = found,
+                    Err(error) => unchecked.push(format!("the mirrors' fences: {error:#}")),
+                }
+            }
         }
         // The status and the bundle matter most when no member runs.
         Err(error) if name.is_some() => {
@@ -99,6 +107,11 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     facts.now = Timestamp::now();
     let mut report = Report::of(&facts);
     report.unchecked.extend(unchecked);
+    for id in fences {
+        let evidence =
+            format!("the mirror {id:?} has removed permissions to write, and no EtcdMirror of it is found");
+        report.add(Check::Status(Reason::Fenced), evidence);
+    }
     let named =
         kubernetes.as_ref().map(|(host, name)| format!("{name} {}", target.connection.arguments(host)));
     let json = as_json(&report, named.as_deref());

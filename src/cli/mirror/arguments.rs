@@ -72,6 +72,8 @@ pub(super) enum Action {
     Lost(OfTarget),
     /// Remove the claim of a deleted mirror on keys of the target. An agent of that mirror that still runs ends.
     Release(OfTarget),
+    /// Give an EtcdCluster's writers the permissions back that a fence has removed, if no mirror copies into it any more.
+    Unfence(super::unfence::Arguments),
     #[command(flatten)]
     EtcdMirror(etcdmirror::Verb),
 }
@@ -319,6 +321,7 @@ impl Follow {
             ran: false,
             active: None,
             repair: matches!(self.foreign_writes, ForeignWritesFlag::Repair),
+            observed: false,
         };
         let pace = Pace { keys: self.keys_per_second, bytes: self.bytes_per_second };
         let source = checked("--source", self.source.access())?;

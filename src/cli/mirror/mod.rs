@@ -3,6 +3,7 @@
 mod arguments;
 mod follow;
 mod target;
+pub(crate) mod unfence;
 
 use arguments::Action;
 pub(crate) use arguments::Arguments;
@@ -28,6 +29,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         Some(Action::Checkpoint(of)) => target::checkpoint(of).await,
         Some(Action::Lost(of)) => target::lost(of).await,
         Some(Action::Release(of)) => target::release(of).await,
+        Some(Action::Unfence(of)) => unfence::execute(of).await,
         Some(Action::EtcdMirror(verb)) => etcdmirror::execute(verb).await,
         None => match arguments.config {
             Some(file) => follow::by_file(&file, &arguments.follow).await,
@@ -45,7 +47,7 @@ fn stopped(stop: &Stop) -> Exit {
             terminal::print_error(&stop.to_string());
             return if alike { Exit::Done } else { Exit::Degraded };
         }
-        Stop::SameCluster(_) => 3,
+        Stop::SameCluster(_) | Stop::Strays(_) => 3,
         Stop::TargetDiffers(_) => 10,
         Stop::SourceChanged { .. } | Stop::SourceRewound { .. } => 11,
         Stop::PruneGuard { .. } => 12,

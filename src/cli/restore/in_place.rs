@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::connect::{Host, Options};
 use crate::output::Output;
 use crate::problem::{Problem, Request};
-use crate::{Exit, problem, restart, status, terminal};
+use crate::{Exit, git, problem, restart, status, terminal};
 
 /// Time between two looks at the cluster.
 pub(super) const LOOK: Duration = Duration::from_millis(500);
@@ -119,6 +119,9 @@ impl InPlace {
         let has_former_data = cluster.cluster_id() == from.gives_up.as_deref();
         if requested(&cluster) != Some(from) || (has_former_data && runs) {
             anyhow::ensure!(has_former_data, "the cluster ID of {name} has changed meanwhile");
+            if let Some(warning) = git::warning(&cluster.metadata, &edit("Running", from)) {
+                terminal::print_error(warning.trim_end());
+            }
             self.patch(&edit("Hibernated", from)).await?;
             self.follow("the members have not stopped", STOPPING.min(*wait), sleeps).await?;
             self.patch(&edit("Running", from)).await?;

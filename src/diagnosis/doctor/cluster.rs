@@ -6,6 +6,7 @@ use quorate_api::condition::{
 };
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
+use quorate_etcd::address::own_client_url;
 
 use super::agreement::{Data, split, voters};
 use super::{Check, Facts, Report};
@@ -106,8 +107,11 @@ fn foreign(facts: &Facts, report: &mut Report) {
     }
     if facts.members.len() < listed.len() {
         let others = listed.iter().filter(|member| answers().all(|answer| answer.member_id != member.id));
-        let others: Vec<&str> =
-            others.map(|member| member.client_urls.first().unwrap_or(&member.name).as_str()).collect();
+        let others: Vec<&str> = others
+            .map(|member| {
+                own_client_url(&member.peer_urls, &member.client_urls).unwrap_or(&member.name).as_str()
+            })
+            .collect();
         report.unchecked.push(format!("{}: add them to --endpoints", others.join(", ")));
     }
 }

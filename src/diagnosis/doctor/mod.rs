@@ -101,7 +101,7 @@ impl Report {
         report
     }
 
-    fn add(&mut self, check: Check, evidence: String) {
+    pub fn add(&mut self, check: Check, evidence: String) {
         // The operator has the same word for some checks.
         match self.findings.iter_mut().find(|finding| finding.check.name() == check.name()) {
             Some(finding) if finding.evidence.contains(&evidence) => {}
@@ -176,6 +176,7 @@ impl Check {
             Self::Status(Reason::DataNotCompared) if cluster.is_none() => {
                 "The members may differ. A comparison needs an endpoint of its own for each voter, and with auth the role root.".to_owned()
             }
+            Self::Status(Reason::Fenced) => format!("Unless a mirror elsewhere copies into this cluster, run {}, with --id for another ID than default.", command("mirror unfence")),
             Self::Status(reason) => format!("`kubectl quorate explain {reason}` has the details."),
         }
     }

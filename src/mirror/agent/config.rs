@@ -33,6 +33,18 @@ pub struct AgentConfig {
     pub sites: [Site; 2],
     /// Name of the site that clients write to.
     pub active: String,
+    /// Name of the site at which this agent runs, if another one runs at the other site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
+    /// A user's decision that a site is lost, and that `active` goes on without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gives_up: Option<GivesUp>,
+    /// Whether the revision rises across a switch.
+    #[serde(default, skip_serializing_if = "Revisions::are_independent")]
+    pub revisions: Revisions,
+    /// The site that was last active, as far as the file's writer knows. It counts while a site does not answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_active: Option<ActiveSite>,
     /// The last term in which etcd's records and `active` named the same site, as far as the file's writer knows. Only
     /// a change of `active` after that term requests a switch: see [`next_action`](super::next_action).
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -90,6 +102,62 @@ pub struct Site {
     /// Credentials for these endpoints.
     #[serde(default)]
     pub credentials: CredentialFiles,
+    /// The role of an EtcdCluster's client Secret. A fence of roles covers it if it exists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_role: Option<String>,
+}
+
+/// A site that is lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct GivesUp {
+    pub site: String,
+    /// The term that this ends.
+    pub term: u64,
+    /// Tells this decision from an earlier one of the same term that was refused.
+    #[serde(default = "first_attempt")]
+    pub attempt: u32,
+    /// Whether the remaining site may become active with a mix of old and new keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unfinished_scan: bool,
+}
+
+fn first_attempt() -> u32 {
+    1
+}
+
+/// As YAML, in one line.
+impl std::fmt::Display for GivesUp {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let attempt = if self.attempt > 1 { format!(", attempt: {}", self.attempt) } else { String::new() };
+        let scan = if self.unfinished_scan { ", unfinishedScan: true" } else { "" };
+        write!(to, "givesUp: {{site: {}, term: {}{attempt}{scan}}}", self.site, self.term)
+    }
+}
+
+/// The site that is active in a term.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ActiveSite {
+    pub site: String,
+    pub term: u64,
+}
+
+/// What happens to the revision in a switch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Revisions {
+    /// Each site counts for itself.
+    #[default]
+    Independent,
+    /// The new site begins above the old one, with its history compacted.
+    Rising,
+}
+
+impl Revisions {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives a reference")]
+    fn are_independent(&self) -> bool {
+        *self == Self::Independent
+    }
 }
 
 /// Names of credential files. An agent reads the files again when they change.
@@ -175,7 +243,8 @@ pub enum Fence {
     },
     /// On the old site these roles get READ instead of READWRITE; on the new site they get READWRITE back.
     Roles {
-        /// Names of etcd roles.
+        /// Names of etcd roles, besides those that Quorate has made.
+        #[serde(default)]
         roles: Vec<String>,
         /// Credentials of etcd's user root, by site name.
         root: BTreeMap<String, CredentialFiles>,
@@ -241,6 +310,17 @@ impl AgentConfig {
         !self.name.is_empty()
     }
 
+    /// Name of the other site.
+    pub fn other(&self, site: &str) -> &str {
+        let [first, second] = &self.sites;
+        if first.name == site { &second.name } else { &first.name }
+    }
+
+    /// Whether the agent keeps writers out itself.
+    pub fn fences_roles(&self) -> bool {
+        matches!(self.fence, Some(Fence::Roles { .. }))
+    }
+
     /// The same configuration with its fingerprint, which changes whenever the request changes, but not with the
     /// endpoints.
     #[must_use]
@@ -248,7 +328,7 @@ impl AgentConfig {
         let mut asked = self.clone();
         asked.fingerprint.clear();
         // These fields record what is known, not what is requested.
-        (asked.agreed_term, asked.done) = (None, Requests::default());
+        (asked.agreed_term, asked.last_active, asked.done) = (None, None, Requests::default());
         for site in &mut asked.sites {
             site.endpoints.clear();
         }
@@ -282,7 +362,12 @@ mod tests {
             key_file: file("tls.key"),
             ..CredentialFiles::default()
         };
-        Site { name: name.to_owned(), endpoints: vec![format!("https://{name}.example:2379")], credentials }
+        Site {
+            name: name.to_owned(),
+            endpoints: vec![format!("https://{name}.example:2379")],
+            credentials,
+            client_role: None,
+        }
     }
 
     fn config() -> AgentConfig {

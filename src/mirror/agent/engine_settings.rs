@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::config::{AgentConfig, CredentialFiles, Fence, ForeignWrites, Site};
+use super::config::{AgentConfig, CredentialFiles, Fence, ForeignWrites, GivesUp, Revisions, Site};
 use super::status::{Problem, ProblemReason};
 use crate::client::connect::{Access, UserName};
 use crate::client::discover::is_encrypted;
@@ -40,6 +40,7 @@ pub fn run_request(config: &AgentConfig, resync: bool) -> Result<RunRequest, Pro
             ran: false,
             active: Some(source.name.clone()),
             repair: config.foreign_writes == ForeignWrites::Repair,
+            observed: config.site.is_some(),
         },
         source: access(source),
         target: access(target),
@@ -81,8 +82,44 @@ pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Prob
         root: access(&Site { credentials: source.credentials.of_root(root), ..source.clone() }),
         own: access(source),
         roles: roles.clone(),
+        client_role: source.client_role.clone(),
         spans: keyspace.spans(Side::Source),
     }))
+}
+
+/// The mirror's own access to a site.
+pub(super) fn site_access(config: &AgentConfig, name: &str) -> Access {
+    let [first, second] = &config.sites;
+    access(if first.name == name { first } else { second })
+}
+
+/// Root's access to a site if the file has it, else the mirror's own.
+pub(super) fn strongest_access(config: &AgentConfig, name: &str) -> Access {
+    writers(config, name).ok().flatten().map_or_else(|| site_access(config, name), |writers| writers.root)
+}
+
+/// Checks the fields `site`, `givesUp` and `revisions`.
+pub(super) fn check_pair(config: &AgentConfig) -> Result<(), Problem> {
+    let (active, follower) = (&config.active, config.other(&config.active));
+    if let Some(site) = config.site.as_ref().filter(|site| *site != active && *site != follower) {
+        let text = format!("site: {site:?} names no site; write {active:?} or {follower:?}");
+        return Err(problem(ProblemReason::UnknownSite, text));
+    }
+    let mistake = config.gives_up.as_ref().and_then(|GivesUp { site, attempt, .. }| match site {
+        _ if site == active => {
+            Some(format!("givesUp names {site}, which is active; remove givesUp to switch back to it"))
+        }
+        _ if site != follower => Some(format!("givesUp.site: {site:?} names no site; write {follower:?}")),
+        _ => (*attempt == 0).then(|| "givesUp.attempt begins at 1; remove it".to_owned()),
+    });
+    if let Some(text) = mistake {
+        return Err(problem(ProblemReason::UnknownSite, text));
+    }
+    if config.revisions == Revisions::Rising && !config.mappings.is_empty() {
+        let text = "revisions: Rising compacts the history of all keys, also of those outside the mappings; remove one of the two";
+        return Err(problem(ProblemReason::MappingInvalid, text.to_owned()));
+    }
+    Ok(())
 }
 
 /// Without these fields the agent would connect as another user than its file says, or could not connect at all.

@@ -5,9 +5,15 @@
 //! agent: `/status` reports the problem, so that the file's author sees it.
 
 pub mod config;
+pub mod duty;
 pub mod engine_settings;
+mod failover;
+pub mod ignored;
 pub mod next_action;
+mod observer;
+mod readiness;
 pub mod report;
 pub mod run;
+pub mod sites;
 pub mod status;
 mod transitions;

@@ -97,7 +97,10 @@ pub fn next_action(config: &AgentConfig, records: &[Option<SiteKeys>; 2], agreed
     };
     let wants = config.active == *other;
     let asked = to.begun || agreed == Some(from.site.term);
-    if wants && asked && has_fence(config, from.site.term) {
+    // A user who has given up the active site has not stopped its writers.
+    let is_mistaken = config.fence == Some(Fence::Manual)
+        && config.gives_up.as_ref().is_some_and(|gives_up| gives_up.term >= from.site.term);
+    if wants && asked && has_fence(config, from.site.term) && !is_mistaken {
         return NextAction::Switch { old: by(active), to: other.clone() };
     }
     // This also covers a switch whose confirmation of stopped writers no longer applies.
@@ -164,7 +167,11 @@ fn promoted(
     if now.handled_active == to && before.term + 1 == now.term {
         return NextAction::Reverse { old, to: to.to_owned(), term: now.term };
     }
-    if config.active == to && [before.term, now.term].into_iter().any(|term| has_fence(config, term)) {
+    // A site that was given up returns without a fence, too: the approval covers what its writers have written. In a pair the
+    // other agent already sends users here, whatever this file says.
+    let is_fenced =
+        config.gives_up.is_some() || [before.term, now.term].into_iter().any(|term| has_fence(config, term));
+    if config.site.is_some() || (config.active == to && is_fenced) {
         return NextAction::Return { old, to: to.to_owned(), term: now.term };
     }
     NextAction::Follow(Box::new(config.clone()))
@@ -223,7 +230,7 @@ mod tests {
     }
 
     fn record(role: SiteRole, term: u64, handled: &str) -> SiteKeys {
-        let site = SiteRecord { term, role, peer: String::new(), handled_active: handled.to_owned() };
+        let site = SiteRecord::new(term, role, String::new(), handled.to_owned());
         SiteKeys { site, fenced: false, begun: false, unsent: false }
     }
 

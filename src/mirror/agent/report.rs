@@ -1,14 +1,17 @@
 //! Converts the engine's report to an [`AgentStatus`]. Pure: the time is an argument.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 
-use super::config::{AgentConfig, ForeignWrites, Requests, RunState};
+use super::config::{ActiveSite, AgentConfig, ForeignWrites, Requests, Revisions, RunState};
+use super::duty::{Situation, Verdict};
 use super::engine_settings::sites;
+use super::sites::Reading;
 use super::status::{
-    AgentPhase, AgentStatus, Counters, Problem, ProblemReason, Resync, ScanProgress, SiteSeen, Switch,
-    Verification, WaitingPlan,
+    AgentPhase, AgentStatus, Counters, Problem, ProblemReason, Readiness, Resync, ScanProgress, SiteSeen,
+    Switch, Verification, WaitingPlan,
 };
 use crate::client::denial::Denial;
 use crate::engine::machine::{Phase, Resynced, View};
@@ -16,6 +19,7 @@ use crate::engine::resync::Counts;
 use crate::run::{Report, Trouble};
 use crate::stop::Stop;
 use crate::store::checkpoint::SiteRole;
+use crate::switchover::revisions::MARGIN;
 use crate::text::shown;
 
 /// How long a side may be silent before it is reported: a leader election or a member's restart takes this long.
@@ -23,6 +27,13 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// How long etcd may refuse writes before it is reported, since permissions may be changing just then. It is short so
 /// that an operator that polls every five seconds learns of it within ten.
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(2);
+
+/// What an observer sees the other agent do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Observation {
+    Copy,
+    Switch,
+}
 
 /// What the agent knows in addition to the engine's report.
 #[derive(Clone, Debug, Default)]
@@ -49,6 +60,18 @@ pub struct AgentFacts {
     pub plan: Option<WaitingPlan>,
     /// Requests that are done.
     pub done: Requests,
+    /// The last readings of both sites, in the order of the file.
+    pub readings: [Reading; 2],
+    /// The site that applications were last sent to.
+    pub published: Option<ActiveSite>,
+    /// What the other agent of a pair does, while this one observes.
+    pub observes: Option<Observation>,
+    /// The last check whether a switch would be refused.
+    pub readiness: Option<Readiness>,
+    /// Number of keys that each `ignore` pattern matches.
+    pub ignored: BTreeMap<String, u64>,
+    /// Why the newest content of the file cannot be read.
+    pub file_error: Option<String>,
 }
 
 impl AgentFacts {
@@ -62,6 +85,33 @@ impl AgentFacts {
         }
     }
 
+    pub(super) fn situation<'a>(&'a self, config: &'a AgentConfig) -> Situation<'a> {
+        let sights = self.readings.each_ref().map(|reading| &reading.sight);
+        Situation { config, sights, remembered: self.published.as_ref() }
+    }
+
+    pub(super) fn reading(&self, config: &AgentConfig, site: &str) -> &Reading {
+        let [first, second] = &self.readings;
+        if config.sites[0].name == site { first } else { second }
+    }
+
+    /// The active site and its term, while both sites answer and agree.
+    pub(super) fn direction(&self, config: &AgentConfig) -> Option<ActiveSite> {
+        let active = self.situation(config).latest()?;
+        let records =
+            |site: &str| self.reading(config, site).sight.records().filter(|own| own.term() == active.term);
+        (records(&active.site)?.is_active() && !records(config.other(&active.site))?.is_active())
+            .then_some(active)
+    }
+
+    /// Revisions that the follower lacks until it is as far ahead of the active site as the file asks.
+    pub(super) fn revision_gap(&self, config: &AgentConfig) -> Option<i64> {
+        let active = self.direction(config)?.site;
+        let margin = if config.revisions == Revisions::Rising { MARGIN } else { 0 };
+        let goal = self.reading(config, &active).revision.saturating_add(margin);
+        Some(goal.saturating_sub(self.reading(config, config.other(&active)).revision).max(0))
+    }
+
     /// The configuration in effect: its source is the site that etcd's records call active.
     pub fn carried_out(&self, config: &AgentConfig) -> AgentConfig {
         let active = self.recorded.clone().unwrap_or_else(|| config.active.clone());
@@ -71,16 +121,34 @@ impl AgentFacts {
 
 /// The complete status.
 pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: Instant) -> AgentStatus {
+    let (situation, revision_gap) = (known.situation(config), known.revision_gap(config));
+    // A site that has not been read yet is not known to be silent.
+    let is_read = known.readings.iter().all(|reading| reading.at.is_some());
+    let failover = situation.offered_failover().filter(|_| is_read);
     let config = &known.carried_out(config);
     let problem = known.problem.clone().or_else(|| standing(config, report, now));
+    let urgent =
+        known.notice.clone().filter(|notice| known.observes.is_some() && notice.reason.keeps_writers_out());
+    let switching = known.switching || known.observes == Some(Observation::Switch);
+    let stands = problem.is_some() || urgent.is_some();
+    let first = known
+        .problem
+        .clone()
+        .or_else(|| refusal(&situation).filter(|_| is_read && !known.switching))
+        .or(urgent);
     // The source's keys are the target's only after the first sync.
     let copied = report.source_keys.filter(|_| known.synced);
     let mut status = AgentStatus {
         fingerprint: config.fingerprint.clone(),
         started_at: known.started_at,
         // A switch that is stuck is not reported as switching, because alerts are silent in that phase.
-        phase: phase(config, report, known.switching && known.problem.is_none(), problem.is_some()),
-        problem: problem.or_else(|| known.notice.clone()).or_else(|| foreign(config, report)),
+        phase: phase(
+            config,
+            report,
+            switching && known.problem.is_none() && (known.switching || !stands),
+            stands,
+        ),
+        problem: first.or(problem).or_else(|| known.notice.clone()).or_else(|| foreign(config, report)),
         active: known.recorded.clone(),
         switch: known.switch.clone(),
         done: known.done.clone(),
@@ -88,15 +156,71 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         verification: known.verification.clone(),
         last_resync: known.resync.as_ref().map(|(_, resync)| resync.clone()),
         plan: known.plan.clone().or_else(|| report.stopped.as_ref().and_then(plan)),
-        // While a returned site waits for approval, neither site is polled.
-        sites: if known.plan.is_some() { Vec::new() } else { seen(config, report) },
+        sites: seen(config, report, known),
+        observes: known.observes.is_some(),
+        withdrawn: is_read && situation.is_withdrawn(),
+        failover,
+        readiness: known.readiness.clone(),
+        revision_gap,
+        ignored: known.ignored.clone(),
+        file_error: known.file_error.clone(),
         keys: known.verification.as_ref().map(|verification| verification.keys).or(copied),
         ..AgentStatus::default()
     };
     if let Some(view) = &report.view {
         numbers(&mut status, config, report, view);
     }
+    if let Some(ActiveSite { site, term }) = known.published.clone().filter(|_| is_read) {
+        // An engine knows no checkpoint until its source has answered, and a failover needs it most then.
+        let follower = known.reading(config, config.other(&site));
+        let follows = follower.sight.records().is_some_and(|follower| !follower.is_active());
+        let stored = follower.checkpoint.as_ref().filter(|_| follows && status.failover.is_some());
+        let stored = stored.map(|stored| stored.position.whole()).filter(|revision| *revision > 0);
+        status.checkpoint_revision = status.checkpoint_revision.or(stored);
+        (status.active, status.term) = (Some(site), Some(term));
+    }
+    // In Kubernetes the operator says how.
+    let silence =
+        status.problem.as_mut().filter(|problem| problem.reason.may_pass() && !config.is_in_kubernetes());
+    if let Some((problem, failover)) = silence.zip(status.failover.as_ref()) {
+        let (lost, remaining) = (&failover.site, config.other(&failover.site));
+        problem.message +=
+            &format!(". If {lost} is lost for good, write active: {remaining} and {failover}.");
+    }
     status
+}
+
+/// Why the file's `givesUp` is not carried out.
+fn refusal(situation: &Situation) -> Option<Problem> {
+    let lost = &situation.config.gives_up.as_ref()?.site;
+    let remaining = situation.other(lost);
+    let next = situation.failover(remaining);
+    let Some(verdict) = situation.verdict() else {
+        let next = situation
+            .offered_failover()
+            .filter(|next| next.site == *lost && situation.sight(lost).is_lost())?;
+        let message = format!(
+            "This givesUp has no effect, because its term is over. To give up {lost} now, write {next}."
+        );
+        return Some(Problem { reason: ProblemReason::FailoverRefused, message });
+    };
+    let message = match (verdict, next) {
+        (Verdict::Accepted(_) | Verdict::Refused, _) => return None,
+        (Verdict::UnfinishedScan, next) => format!(
+            "{lost} is not given up yet, because a scan has not ended: {remaining} has a mix of old and new keys. To accept \
+             that, write {}.",
+            next?
+        ),
+        (Verdict::Recorded, Some(next)) => format!(
+            "This givesUp was refused, because {lost} answered then or the term was another one, and a refusal is final. To \
+             give up {lost} now, write {next}."
+        ),
+        (Verdict::Recorded, None) => format!(
+            "{lost} is not given up, because it answers or the term is another one. Remove givesUp. A site that answers is \
+             switched over without loss, by active and a fence."
+        ),
+    };
+    Some(Problem { reason: ProblemReason::FailoverRefused, message })
 }
 
 fn phase(config: &AgentConfig, report: &Report, switching: bool, problem: bool) -> AgentPhase {
@@ -144,8 +268,8 @@ fn numbers(status: &mut AgentStatus, config: &AgentConfig, report: &Report, view
     }
 }
 
-/// Both sites, in the order of the file; empty while paused, because then neither is polled.
-fn seen(config: &AgentConfig, report: &Report) -> Vec<SiteSeen> {
+/// Both sites, in the order of the file; empty while paused, because then no engine polls them.
+fn seen(config: &AgentConfig, report: &Report, known: &AgentFacts) -> Vec<SiteSeen> {
     if config.state == RunState::Paused {
         return Vec::new();
     }
@@ -158,6 +282,10 @@ fn seen(config: &AgentConfig, report: &Report) -> Vec<SiteSeen> {
         let is_source = *name == config.active;
         let (cluster, trouble) =
             if is_source { (here, report.source_problem.as_ref()) } else { (there, silent) };
+        // An engine that has stopped no longer asks, and it does not ask the source before the target has answered.
+        let reading = known.reading(config, name);
+        let trouble = trouble.filter(|_| report.stopped.is_none()).or(reading.trouble.as_ref());
+        let cluster = reading.cluster.or(cluster);
         let message = trouble.or(refusal.filter(|_| !is_source));
         SiteSeen {
             name: name.clone(),
@@ -214,7 +342,7 @@ fn unwritable(config: &AgentConfig, trouble: &Trouble, now: Instant) -> Option<P
 
 /// Name of the target site.
 fn follower(config: &AgentConfig) -> &str {
-    config.sites.iter().find(|site| site.name != config.active).map_or("", |site| site.name.as_str())
+    config.other(&config.active)
 }
 
 /// Another client writes keys that only the mirror may write. The mirror continues.
@@ -276,6 +404,7 @@ pub fn reason(stop: &Stop) -> ProblemReason {
         Stop::TooManyLeases(_) => ProblemReason::TooManyLeases,
         Stop::Denied(_, denial) => refused(*denial).unwrap_or(ProblemReason::SourceUnreachable),
         Stop::Apart(_) => ProblemReason::PermissionDenied,
+        Stop::Strays(_) => ProblemReason::EndpointsDisagree,
         Stop::Agent(problem) => problem.reason,
     }
 }
@@ -327,6 +456,7 @@ fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
         | Stop::TooManyLeases(_)
         | Stop::Denied(..)
         | Stop::Apart(_)
+        | Stop::Strays(_)
         | Stop::Agent(_) => stop.to_string(),
     }
 }
@@ -359,6 +489,7 @@ fn plan(stop: &Stop) -> Option<WaitingPlan> {
         | Stop::TooManyLeases(_)
         | Stop::Denied(..)
         | Stop::Apart(_)
+        | Stop::Strays(_)
         | Stop::Agent(_) => None,
     }
 }

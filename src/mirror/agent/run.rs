@@ -5,28 +5,33 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use futures::future::LocalBoxFuture;
+use futures::future::{LocalBoxFuture, join_all};
 use jiff::Timestamp;
 
-use super::config::{AgentConfig, Fence, Requests, RunState};
+use super::config::{AgentConfig, Requests, RunState};
+use super::duty::{Duty, Sight};
+use super::engine_settings::site_access;
+use super::failover::withdraw;
 use super::next_action::{NextAction, SiteKeys, agreed_term, next_action, unknown};
 use super::report::AgentFacts;
+use super::sites::{Reader, Reading, records};
 use super::status::{AgentPhase, AgentStatus, Problem, ProblemReason, SwitchResult, Verification};
 use super::{engine_settings, report};
-use crate::client::connect::{Access, reach};
+use crate::client::connect::Access;
 use crate::client::credential_files;
-use crate::client::keys::read_keys;
 use crate::config::{Config, MirrorId};
 use crate::run::{Ended, Report, RunRequest, SharedReport, run};
 use crate::stop::Stop;
-use crate::store::checkpoint::{FIRST_TERM, SiteRecord, SiteRole};
+use crate::store::checkpoint::{FIRST_TERM, SiteRole};
 use crate::switchover::steps::{Attempt, expire};
 use crate::verify::{VerifyResult, verify};
 
 /// How often the file is read.
 const READ_AGAIN: Duration = Duration::from_secs(1);
-/// Deadline for reading both sites' records.
-const RECORDS_DEADLINE: Duration = Duration::from_secs(8);
+/// How often each site's records are read.
+const SITES_AGAIN: Duration = Duration::from_secs(1);
+/// How often the duty is derived from the newest readings.
+const DUTY_AGAIN: Duration = Duration::from_millis(200);
 /// Pause before the records are read again after they contradicted the file's direction.
 pub(super) const RECORDS_AGAIN: Duration = Duration::from_secs(5);
 /// Pause after a comparison that was not possible, for example before the first sync has ended.
@@ -74,6 +79,38 @@ pub(super) struct State {
     pub(super) attempt: Option<Attempt>,
     /// A switch that may keep writers out: the configuration of its old direction, and its new site.
     pub(super) open_switch: Option<(Box<AgentConfig>, String)>,
+    /// The latest term, and when this agent first saw it.
+    pub(super) term_seen: Option<(u64, Instant)>,
+}
+
+impl State {
+    /// The sites' records as they were last read, in the order of the file.
+    fn records(&self) -> [Option<SiteKeys>; 2] {
+        self.known
+            .readings
+            .each_ref()
+            .map(|reading| reading.sight.records().map(|records| records.keys.clone()))
+    }
+
+    /// The last term in which the file and the records named the same site, from the last readings or from memory.
+    pub(super) fn agree(&mut self, config: &AgentConfig) -> Option<u64> {
+        self.agreed = agreed_term(config, &self.records()).or(self.agreed);
+        self.agreed.or(config.agreed_term)
+    }
+
+    /// Takes over a reading of a site.
+    fn note(&mut self, config: &AgentConfig, site: &str, reading: Reading) {
+        let [first, second] = &mut self.known.readings;
+        if config.sites[0].name == site { first } else { second }.update(reading);
+        // The first site alone may name an active site that the second one is about to contradict.
+        if self.known.readings.iter().all(|reading| reading.at.is_some()) {
+            self.known.published = self.known.situation(config).published();
+        }
+        let term = self.known.published.as_ref().map(|active| active.term);
+        if term != self.term_seen.map(|(term, _)| term) {
+            self.term_seen = term.map(|term| (term, Instant::now()));
+        }
+    }
 }
 
 impl Agent {
@@ -82,9 +119,18 @@ impl Agent {
         let known = AgentFacts {
             started_at: Some(Timestamp::now()),
             done: config.done.clone(),
+            published: config.last_active.clone(),
             ..AgentFacts::default()
         };
-        let state = State { config, known, unread: false, agreed: None, attempt: None, open_switch: None };
+        let state = State {
+            config,
+            known,
+            unread: false,
+            agreed: None,
+            attempt: None,
+            open_switch: None,
+            term_seen: None,
+        };
         Self { shared_report, state: Arc::new(Mutex::new(state)) }
     }
 
@@ -107,7 +153,7 @@ impl Agent {
     /// kept out although it copies.
     pub fn report(&self) -> Report {
         let notice = self.state().known.notice.clone();
-        let kept_out = notice.filter(|notice| notice.reason == ProblemReason::WritersKeptOut);
+        let kept_out = notice.filter(|notice| notice.reason.keeps_writers_out());
         let problem = kept_out.or_else(|| self.state().known.problem.clone());
         let report = self.shared_report.read().clone();
         let stopped = problem.map(Stop::Agent).or_else(|| report.stopped.clone());
@@ -142,27 +188,14 @@ impl Agent {
 
     async fn follow_file(&self, file: &Path) -> Ended {
         loop {
-            let config = {
-                let mut state = self.state();
-                // The old value belonged to the previous file, or to records that have been read since.
-                state.unread = false;
-                state.config.clone()
-            };
+            let config = self.state().config.clone();
             tokio::select! {
-                outcome = self.follow(&config) => match outcome {
-                    RunOutcome::Ended(ended) => return ended,
-                    RunOutcome::Again => {
-                        // Called for its side effect: it stores which requests are done.
-                        drop(self.status());
-                        self.forget_report();
-                    }
-                },
+                ended = self.follow(&config) => return ended,
                 next = self.changed(file, &config) => {
                     tracing::info!(fingerprint = next.fingerprint, "the file has changed; the agent continues with the \
                         new one");
                     self.take(next);
                 }
-                () = self.mismatched(&config) => self.forget_report(),
             }
         }
     }
@@ -170,35 +203,38 @@ impl Agent {
     /// Waits until the file has new, valid content.
     async fn changed(&self, file: &Path, config: &AgentConfig) -> AgentConfig {
         let mut clock = tokio::time::interval(READ_AGAIN);
-        let mut last_error = None;
         loop {
             clock.tick().await;
-            match read(file) {
+            let next = read(file).map_err(|error| error.to_string());
+            let before = std::mem::replace(&mut self.state().known.file_error, next.as_ref().err().cloned());
+            match next {
                 Ok(next) if self.says_more(config, &next) => return next,
-                Ok(_) => last_error = None,
-                Err(error) => {
-                    let error = error.to_string();
-                    if last_error.as_ref() != Some(&error) {
-                        tracing::warn!("{error}; the agent continues with the last valid content");
-                        last_error = Some(error);
-                    }
+                Err(error) if before.as_ref() != Some(&error) => {
+                    tracing::warn!("{error}; the agent continues with the last valid content");
                 }
+                Ok(_) | Err(_) => {}
             }
         }
     }
 
     /// Whether the new file matters to this running agent. `agreedTerm` does not while the agent already copies as
-    /// wished, and `done` only matters to the next agent.
+    /// wished, and `done` and `lastActive` only matter to the next agent.
     fn says_more(&self, config: &AgentConfig, next: &AgentConfig) -> bool {
-        let next = AgentConfig { done: config.done.clone(), ..next.clone() };
+        let next = AgentConfig {
+            done: config.done.clone(),
+            last_active: config.last_active.clone(),
+            ..next.clone()
+        };
         let same_wish = AgentConfig { agreed_term: config.agreed_term, ..next.clone() };
-        same_wish != *config || (next != *config && self.state().known.recorded.is_some())
+        let differs = self.state().known.recorded.as_ref().is_some_and(|recorded| *recorded != config.active);
+        same_wish != *config || (next != *config && differs)
     }
 
     /// What a user must decide before anything is copied. A switch that is under way, or is being finished, is none: it may
     /// keep writers out.
     pub fn decision(&self) -> Option<Stop> {
-        let stop = self.report().stopped?;
+        // The agent of a pair is needed for a failover, whatever keeps it from copying.
+        let stop = self.report().stopped.filter(|_| self.state().config.site.is_none())?;
         let goes_on = if let Stop::Agent(problem) = &stop {
             problem.reason.is_of_switch()
         } else {
@@ -241,27 +277,32 @@ impl Agent {
         let mut state = self.state();
         self.forget_report();
         state.agreed = current.agreed_term(&state.config.active).or(state.agreed);
+        let is_reordered = state.config.sites[0].name != config.sites[0].name;
+        let is_another = state.config.id != config.id;
         let known = &mut state.known;
+        if is_reordered || is_another {
+            known.readings = Default::default();
+        }
+        known.published.take_if(|_| is_another);
+        known.readiness = None;
         (known.problem, known.notice, known.recorded, known.plan) = (None, None, None, None);
         // The records will say whether a switch that was under way has ended.
         known.switching = false;
         state.config = config;
     }
 
-    /// Reads etcd's records, which decide the direction: a change of the file alone never swaps source and target.
-    async fn check_records(&self, config: &AgentConfig) -> NextAction {
-        let records = records(config, self.attempt().as_ref()).await;
-        let next_action = next_action(config, &records, self.agreed(config, &records));
+    /// Decides from etcd's records: a change of the file alone never swaps source and target.
+    fn check_records(&self, config: &AgentConfig) -> NextAction {
         let mut state = self.state();
+        let records = state.records();
+        let next_action = next_action(config, &records, state.agree(config));
         state.unread = records.iter().any(Option::is_none);
         let unread = state.unread;
         if let NextAction::Switch { old, to }
         | NextAction::TakeBack { old, to }
         | NextAction::Reverse { old, to, .. } = &next_action
         {
-            if matches!(old.fence, Some(Fence::Roles { .. }))
-                && engine_settings::writers(old, &old.active).is_ok()
-            {
+            if old.fences_roles() && engine_settings::writers(old, &old.active).is_ok() {
                 state.open_switch = Some((old.clone(), to.clone()));
             }
         } else if !unread {
@@ -306,46 +347,103 @@ impl Agent {
         next_action
     }
 
-    fn attempt(&self) -> Option<Attempt> {
-        self.state().attempt.clone()
+    /// The last reading of a site.
+    pub(super) fn reading(&self, site: &str) -> Reading {
+        let state = self.state();
+        state.known.reading(&state.config, site).clone()
     }
 
-    /// The last term in which the file and the records named the same site, from these records or from memory.
-    fn agreed(&self, config: &AgentConfig, records: &[Option<SiteKeys>; 2]) -> Option<u64> {
-        let mut state = self.state();
-        state.agreed = agreed_term(config, records).or(state.agreed);
-        state.agreed.or(config.agreed_term)
+    async fn read_site(&self, config: &AgentConfig, site: &str, reader: &mut Reader<'_>) {
+        let attempt = self.state().attempt.clone();
+        let reading = reader.read(attempt.as_ref()).await;
+        self.state().note(config, site, reading);
+    }
+
+    /// Reads both sites now, by new connections.
+    async fn read_sites(&self, config: &AgentConfig, id: &MirrorId) {
+        let reads = config.sites.iter().map(async |site| {
+            let access = site_access(config, &site.name);
+            self.read_site(config, &site.name, &mut Reader::new(&access, id)).await;
+        });
+        join_all(reads).await;
+    }
+
+    /// Reads each site again and again.
+    async fn watch_sites(&self, config: &AgentConfig, id: &MirrorId) -> Infallible {
+        let watch = async |site: &str| {
+            let access = site_access(config, site);
+            let mut reader = Reader::new(&access, id);
+            loop {
+                tokio::time::sleep(SITES_AGAIN).await;
+                self.read_site(config, site, &mut reader).await;
+            }
+        };
+        let [first, second] = &config.sites;
+        tokio::select! {
+            never = watch(&first.name) => never,
+            never = watch(&second.name) => never,
+        }
     }
 
     /// Resolves when the records ask for something else than copying: records that could not be read before, or that
     /// made the engine stop.
     async fn mismatched(&self, config: &AgentConfig) {
-        let mut clock = tokio::time::interval(RECORDS_AGAIN);
         loop {
-            clock.tick().await;
+            tokio::time::sleep(RECORDS_AGAIN).await;
             let stopped = matches!(self.shared_report.read().stopped, Some(Stop::Site(_) | Stop::Promoted));
-            if stopped || self.state().unread {
-                let records = records(config, self.attempt().as_ref()).await;
-                if next_action(config, &records, self.agreed(config, &records))
+            let mut state = self.state();
+            if stopped || state.unread {
+                let records = state.records();
+                if next_action(config, &records, state.agree(config))
                     != NextAction::Follow(Box::new(config.clone()))
                 {
                     return;
                 }
-                let mut state = self.state();
                 state.unread = records.iter().any(Option::is_none);
                 state.known.problem = unknown(config, &records, state.known.switch.as_ref());
             }
         }
     }
 
-    /// Runs with one version of the file. Does not return while copying is impossible or paused.
-    async fn follow(&self, config: &AgentConfig) -> RunOutcome {
-        if let Err(problem) = engine_settings::run_request(config, false) {
-            tracing::error!(reason = %problem.reason, "{}", problem.message);
-            self.state().known.problem = Some(problem);
-            match self.rest().await {}
+    /// Resolves when the agent has another duty. A switch is not interrupted, because its own steps change the records. Nor is
+    /// an engine when its own site is silent for a moment.
+    async fn relieved(&self, config: &AgentConfig, duty: &Duty) {
+        loop {
+            tokio::time::sleep(DUTY_AGAIN).await;
+            let state = self.state();
+            let situation = state.known.situation(config);
+            let is_silent = config.site.as_ref().is_some_and(|site| *situation.sight(site) == Sight::Silent);
+            if !state.known.switching && !is_silent && situation.duty() != *duty {
+                return;
+            }
         }
-        if config.state == RunState::Paused {
+    }
+
+    /// Runs with one version of the file. Does not return while copying is impossible or paused.
+    async fn follow(&self, config: &AgentConfig) -> Ended {
+        let request = engine_settings::run_request(config, false);
+        let id = match request
+            .and_then(|request| engine_settings::check_pair(config).map(|()| request.settings.id))
+        {
+            Ok(id) => id,
+            Err(problem) => {
+                tracing::error!(reason = %problem.reason, "{}", problem.message);
+                self.state().known.problem = Some(problem);
+                // The other agent of a pair may still switch the sites, and applications here must learn of it.
+                let watch = async {
+                    match MirrorId::new(&config.id).ok().filter(|_| config.site.is_some()) {
+                        Some(id) => self.watch_sites(config, &id).await,
+                        None => std::future::pending().await,
+                    }
+                };
+                tokio::select! {
+                    never = self.rest() => match never {},
+                    never = watch => match never {},
+                }
+            }
+        };
+        // The agent of a pair has other duties than copying, which a pause does not end.
+        if config.state == RunState::Paused && config.site.is_none() {
             tracing::info!("paused: nothing is copied");
             match self.rest().await {}
         }
@@ -360,19 +458,111 @@ impl Agent {
                 "{endpoint} is not encrypted, so the certificates of its site are not used; write https://"
             );
         }
-        match self.check_records(config).await {
-            NextAction::Follow(config) | NextAction::NoFence(config) | NextAction::NotAsked(config) => {
-                self.copy(&config).await
+        let work = async {
+            loop {
+                if let RunOutcome::Ended(ended) = Box::pin(self.do_duty(config, &id)).await {
+                    return ended;
+                }
+                // Called for its side effect: it stores which requests are done.
+                drop(self.status());
+                self.forget_report();
             }
-            NextAction::TakeBack { old, to } => self.take_back(&old, &to).await,
-            NextAction::Switch { old, to } => self.switch(&old, &to).await,
-            NextAction::Return { old, to, term } => self.bring_back(&old, &to, term).await,
-            NextAction::Reverse { old, to, term } => self.end_switch(&old, &to, term).await,
+        };
+        tokio::select! {
+            ended = work => ended,
+            never = self.watch_sites(config, &id) => match never {},
+            never = Box::pin(self.check_readiness(config)) => match never {},
+            never = Box::pin(self.count_ignored(config)) => match never {},
+        }
+    }
+
+    /// Reads both sites, and does what they ask of this agent until that is done or has changed.
+    async fn do_duty(&self, config: &AgentConfig, id: &MirrorId) -> RunOutcome {
+        let asked = Instant::now();
+        self.read_sites(config, id).await;
+        let duty = self.state().known.situation(config).duty();
+        if self.state().known.observes.take().is_some() {
+            self.state().known.notice = None;
+        }
+        if duty != Duty::Act {
+            tracing::info!(?duty, "the agent does not copy");
+            // The other agent may close a later fence, which this one must not lift.
+            let mut state = self.state();
+            (state.open_switch, state.known.switching) = (None, false);
+        }
+        let observed = async |step: LocalBoxFuture<'_, RunOutcome>| {
+            tokio::select! {
+                outcome = step => outcome,
+                never = self.observe(config) => match never {},
+            }
+        };
+        let stay = async || {
+            self.state().known.problem = None;
+            std::future::pending().await
+        };
+        let work = async {
+            match &duty {
+                Duty::Act if config.state == RunState::Paused => match self.rest().await {},
+                Duty::Act => Box::pin(self.act(config)).await,
+                Duty::TakeOver { site, term } => {
+                    self.retry(self.take_over(config, (site, *term), asked).await).await
+                }
+                Duty::Refuse => self.retry(self.refuse(config, id).await).await,
+                Duty::Open { site } => self.retry(self.open(config, site).await).await,
+                Duty::Rejoin { site, term } => self.retry(self.rejoin(config, id, (site, *term)).await).await,
+                Duty::Observe => observed(Box::pin(stay())).await,
+                Duty::Withdraw { site, .. } => {
+                    let step = async {
+                        match withdraw(config, id, site).await {
+                            Ok(()) => stay().await,
+                            failed => self.retry(failed).await,
+                        }
+                    };
+                    observed(Box::pin(step)).await
+                }
+                Duty::Lift { site, fenced_at } => {
+                    observed(Box::pin(async { self.retry(self.lift(config, site, *fenced_at).await).await }))
+                        .await
+                }
+            }
+        };
+        // After a failover no agent copies from this site, which would see to it.
+        let expiry = async {
+            let own = config.site.clone().map(|active| AgentConfig { active, ..config.clone() });
+            match own.and_then(|own| engine_settings::run_request(&own, false).ok()) {
+                Some(own) => let_expire(&own.source, id, &own.settings.config).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            outcome = work => outcome,
+            () = self.relieved(config, &duty) => RunOutcome::Again,
+            never = expiry => match never {},
+        }
+    }
+
+    async fn act(&self, config: &AgentConfig) -> RunOutcome {
+        let next_action = self.check_records(config);
+        let work = async {
+            match next_action {
+                NextAction::Follow(config) | NextAction::NoFence(config) | NextAction::NotAsked(config) => {
+                    self.copy(&config).await
+                }
+                NextAction::TakeBack { old, to } => self.take_back(&old, &to).await,
+                NextAction::Switch { old, to } => self.switch(&old, &to).await,
+                NextAction::Return { old, to, term } => self.bring_back(&old, &to, term).await,
+                NextAction::Reverse { old, to, term } => self.end_switch(&old, &to, term).await,
+            }
+        };
+        tokio::select! {
+            outcome = work => outcome,
+            () = self.mismatched(config) => RunOutcome::Again,
         }
     }
 
     /// Copies, and compares both sides regularly.
     pub(super) async fn copy(&self, config: &AgentConfig) -> RunOutcome {
+        self.state().known.switching = false;
         let done = self.state().known.done.clone();
         let is_new = |of: fn(&Requests) -> &Option<String>| {
             of(&config.requests).is_some() && of(&done) != of(&config.requests)
@@ -389,6 +579,7 @@ impl Agent {
         tokio::select! {
             ended = self.mirror(request) => RunOutcome::Ended(ended),
             never = compare => match never {},
+            never = self.keep_ahead(config, &id, false) => match never {},
             never = let_expire(&source, &id, &keys) => match never {},
         }
     }
@@ -452,7 +643,7 @@ impl Agent {
 /// first, but it may have failed in that, or its agent has ended. No other keys there have leases of this mirror.
 async fn let_expire(source: &Access, id: &MirrorId, keys: &Config) -> Infallible {
     loop {
-        if let Some(SiteKeys { site, .. }) = record(source, id, None).await {
+        if let Some(SiteKeys { site, .. }) = records(source, id).await.map(|records| records.keys) {
             // A follower's keys have such leases as long as it follows.
             let has_followed = site.role == SiteRole::Active && site.term > FIRST_TERM;
             let expired = if has_followed { expire(source, id, keys).await } else { Ok(()) };
@@ -511,31 +702,6 @@ pub(super) enum RunOutcome {
     Ended(Ended),
     /// The sites' records have changed, or may have changed.
     Again,
-}
-
-/// The mirror's own keys at both sites, in the order of the file; `None` if a site has none or cannot be read.
-async fn records(config: &AgentConfig, attempt: Option<&Attempt>) -> [Option<SiteKeys>; 2] {
-    let Ok(request) = engine_settings::run_request(config, false) else { return [None, None] };
-    let id = &request.settings.id;
-    let (source, target) =
-        tokio::join!(record(&request.source, id, attempt), record(&request.target, id, attempt));
-    let [first, _] = &config.sites;
-    if config.active == first.name { [source, target] } else { [target, source] }
-}
-
-/// Reads the mirror's own keys at one site, within a deadline. `attempt` is this agent's last one to switch.
-pub(super) async fn record(access: &Access, id: &MirrorId, attempt: Option<&Attempt>) -> Option<SiteKeys> {
-    let read = async {
-        let client = reach(access).await.ok()?;
-        let keys = ["site", "fence", "switch", "unsent"].map(|name| id.key(name));
-        let values = read_keys(&client.kv_client(), &keys).await.ok()?.values.into_iter();
-        let values: Vec<Option<Vec<u8>>> = values.map(|stored| Some(stored?.value)).collect();
-        let [site, fence, switch, unsent] = values.try_into().ok()?;
-        let unsent = unsent.zip(attempt).is_some_and(|(token, attempt)| attempt.is(&token));
-        let (fenced, begun) = (fence.is_some(), switch.is_some());
-        Some(SiteKeys { site: SiteRecord::parse(&site?).ok()?, fenced, begun, unsent })
-    };
-    tokio::time::timeout(RECORDS_DEADLINE, read).await.ok().flatten()
 }
 
 #[cfg(test)]

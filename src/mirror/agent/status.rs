@@ -3,10 +3,12 @@
 //! It is separate because the operator, `--once` and users with `curl` read it. Unknown values are absent, and readers
 //! ignore unknown fields, so operator and agent may have different releases.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::config::Requests;
+use super::config::{GivesUp, Requests};
 
 /// State of a mirror.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -76,6 +78,34 @@ pub struct AgentStatus {
     /// The last requests of the file that were done.
     #[serde(default, skip_serializing_if = "Requests::is_empty")]
     pub done: Requests,
+    /// Whether the other agent of the pair copies, and this one only reads the sites' records.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub observes: bool,
+    /// Whether applications should use no site, although `active` names one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub withdrawn: bool,
+    /// What to write into the file if the other site is lost for good.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<GivesUp>,
+    /// The last check whether a switch would be refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub readiness: Option<Readiness>,
+    /// By how much the revision would go back in a switch. With `Rising`: how many revisions are still to be added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision_gap: Option<i64>,
+    /// Number of the active site's keys that each `ignore` pattern matches.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ignored: BTreeMap<String, u64>,
+    /// Why the newest content of the file cannot be read. The agent continues with the last valid one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file_error: Option<String>,
+}
+
+/// Result of a check whether a switch would be refused.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Readiness {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<Problem>,
 }
 
 impl AgentStatus {
@@ -187,6 +217,14 @@ pub enum ProblemReason {
     AnotherAgent,
     /// Another client writes mirrored keys in the target.
     ForeignWrites,
+    /// `givesUp` is not carried out.
+    FailoverRefused,
+    /// This agent's site is given up, and the other site does not answer.
+    SiteGivenUp,
+    /// The other declaration of a pair is missing, or differs from this one.
+    PairIncomplete,
+    /// The endpoints of one site belong to different clusters.
+    EndpointsDisagree,
 }
 
 impl ProblemReason {
@@ -222,11 +260,20 @@ impl ProblemReason {
         Self::SiteReturned,
         Self::AnotherAgent,
         Self::ForeignWrites,
+        Self::FailoverRefused,
+        Self::SiteGivenUp,
+        Self::PairIncomplete,
+        Self::EndpointsDisagree,
     ];
 
     /// Whether the problem ends by itself once the network or the other side has recovered.
     pub fn may_pass(self) -> bool {
         matches!(self, Self::SourceUnreachable | Self::TargetUnreachable | Self::AnotherAgent)
+    }
+
+    /// Whether the writers of a site cannot or must not write because of it.
+    pub(super) fn keeps_writers_out(self) -> bool {
+        matches!(self, Self::WritersKeptOut | Self::SiteGivenUp | Self::SiteReturned)
     }
 
     /// Whether a switch has not ended because of it, which the agent retries.

@@ -9,12 +9,15 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 
-use super::config::{AgentConfig, Fence};
+use super::config::{AgentConfig, Fence, Revisions};
+use super::duty::Records;
 use super::engine_settings;
-use super::engine_settings::writers;
+use super::engine_settings::{strongest_access, writers};
+use super::failover::withdraw;
 use super::next_action::{kept_out, unfinished};
 use super::report::approval;
-use super::run::{Agent, COMPARE_AGAIN, RECORDS_AGAIN, RunOutcome, record, settle};
+use super::run::{Agent, COMPARE_AGAIN, RECORDS_AGAIN, RunOutcome, settle};
+use super::sites::records;
 use super::status::{Problem, ProblemReason, Switch, SwitchResult, SwitchStep, WaitingPlan};
 use crate::client::changes;
 use crate::client::changes::Changes;
@@ -29,9 +32,9 @@ use crate::switchover::lost_writes::Lost;
 use crate::switchover::permissions::{FenceError, Writers};
 use crate::switchover::returned_site::{is_at, keep, survey};
 use crate::switchover::steps::{
-    BothSides, KEPT_OUT, SwitchError, attempt, expire, promote, put_since, reverse, take_back,
+    BothSides, KEPT_OUT, SwitchError, attempt, expire, promote_above, put_since, reverse_from, take_back,
 };
-use crate::switchover::{permissions, steps};
+use crate::switchover::{loss, permissions, revisions, steps};
 use crate::text::shown;
 use crate::verify::{VerifyError, VerifyResult, stand, verify, verify_changed};
 
@@ -51,7 +54,7 @@ const SHORT: Duration = Duration::from_secs(3);
 /// How long the target may refuse writes during a switch: a token that has ended is replaced sooner.
 const REFUSED: Duration = Duration::from_secs(1);
 /// How long writers wait for the follower to say whether a user has promoted it.
-const ASK_FOLLOWER: Duration = Duration::from_secs(3);
+pub(super) const ASK_FOLLOWER: Duration = Duration::from_secs(3);
 /// How often a returned site is checked for new writes while its resync waits for approval.
 const RECHECK_INTERVAL: Duration = Duration::from_mins(10);
 /// How often the comparison of a switch is retried, and what has changed since is compared until little is left.
@@ -60,8 +63,14 @@ const COMPARISONS: u32 = 12;
 const FEW: usize = 1000;
 /// How often it is looked whether the last write was copied.
 const COPIED_AGAIN: Duration = Duration::from_millis(5);
+/// How often it is looked whether the follower's revision is raised.
+const GAP_AGAIN: Duration = Duration::from_millis(100);
 /// How often a promotion is tried.
 const PROMOTIONS: u32 = 3;
+/// Revisions that may be left to add to the new site when the comparison begins.
+const SMALL_GAP: i64 = 2_000;
+/// The same when writers are to be fenced: they would wait for several seconds.
+const LARGE_GAP: i64 = 10_000;
 /// Steps kept in the status; older steps of a switch that is retried for long are dropped.
 const STEPS: usize = 24;
 
@@ -69,7 +78,9 @@ impl Agent {
     /// Switches the sites. On failure it reports why, and copies in the old direction until the next attempt.
     pub(super) async fn switch(&self, old: &AgentConfig, to: &str) -> RunOutcome {
         let mut closed = None;
-        let Err(mut problem) = self.steps(old, to, &mut closed).await else { return RunOutcome::Again };
+        let Err(mut problem) = Box::pin(self.steps(old, to, &mut closed)).await else {
+            return RunOutcome::Again;
+        };
         let long = |closed: Instant| closed.elapsed() > SHORT;
         let mut pause = SWITCH_AGAIN;
         match self.let_in_again(old, to).await {
@@ -159,7 +170,10 @@ impl Agent {
                 settle(&mut self.state().known, &old.active);
                 None
             }
-            (Ok(false), Ok(pair)) => welcome(&old, &pair, &to).await,
+            (Ok(false), Ok(pair)) => match raise(&old, &pair, &to).await {
+                Ok(()) => welcome(&old, &pair, &to).await,
+                Err(problem) => Some(problem),
+            },
             (Err(problem), _) | (Ok(false), Err(problem)) => {
                 tracing::warn!("the switch to {to} was not cancelled: {}", problem.message);
                 is_fenced(&old).await.then(|| kept_out(&old.active, &problem.message))
@@ -180,10 +194,7 @@ impl Agent {
         let (pair, writers) = (pair(old, to)?, writers(old, &old.active)?);
         self.begin_anew(&old.active, to);
         self.step("Verify");
-        // Checked before writers are fenced, so that a misconfiguration is found without stopping them.
-        if let Some(writers) = &writers {
-            permissions::permits(writers).await?;
-        }
+        self.may_switch(old, to).await?;
         let attempt = attempt(&pair).await?;
         if let Some(writers) = &writers {
             steps::note_unsent(&writers.root, &pair, &attempt).await?;
@@ -194,7 +205,8 @@ impl Agent {
         // The mirror runs on during the fence: one that starts anew would keep writers waiting.
         let copied = tokio::select! {
             ended = self.mirror(request.clone()) => return Err(refused(format!("the mirror ended: {ended:?}"))),
-            copied = self.keep_out(old, &request, writers.as_ref(), closed) => copied?,
+            never = self.keep_ahead(old, &pair.id, true) => match never {},
+            copied = Box::pin(self.keep_out(old, &request, writers.as_ref(), closed)) => copied?,
         };
         let closed = *closed;
         if copied.is_none() {
@@ -223,7 +235,10 @@ impl Agent {
         let (mut tries, mut compared) = (1, self.in_time(closed, compared).await?);
         self.step("Promote");
         let term = loop {
-            match promote(&pair, &attempt, &compared, to).await {
+            let head = copied.as_ref().map_or(0, |copied| copied.changes.through);
+            let head = head.max(compared.revision).max(self.reading(&old.active).revision);
+            let above = (old.revisions == Revisions::Rising).then(|| head.saturating_add(revisions::MARGIN));
+            match promote_above(&pair, &attempt, &compared, to, above).await {
                 Ok(term) => break term,
                 // The last transaction of the mirror may have come after the comparison.
                 Err(error) if tries == PROMOTIONS || copied.is_none() => return Err(error.into()),
@@ -231,13 +246,20 @@ impl Agent {
             }
             tries += 1;
         };
+        if old.revisions == Revisions::Rising {
+            raise(old, &pair, to).await?;
+        }
         self.state().known.recorded = Some(to.to_owned());
         self.step(SwitchStep::REVERSE);
         // The result does not matter here: the records say what is left to do.
         drop(welcome(old, &pair, to).await);
         let_expire(&pair, to).await;
         let lost = lost(&pair, &request, writers.as_ref(), compared.revision, &old.active).await;
-        reverse(&pair, term, to, Scan::new(0)).await?;
+        if lost.is_some() && old.site.is_some() {
+            // The records now ask for `end_switch`, which lists them.
+            return Ok(());
+        }
+        reverse_from(&pair, term.checked_sub(1), term, to, Scan::new(0)).await?;
         self.finish(lost);
         Ok(())
     }
@@ -251,7 +273,20 @@ impl Agent {
         writers: Option<&Writers>,
         closed: &mut Option<Instant>,
     ) -> Result<Option<Copied>, Problem> {
+        let is_ahead =
+            || old.revisions != Revisions::Rising || self.gap(old).is_some_and(|gap| gap < SMALL_GAP);
+        let too_slow =
+            || refused("the follower's revision is not raised as fast as clients write".to_owned());
+        let raised = async {
+            while !is_ahead() {
+                tokio::time::sleep(GAP_AGAIN).await;
+            }
+        };
+        tokio::time::timeout(DRAIN_LIMIT, raised).await.map_err(|_| too_slow())?;
         let equal = self.approach(request, writers).await?;
+        if old.revisions == Revisions::Rising && self.gap(old).is_some_and(|gap| gap > LARGE_GAP) {
+            return Err(too_slow());
+        }
         self.step("Fence");
         let removed = match (&old.fence, writers) {
             (Some(Fence::Roles { .. }), Some(writers)) => {
@@ -386,7 +421,8 @@ impl Agent {
     /// Finishes a switch whose new site is active already.
     pub(super) async fn end_switch(&self, old: &AgentConfig, to: &str, term: u64) -> RunOutcome {
         match self.end_steps(old, to, term).await {
-            Ok(()) => self.finish(None),
+            Ok(Ending::Reversed) => self.finish(None),
+            Ok(Ending::NeedsApproval) => return self.bring_back(old, to, term).await,
             Err(problem) => {
                 tracing::error!(reason = %problem.reason, "{}", problem.message);
                 self.state().known.problem = Some(problem);
@@ -397,16 +433,27 @@ impl Agent {
     }
 
     /// Writers that are still kept out of the new site are reported first, because they keep applications from working.
-    async fn end_steps(&self, old: &AgentConfig, to: &str, term: u64) -> Result<(), Problem> {
+    async fn end_steps(&self, old: &AgentConfig, to: &str, term: u64) -> Result<Ending, Problem> {
         let waits = |problem: Problem| unfinished(to, &old.active, &problem.message);
         let pair = pair(old, to).map_err(waits)?;
         self.begin(&old.active, to);
         if !self.state().known.switch.as_ref().is_some_and(Switch::is_promoted) {
             self.step(SwitchStep::REVERSE);
         }
+        raise(old, &pair, to).await?;
         let kept_out = welcome(old, &pair, to).await;
         let_expire(&pair, to).await;
-        let Err(error) = reverse(&pair, term, to, Scan::new(0)).await else { return Ok(()) };
+        if old.site.is_some() {
+            withdraw(old, &pair.id, &old.active).await.map_err(waits)?;
+            let (request, writers) = (engine_settings::run_request(old, false)?, writers(old, &old.active)?);
+            let copied = self.reading(to).checkpoint.map_or(0, |stored| stored.position.whole());
+            if lost(&pair, &request, writers.as_ref(), copied, &old.active).await.is_some() {
+                return Ok(Ending::NeedsApproval);
+            }
+        }
+        let Err(error) = reverse_from(&pair, term.checked_sub(1), term, to, Scan::new(0)).await else {
+            return Ok(Ending::Reversed);
+        };
         let unfinished = waits(error.into());
         Err(kept_out.map_or(unfinished.clone(), |Problem { reason, message }| Problem {
             reason,
@@ -446,12 +493,14 @@ impl Agent {
     ) -> Result<Option<(Problem, i64)>, Problem> {
         let pair = pair(old, to)?;
         let request = engine_settings::run_request(old, false)?;
+        let listed = self.reading(&old.active).sight.records().map(Records::term);
         self.begin_anew(&old.active, to);
         self.step("Fence");
         let writers = writers(old, &old.active)?;
-        if let Some(writers) = &writers {
-            permissions::fence(writers).await?;
+        if writers.is_some() {
+            withdraw(old, &pair.id, &old.active).await?;
         }
+        raise(old, &pair, to).await?;
         if let Some(problem) = welcome(old, &pair, to).await {
             return Err(problem);
         }
@@ -472,7 +521,7 @@ impl Agent {
         self.step(SwitchStep::REVERSE);
         let late = lost(&pair, &request, writers.as_ref(), found.revision, &old.active).await;
         let begins = Scan { approved: true, ..Scan::new(0) };
-        reverse(&pair, term, to, begins).await?;
+        reverse_from(&pair, listed, term, to, begins).await?;
         let description = describe_lost(&found, to);
         self.finish(Some(late.map_or(description.clone(), |late| format!("{description}. {late}"))));
         Ok(None)
@@ -514,7 +563,7 @@ impl Agent {
         }
     }
 
-    fn begin_anew(&self, from: &str, to: &str) {
+    pub(super) fn begin_anew(&self, from: &str, to: &str) {
         let mut state = self.state();
         (state.known.switching, state.known.notice) = (true, None);
         let switch = Switch { from: from.to_owned(), to: to.to_owned(), ..Switch::default() };
@@ -522,7 +571,7 @@ impl Agent {
     }
 
     /// Ends the current step, and begins the next one.
-    fn step(&self, name: &str) {
+    pub(super) fn step(&self, name: &str) {
         tracing::info!(step = name, "the sites are switched");
         let mut state = self.state();
         let Some(switch) = &mut state.known.switch else { return };
@@ -533,7 +582,7 @@ impl Agent {
         switch.steps.drain(..old);
     }
 
-    fn finish(&self, lost: Option<String>) {
+    pub(super) fn finish(&self, lost: Option<String>) {
         let mut state = self.state();
         state.known.switching = false;
         let Some(switch) = &mut state.known.switch else { return };
@@ -542,10 +591,31 @@ impl Agent {
     }
 }
 
+/// How the steps after a promotion have ended.
+enum Ending {
+    Reversed,
+    /// The old site has taken writes after the last copy.
+    NeedsApproval,
+}
+
+/// Raises the revision of the site that has become active, if its promotion asks for that.
+pub(super) async fn raise(config: &AgentConfig, pair: &BothSides, site: &str) -> Result<(), Problem> {
+    let rises = config.revisions == Revisions::Rising;
+    let access = if rises { strongest_access(config, site) } else { pair.new.clone() };
+    revisions::raise(&access, site, &pair.id, rises).await.map_err(|error| Problem {
+        reason: ProblemReason::WritersKeptOut,
+        message: format!(
+            "{site} is promoted, but applications are not sent there until its revision is raised: {error}. The agent keeps \
+             retrying."
+        ),
+    })
+}
+
 /// Gives the writers of a site the permissions back that a fence took from them.
 async fn let_in(config: &AgentConfig, pair: &BothSides, site: &str) -> Result<(), Problem> {
     let access = if site == config.active { &pair.old } else { &pair.new };
-    let fenced = record(access, &pair.id, None).await.map(|record| record.fenced);
+    let fenced = records(access, &pair.id).await.map(|records| records.keys.fenced && records.is_active());
+    // The other agent may have made it a follower meanwhile, whose fence stays.
     if fenced == Some(false) {
         return Ok(());
     }
@@ -570,7 +640,7 @@ async fn let_in(config: &AgentConfig, pair: &BothSides, site: &str) -> Result<()
 
 /// Lets keys of the new site expire that had a lease at the old one. If that fails, it is tried again as long as the new
 /// site is copied from.
-async fn let_expire(pair: &BothSides, site: &str) {
+pub(super) async fn let_expire(pair: &BothSides, site: &str) {
     if let Err(error) = expire(&pair.new, &pair.id, &pair.back).await {
         tracing::warn!("keys of {site} that had a lease do not expire yet: {error}");
     }
@@ -582,13 +652,18 @@ async fn is_fenced(old: &AgentConfig) -> bool {
     else {
         return false;
     };
-    record(&request.source, &request.settings.id, None).await.is_none_or(|record| record.fenced)
+    records(&request.source, &request.settings.id).await.is_none_or(|records| records.keys.fenced)
 }
 
 /// Lets writers into the site that has become active. Returns what prevents that; the records keep saying so until it
 /// is done.
-async fn welcome(config: &AgentConfig, pair: &BothSides, site: &str) -> Option<Problem> {
-    let problem = let_in(config, pair, site).await.err()?;
+pub(super) async fn welcome(config: &AgentConfig, pair: &BothSides, site: &str) -> Option<Problem> {
+    let Err(problem) = let_in(config, pair, site).await else {
+        if let Err(error) = loss::forget(&pair.new, &pair.id, "opening").await {
+            tracing::warn!("the key `opening` of {site} was not deleted: {error}");
+        }
+        return None;
+    };
     let problem = kept_out(site, &problem.message);
     tracing::error!(reason = %problem.reason, "{}", problem.message);
     Some(problem)
@@ -661,7 +736,7 @@ async fn stand_still(pair: &BothSides, request: &RunRequest, since: i64, old: &s
     }
 }
 
-fn refused(message: String) -> Problem {
+pub(super) fn refused(message: String) -> Problem {
     Problem { reason: ProblemReason::SwitchRefused, message }
 }
 
@@ -740,7 +815,7 @@ async fn lost(
 }
 
 /// Access to both sides for a switch.
-fn pair(old: &AgentConfig, to: &str) -> Result<BothSides, Problem> {
+pub(super) fn pair(old: &AgentConfig, to: &str) -> Result<BothSides, Problem> {
     let renames = old
         .mappings
         .iter()

@@ -2,6 +2,7 @@
 //!
 //! Credential files are read for every connection, so renewed certificates and passwords are used without a restart.
 
+use std::future::ready;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,8 @@ use crate::keyspace::OWN_KEYS;
 
 /// How long the TCP and TLS handshakes and the login may take together.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+/// How long the other endpoints of a side are awaited after one has answered.
+pub(crate) const OTHERS: Duration = Duration::from_secs(2);
 /// Keep-alive interval. etcd closes connections with pings more often than every 5 s, or without a running request.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// How long the answer to a ping may take.
@@ -127,24 +130,36 @@ pub(crate) async fn pass(wait: Duration) {
 pub async fn reach(access: &Access) -> Result<Client, SideConnectError> {
     let dials: FuturesUnordered<_> =
         access.endpoints.iter().map(|endpoint| reach_at(access, endpoint)).collect();
-    first(dials).await
+    first(dials).await.map(|reached| reached.client)
+}
+
+/// An endpoint that has answered.
+struct Reached {
+    client: Client,
+    /// Whether no mirror has any key there. It may be a member that was wiped, and started as a cluster of its own.
+    is_blank: bool,
 }
 
 /// The same for the members behind one endpoint. Other endpoints do not wait for its SRV records.
-async fn reach_at(access: &Access, endpoint: &str) -> Result<Client, SideConnectError> {
+async fn reach_at(access: &Access, endpoint: &str) -> Result<Reached, SideConnectError> {
     let members = members(access, endpoint).await?;
     let dials: FuturesUnordered<_> = members.iter().map(|member| answering(access, member)).collect();
     first(dials).await
 }
 
-/// The first client, or all errors.
+/// The first client, or all errors. A blank endpoint is used only if no other one answers soon.
 async fn first(
-    mut dials: FuturesUnordered<impl Future<Output = Result<Client, SideConnectError>>>,
-) -> Result<Client, SideConnectError> {
+    mut dials: FuturesUnordered<impl Future<Output = Result<Reached, SideConnectError>>>,
+) -> Result<Reached, SideConnectError> {
     let mut problems = Vec::new();
     while let Some(dialled) = dials.next().await {
         match dialled {
-            Ok(client) => return Ok(client),
+            Ok(reached) if !reached.is_blank => return Ok(reached),
+            Ok(blank) => {
+                let mut others =
+                    dials.filter_map(|dialled| ready(dialled.ok().filter(|other| !other.is_blank)));
+                return Ok(tokio::time::timeout(OTHERS, others.next()).await.ok().flatten().unwrap_or(blank));
+            }
             Err(SideConnectError(problem)) => problems.push(problem),
         }
     }
@@ -152,14 +167,16 @@ async fn first(
 }
 
 /// A client of an endpoint that has a leader and a quorum.
-async fn answering(access: &Access, member: &Member) -> Result<Client, SideConnectError> {
+async fn answering(access: &Access, member: &Member) -> Result<Reached, SideConnectError> {
     let client = log_in(access, member).await?;
     let mut kv = client.kv_client();
-    let read = kv.get(OWN_KEYS, Some(GetOptions::new().with_keys_only()));
+    let read = kv.get(OWN_KEYS, Some(GetOptions::new().with_prefix().with_count_only()));
     match tokio::time::timeout(CONNECT_DEADLINE, read).await {
-        Ok(Ok(_)) => Ok(client),
+        Ok(Ok(read)) => Ok(Reached { client, is_blank: read.count() == 0 }),
         // etcd checks permissions after the quorum read, so this error proves the quorum.
-        Ok(Err(error)) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(client),
+        Ok(Err(error)) if classify(&error) == Some(EtcdError::PermissionDenied) => {
+            Ok(Reached { client, is_blank: false })
+        }
         Ok(Err(error)) => Err(RequestError::etcd(&error).at(&member.url).into()),
         Err(_) => Err(RequestError::timeout(CONNECT_DEADLINE).at(&member.url).into()),
     }

@@ -23,6 +23,15 @@ pub(crate) struct Keys {
 
 /// Reads keys linearizably, all at the same revision.
 pub(crate) async fn read_keys(kv: &KvClient, keys: &[Vec<u8>]) -> Result<Keys, Error> {
+    read_with(kv, &whole(keys)).await
+}
+
+fn whole(keys: &[Vec<u8>]) -> Vec<(Vec<u8>, GetOptions)> {
+    keys.iter().map(|key| (key.clone(), GetOptions::new())).collect()
+}
+
+/// The same with options for each key.
+pub(crate) async fn read_with(kv: &KvClient, keys: &[(Vec<u8>, GetOptions)]) -> Result<Keys, Error> {
     for _ in 1..TRIES {
         match read_once(kv, keys).await {
             Err(error) if classify(&error) == Some(EtcdError::Compacted) => {}
@@ -33,12 +42,12 @@ pub(crate) async fn read_keys(kv: &KvClient, keys: &[Vec<u8>]) -> Result<Keys, E
 }
 
 /// One round trip, unless a write comes between the reads.
-async fn read_once(kv: &KvClient, keys: &[Vec<u8>]) -> Result<Keys, Error> {
+async fn read_once(kv: &KvClient, keys: &[(Vec<u8>, GetOptions)]) -> Result<Keys, Error> {
     let revision_of = |read: &GetResponse| read.header().map_or(0, ResponseHeader::revision);
-    let mut reads = read_at(kv, keys, 0).await?;
+    let mut reads = read_each(kv, keys, 0).await?;
     let revision = reads.iter().map(revision_of).max().unwrap_or(0);
     if reads.iter().any(|read| revision_of(read) != revision) {
-        reads = read_at(kv, keys, revision).await?;
+        reads = read_each(kv, keys, revision).await?;
     }
     let cluster = reads.first().and_then(GetResponse::header).map_or(0, ResponseHeader::cluster_id);
     let values = reads.iter().map(|read| read.kvs().first().map(stored)).collect();
@@ -51,9 +60,17 @@ pub(crate) async fn read_at(
     keys: &[Vec<u8>],
     revision: i64,
 ) -> Result<Vec<GetResponse>, Error> {
-    let reads = keys.iter().map(|key| {
-        let (mut kv, key) = (kv.clone(), key.clone());
-        async move { kv.get(key, Some(GetOptions::new().with_revision(revision))).await }
+    read_each(kv, &whole(keys), revision).await
+}
+
+async fn read_each(
+    kv: &KvClient,
+    keys: &[(Vec<u8>, GetOptions)],
+    revision: i64,
+) -> Result<Vec<GetResponse>, Error> {
+    let reads = keys.iter().map(|(key, options)| {
+        let (mut kv, key, options) = (kv.clone(), key.clone(), options.clone());
+        async move { kv.get(key, Some(options.with_revision(revision))).await }
     });
     try_join_all(reads).await
 }

@@ -12,6 +12,7 @@ pub(crate) mod keys;
 pub(crate) mod leases;
 pub(crate) mod quirks;
 pub(crate) mod source;
+pub(crate) mod strays;
 pub mod target;
 pub(crate) mod watch;
 pub(crate) mod wire;

@@ -201,6 +201,14 @@ impl RequestContext {
         let status = self.within(PROBE_DEADLINE, status(&client)).await?;
         let header =
             read.header().ok_or_else(|| RequestError::new(ErrorKind::Other, "an answer without a header"))?;
+        // A balancer may have sent a new connection to a member that lags, which would look like a restored source.
+        if status
+            .as_ref()
+            .and_then(StatusResponse::header)
+            .is_some_and(|other| other.member_id() != header.member_id())
+        {
+            return Err(RequestError::new(ErrorKind::Other, "the connection has moved to another member"));
+        }
         let identity = SourceIdentity {
             cluster: ClusterId(header.cluster_id()),
             term: status.as_ref().map_or(header.raft_term(), StatusResponse::raft_term),

@@ -180,9 +180,11 @@ fn deadline(command: &Command) -> Duration {
     DEADLINE + Duration::from_secs(transaction.size().1 / SLOWEST)
 }
 
-/// Runs a request with the usual deadline.
-pub(crate) async fn within<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    within_time(DEADLINE, request).await
+/// Runs a request with the usual deadline. It is boxed, because every caller's future would otherwise contain it several times.
+pub(crate) fn within<T>(
+    request: impl Future<Output = Result<T, Error>>,
+) -> impl Future<Output = Result<T, Error>> {
+    within_time(DEADLINE, Box::pin(request))
 }
 
 async fn within_time<T>(

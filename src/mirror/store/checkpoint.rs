@@ -136,6 +136,53 @@ pub struct SiteRecord {
     /// The `active` of the configuration when this was written.
     #[serde(default)]
     pub handled_active: String,
+    /// The term in which it was promoted, if it has gone on to a later one without its follower.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub active_since: Option<u64>,
+    /// Revision of the active site when this one began to follow it. The checkpoint has none until the first scan has begun.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peer_revision: Option<i64>,
+}
+
+impl SiteRecord {
+    pub fn new(term: u64, role: SiteRole, peer: String, handled_active: String) -> Self {
+        Self { term, role, peer, handled_active, active_since: None, peer_revision: None }
+    }
+
+    /// The term in which an active site stopped following.
+    pub fn promoted_in(&self) -> u64 {
+        self.active_since.unwrap_or(self.term)
+    }
+}
+
+/// Value of the key `opening`: the site has become active, and its writers have not been let in yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Opening {
+    pub term: u64,
+    /// The revision to which the site must first be raised and compacted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub above: Option<i64>,
+}
+
+/// Value of the key `refused`: for each term, the highest attempt of a `givesUp` that was refused.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusals(BTreeMap<u64, u32>);
+
+impl Refusals {
+    /// Terms that are kept. Earlier ones have long ended, so a `givesUp` of them has no effect anyway.
+    const TERMS: usize = 256;
+
+    /// 0 if none was refused.
+    pub fn of(&self, term: u64) -> u32 {
+        self.0.get(&term).copied().unwrap_or(0)
+    }
+
+    pub fn add(&mut self, term: u64, attempt: u32) {
+        self.0.insert(term, attempt.max(self.of(term)));
+        if self.0.len() > Self::TERMS {
+            self.0.pop_first();
+        }
+    }
 }
 
 /// Role of a site.
@@ -283,6 +330,8 @@ macro_rules! one_line {
 }
 one_line!(Owner);
 one_line!(SiteRecord);
+one_line!(Opening);
+one_line!(Refusals);
 
 /// The stored value of the key `claims`.
 pub fn claims_text(claims: &Claims) -> Vec<u8> {

@@ -13,7 +13,7 @@
 //! - **Invariant (F2), the fence holds:** a side counts as fenced only after etcd's users and roles were read again after the
 //!   last change, and no user can write a mirrored key except those with the role `root` and the mirror itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use quorate_etcd::users::{Grant, PermissionKind, Range};
 use serde::{Deserialize, Serialize};
@@ -53,6 +53,8 @@ pub struct Book {
     pub users: BTreeMap<String, Vec<String>>,
     /// Permissions of each role: the roles of all users, and the named ones that exist.
     pub roles: BTreeMap<String, Vec<Grant>>,
+    /// The roles that Quorate has made for EtcdUsers.
+    pub marked: BTreeSet<String>,
 }
 
 /// What to fence.
@@ -159,6 +161,14 @@ impl FenceRecord {
 }
 
 impl Book {
+    /// The roles that a fence covers: the named ones, and those that Quorate has made. An EtcdUser of the mirror itself is left
+    /// out. The applications' shared role `client_role` is not, because they would pass the fence with the mirror's identity.
+    pub fn covered(&self, named: &[String], client_role: Option<&String>, own: Option<&str>) -> Vec<String> {
+        let users = self.marked.iter().filter(|role| Some(role.as_str()) != own);
+        let made = users.chain(client_role).filter(|role| self.roles.contains_key(*role));
+        named.iter().chain(made).cloned().collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
     /// The permissions that a fence removes from the named roles.
     pub fn to_take(&self, fenced: &Fenced) -> Vec<RevokedPermission> {
         let of = |role: &String| {
@@ -182,9 +192,10 @@ impl Book {
                 "the role root cannot be restricted: name the roles of the writers instead".to_owned(),
             );
         }
-        // The role of an EtcdUser exists at one site only. If it is misspelt, its user is found as a writer below.
+        // A role that Quorate makes may exist at one site only. If it is misspelt, its user is found as a writer below.
         let fences_any = fenced.roles.iter().any(|role| self.roles.contains_key(role));
-        let may_be_missing = |role: &str| fences_any && is_of_an_etcd_user(role);
+        let may_be_missing =
+            |role: &str| fences_any && (is_of_an_etcd_user(role) || role.ends_with("-client"));
         if let Some(missing) =
             fenced.roles.iter().find(|role| !self.roles.contains_key(*role) && !may_be_missing(role))
         {
@@ -234,7 +245,7 @@ mod tests {
         let roles: BTreeMap<_, _> =
             roles.iter().map(|(role, grants)| ((*role).to_owned(), grants.clone())).collect();
         let users = roles.keys().map(|role| (format!("user-{role}"), vec![role.clone()]));
-        Book { users: users.collect(), roles }
+        Book { users: users.collect(), roles, marked: BTreeSet::new() }
     }
 
     fn refused(book: &Book, own: Option<&str>, prefixes: &[&str]) -> String {

@@ -32,6 +32,33 @@ pub fn fences(own_keys: &[(Vec<u8>, Vec<u8>)]) -> Fences {
     fences
 }
 
+/// A fence's record that lists permissions which are no longer granted.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Correction {
+    pub key: Vec<u8>,
+    pub stored: Vec<u8>,
+    pub corrected: Vec<u8>,
+}
+
+/// The records without the permissions that `is_withdrawn` names by role and range, so that no fence gives them back.
+pub fn corrections(
+    own_keys: &[(Vec<u8>, Vec<u8>)],
+    is_withdrawn: impl Fn(&str, &Range) -> bool,
+) -> Vec<Correction> {
+    let records = own_keys.iter().filter(|(key, _)| key.starts_with(OWN_KEYS) && key.ends_with(b"/fence"));
+    let correct = |(key, stored): &(Vec<u8>, Vec<u8>)| {
+        let mut record = FenceRecord::parse(stored).ok()?;
+        let before = record.taken.len();
+        record.taken.retain(|taken| !taken.range().is_some_and(|range| is_withdrawn(&taken.role, &range)));
+        (record.taken.len() < before).then(|| Correction {
+            key: key.clone(),
+            stored: stored.clone(),
+            corrected: record.text(),
+        })
+    };
+    records.filter_map(correct).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

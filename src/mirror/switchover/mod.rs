@@ -2,8 +2,10 @@
 
 pub mod fence;
 pub mod fenced_keys;
+pub mod loss;
 pub mod lost_writes;
 pub mod permissions;
 pub mod promote;
 pub mod returned_site;
+pub mod revisions;
 pub mod steps;

@@ -5,6 +5,7 @@
 //! permission and a key in one transaction. So an agent whose fence was cancelled by another one finds out afterwards,
 //! because the record is gone, and restores what it removed.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use etcd_client::{AuthClient, Client, Compare, CompareOp, Error, RoleRevokePermissionOptions, Txn, TxnOp};
@@ -12,6 +13,7 @@ use futures::{StreamExt, TryStreamExt};
 use quorate_client::auth::is_on;
 use quorate_client::error::{EtcdError, classify};
 use quorate_client::users::{grant_of, permission_of};
+use quorate_etcd::users::marked;
 
 use super::fence::{Book, FenceRecord, Fenced, Grant, PermissionKind, Range, RevokedPermission};
 use crate::client::connect::{Access, UserName, describe_error, line, reach, read};
@@ -52,18 +54,15 @@ pub struct Writers {
     pub own: Access,
     /// Roles of the writers.
     pub roles: Vec<String>,
+    /// The role of an EtcdCluster's client Secret, which is fenced if it exists.
+    pub client_role: Option<String>,
     /// Mirrored key ranges of the site.
     pub spans: Vec<Span>,
 }
 
 /// Checks whether [`fence`] would work at the moment.
 pub async fn permits(side: &Writers) -> Result<(), FenceError> {
-    timed(async {
-        let own = own_user(&side.own).await;
-        let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
-        book_of_closable(&open(side).await?, side, &fenced).await.map(drop)
-    })
-    .await
+    timed(async { to_take(&open(side).await?, side).await.map(drop) }).await
 }
 
 /// Keeps writers out. If they already are, it only checks that the fence holds.
@@ -81,17 +80,11 @@ pub(crate) struct Removed {
 /// Removes the writers' permissions. That is a fence only after [`confirm`].
 pub(crate) async fn remove(side: &Writers) -> Result<Removed, FenceError> {
     timed(async {
-        let own = own_user(&side.own).await;
-        let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
         let client = open(side).await?;
-        let (book, before) =
-            tokio::join!(book_of_closable(&client, side, &fenced), stored(&client, &side.root, &side.id));
-        let more = book?.to_take(&fenced);
+        let (more, before) = tokio::join!(to_take(&client, side), stored(&client, &side.root, &side.id));
+        let more = more?;
         let (record, value) = note(&client, side, before?, more).await?;
-        let mut auth = client.auth_client();
-        for taken in &record.taken {
-            set(&mut auth, taken, taken.rest()).await.map_err(failed(&side.root))?;
-        }
+        set_all(&client, &record, RevokedPermission::rest).await.map_err(failed(&side.root))?;
         Ok(Removed { record, value })
     })
     .await
@@ -100,11 +93,8 @@ pub(crate) async fn remove(side: &Writers) -> Result<Removed, FenceError> {
 /// Checks that the fence is still as [`fence`] left it.
 pub async fn holds(side: &Writers) -> Result<(), FenceError> {
     timed(async {
-        let own = own_user(&side.own).await;
-        let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
         let client = open(side).await?;
-        let (record, is_closed) =
-            tokio::join!(stored(&client, &side.root, &side.id), closed(&client, side, &fenced));
+        let (record, is_closed) = tokio::join!(stored(&client, &side.root, &side.id), closed(&client, side));
         if record?.is_none() {
             return Err(FenceError::Failed(format!("the fence of {} was lifted meanwhile", side.site)));
         }
@@ -120,14 +110,11 @@ pub async fn give_back(root: &Access, id: &MirrorId) -> Result<bool, FenceError>
         let client = connected(root).await?;
         let Some(stored) = stored(&client, root, id).await? else { return Ok(false) };
         let record = parsed(&stored)?;
-        let mut auth = client.auth_client();
-        for taken in &record.taken {
-            set(&mut auth, taken, Some(taken.kind)).await.map_err(failed(root))?;
-        }
+        set_all(&client, &record, |taken| Some(taken.kind)).await.map_err(failed(root))?;
         // Connect again for a new token: etcd refuses a JWT that is older than the last change of permissions.
         let client = connected(root).await?;
         let key = id.key("fence");
-        let unchanged = Compare::value(key.clone(), CompareOp::Equal, stored.value);
+        let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, stored.modified);
         let delete = Txn::new().when([unchanged]).and_then([TxnOp::delete(key, None)]);
         let answer = within(client.kv_client().txn(delete)).await.map_err(failed(root))?;
         if answer.succeeded() {
@@ -142,36 +129,39 @@ pub async fn give_back(root: &Access, id: &MirrorId) -> Result<bool, FenceError>
 pub(crate) async fn confirm(side: &Writers, removed: &Removed) -> Result<(), FenceError> {
     let Removed { record, value } = removed;
     timed(async {
-        let own = own_user(&side.own).await;
-        let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
         let client = connected(&side.root).await?;
-        match stored(&client, &side.root, &side.id).await? {
-            Some(stored) if stored.value == *value => closed(&client, side, &fenced).await,
-            // The new record also names everything that was removed here, or its author has fenced the side itself.
-            Some(_) => Err(FenceError::Failed("another agent fences the same side".to_owned())),
-            None => {
-                let mut auth = client.auth_client();
-                for taken in &record.taken {
-                    set(&mut auth, taken, Some(taken.kind)).await.map_err(failed(&side.root))?;
-                }
-                Err(FenceError::Failed(format!("the fence of {} was lifted meanwhile", side.site)))
-            }
+        // The record is written again, so that an agent which has restored permissions before their removal cannot delete it.
+        let key = side.id.key("fence");
+        let unchanged = Compare::value(key.clone(), CompareOp::Equal, value.clone());
+        let again = Txn::new().when([unchanged]).and_then([TxnOp::put(key, value.clone(), None)]);
+        if within(client.kv_client().txn(again)).await.map_err(failed(&side.root))?.succeeded() {
+            return closed(&client, side).await;
         }
+        // A new record also names everything that was removed here, or its author has fenced the side itself.
+        if stored(&client, &side.root, &side.id).await?.is_some() {
+            return Err(FenceError::Failed("another agent fences the same side".to_owned()));
+        }
+        set_all(&client, record, |taken| Some(taken.kind)).await.map_err(failed(&side.root))?;
+        Err(FenceError::Failed(format!("the fence of {} was lifted meanwhile", side.site)))
     })
     .await
 }
 
-/// Users and permissions, or an error if a fence would not hold.
-async fn book_of_closable(client: &Client, side: &Writers, fenced: &Fenced<'_>) -> Result<Book, FenceError> {
-    let book = book(client, side).await?;
-    match book.refusal(fenced) {
-        None => Ok(book),
+/// The permissions that a fence removes, or an error if it would not hold.
+async fn to_take(client: &Client, side: &Writers) -> Result<Vec<RevokedPermission>, FenceError> {
+    let (book, own) = (book(client, side).await?, own_user(&side.own).await);
+    let roles = book.covered(&side.roles, side.client_role.as_ref(), own.as_deref());
+    let fenced = Fenced { roles: &roles, own: own.as_deref(), spans: &side.spans };
+    match book.refusal(&fenced) {
+        None => Ok(book.to_take(&fenced)),
         Some(why) => Err(FenceError::Refused(format!("writers cannot be kept out of {}: {why}", side.site))),
     }
 }
 
-async fn closed(client: &Client, side: &Writers, fenced: &Fenced<'_>) -> Result<(), FenceError> {
-    match book(client, side).await?.writer(fenced, &[]) {
+async fn closed(client: &Client, side: &Writers) -> Result<(), FenceError> {
+    let own = own_user(&side.own).await;
+    let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
+    match book(client, side).await?.writer(&fenced, &[]) {
         None => Ok(()),
         Some((user, role)) => Err(FenceError::Refused(format!(
             "the user {user} can still write mirrored keys at {} by the role {role}",
@@ -216,10 +206,11 @@ fn parsed(stored: &OwnKey) -> Result<FenceRecord, FenceError> {
 
 /// Reads users with their roles, and the roles that the fence names.
 async fn book(client: &Client, side: &Writers) -> Result<Book, FenceError> {
-    let mut auth = client.auth_client();
+    let (mut auth, mut beside) = (client.auth_client(), client.auth_client());
     let failed = failed(&side.root);
-    let mut book = Book::default();
-    let users = within(auth.user_list()).await.map_err(&failed)?;
+    let (users, all) =
+        tokio::try_join!(within(auth.user_list()), within(beside.role_list())).map_err(&failed)?;
+    let mut book = Book { marked: marked(all.roles()).map(str::to_owned).collect(), ..Book::default() };
     if users.users().len() > USERS {
         let text = format!("{} has {} users; at most {USERS} are supported", side.site, users.users().len());
         return Err(FenceError::Refused(text));
@@ -250,6 +241,28 @@ async fn grants(auth: &mut AuthClient, role: &str) -> Result<Option<Vec<Grant>>,
         Err(error) => Err(error),
         Ok(answer) => Ok(Some(answer.permissions().iter().map(grant_of).collect())),
     }
+}
+
+/// Sets all permissions of a record. Roles are changed at the same time, because writers wait and there may be a thousand.
+async fn set_all(
+    client: &Client,
+    record: &FenceRecord,
+    to: fn(&RevokedPermission) -> Option<PermissionKind>,
+) -> Result<(), Error> {
+    let mut roles = BTreeMap::<&str, Vec<&RevokedPermission>>::new();
+    for taken in &record.taken {
+        roles.entry(&taken.role).or_default().push(taken);
+    }
+    let changes = roles.into_values().map(|permissions| {
+        let mut auth = client.auth_client();
+        async move {
+            for taken in permissions {
+                set(&mut auth, taken, to(taken)).await?;
+            }
+            Ok(())
+        }
+    });
+    futures::stream::iter(changes.collect::<Vec<_>>()).buffer_unordered(TOGETHER).try_collect().await
 }
 
 /// Sets a permission; `None` removes it. Nothing is done if the role no longer exists.
@@ -324,9 +337,13 @@ fn common_name(pem: &str) -> Option<String> {
     Some(name.to_owned())
 }
 
-async fn timed<T>(step: impl Future<Output = Result<T, FenceError>>) -> Result<T, FenceError> {
+/// The step is boxed, because the futures of its callers would otherwise outgrow the stack.
+fn timed<T>(
+    step: impl Future<Output = Result<T, FenceError>>,
+) -> impl Future<Output = Result<T, FenceError>> {
     let late = || FenceError::Failed(format!("no answer within {} s", DEADLINE.as_secs()));
-    tokio::time::timeout(DEADLINE, step).await.map_err(|_| late())?
+    let step = Box::pin(step);
+    async move { tokio::time::timeout(DEADLINE, step).await.map_err(|_| late())? }
 }
 
 /// etcd answers `permission denied` to users without the role root.

@@ -86,7 +86,7 @@ async fn take(client: &Client, id: &MirrorId, own: &Own) -> Result<(u64, i64, Op
     let owner = Owner { epoch: format!("{:032x}", rand::random::<u128>()), role: Role::Promoted };
     let peer = site.as_ref().map_or(String::new(), |site| site.peer.clone());
     let handled_active = site.map_or(String::new(), |site| site.handled_active);
-    let site = SiteRecord { term, role: SiteRole::Active, peer, handled_active };
+    let site = SiteRecord::new(term, SiteRole::Active, peer, handled_active);
     let transaction = Txn::new().and_then([
         TxnOp::put(id.key("owner"), owner.text(), None),
         TxnOp::put(id.key("site"), site.text(), None),

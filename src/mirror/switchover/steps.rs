@@ -31,7 +31,8 @@
 //! - **Invariant (S6), they do not wait for a silent follower:** an attempt also writes its word to the key `unsent` of
 //!   the old side, and takes it away just before it sends the promotion. As long as its own word is there, an agent may let
 //!   the writers in if the follower does not answer. If a user has promoted that follower meanwhile, both sides take writes.
-//!   Another agent may not: since the first one ended, a user may have promoted the follower.
+//!   Another agent that copies may not: since the first one ended, a user may have promoted the follower. The observer of a
+//!   pair may, because it is told when its site is given up ([`loss`](super::loss)).
 //!
 //! The reverse mirror begins with a scan of both sides: nearly all keys are equal and are not written. The scan makes
 //! the old side equal to the new one where a manual fence let writes through, and where leases of the old side have
@@ -54,7 +55,7 @@ use crate::engine::machine::Own;
 use crate::engine::transaction::OwnKey;
 use crate::keyspace::{Fate, Side, Span};
 use crate::store::checkpoint::{
-    Area, Checkpoint, Owner, Position, Role, Scan, SiteRecord, SiteRole, SourceIdentity,
+    Area, Checkpoint, Opening, Owner, Position, Role, Scan, SiteRecord, SiteRole, SourceIdentity,
 };
 use crate::verify::VerifyResult;
 
@@ -66,6 +67,9 @@ const STILL: Duration = Duration::from_secs(2);
 pub const KEPT_OUT: Duration = Duration::from_secs(20);
 /// How often cancelling is retried if its outcome is unknown; a promotion can come in between only once.
 const ATTEMPTS: u32 = 5;
+
+/// Value of the key `unsent` while an observer lifts the fence.
+pub(super) const LIFTING: &str = "lifting";
 
 /// A step failed, or its outcome is unknown. The agent reads the sites' records again to find out.
 #[derive(Debug, thiserror::Error)]
@@ -141,12 +145,15 @@ pub async fn take_back(pair: &BothSides) -> Result<bool, SwitchError> {
 /// Notes at the old side that this attempt has sent no promotion. No earlier one can come: its word has been replaced. It fails if
 /// another attempt has begun meanwhile.
 pub async fn note_unsent(old: &Access, pair: &BothSides, attempt: &Attempt) -> Result<(), SwitchError> {
-    timed(async {
-        let client = client(old).await?;
-        let put = within(client.kv_client().put(pair.id.key("unsent"), attempt.0.clone(), None)).await;
-        put.map(drop).map_err(switch_error(old))
-    })
-    .await?;
+    let key = |name: &str| pair.id.key(name);
+    // The fence that follows must not be taken for the one from before the old side's own promotion.
+    let noted = [TxnOp::put(key("unsent"), attempt.0.clone(), None), TxnOp::delete(key("opening"), None)];
+    let is_lifted = Compare::value(key("unsent"), CompareOp::Equal, LIFTING);
+    if transact(old, Txn::new().when([is_lifted]).or_else(noted)).await? {
+        return Err(SwitchError(
+            "the agent at the active site is lifting the fence of an earlier attempt".to_owned(),
+        ));
+    }
     let is_newest = is_kept(&pair.new, pair.id.key("switch"), attempt).await?;
     if is_newest && is_unsent(old, &pair.id, attempt).await? { Ok(()) } else { Err(cancelled()) }
 }
@@ -177,9 +184,13 @@ fn cancelled() -> SwitchError {
 
 /// Changes a key of one side on this condition, and returns whether it was met.
 async fn changed_if(side: &Access, condition: Compare, change: TxnOp) -> Result<bool, SwitchError> {
+    transact(side, Txn::new().when([condition]).and_then([change])).await
+}
+
+/// Sends a transaction to one side, and returns whether its conditions were met.
+pub(super) async fn transact(side: &Access, transaction: Txn) -> Result<bool, SwitchError> {
     timed(async {
         let client = client(side).await?;
-        let transaction = Txn::new().when([condition]).and_then([change]);
         let answer = within(client.kv_client().txn(transaction)).await.map_err(switch_error(side))?;
         Ok(answer.succeeded())
     })
@@ -208,6 +219,17 @@ pub async fn promote(
     compared: &VerifyResult,
     to: &str,
 ) -> Result<u64, SwitchError> {
+    promote_above(pair, attempt, compared, to, None).await
+}
+
+/// The same, and notes the revision to which the new side must be raised before its writers are let in.
+pub async fn promote_above(
+    pair: &BothSides,
+    attempt: &Attempt,
+    compared: &VerifyResult,
+    to: &str,
+    above: Option<i64>,
+) -> Result<u64, SwitchError> {
     timed(async {
         let client = client(&pair.new).await?;
         let own = own(&client, &pair.new, &pair.id).await?;
@@ -217,12 +239,7 @@ pub async fn promote(
         let site = follower(&own)?;
         let before = parsed(&site)?;
         is_as_compared(checkpoint, compared)?;
-        let next = SiteRecord {
-            term: before.term + 1,
-            role: SiteRole::Active,
-            peer: before.peer.clone(),
-            handled_active: to.to_owned(),
-        };
+        let next = SiteRecord::new(before.term + 1, SiteRole::Active, before.peer.clone(), to.to_owned());
         let promoted = Owner { epoch: epoch(), role: Role::Promoted };
         let key = |name: &str| pair.id.key(name);
         let transaction = Txn::new()
@@ -235,6 +252,7 @@ pub async fn promote(
             .and_then([
                 TxnOp::put(key("owner"), promoted.text(), None),
                 TxnOp::put(key("site"), next.text(), None),
+                TxnOp::put(key("opening"), Opening { term: next.term, above }.text(), None),
                 TxnOp::delete(key("switch"), None),
             ]);
         let answer = within(client.kv_client().txn(transaction)).await.map_err(switch_error(&pair.new))?;
@@ -260,6 +278,17 @@ pub async fn expire(active: &Access, id: &MirrorId, config: &Config) -> Result<(
 /// Makes the old side follow the new one, which is active in `term`. Does nothing if that is already done. `begins` is
 /// the scan with which the reverse mirror starts.
 pub async fn reverse(pair: &BothSides, term: u64, to: &str, begins: Scan) -> Result<(), SwitchError> {
+    reverse_from(pair, None, term, to, begins).await
+}
+
+/// The same, unless the old side has left the term `from` meanwhile: a user there has given up the new side.
+pub async fn reverse_from(
+    pair: &BothSides,
+    from: Option<u64>,
+    term: u64,
+    to: &str,
+    begins: Scan,
+) -> Result<(), SwitchError> {
     timed(async {
         let (old, new) = (client(&pair.old).await?, client(&pair.new).await?);
         let own = own(&old, &pair.old, &pair.id).await?;
@@ -270,18 +299,19 @@ pub async fn reverse(pair: &BothSides, term: u64, to: &str, begins: Scan) -> Res
         if before.role == SiteRole::Follower && before.term == term {
             return Ok(());
         }
-        if before.role != SiteRole::Active || before.term >= term {
+        if before.role != SiteRole::Active
+            || before.term >= term
+            || from.is_some_and(|from| from != before.term)
+        {
             return Err(SwitchError(format!(
                 "the former active side is at term {}, and the new one at term {term}",
                 before.term
             )));
         }
-        let source = identity(&new, pair).await?;
+        let (source, revision) = identity(&new, pair).await?;
         let next = SiteRecord {
-            term,
-            role: SiteRole::Follower,
-            peer: source.cluster.to_string(),
-            handled_active: to.to_owned(),
+            peer_revision: Some(revision),
+            ..SiteRecord::new(term, SiteRole::Follower, source.cluster.to_string(), to.to_owned())
         };
         let written = follows(pair, &own, (site, &next), source, begins);
         let answer = within(old.kv_client().txn(written)).await.map_err(switch_error(&pair.old))?;
@@ -393,17 +423,18 @@ fn is_as_compared(checkpoint: &OwnKey, compared: &VerifyResult) -> Result<(), Sw
     Err(SwitchError("the follower was written to after the comparison".to_owned()))
 }
 
-/// Identity of the new source. A linearizable read comes first, so that the member's status is just as current.
-async fn identity(client: &Client, pair: &BothSides) -> Result<SourceIdentity, SwitchError> {
+/// Identity and revision of the new source. A linearizable read comes first, so that the member's status is just as current.
+async fn identity(client: &Client, pair: &BothSides) -> Result<(SourceIdentity, i64), SwitchError> {
     let read =
         within(client.kv_client().get(pair.id.key("site"), None)).await.map_err(switch_error(&pair.new))?;
     let status = within(status(client)).await.map_err(switch_error(&pair.new))?;
     let header = read.header().ok_or_else(|| SwitchError("an answer without a header".to_owned()))?;
-    Ok(SourceIdentity {
+    let identity = SourceIdentity {
         cluster: ClusterId(header.cluster_id()),
         term: status.as_ref().map_or(header.raft_term(), StatusResponse::raft_term),
         applied: status.as_ref().map_or(0, StatusResponse::raft_applied_index),
-    })
+    };
+    Ok((identity, header.revision()))
 }
 
 pub(crate) async fn client(access: &Access) -> Result<Client, SwitchError> {
@@ -414,25 +445,29 @@ pub(crate) async fn own(client: &Client, access: &Access, id: &MirrorId) -> Resu
     within(read_own(client, id)).await.map_err(switch_error(access))
 }
 
-async fn timed<T>(step: impl Future<Output = Result<T, SwitchError>>) -> Result<T, SwitchError> {
+/// The step is boxed, because the futures of its callers would otherwise outgrow the stack.
+pub(super) fn timed<T>(
+    step: impl Future<Output = Result<T, SwitchError>>,
+) -> impl Future<Output = Result<T, SwitchError>> {
     let late = || SwitchError(format!("no answer within {} s", DEADLINE.as_secs()));
-    tokio::time::timeout(DEADLINE, step).await.map_err(|_| late())?
+    let step = Box::pin(step);
+    async move { tokio::time::timeout(DEADLINE, step).await.map_err(|_| late())? }
 }
 
 pub(crate) fn switch_error(access: &Access) -> impl Fn(Error) -> SwitchError {
     |error| SwitchError(describe_error(access, &error))
 }
 
-fn parsed(site: &OwnKey) -> Result<SiteRecord, SwitchError> {
+pub(super) fn parsed(site: &OwnKey) -> Result<SiteRecord, SwitchError> {
     SiteRecord::parse(&site.value)
         .map_err(|error| SwitchError(format!("the key `site` of one side: {error}")))
 }
 
-fn is(key: Vec<u8>, stored: &OwnKey) -> Compare {
+pub(super) fn is(key: Vec<u8>, stored: &OwnKey) -> Compare {
     Compare::value(key, CompareOp::Equal, stored.value.clone())
 }
 
 /// A unique name for one run of one process.
-fn epoch() -> String {
+pub(super) fn epoch() -> String {
     format!("{:032x}", rand::random::<u128>())
 }

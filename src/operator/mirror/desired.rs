@@ -5,11 +5,12 @@ use std::time::Duration;
 use kube::ResourceExt;
 use quorate_api::duration::parse_duration;
 use quorate_api::mirror::{EtcdMirror, EtcdMirrorSpec, MirrorSite, RequestsDone, VerifyMode};
-use quorate_mirror::agent::config::{Fence, Requests};
+use quorate_mirror::agent::config::{ActiveSite, Fence, Requests};
 use quorate_plan::installation::Installation;
 use quorate_plan::names;
 
 use super::observed::MirrorOutline;
+use super::self_heal::{committed, is_reverted};
 use super::writers::{is_left_over, stopped};
 
 /// An EtcdMirror with a valid spec.
@@ -37,6 +38,10 @@ pub struct Desired {
     pub writers: Option<Fence>,
     /// Whether spec.fence was only left there by the command of an earlier release.
     pub fence_is_left_over: bool,
+    /// The site in the real `spec.active`, if that is only Git's old value. `spec` then has the site that is active.
+    pub reverted_to: Option<String>,
+    /// The site that was last published, by the status.
+    pub last_active: Option<ActiveSite>,
     /// One-time requests of the user.
     pub requests: Requests,
     /// The requests that were done last, by the status.
@@ -63,7 +68,10 @@ impl Desired {
     /// Parses `object`. Everything that the schema refuses is refused here too, because the object may be older than
     /// the schema.
     pub fn of(object: &EtcdMirror, installation: &Installation) -> Result<Self, InvalidSpec> {
-        let spec = object.spec.clone();
+        let mut spec = object.spec.clone();
+        let source = object.status.as_ref().and_then(|status| status.source.clone());
+        let reverted_to =
+            source.filter(|_| is_reverted(object)).map(|source| std::mem::replace(&mut spec.active, source));
         let invalid = |field, message: String| InvalidSpec { field, message };
         let sites: [MirrorSite; 2] = spec.sites.clone().try_into().map_err(|sites: Vec<MirrorSite>| {
             invalid("sites", format!("there are {} sites. Use exactly two.", sites.len()))
@@ -96,6 +104,10 @@ impl Desired {
                 .and_then(|term| u64::try_from(term).ok()),
             writers: stopped(object),
             fence_is_left_over: is_left_over(object),
+            reverted_to,
+            last_active: object.status.as_ref().and_then(|status| {
+                Some(ActiveSite { site: status.source.clone()?, term: u64::try_from(status.term?).ok()? })
+            }),
             done: done(object),
             requests: Requests { verify: asked(names::VERIFY), resync: asked(names::RESYNC) },
             deleting: object.metadata.deletion_timestamp.is_some(),
@@ -125,9 +137,10 @@ fn done(object: &EtcdMirror) -> RequestsDone {
     let status = object.status.clone().unwrap_or_default();
     let asked =
         |annotation: &str| object.annotations().get(annotation).cloned().filter(|_| status.term.is_some());
-    status.requests_done.clone().unwrap_or_else(|| RequestsDone {
+    let done = status.requests_done.clone().unwrap_or_else(|| RequestsDone {
         verify: asked(names::VERIFY),
         resync: asked(names::RESYNC),
-        writers_stopped: false,
-    })
+        ..RequestsDone::default()
+    });
+    RequestsDone { committed: committed(object).or(done.committed), ..done }
 }

@@ -218,6 +218,8 @@ pub struct MirrorOutline {
     pub sites: Vec<SiteEtcd>,
     /// Name of the active site.
     pub active: String,
+    /// The site at which it is declared, if it is one half of a pair.
+    pub agent_site: Option<String>,
     /// Prefixes by the names of the sites; empty for the whole keyspace.
     pub mappings: Vec<BTreeMap<String, String>>,
 }
@@ -255,6 +257,7 @@ impl MirrorOutline {
             created: object.creation_timestamp().map(|time| time.0),
             id: object.spec.id.clone(),
             active: object.spec.active.clone(),
+            agent_site: object.spec.agent.site.clone(),
             mappings: object.spec.mappings.iter().map(|mapping| mapping.prefixes.clone()).collect(),
             namespace,
         }

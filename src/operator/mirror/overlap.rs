@@ -26,7 +26,8 @@ struct Range<'a> {
 
 /// The reason why `pair` must not run together with `others`, if there is one.
 pub fn conflict(pair: &MirrorOutline, others: &[MirrorOutline]) -> Option<Conflict> {
-    let older: Vec<&MirrorOutline> = others.iter().filter(|other| is_older(other, pair)).collect();
+    let older: Vec<&MirrorOutline> =
+        others.iter().filter(|other| is_older(other, pair) && !is_twin(other, pair)).collect();
     same_cluster(pair)
         .or_else(|| claimed(pair, &older))
         .or_else(|| same_id(pair, &older))
@@ -171,6 +172,14 @@ fn is_same(one: &SiteEtcd, other: &SiteEtcd) -> bool {
     named || one.endpoints.intersection(&other.endpoints).next().is_some()
 }
 
+/// Whether two EtcdMirrors are the declarations of one pair.
+fn is_twin(one: &MirrorOutline, other: &MirrorOutline) -> bool {
+    let declares = |pair: &MirrorOutline, other: &MirrorOutline| {
+        pair.agent_site.as_ref().is_some_and(|site| other.sites.iter().any(|place| place.site == *site))
+    };
+    one.id == other.id && one.agent_site != other.agent_site && declares(one, other) && declares(other, one)
+}
+
 fn is_older(one: &MirrorOutline, other: &MirrorOutline) -> bool {
     (one.created, &one.namespace, &one.name) < (other.created, &other.namespace, &other.name)
 }
@@ -207,6 +216,7 @@ mod tests {
                 SiteEtcd { site: "b".to_owned(), ..place(to) },
             ],
             active: "a".to_owned(),
+            agent_site: None,
             mappings: mappings.iter().map(mapping).collect(),
         }
     }
@@ -257,6 +267,16 @@ mod tests {
         );
         let (there, back) = (pair(1, "x", "y", &["/a/=/a/"]), pair(2, "y", "x", &["/b/=/b/"]));
         assert_eq!(found(&back, &[there]), None);
+    }
+
+    #[test]
+    fn the_two_declarations_of_a_pair_do_not_conflict() {
+        let at =
+            |age, site: &str| MirrorOutline { agent_site: Some(site.to_owned()), ..pair(age, "x", "y", &[]) };
+        assert_eq!(found(&at(2, "b"), &[at(1, "a")]), None);
+        assert_eq!(found(&MirrorOutline { active: "b".to_owned(), ..at(2, "b") }, &[at(1, "a")]), None);
+        assert_eq!(found(&at(2, "a"), &[at(1, "a")]), Some(Reason::ClaimOverlaps));
+        assert_eq!(found(&at(2, "a"), &[pair(1, "x", "y", &[])]), Some(Reason::ClaimOverlaps));
     }
 
     #[test]

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use quorate_api::mirror::{
-    EtcdMirrorStatus, FenceMode, ForeignWrites, InitialSync, LeasePolicy, MirrorSite, MirrorState,
+    EtcdMirrorStatus, FenceMode, ForeignWrites, InitialSync, LeasePolicy, MirrorSite, MirrorState, Revisions,
 };
 use quorate_api::reason::Reason;
 use quorate_api::reference::SecretRef;
@@ -30,6 +30,7 @@ use super::manifests;
 use super::manifests::{CONFIG_FILE, Mount, config_map, deployment, is_of_namesake, is_ours, secret_copy};
 use super::observed::{Cluster, ClusterSeen, Fields, Observed};
 use super::overlap::conflict;
+use super::self_heal::GIT_HAS;
 
 /// Interval at which the kubelet is notified again while the agent uses an older configuration file.
 const HAND_OVER_AGAIN_SECONDS: i64 = 10;
@@ -114,16 +115,25 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
     for site in &desired.sites {
         match input(desired, observed, site) {
             Ok(input) => inputs.push(input),
-            Err(finding) => plan.findings.push(finding),
+            Err(finding) => {
+                plan.findings.push(finding);
+                inputs.extend(is_gone(desired, observed, &site.name).then(|| Input::gone(site)));
+            }
         }
     }
+    plan.findings.extend(desired.reverted_to.as_ref().map(|old| reverted(desired, old)));
     let root = root(desired, observed).map_err(|finding| plan.findings.push(finding)).ok();
     let conflict = conflict(&desired.pair, &observed.others);
     let refused =
         conflict.is_some() || plan.findings.iter().any(|finding| finding.reason == Reason::ConsentMissing);
     plan.findings.extend(conflict.map(|conflict| MirrorFinding::stalled(conflict.reason, conflict.message)));
     let active = active(desired, observed, before);
-    if let Some(input) = inputs.iter().find(|input| input.site.name == active) {
+    let agent = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok());
+    // The other declaration of a pair may have switched the sites, so only the agent knows which one is active.
+    let is_known = desired.spec.agent.site.is_none() || agent.is_some_and(|agent| agent.term.is_some());
+    let input = inputs.iter().find(|input| input.site.name == active && !input.service.is_empty());
+    if let Some(input) = input.filter(|_| is_known) {
+        let input = Some(input).filter(|_| !agent.is_some_and(|agent| agent.withdrawn));
         want(desired, observed, &mut plan, ObjectKind::ConfigMap, active_map(desired, input));
     }
     for site in &desired.sites {
@@ -141,6 +151,22 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
     run(desired, observed, &mut plan, [first, second], root);
     agent_findings(desired, observed, &mut plan);
     sorted(plan)
+}
+
+/// Whether a site is given up, and its EtcdCluster is gone. The agent must get that decision all the same.
+fn is_gone(desired: &Desired, observed: &Observed, site: &str) -> bool {
+    desired.spec.gives_up.as_ref().is_some_and(|gives_up| gives_up.site == site)
+        && observed.clusters.get(site) == Some(&ClusterSeen::Missing)
+}
+
+fn reverted(desired: &Desired, old: &str) -> MirrorFinding {
+    let Desired { namespace, name, spec, .. } = desired;
+    let message = format!(
+        "spec.active is {old} again, as Git had it before a command switched to {0}. That is no request to switch back, so \
+         {0} stays active. Commit active: {0}. If you do want {old}: kubectl -n {namespace} annotate em {name} {GIT_HAS}-",
+        spec.active
+    );
+    MirrorFinding::stalled(Reason::ActiveMismatch, message)
 }
 
 fn sorted(mut plan: Plan) -> Plan {
@@ -172,6 +198,27 @@ struct Input {
     secret: Option<String>,
 }
 
+impl Input {
+    /// A site without endpoints, which never answers.
+    fn gone(site: &MirrorSite) -> Self {
+        let (name, credentials) = (site.name.clone(), CredentialFiles::default());
+        let site = Site { name, endpoints: Vec::new(), credentials, client_role: None };
+        Self { site, mounts: Vec::new(), copy: None, service: Vec::new(), authority: None, secret: None }
+    }
+}
+
+fn fences_roles(desired: &Desired) -> bool {
+    desired.spec.fence.as_ref().is_some_and(|fence| fence.mode == FenceMode::Roles)
+}
+
+/// The role of an EtcdCluster's client Secret, for a fence of roles. The other site of a pair is an EtcdCluster, too, and usually
+/// has the same name as this one.
+fn client_role(desired: &Desired, site: &MirrorSite) -> Option<String> {
+    let twin = desired.other(&site.name).cluster_ref.as_ref().filter(|_| desired.spec.agent.site.is_some());
+    let cluster = site.cluster_ref.as_ref().or(twin).filter(|_| fences_roles(desired))?;
+    Some(names::client_certificate(&cluster.name))
+}
+
 fn input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<Input, MirrorFinding> {
     match (&site.external, &site.cluster_ref) {
         (Some(external), _) => {
@@ -179,12 +226,21 @@ fn input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<In
             let auth = user_secrets(observed, site, external.auth_secret_ref.as_ref(), check_auth)?;
             let (credentials, mounts) = mounted("site", &site.name, tls, auth);
             Ok(Input {
-                site: Site { name: site.name.clone(), endpoints: external.endpoints.clone(), credentials },
+                site: Site {
+                    name: site.name.clone(),
+                    endpoints: external.endpoints.clone(),
+                    credentials,
+                    client_role: client_role(desired, site),
+                },
                 mounts,
                 copy: None,
                 service: external.endpoints.clone(),
                 authority: tls.and_then(|(_, fields)| fields.text("ca.crt")),
-                secret: tls.map(|(name, _)| name.to_owned()),
+                // A fence of roles lets the agent's own user write, so applications must not use it.
+                secret: external
+                    .client_secret
+                    .clone()
+                    .or_else(|| tls.filter(|_| !fences_roles(desired)).map(|(name, _)| name.to_owned())),
             })
         }
         (None, Some(_)) => of_cluster(desired, site, formed(desired, observed, site)?),
@@ -268,7 +324,12 @@ fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result
     let tls_secret = secret.as_ref().map(|(name, fields)| (name.as_str(), *fields));
     let (credentials, mounts) = mounted("site", &site.name, tls_secret, None);
     Ok(Input {
-        site: Site { name: site.name.clone(), endpoints: members.iter().map(address).collect(), credentials },
+        site: Site {
+            name: site.name.clone(),
+            endpoints: members.iter().map(address).collect(),
+            credentials,
+            client_role: client_role(desired, site),
+        },
         mounts,
         copy,
         service: vec![url(*tls, &format!("{name}.{namespace}.svc"), CLIENT_PORT)],
@@ -353,7 +414,7 @@ fn root(desired: &Desired, observed: &Observed) -> Result<(Option<Fence>, Vec<Mo
         return Ok((desired.writers.clone(), Vec::new()));
     };
     let (mut root, mut mounts) = (BTreeMap::new(), Vec::new());
-    for access in &fence.root {
+    for access in fence.root.iter().filter(|access| !is_gone(desired, observed, &access.site)) {
         let site = MirrorSite { name: access.site.clone(), ..MirrorSite::default() };
         let tls = user_secrets(observed, &site, access.tls_secret_ref.as_ref(), check_tls)?;
         let auth = user_secrets(observed, &site, access.auth_secret_ref.as_ref(), check_auth)?;
@@ -472,16 +533,16 @@ fn taken(desired: &Desired, kind: ObjectKind, name: &str, found: &Value) -> Mirr
     MirrorFinding::stalled(Reason::NameTaken, message)
 }
 
-/// The ConfigMap that tells applications where to write.
-fn active_map(desired: &Desired, input: &Input) -> Value {
-    let endpoints = input.service.join(",");
+/// The ConfigMap that tells applications where to write. Its values are empty if they must write nowhere.
+fn active_map(desired: &Desired, input: Option<&Input>) -> Value {
+    let endpoints = input.map(|input| input.service.join(",")).unwrap_or_default();
     let mut data = vec![
-        ("site", input.site.name.clone()),
+        ("site", input.map(|input| input.site.name.clone()).unwrap_or_default()),
         ("endpoints", endpoints.clone()),
         ("ETCDCTL_ENDPOINTS", endpoints),
     ];
-    data.extend(input.authority.clone().map(|authority| ("ca.crt", authority)));
-    data.extend(input.secret.clone().map(|secret| ("clientSecret", secret)));
+    data.extend(input.and_then(|input| input.authority.clone()).map(|authority| ("ca.crt", authority)));
+    data.extend(input.and_then(|input| input.secret.clone()).map(|secret| ("clientSecret", secret)));
     manifests::config_map(desired, &names::active(&desired.name), &data)
 }
 
@@ -497,6 +558,18 @@ fn config(desired: &Desired, sites: [Site; 2], fence: Option<Fence>) -> AgentCon
         id: spec.id.clone(),
         sites,
         active: spec.active.clone(),
+        site: spec.agent.site.clone(),
+        gives_up: spec.gives_up.as_ref().map(|gives_up| agent_config::GivesUp {
+            site: gives_up.site.clone(),
+            term: gives_up.term.unsigned_abs(),
+            attempt: gives_up.attempt.map_or(1, i32::unsigned_abs),
+            unfinished_scan: gives_up.unfinished_scan,
+        }),
+        revisions: match spec.revisions {
+            Revisions::Independent => agent_config::Revisions::Independent,
+            Revisions::Rising => agent_config::Revisions::Rising,
+        },
+        last_active: desired.last_active.clone(),
         agreed_term: desired.agreed_term,
         mappings: spec.mappings.iter().map(|mapping| mapping.prefixes.clone()).collect(),
         ignore: spec.ignore.clone(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
-use quorate_api::condition::{INITIAL_SYNC_COMPLETE, READY, STALLED, VERIFIED};
+use quorate_api::condition::{INITIAL_SYNC_COMPLETE, READY, STALLED, VERIFIED, is_true};
 use quorate_api::mirror::{EtcdMirror, EtcdMirrorStatus};
 use quorate_api::reason::Reason;
 use quorate_plan::names;
@@ -30,7 +30,7 @@ use crate::write::{ApplyError, Notes, refusal};
 
 /// Interval at which the agent is asked while nothing happens.
 const QUIET: Duration = Duration::from_secs(5);
-/// Interval while the agent starts, or while the sites are switched.
+/// Interval while the agent starts, or while the sites are switched or one is given up.
 const BUSY: Duration = Duration::from_secs(1);
 
 impl Kind for EtcdMirror {
@@ -68,7 +68,9 @@ impl Kind for EtcdMirror {
         if let (Some(was), Some(is)) = (&before.source, &after.source)
             && was != is
         {
-            notes.push((Reason::Switched, format!("{is} is active, and {was} follows it")));
+            let is_lost = after.sites.iter().any(|site| site.name == *was && !site.reachable);
+            let old = if is_lost { "does not answer" } else { "follows it" };
+            notes.push((Reason::Switched, format!("{is} is active, and {was} {old}")));
         }
         if let Some(resync) = after.last_resync.as_ref().filter(|_| before.last_resync != after.last_resync) {
             let (puts, deletes) = (resync.puts, resync.deletes);
@@ -115,14 +117,19 @@ async fn pass(context: &Context, object: &EtcdMirror, scope: Option<&str>) -> Re
     }
     let after = status::status(&before, &desired, &observed, &plan, context.now());
     measure(context, object, &after, Some((&desired, &observed)));
-    let pause = pause(&after);
+    let pause = pause(&desired, &after);
     write_status(context, object, after).await?;
     Ok(if applied? { Pass::Again } else { Pass::Done(Action::Wait(pause)) })
 }
 
-fn pause(status: &EtcdMirrorStatus) -> Duration {
+fn pause(desired: &Desired, status: &EtcdMirrorStatus) -> Duration {
     let moves = ["Starting", "Switching"].map(Some);
-    if moves.contains(&status.phase.as_deref()) { BUSY } else { QUIET }
+    let gives_up = desired.spec.gives_up.as_ref().is_some_and(|gives_up| Some(gives_up.term) == status.term);
+    if moves.contains(&status.phase.as_deref()) || (gives_up && !is_true(&status.conditions, STALLED)) {
+        BUSY
+    } else {
+        QUIET
+    }
 }
 
 fn measure(

@@ -3,14 +3,15 @@
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::condition;
 use quorate_api::condition::{
-    HISTORY_RISK, IN_SYNC, INITIAL_SYNC_COMPLETE, PAUSED, READY, RECONCILING, SOURCE_REACHABLE, STALLED,
-    Statement, TARGET_REACHABLE, VERIFIED,
+    CERTIFICATES_VALID, HISTORY_RISK, IN_SYNC, INITIAL_SYNC_COMPLETE, PAUSED, READY, RECONCILING,
+    SOURCE_REACHABLE, STALLED, SWITCHOVER_READY, Statement, TARGET_REACHABLE, VERIFIED,
 };
 use quorate_api::mirror::{
-    EtcdMirror, EtcdMirrorStatus, LagStatus, MirrorState, PlanStatus, RequestsDone, ResyncStatus, SiteStatus,
-    SwitchStatus, SwitchStepStatus, VerificationStatus,
+    EtcdMirror, EtcdMirrorStatus, GivesUp, LagStatus, MirrorState, PatternStatus, PlanStatus, RequestsDone,
+    ResyncStatus, SiteStatus, SwitchStatus, SwitchStepStatus, VerificationStatus,
 };
 use quorate_api::reason::Reason;
+use quorate_mirror::agent::ignored::likely_mistake;
 use quorate_mirror::agent::status::{
     AgentPhase, AgentStatus, ProblemReason, Switch, SwitchResult, Verification,
 };
@@ -18,6 +19,7 @@ use quorate_mirror::agent::status::{
 use super::desired::Desired;
 use super::observed::Observed;
 use super::plan::{MirrorFinding, Plan, active};
+use super::readiness;
 
 /// Minimum interval between writes that only update numbers.
 const NUMBERS_PAUSE: SignedDuration = SignedDuration::from_secs(10);
@@ -48,6 +50,7 @@ pub fn status(
     if let Some(agent) = answered(observed) {
         numbers(&mut status, agent, now);
     }
+    status.ignored = ignored(desired, before, answered(observed));
     let agreed = inputs.agent.and_then(|agent| agent.agreed_term(&desired.spec.active));
     status.agreed_term = agreed.and_then(|term| i64::try_from(term).ok()).or(status.agreed_term);
     status.requests_done = Some(done(&status, desired, answered(observed)));
@@ -59,14 +62,28 @@ pub fn status(
 
 /// The requests that are done. `status` has the active site.
 fn done(status: &EtcdMirrorStatus, desired: &Desired, agent: Option<&AgentStatus>) -> RequestsDone {
-    let RequestsDone { verify, resync, writers_stopped } = desired.done.clone();
+    let RequestsDone { verify, resync, writers_stopped, committed } = desired.done.clone();
     let by_agent = agent.map(|agent| agent.done.clone()).unwrap_or_default();
     let is_active = status.term.is_some() && status.source.as_ref() == Some(&desired.spec.active);
     RequestsDone {
         verify: by_agent.verify.or(verify),
         resync: by_agent.resync.or(resync),
         writers_stopped: desired.fence_is_left_over && (writers_stopped || is_active),
+        committed,
     }
+}
+
+/// What each pattern matches. The last count stays until the agent has a new one.
+fn ignored(desired: &Desired, before: &EtcdMirrorStatus, agent: Option<&AgentStatus>) -> Vec<PatternStatus> {
+    let status = |pattern: &String| {
+        let earlier = || before.ignored.iter().find(|earlier| earlier.pattern == *pattern)?.keys;
+        PatternStatus {
+            pattern: pattern.clone(),
+            keys: agent.and_then(|agent| agent.ignored.get(pattern).copied()).map(count).or_else(earlier),
+            warning: likely_mistake(pattern).map(|mistake| format!("It {mistake}.")),
+        }
+    };
+    desired.spec.ignore.iter().map(status).collect()
 }
 
 /// The status of an EtcdMirror with an invalid spec. A running agent continues with the previous spec.
@@ -98,14 +115,16 @@ pub fn differs(before: &EtcdMirrorStatus, after: &EtcdMirrorStatus, now: Timesta
         let mut status = status.clone();
         (status.checkpoint, status.lag, status.measured_at) = (None, None, None);
         // The progress of a scan is only a number; its end is visible in the conditions.
-        status.synced = None;
+        (status.synced, status.revision_gap) = (None, None);
         status
     };
     if still(before) != still(after) {
         return true;
     }
-    let moved =
-        (&before.checkpoint, &before.lag, &before.synced) != (&after.checkpoint, &after.lag, &after.synced);
+    let numbers = |status: &EtcdMirrorStatus| {
+        (status.checkpoint, status.lag.clone(), status.synced.clone(), status.revision_gap)
+    };
+    let moved = numbers(before) != numbers(after);
     let last = before.measured_at.as_ref().and_then(|time| time.parse::<Timestamp>().ok());
     moved && last.is_none_or(|last| now.duration_since(last) >= NUMBERS_PAUSE)
 }
@@ -121,6 +140,17 @@ fn answer<'a>(observed: &'a Observed, plan: &Plan) -> Option<&'a AgentStatus> {
 }
 
 fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
+    if agent.term.is_some_and(|term| status.term.is_some_and(|before| before != count(term))) {
+        // It was a revision of the other site.
+        status.checkpoint = None;
+    }
+    (status.observes, status.revision_gap) = (agent.observes, agent.revision_gap);
+    status.failover = agent.failover.as_ref().map(|failover| GivesUp {
+        site: failover.site.clone(),
+        term: count(failover.term),
+        attempt: i32::try_from(failover.attempt).ok().filter(|attempt| *attempt > 1),
+        unfinished_scan: failover.unfinished_scan,
+    });
     status.term = agent.term.and_then(|term| i64::try_from(term).ok()).or(status.term);
     status.checkpoint = agent.checkpoint_revision.or(status.checkpoint);
     status.lag = Some(LagStatus { revisions: agent.lag_revisions, time: agent.lag_seconds.map(age) });
@@ -266,7 +296,22 @@ impl StatusInputs<'_> {
     /// The problem that the agent reports, and whether it is temporary.
     fn problem(&self) -> Option<(bool, Reason, String)> {
         let problem = self.agent?.problem.as_ref()?;
-        Some((problem.reason.may_pass(), api_reason(problem.reason), problem.message.clone()))
+        let message = match self.failover().filter(|_| problem.reason != ProblemReason::FailoverRefused) {
+            Some(failover) => format!("{}. {failover}", problem.message.trim_end_matches('.')),
+            None => problem.message.clone(),
+        };
+        Some((problem.reason.may_pass(), api_reason(problem.reason), message))
+    }
+
+    /// How to go on without a site.
+    fn failover(&self) -> Option<String> {
+        let failover = self.agent?.failover.as_ref()?;
+        let (lost, remaining) = (&failover.site, &self.desired.other(&failover.site).name);
+        Some(format!(
+            "To go on at {remaining} without {lost}, commit `active: {remaining}` and `{failover}`, or run: kubectl quorate \
+             mirror switch {} --gives-up {lost}. Writes that only {lost} has will be missing.",
+            self.desired.name
+        ))
     }
 
     /// The reason why the agent does not copy.
@@ -345,7 +390,7 @@ fn reason_and_message(finding: &MirrorFinding) -> (Reason, String) {
 }
 
 /// The reason in the API for a problem of the agent.
-fn api_reason(reason: ProblemReason) -> Reason {
+pub(super) fn api_reason(reason: ProblemReason) -> Reason {
     match reason {
         ProblemReason::SameCluster => Reason::SameCluster,
         ProblemReason::MappingInvalid => Reason::MappingInvalid,
@@ -377,6 +422,10 @@ fn api_reason(reason: ProblemReason) -> Reason {
         ProblemReason::SiteReturned => Reason::SiteReturned,
         ProblemReason::AnotherAgent => Reason::AnotherAgent,
         ProblemReason::ForeignWrites => Reason::ForeignWrites,
+        ProblemReason::FailoverRefused => Reason::FailoverRefused,
+        ProblemReason::SiteGivenUp => Reason::SiteGivenUp,
+        ProblemReason::PairIncomplete => Reason::PairIncomplete,
+        ProblemReason::EndpointsDisagree => Reason::EndpointsDisagree,
     }
 }
 
@@ -396,6 +445,9 @@ fn statements(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement
     statements.extend(reachable(before, inputs));
     statements.extend(comparison(before, inputs));
     statements.extend(history(inputs));
+    let ready = statements.iter().find(|statement| statement.type_ == READY);
+    statements.push(readiness::switchover(inputs.desired, inputs.agent, ready));
+    statements.extend(readiness::certificates(inputs.desired, inputs.observed));
     statements.extend(progress(inputs, &statements));
     statements
 }
@@ -503,6 +555,10 @@ fn reachable(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement>
 
 fn comparison(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Statement> {
     let Some(agent) = inputs.agent else { return kept(before, VERIFIED) };
+    if agent.observes {
+        // The agent that copies compares.
+        return None;
+    }
     let Some(last) = &agent.verification else {
         return kept(before, VERIFIED).or_else(|| {
             let message = format!(
@@ -585,6 +641,11 @@ fn worst(statements: &[Statement]) -> Option<&Statement> {
         .or_else(|| of(READY).filter(|ready| !ready.status))
         .or_else(|| of(VERIFIED).filter(|verified| verified.reason == Reason::MismatchFound))
         .or_else(|| of(HISTORY_RISK))
+        .or_else(|| of(CERTIFICATES_VALID).filter(|valid| !valid.status))
+        .or_else(|| {
+            of(SWITCHOVER_READY)
+                .filter(|ready| [Reason::FenceRefused, Reason::SwitchRefused].contains(&ready.reason))
+        })
 }
 
 #[cfg(test)]

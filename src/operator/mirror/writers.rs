@@ -21,7 +21,7 @@ pub const COMMAND: &str = "quorate-cli";
 const LOST: [&str; 2] = ["ancient-changes", "before-first-apply"];
 /// Paths of these fields in an entry of `managedFields`.
 const FENCE: &str = "/fieldsV1/f:spec/f:fence/f:mode";
-const ACTIVE: &str = "/fieldsV1/f:spec/f:active";
+pub(super) const ACTIVE: &str = "/fieldsV1/f:spec/f:active";
 
 /// The annotation's value. It confirms stopped writers for the switch that this generation of the spec requests and
 /// that ends this term.
@@ -77,7 +77,7 @@ fn is_of_this_switch(object: &EtcdMirror) -> bool {
 }
 
 /// The records of which client wrote which fields.
-fn entries(object: &EtcdMirror) -> Vec<Value> {
+pub(super) fn entries(object: &EtcdMirror) -> Vec<Value> {
     let entries = object.managed_fields().iter().map(serde_json::to_value);
     entries.filter_map(Result::ok).collect()
 }

@@ -7,9 +7,9 @@ use quorate_client::users::Admin;
 use quorate_etcd::ClusterId;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::survey::Silence;
-use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences};
+use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, PermissionKind, Range};
 use quorate_mirror::keyspace::OWN_KEYS;
-use quorate_mirror::switchover::fenced_keys::fences;
+use quorate_mirror::switchover::fenced_keys::{Correction, corrections, fences};
 use quorate_plan::users::changes::{Wanted, owned, read_only, removal, replacement, update};
 use quorate_plan::users::status::InEtcd;
 
@@ -105,6 +105,7 @@ impl Known {
         }
         let is_enforced = !wanted.is_empty() && admin.is_auth_on().await?;
         let store = admin.read(&wanted.keys().cloned().collect()).await?;
+        correct_fences(context, (&admin, members.cluster_id), &store, (wanted, kept)).await?;
         let session = Session { context, fenced: members.fenced(&admin).await?, admin, store, is_enforced };
 
         let unwanted =
@@ -146,6 +147,28 @@ impl Known {
         self.members = Some(members);
         Ok(states)
     }
+}
+
+/// Removes from the mirrors' fences what Quorate's users may no longer write, because a fence gives back all that it lists.
+async fn correct_fences(
+    context: &Context,
+    (admin, cluster): (&Admin, ClusterId),
+    store: &AuthStore,
+    (wanted, kept): (&BTreeMap<String, Wanted>, &BTreeSet<String>),
+) -> Result<(), Silence> {
+    let is_withdrawn = |role: &str, range: &Range| {
+        let mut grants = wanted.get(role).into_iter().flat_map(|wanted| &wanted.grants);
+        owned(store).any(|name| name == role)
+            && !kept.contains(role)
+            && !grants.any(|grant| grant.range == *range && grant.kind != PermissionKind::Read)
+    };
+    for Correction { key, stored, corrected } in
+        corrections(&admin.keys(cluster, OWN_KEYS).await?, is_withdrawn)
+    {
+        context.may_write().map_err(|error| error.to_string())?;
+        admin.replace(&key, &stored, &corrected).await?;
+    }
+    Ok(())
 }
 
 impl Session<'_> {

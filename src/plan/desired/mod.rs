@@ -263,6 +263,11 @@ impl Desired {
         names
     }
 
+    /// The URL that members advertise beside their own.
+    pub fn advertise(&self) -> Option<&str> {
+        self.spec.access.as_ref()?.advertise.as_deref()
+    }
+
     pub fn aliases(&self) -> &[Alias] {
         self.spec.access.as_ref().map_or(&[], |access| &access.aliases)
     }

@@ -34,6 +34,7 @@ fn settings(desired: &Desired) -> Value {
         ("quota", json!(desired.quota_bytes)),
         ("compaction", json!(desired.compaction())),
         ("plainClients", json!(desired.plain_clients().then_some(true))),
+        ("advertise", json!(desired.advertise())),
         ("peerPorts", json!(ports)),
         ("jwt", json!(spec.auth.jwt.as_ref().map(|jwt| [&jwt.secret_ref.name, &jwt.sign_method, &jwt.ttl]))),
         ("logLevel", json!(desired.log_level())),

@@ -319,6 +319,7 @@ fn arguments(desired: &Desired, member: &PodIdentity) -> Vec<String> {
         address: &desired.address(member.name),
         initial_cluster: member.initial,
         peer_url: &peer_url,
+        advertise: desired.advertise(),
         plain_clients: desired.plain_clients(),
         peer_ports: desired.peer_ports(),
         initial_state: member.state,

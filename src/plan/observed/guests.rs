@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use quorate_etcd::MemberId;
-use quorate_etcd::address::{Address, ClientIdentity, Login};
+use quorate_etcd::address::{Address, ClientIdentity, Login, own_client_url};
 use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::survey::{Answer, GuestMetrics, Inspection, ListedMember, Silence};
 
@@ -92,11 +92,10 @@ pub fn host(member: &ListedMember) -> String {
         .unwrap_or_default()
 }
 
-/// The client URL that leads to this member alone. It may also advertise a Service, and has none before its first start.
+/// The client URL that leads to this member alone. It has none before its first start.
 pub fn client_url(member: &ListedMember) -> Option<String> {
-    let is_own = |url: &&String| Address::of_url(url).is_some_and(|address| address.name == host(member));
     let guessed = || Some(format!("{}:{CLIENT_PORT}", member.peer_urls.first()?.rsplit_once(':')?.0));
-    member.client_urls.iter().find(is_own).or(member.client_urls.first()).cloned().or_else(guessed)
+    own_client_url(&member.peer_urls, &member.client_urls).cloned().or_else(guessed)
 }
 
 /// The name of a Pod behind a headless Service, such as `etcd-0.etcd-headless.db.svc.cluster.local`.

@@ -1,10 +1,9 @@
 //! The requests that bring one user and its role to what is wanted (U-2, U-4). They are sent in order, and after any number of them the
 //! same function finds the rest.
 
-use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, Grant, PermissionKind, Range};
-
-/// The role with this prefix marks the user and the role that follow it as Quorate's.
-const MARKER: &str = "quorate.dev/owns/";
+use quorate_etcd::users::{
+    AuthChange, AuthStore, Credential, Fences, Grant, MARKER, PermissionKind, Range, marked,
+};
 
 /// A user that should exist.
 #[derive(Clone, Debug)]
@@ -20,7 +19,7 @@ pub struct Taken;
 
 /// The users that Quorate has made.
 pub fn owned(store: &AuthStore) -> impl Iterator<Item = &str> {
-    store.roles.iter().filter_map(|role| role.strip_prefix(MARKER)).filter(|name| name.contains('/'))
+    marked(&store.roles)
 }
 
 /// Removes one of [`owned`]. Its access ends with the first request.

@@ -218,7 +218,7 @@ fn state(
                 (true, true) => (
                     Reason::Fenced,
                     format!(
-                        "The user {name} gets no permission to write mirrored keys until this site is active."
+                        "The user {name} gets no permission to write mirrored keys until this site is active. If the mirror is gone, lift its fence with kubectl quorate mirror unfence."
                     ),
                 ),
                 (true, false) => (Reason::Healthy, format!("The user {name} has its permissions.")),

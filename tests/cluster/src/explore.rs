@@ -8,11 +8,12 @@ use crate::tally::Tally;
 use crate::{process, workspace};
 
 /// The test target and the filter of each search.
-const SEARCHES: [(&str, &str); 4] = [
+const SEARCHES: [(&str, &str); 5] = [
     ("world", "search::no_schedule"),
     ("world", "contents::no_schedule"),
     ("world", "guests::no_handover"),
     ("model", "no_history"),
+    ("model", "sites::no_history"),
 ];
 /// The time that a search may need beyond its own limit, to shrink what it has found.
 const BESIDES: Duration = Duration::from_mins(30);

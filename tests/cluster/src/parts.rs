@@ -25,6 +25,9 @@ pub(crate) const CLIENTS: &str = "users::clients::";
 /// These need Prometheus.
 pub(crate) const DASHBOARDS: &str = "diagnosis::dashboards::";
 
+/// These need two Kubernetes clusters.
+pub(crate) const SITES: &str = "sites::";
+
 /// These need Docker and kind.
 pub(crate) const INSTALLATION: &str = "installation::";
 
@@ -42,7 +45,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "thorough-stories",
-        shows: "all stories but those of buckets, addons, clients, dashboards and installation, on Kubernetes 1.34 with IPv6 and on 1.36; the operator uses each of \
+        shows: "all stories but those of buckets, addons, clients, dashboards, installation and sites, on Kubernetes 1.34 with IPv6 and on 1.36; the operator uses each of \
                 its permissions; the demo",
         run: Run::ThoroughStories,
         variables: &[],
@@ -104,6 +107,14 @@ pub(crate) const PARTS: &[Part] = &[
         run: Run::Installation,
         variables: &[],
         minutes: 90,
+    },
+    Part {
+        name: "sites",
+        shows: "a mirror pair in two Kubernetes clusters: either is switched off while copying and in each step of a switchover, one \
+                commit recovers, and the returned site lists what was missing",
+        run: Run::Stories(SITES),
+        variables: &[],
+        minutes: 60,
     },
     Part {
         name: "quiet-clusters",
@@ -294,6 +305,9 @@ impl Part {
                 let root = setup::for_a_cluster()?;
                 let mut plan = Plan::one_at_a_time("full", filter, keep, deadline)?;
                 plan.variables.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+                if filter == SITES {
+                    plan.other_site = Some(Stage::cluster("other", Kind::default(), Extent::Tests)?);
+                }
                 if filter == ADDONS {
                     plan.variables
                         .push(("QUORATE_ADDONS".to_owned(), programs::addons()?.display().to_string()));

@@ -46,7 +46,7 @@ pub(crate) enum Extent {
     Tests,
     /// Those, kind, and what its nodes need besides Kubernetes.
     Kind,
-    /// What tests need that run without a cluster: every etcd, Helm, promtool and kube-apiserver.
+    /// What tests need that run without a cluster: every etcd, Helm, promtool, kube-apiserver and an informer.
     WithoutCluster,
 }
 
@@ -122,6 +122,14 @@ const MODULES: &[Module] = &[
     },
     // After Kubernetes, and its go.mod names the same versions of their libraries: Go has compiled them by then.
     Module { name: "coredns", apart: false, packages: &["."], flags: SMALL, c: false, extents: CLUSTER },
+    Module {
+        name: "informer",
+        apart: false,
+        packages: &["."],
+        flags: SMALL,
+        c: false,
+        extents: &[Extent::WithoutCluster],
+    },
     Module {
         name: "helm",
         apart: false,

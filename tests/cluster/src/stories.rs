@@ -40,6 +40,8 @@ pub(crate) struct Plan {
     pub(crate) image: PathBuf,
     /// They run at the same time.
     pub(crate) stages: Vec<Stage>,
+    /// A second cluster for the stories, as another site.
+    pub(crate) other_site: Option<Blueprint>,
     pub(crate) threads: u8,
     /// Further arguments for the test harness.
     pub(crate) arguments: Vec<String>,
@@ -85,6 +87,7 @@ impl Plan {
             image: images::quorate(&built)?,
             quorate: built.quorate,
             stages: Vec::new(),
+            other_site: None,
             threads: THREADS,
             arguments: Vec::new(),
             variables: Vec::new(),
@@ -107,8 +110,10 @@ impl Plan {
 
     /// Starts the clusters, runs the stories and removes the clusters, as root.
     pub(crate) fn run(&self, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
-        let names: Vec<&str> = self.stages.iter().map(|stage| stage.blueprint.name.as_str()).collect();
+        let blueprints = self.stages.iter().map(|stage| &stage.blueprint).chain(&self.other_site);
+        let names: Vec<&str> = blueprints.map(|blueprint| blueprint.name.as_str()).collect();
         cleaning_up(&names, self.keep, tally, |tally| {
+            self.other_site.as_ref().map(|other| self.up(other, tally)).transpose()?;
             let clusters: Vec<Cluster> =
                 self.stages.iter().map(|stage| self.up(&stage.blueprint, tally)).collect::<Result<_>>()?;
             let steps = self.stages.iter().zip(&clusters);
@@ -166,6 +171,10 @@ impl Plan {
                 .env("QUORATE_CLUSTER", &cluster.name)
                 .env("QUORATE_CLUSTER_TOOL", &tool)
                 .env("PATH", format!("{programs}:{}:{path}", etcd.display()));
+            if let Some(other) = &self.other_site {
+                let kubeconfig = Cluster::existing(&other.name)?.kubeconfig();
+                command.env("QUORATE_OTHER_CLUSTER", &other.name).env("QUORATE_OTHER_KUBECONFIG", kubeconfig);
+            }
             commands.push((step, command));
         }
         let outcome = tally.steps_at_once(self.deadline, stop, &mut commands);

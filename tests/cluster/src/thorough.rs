@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::kubernetes::Kubernetes;
-use crate::parts::{ADDONS, BUCKETS, CLIENTS, DASHBOARDS, INSTALLATION};
+use crate::parts::{ADDONS, BUCKETS, CLIENTS, DASHBOARDS, INSTALLATION, SITES};
 use crate::programs::{self, Extent};
 use crate::selection::Selection;
 use crate::state::Kind;
@@ -64,8 +64,14 @@ pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) ->
 /// The stories, on two clusters at the same time: where one waits for something, the other uses the processors.
 pub(crate) fn stories(keep: bool, deadline: Duration) -> Result<Plan> {
     let mut plan = Plan::build(keep, deadline)?;
-    let all =
-        Selection::list(&plan.program)?.except(&[ADDONS, BUCKETS, CLIENTS, DASHBOARDS, INSTALLATION])?;
+    let all = Selection::list(&plan.program)?.except(&[
+        ADDONS,
+        BUCKETS,
+        CLIENTS,
+        DASHBOARDS,
+        INSTALLATION,
+        SITES,
+    ])?;
     let (some, others) = (all.only(&STRICT)?, all.except(&STRICT)?);
     let strict = Kind {
         strict_owners: true,

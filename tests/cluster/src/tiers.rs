@@ -37,6 +37,7 @@ pub(crate) const TESTS: &[Tests] = &[
             "mirror::judge::",
             "mirror::keys::",
             "mirror::kills::kills_at_any_moment",
+            "mirror::sites::a_lost_site_is_given_up",
             "mirror::switch::sites_are_switched_under_load",
         ],
         except: &[

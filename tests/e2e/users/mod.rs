@@ -98,16 +98,13 @@ async fn users_at_both_sites_of_a_mirror_leave_its_fence_closed() {
         };
         for cluster in ["main", "second"] {
             until(story, cluster, "Healthy").await;
-            // Otherwise the fence would have to name this role, too.
-            root(story, cluster).await.unwrap().user_delete(format!("{cluster}-client")).await.unwrap();
         }
         assert!(writes("main", "main").await);
-        let roles = ["main", "second", "late"].map(|name| format!("{}/{name}", story.namespace));
         let root_of = |site: &str, cluster: &str| json!({"site": site, "tlsSecretRef": {"name": format!("{cluster}-operator")}});
         let mirror = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdMirror", "metadata": {"name": "pair"}, "spec": {
             "sites": [{"name": "a", "clusterRef": {"name": "main"}}, {"name": "b", "clusterRef": {"name": "second"}}],
             "active": "a",
-            "fence": {"roles": roles, "root": [root_of("a", "main"), root_of("b", "second")]},
+            "fence": {"root": [root_of("a", "main"), root_of("b", "second")]},
         }});
         let switch = "kubectl wait em/pair --for=condition=Ready --timeout=4m; quorate mirror switch pair --wait";
         shell(story, &format!("echo '{mirror}' | kubectl apply -f -; {switch}")).await;
@@ -117,6 +114,16 @@ async fn users_at_both_sites_of_a_mirror_leave_its_fence_closed() {
             assert!(!writes("main", user).await, "{user} writes behind the fence");
         }
         assert!(writes("second", "second").await);
+        let mut shared = client(story, "main", &secret(story, "main-client").await.unwrap()).await.unwrap();
+        assert!(!is_permitted(shared.put("/app/key", "1", None).await), "the client Secret writes behind the fence");
+        // A permission that is withdrawn behind the fence must not come back with the others.
+        let mut narrower = user("main");
+        narrower["permissions"] = json!([{"prefix": "/app/k"}]);
+        apply(story, story, "main", narrower).await;
+        until(story, "main", "Fenced").await;
+        let fence = root(story, "main").await.unwrap().get("/__quorate/mirror/default/fence", None).await.unwrap();
+        let fence = fence.kvs()[0].value_str().unwrap();
+        assert!(fence.contains("main-client") && !fence.contains(&format!("{}/main", story.namespace)), "{fence}");
         shell(story, switch).await;
         for user in ["late", "main"] {
             until(story, user, "Healthy").await;
@@ -124,6 +131,8 @@ async fn users_at_both_sites_of_a_mirror_leave_its_fence_closed() {
         }
         until(story, "second", "Fenced").await;
         assert!(!writes("second", "second").await);
+        shell(story, "if quorate mirror unfence second; then exit 1; fi; kubectl delete em pair; (quorate doctor second --interval=1s || true) | grep Fenced; quorate mirror unfence second").await;
+        assert!(writes("second", "second").await, "the fence has outlived its mirror");
     })
     .await;
 }

@@ -19,7 +19,7 @@
 //! | 22, 23 | tokens, passwords, certificates | `access` |
 //! | 24, 25 | half-open connections, long silence, members that are gone | `links` |
 //! | 27 | leases that are the same on both sides | `leases` |
-//! | 28, 29 | switches and promotions | `agent` |
+//! | 28, 29 | switches and promotions; two agents, and the loss of a site | `agent`, `switch`, `sites` |
 //! | 31 | both directions, a chain, a circle | `directions`; of EtcdMirrors: `mirror_plan` |
 //! | 34 | releases that do something differently | `releases` |
 //! | 37 | seeded schedules against a model | `model` |
@@ -36,6 +36,7 @@ mod directions;
 mod foreign;
 mod history;
 mod incident;
+mod informer;
 mod judge;
 mod keys;
 mod kills;
@@ -45,6 +46,7 @@ mod links;
 mod releases;
 mod restored;
 mod scans;
+mod sites;
 mod switch;
 
 use std::fs;

@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, Error, Permission, PutOptions};
-use quorate_mirror::agent::config::{AgentConfig, CredentialFiles, Fence, RunState};
+use quorate_mirror::agent::config::{AgentConfig, CredentialFiles, Fence, Revisions, RunState};
 use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
 use quorate_mirror::client::changes::changes;
 use quorate_mirror::client::connect::{Access, UserName};
@@ -46,7 +46,7 @@ async fn guard(side: &mut Side) {
 }
 
 /// Both sides with auth, and an agent's file with a fence of roles.
-async fn guarded() -> (Pair, File) {
+pub(super) async fn guarded() -> (Pair, File) {
     let settings = || Settings::of("3.6");
     let mut pair = Pair::start(settings(), settings()).await;
     pair.source.etcd.fill("/k/", 200, 10).await;
@@ -85,16 +85,16 @@ async fn written(client: &mut Client, key: &[u8]) -> bool {
 }
 
 /// Whether an application may write to a side.
-async fn may_write(side: &Side, key: &str) -> bool {
+pub(super) async fn may_write(side: &Side, key: &str) -> bool {
     written(&mut side.etcd.client_as(WRITERS).await, key.as_bytes()).await
 }
 
 /// An application that writes new keys to a site.
-struct Application(JoinHandle<BTreeSet<Vec<u8>>>);
+pub(super) struct Application(JoinHandle<BTreeSet<Vec<u8>>>);
 
 impl Application {
     /// Writes until it is denied.
-    async fn writing(side: &Side, name: &'static str) -> Self {
+    pub(super) async fn writing(side: &Side, name: &'static str) -> Self {
         let mut client = side.etcd.client_as(WRITERS).await;
         Self(tokio::spawn(async move {
             let mut acknowledged = BTreeSet::new();
@@ -110,13 +110,13 @@ impl Application {
     }
 
     /// The keys that were acknowledged before it was denied.
-    async fn denied(self) -> BTreeSet<Vec<u8>> {
+    pub(super) async fn denied(self) -> BTreeSet<Vec<u8>> {
         until("the application is denied", async || self.0.is_finished()).await;
         self.0.await.unwrap()
     }
 }
 
-fn follows(active: &'static str) -> impl Fn(&AgentStatus) -> bool {
+pub(super) fn follows(active: &'static str) -> impl Fn(&AgentStatus) -> bool {
     move |status| {
         status.phase == AgentPhase::Streaming
             && status.active.as_deref() == Some(active)
@@ -125,7 +125,7 @@ fn follows(active: &'static str) -> impl Fn(&AgentStatus) -> bool {
 }
 
 /// One of the mirror's own keys. etcd may also refuse a read while permissions change.
-async fn own(side: &Side, name: &str) -> Option<Vec<u8>> {
+pub(super) async fn own(side: &Side, name: &str) -> Option<Vec<u8>> {
     let key = MirrorId::new("default").unwrap().key(name);
     for _ in 0..TRIES {
         match side.client().await.get(key.clone(), None).await {
@@ -139,7 +139,7 @@ async fn own(side: &Side, name: &str) -> Option<Vec<u8>> {
     panic!("a read is never answered");
 }
 
-async fn has_all(side: &Side, acknowledged: &BTreeSet<Vec<u8>>) {
+pub(super) async fn has_all(side: &Side, acknowledged: &BTreeSet<Vec<u8>>) {
     let there = held(side, "/k/").await;
     let lost: Vec<_> = acknowledged.iter().filter(|key| !there.contains_key(*key)).collect();
     assert!(lost.is_empty(), "{} of {} acknowledged writes are lost", lost.len(), acknowledged.len());
@@ -514,7 +514,7 @@ fn by_flags(pair: &Pair, file: &File) -> Mirror {
     Mirror::start(&pair.source, &pair.target, &flags)
 }
 
-fn mirror(pair: &Pair, file: &File, verb: &str) -> Output {
+pub(super) fn mirror(pair: &Pair, file: &File, verb: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     command.args(["mirror", verb, "--target", &pair.target.endpoints(), "--target-user", "mirror"]);
     command.args(["--target-password-file", &file.secret("command.password", "mirror")]);
@@ -669,6 +669,7 @@ fn writers(etcd: &Etcd, secrets: &TempDir) -> Writers {
         root: access(Some((UserName::Said("root".to_owned()), password))),
         own: access(None),
         roles: vec![WRITERS.to_owned()],
+        client_role: None,
         spans: vec![Span::of_prefix(b"/k/")],
     }
 }
@@ -754,14 +755,25 @@ fn many() -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs etcd"]
 async fn writers_wait_only_for_what_has_changed_since_the_comparison() {
+    time_switches(Revisions::Independent, if super::full() { (10, 10) } else { (2, 1) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn writers_wait_only_for_the_last_revisions_that_are_added() {
+    time_switches(Revisions::Rising, (if super::full() { 10 } else { 2 }, 0)).await;
+}
+
+/// Switches so often from a current source, and then so often from one that reports an old release.
+async fn time_switches(revisions: Revisions, (current, old): (usize, usize)) {
     let (pair, mut file) = guarded().await;
+    file.change(|config| config.revisions = revisions);
     pair.source.etcd.fill("/k/many/", many(), 100).await;
     let agent = Mirror::by_file(&file.path());
     level(&pair.source, &pair.target).await;
     let version = pair.source.client().await.status().await.unwrap().version().to_owned().leak();
     // The agent is at the first site.
     pair.target.distance(Duration::from_millis(30));
-    let (current, old): (usize, usize) = if super::full() { (10, 10) } else { (2, 1) };
     let mut times: Vec<Duration> = Vec::new();
     for round in 0..current + old {
         let (from, to, name) = if round % 2 == 0 {
@@ -777,7 +789,7 @@ async fn writers_wait_only_for_what_has_changed_since_the_comparison() {
         }
         level(from, to).await;
         let application = Application::writing(from, format!("round {round}").leak()).await;
-        file.change(|config| config.active = name.to_owned());
+        file.change(|config| name.clone_into(&mut config.active));
         let acknowledged = application.denied().await;
         let begun = Instant::now();
         until("writers are let in", async || may_write(to, "/k/let in").await).await;
@@ -793,11 +805,14 @@ async fn writers_wait_only_for_what_has_changed_since_the_comparison() {
     }
     let (of_current, of_old) = times.split_at_mut(current);
     for (release, times) in [("3.6", of_current), ("3.4.23", of_old)] {
+        if times.is_empty() {
+            continue;
+        }
         times.sort_unstable();
         let (keys, count) = (many(), times.len());
         let (median, worst) = ((times[(count - 1) / 2] + times[count / 2]) / 2, times[count - 1]);
         println!(
-            "measured: {count} switches of {keys} keys from {release}: median {median:.2?}, worst {worst:.2?}"
+            "measured: {count} switches of {keys} keys from {release}, {revisions:?}: median {median:.2?}, worst {worst:.2?}"
         );
     }
 }

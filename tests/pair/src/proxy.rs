@@ -141,7 +141,12 @@ impl Proxy {
     /// Starts a proxy for a server, at the server's own IP with another port, so that its certificate is valid here,
     /// too.
     pub fn to(server: SocketAddr) -> io::Result<Self> {
-        let listener = std::net::TcpListener::bind((server.ip(), 0))?;
+        Self::at(server.ip(), server)
+    }
+
+    /// Starts a proxy at another IP of this machine.
+    pub fn at(ip: std::net::IpAddr, server: SocketAddr) -> io::Result<Self> {
+        let listener = std::net::TcpListener::bind((ip, 0))?;
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         let shared = Arc::new(Shared::new(server));

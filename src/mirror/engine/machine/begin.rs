@@ -346,7 +346,7 @@ impl Machine {
 
 /// The key `site` of one side before the first switch.
 fn first_site(role: SiteRole, term: u64, peer: ClusterId, handled_active: String) -> SiteRecord {
-    SiteRecord { term, role, peer: peer.to_string(), handled_active }
+    SiteRecord::new(term, role, peer.to_string(), handled_active)
 }
 
 /// The same scan from the beginning.

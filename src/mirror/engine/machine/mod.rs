@@ -38,6 +38,7 @@ use crate::store::checkpoint::{Checkpoint, Claims, Owner, Position, Role, SiteRe
 
 /// Settings of one run.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct RunSettings {
     /// The mirror's ID.
     pub id: MirrorId,
@@ -61,6 +62,8 @@ pub struct RunSettings {
     pub active: Option<String>,
     /// Whether to repair other clients' writes to mirrored keys in the target.
     pub repair: bool,
+    /// Whether another agent reads the lag from the checkpoint. Then that follows every revision of the source.
+    pub observed: bool,
 }
 
 /// When a run stops.

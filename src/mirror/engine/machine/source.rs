@@ -84,7 +84,7 @@ impl Machine {
                 if self.assembler.ready() && self.believes_progress() {
                     self.commands.push(Command::Progress);
                 }
-                self.checkpoint_when_quiet = self.others;
+                self.checkpoint_when_quiet = self.others || self.settings.observed;
             }
         }
     }

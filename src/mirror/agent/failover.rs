@@ -1,0 +1,171 @@
+//! Carries out the [duties](super::duty) that concern one site: a failover, and what the agent beside the active site must do
+//! when the other agent cannot.
+
+use std::time::{Duration, Instant};
+
+use super::config::{AgentConfig, Revisions};
+use super::duty::Records;
+use super::engine_settings::{site_access, strongest_access, writers};
+use super::next_action::kept_out;
+use super::run::{Agent, RECORDS_AGAIN, RunOutcome};
+use super::sites::{Reader, SILENCE, records};
+use super::status::{Problem, ProblemReason};
+use super::transitions::{ASK_FOLLOWER, let_expire, pair, raise, welcome};
+use crate::config::MirrorId;
+use crate::store::checkpoint::Opening;
+use crate::switchover::loss::{self, Unsent};
+use crate::switchover::permissions::{self, FenceError, Writers};
+use crate::switchover::revisions::MARGIN;
+use crate::switchover::steps::{KEPT_OUT, take_back};
+
+/// Pause between the attempts to read it.
+const ASK_AGAIN: Duration = Duration::from_millis(250);
+/// How long an observer leaves a fence to the agent that closed it, which gives up after [`KEPT_OUT`].
+const OVERDUE: Duration = KEPT_OUT.saturating_add(Duration::from_secs(5));
+
+impl Agent {
+    /// Reports a failed step, and waits before it is tried again.
+    pub(super) async fn retry(&self, done: Result<(), Problem>) -> RunOutcome {
+        if let Err(problem) = done {
+            tracing::error!(reason = %problem.reason, "{}", problem.message);
+            self.state().known.problem = Some(problem);
+            tokio::time::sleep(RECORDS_AGAIN).await;
+        }
+        self.state().known.switching = false;
+        RunOutcome::Again
+    }
+
+    /// Makes `site` the active one without the other, which has been silent since `asked`.
+    pub(super) async fn take_over(
+        &self,
+        config: &AgentConfig,
+        (site, term): (&str, u64),
+        asked: Instant,
+    ) -> Result<(), Problem> {
+        let lost = config.other(site);
+        let old = AgentConfig { active: lost.to_owned(), ..config.clone() };
+        let pair = pair(&old, site)?;
+        let (own, other) = (self.reading(site), self.reading(lost));
+        let Some(seen) = own.sight.records() else { return Ok(()) };
+        let mut reader = Reader::new(&pair.old, &pair.id);
+        while other.sight.is_lost() && asked.elapsed() < SILENCE {
+            tokio::time::sleep(ASK_AGAIN).await;
+            let read = tokio::time::timeout_at((asked + SILENCE).into(), reader.read(None)).await;
+            if read.is_ok_and(|reading| !reading.sight.is_lost()) {
+                return Ok(());
+            }
+        }
+        let copied = own.checkpoint.map_or(0, |stored| stored.position.revision());
+        let last = match (seen.is_active(), seen.unsent) {
+            (false, _) => Some(copied.max(seen.keys.site.peer_revision.unwrap_or(0))),
+            // No client has seen a revision of a follower that was never promoted.
+            (true, Some(_)) if term == seen.term() + 2 && other.sight.records().is_none() => None,
+            (true, _) => Some(own.revision.saturating_add(MARGIN)),
+        };
+        let above = last.filter(|_| config.revisions == Revisions::Rising);
+        let above = above.map(|last| last.max(other.revision).saturating_add(MARGIN));
+        self.begin_anew(lost, site);
+        self.step("Promote");
+        loss::take_over(&pair.new, &pair.id, &seen.keys.site, Opening { term, above }).await?;
+        let opened = self.open(config, site).await;
+        let missing = match records(&pair.new, &pair.id).await.filter(|_| !seen.is_active()) {
+            Some(Records { is_exact: true, .. }) => {
+                format!("its writes after revision {copied} are missing at {site}")
+            }
+            Some(_) => format!("a scan had not ended, so {site} has a mix of its old and new keys"),
+            None => format!("writes that it took while it was active are missing at {site}"),
+        };
+        let missing = format!("{lost} was given up: {missing}. They are listed if it returns.");
+        tracing::warn!("{site} is active in term {term}. {missing}");
+        self.finish(Some(missing));
+        opened
+    }
+
+    /// Lets writers into a site that has become active.
+    pub(super) async fn open(&self, config: &AgentConfig, site: &str) -> Result<(), Problem> {
+        let old = AgentConfig { active: config.other(site).to_owned(), ..config.clone() };
+        let pair = pair(&old, site)?;
+        raise(&old, &pair, site).await?;
+        let kept_out = welcome(&old, &pair, site).await;
+        let_expire(&pair, site).await;
+        self.state().known.problem = None;
+        kept_out.map_or(Ok(()), Err)
+    }
+
+    /// Records the refusal at each site that answers: the agent there must not withdraw its site in a later outage.
+    pub(super) async fn refuse(&self, config: &AgentConfig, id: &MirrorId) -> Result<(), Problem> {
+        let Some(gives_up) = &config.gives_up else { return Ok(()) };
+        if self.reading(&gives_up.site).sight.records().is_some()
+            && let Err(error) =
+                loss::refuse(&site_access(config, &gives_up.site), id, gives_up.term, gives_up.attempt).await
+        {
+            tracing::warn!("the refusal of givesUp was not recorded at {}: {error}", gives_up.site);
+        }
+        Ok(loss::refuse(
+            &site_access(config, config.other(&gives_up.site)),
+            id,
+            gives_up.term,
+            gives_up.attempt,
+        )
+        .await?)
+    }
+
+    pub(super) async fn rejoin(
+        &self,
+        config: &AgentConfig,
+        id: &MirrorId,
+        (site, term): (&str, u64),
+    ) -> Result<(), Problem> {
+        let reading = self.reading(site);
+        let Some(seen) = reading.sight.records().filter(|seen| !seen.is_active()) else { return Ok(()) };
+        Ok(loss::rejoin(&site_access(config, site), id, &seen.keys.site, term).await?)
+    }
+
+    /// Waits for the agent that closed the fence, and then lets the writers in if no promotion can follow.
+    pub(super) async fn lift(&self, config: &AgentConfig, site: &str, fenced_at: i64) -> Result<(), Problem> {
+        if self.reading(site).sight.records().is_none_or(|own| own.unsent != Some(Unsent::Lifting)) {
+            tokio::time::sleep(OVERDUE).await;
+        }
+        let old = AgentConfig { active: site.to_owned(), ..config.clone() };
+        let pair = pair(&old, config.other(site))?;
+        let no_root =
+            || kept_out(site, "this file has no fence with root's credentials to restore their permissions");
+        let root = writers(config, site)?.ok_or_else(no_root)?.root;
+        let follows = tokio::time::timeout(ASK_FOLLOWER, take_back(&pair)).await.ok().and_then(Result::ok);
+        if follows == Some(false)
+            || !loss::begin_lifting(&root, &pair.id, fenced_at, follows.is_some()).await?
+        {
+            return Ok(());
+        }
+        // From here on the duty changes by this agent's own writes.
+        self.state().known.switching = true;
+        permissions::give_back(&root, &pair.id).await.map_err(|error| kept_out(site, &error.to_string()))?;
+        tracing::warn!(
+            "writers of {site} have their permissions again: the switch that fenced them did not go on"
+        );
+        Ok(loss::forget(&root, &pair.id, "unsent").await?)
+    }
+}
+
+/// Keeps writers out of a site that must not be written to, if the file has a fence of roles.
+pub(super) async fn withdraw(config: &AgentConfig, id: &MirrorId, site: &str) -> Result<(), Problem> {
+    let failed = |problem: Problem| Problem {
+        reason: ProblemReason::FenceRefused,
+        message: format!(
+            "Writers can still write to {site}, which is no longer active: {}. Stop them. The agent keeps retrying.",
+            problem.message
+        ),
+    };
+    let writers: Option<Writers> = writers(config, site).map_err(failed)?;
+    // Otherwise this fence would look like that of a switch which can be cancelled.
+    loss::forget(&strongest_access(config, site), id, "unsent")
+        .await
+        .map_err(|error| failed(error.into()))?;
+    let Some(writers) = writers else { return Ok(()) };
+    let mut fenced = permissions::fence(&writers).await;
+    // Both agents of a pair fence it at the same moment. The second try finds the other one's record.
+    if matches!(fenced, Err(FenceError::Failed(_))) {
+        fenced = permissions::fence(&writers).await;
+    }
+    fenced.map_err(|error| failed(error.into()))
+}

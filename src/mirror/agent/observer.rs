@@ -1,0 +1,228 @@
+//! The agent beside the active site of a pair. It writes nothing, and reports the mirror from both sites' records.
+
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use super::config::AgentConfig;
+use super::duty::{Records, Sight, Situation};
+use super::engine_settings::run_request;
+use super::next_action::unknown;
+use super::report::Observation;
+use super::run::{Agent, settle};
+use super::sites::Reading;
+use super::status::{Problem, ProblemReason};
+use crate::engine::lag::Lag;
+use crate::engine::machine::{Phase, View};
+use crate::run::Report;
+use crate::store::checkpoint::{Checkpoint, Position};
+
+/// How often the report is made from the newest readings.
+const REPORT_AGAIN: Duration = Duration::from_millis(250);
+/// How long the other agent may take to start, to get the same edit, or to finish a switch.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// From this lag on, the checkpoint is expected to move.
+const IDLE: Duration = Duration::from_secs(5);
+
+/// Something that a user should know, unless it ends by itself.
+#[derive(Debug, PartialEq, Eq)]
+enum Finding {
+    /// It needs a user now.
+    Certain(Problem),
+    /// It is part of every switch for a moment.
+    Switching(Problem),
+    /// The other agent may just be late.
+    Early(Problem),
+}
+
+impl Agent {
+    /// Reports until it is dropped.
+    pub(super) async fn observe(&self, config: &AgentConfig) -> Infallible {
+        let (begun, mut lag, mut sampled) = (Instant::now(), Lag::default(), None);
+        let mut found: Option<(Problem, Instant)> = None;
+        loop {
+            self.observe_once(config, (begun, &mut lag, &mut sampled), &mut found);
+            tokio::time::sleep(REPORT_AGAIN).await;
+        }
+    }
+
+    fn observe_once(
+        &self,
+        config: &AgentConfig,
+        (begun, lag, sampled): (Instant, &mut Lag, &mut Option<Instant>),
+        found: &mut Option<(Problem, Instant)>,
+    ) {
+        let mut state = self.state();
+        state.agree(config);
+        let known = &mut state.known;
+        let situation = known.situation(config);
+        let active = situation.latest().map_or_else(|| config.active.clone(), |latest| latest.site);
+        let (source, target) = (known.reading(config, &active), known.reading(config, config.other(&active)));
+        if source.trouble.is_none() && source.at > *sampled {
+            *sampled = source.at;
+            lag.look(
+                source.at.map_or(Duration::ZERO, |at| at.saturating_duration_since(begun)),
+                source.revision,
+            );
+        }
+        let view = view(source, target);
+        let reached = if view.exact { view.revision } else { 0 };
+        lag.reached(reached);
+        *self.shared_report.read() = Report {
+            lag: lag.age(begun.elapsed(), reached),
+            lag_seconds: lag.seconds(begun.elapsed(), reached),
+            source_problem: source.trouble.clone(),
+            target_problem: target.trouble.clone(),
+            view: Some(view),
+            ..Report::default()
+        };
+        let follows = target.sight.records().is_some_and(|follower| !follower.is_active());
+        let is_left = follows
+            && source.trouble.is_none()
+            && lag.seconds(begun.elapsed(), reached) >= IDLE.as_secs_f64();
+        let idle = || {
+            target
+                .checkpoint
+                .as_ref()
+                .filter(|_| is_left)
+                .map(|stored| Finding::Early(uncopied(config, &active, stored)))
+        };
+        let finding = finding(&situation, &active, target).or_else(idle);
+        let (problem, is_certain, switches) = match finding {
+            Some(Finding::Certain(problem)) => (Some(problem), true, false),
+            Some(Finding::Switching(problem)) => (Some(problem), false, true),
+            Some(Finding::Early(problem)) => (Some(problem), false, false),
+            None => (None, false, false),
+        };
+        found.take_if(|(earlier, _)| Some(&*earlier) != problem.as_ref());
+        let since = problem.as_ref().map(|problem| found.get_or_insert((problem.clone(), Instant::now())).1);
+        let is_due = is_certain || since.is_some_and(|since| since.elapsed() >= PATIENCE);
+        known.notice = problem.filter(|_| is_due);
+        known.observes = Some(if switches && !is_due { Observation::Switch } else { Observation::Copy });
+        // Requests are for the agent that copies. This one must not carry them out when that is its turn.
+        (known.done, known.plan) = (config.requests.clone(), None);
+        if follows {
+            settle(known, &active);
+        }
+        known.recorded = Some(active);
+    }
+}
+
+/// What the engine of the other agent would report, as far as the records show it.
+fn view(source: &Reading, target: &Reading) -> View {
+    let is_active = target.sight.records().is_some_and(Records::is_active);
+    // The checkpoint of an active site is left from before its promotion.
+    let checkpoint = target.checkpoint.as_ref().filter(|_| !is_active);
+    let position = checkpoint.map(|checkpoint| &checkpoint.position);
+    View {
+        phase: match position {
+            None => Phase::Starting,
+            Some(Position::First(_)) => Phase::First,
+            Some(Position::Resync(_)) => Phase::Resync,
+            Some(Position::Stream { .. }) => Phase::Stream,
+        },
+        revision: position.map_or(0, Position::whole),
+        head: source.revision,
+        exact: matches!(position, Some(Position::Stream { .. })),
+        clusters: (source.cluster, target.cluster),
+        synced: matches!(position, Some(Position::Stream { .. } | Position::Resync(_))),
+        ..View::default()
+    }
+}
+
+fn finding(situation: &Situation, active: &str, follower: &Reading) -> Option<Finding> {
+    let config = situation.config;
+    let site = config.site.as_deref()?;
+    let other = config.other(site);
+    let problem = |reason, message| Problem { reason, message };
+    let incomplete = |what: String| problem(ProblemReason::PairIncomplete, what);
+    match (situation.sight(site), situation.sight(other)) {
+        _ if situation.is_given_up(site) => return Some(Finding::Certain(given_up(config, site))),
+        (Sight::Recorded(own), there) if active != site => {
+            let is_planned = there.records().is_some_and(|there| there.keys.site.handled_active == other);
+            let message = format!(
+                "{other} is active in a later term, and {site} does not follow it yet. {} The mirror at {other} lists the \
+                 changes that only {site} has: read its status, and approve there.",
+                writers_of(own, site)
+            );
+            let returned = problem(ProblemReason::SiteReturned, message);
+            return Some(if is_planned { Finding::Switching(returned) } else { Finding::Certain(returned) });
+        }
+        (Sight::Recorded(own), Sight::Recorded(there)) if there.is_active() && own.term() == there.term() => {
+            return Some(Finding::Certain(incomplete(format!(
+                "{site} and {other} are both active, because their declarations named different active sites. Nothing is \
+                 copied. Give up one of them."
+            ))));
+        }
+        (Sight::Empty, Sight::Recorded(_)) => {
+            return Some(Finding::Certain(incomplete(format!(
+                "{site} was the active site, and has lost the mirror's keys: it may be a new, empty etcd. Applications are \
+                 sent to no site. Restore {site}, or give it up with the line that the mirror at {other} shows."
+            ))));
+        }
+        (Sight::Empty | Sight::Recorded(_), Sight::Empty) => {
+            return Some(Finding::Early(incomplete(format!(
+                "Nothing has been copied to {other} yet, which is the job of the agent there. Declare this mirror at {other}, \
+                 with the same id and active: {site}; if it is declared, read its status."
+            ))));
+        }
+        (Sight::Recorded(_) | Sight::Empty | Sight::Silent | Sight::Unreadable, _) => {}
+    }
+    let keys = situation.sights.map(|sight| sight.records().map(|records| records.keys.clone()));
+    let can_lift = situation.sight(site).records().is_some_and(|own| own.unsent.is_some());
+    if let Some(problem) = unknown(config, &keys, None).filter(|_| !can_lift) {
+        return Some(Finding::Certain(problem));
+    }
+    let is_begun = follower.sight.records().is_some_and(|follower| follower.keys.begun);
+    if config.active != active || is_begun {
+        let message = if is_begun {
+            format!(
+                "The agent at {other} has begun a switch to {other}, and has not finished it. Read the status there."
+            )
+        } else {
+            format!(
+                "{active} is active, although this declaration says {}. The agent at {other} carries out a switch: set the \
+                 same active in both declarations, and read the status there.",
+                config.active
+            )
+        };
+        let reason = if is_begun { ProblemReason::SwitchUnfinished } else { ProblemReason::ActiveMismatch };
+        return Some(Finding::Switching(problem(reason, message)));
+    }
+    let own = run_request(config, false).ok()?.settings.config;
+    follower.checkpoint.as_ref().filter(|stored| stored.config != own && follower.sight.records().is_some()).map(|_| {
+        Finding::Early(incomplete(format!(
+            "The declaration at {other} copies other keys than this one would after a switch. Use the same mappings, ignore, \
+             ignoreSite and leases in both."
+        )))
+    })
+}
+
+/// The message changes with every checkpoint, so it is reported only if that stays.
+fn uncopied(config: &AgentConfig, active: &str, checkpoint: &Checkpoint) -> Problem {
+    let follower = config.other(active);
+    let message = format!(
+        "Nothing has been copied to {follower} since its checkpoint number {}. That is the job of the agent there: check that \
+         it runs, is not paused or stalled, and has {follower} as its site.",
+        checkpoint.counter
+    );
+    Problem { reason: ProblemReason::PairIncomplete, message }
+}
+
+fn given_up(config: &AgentConfig, site: &str) -> Problem {
+    let other = config.other(site);
+    let message = format!(
+        "{site} is given up, and {other} does not answer, which may be active by now. Applications here are sent to no \
+         site{}. This ends when {other} answers. If {other} is the site that is lost, give up that one instead.",
+        if config.fences_roles() { ", and their roles are fenced" } else { ": stop those that still write" }
+    );
+    Problem { reason: ProblemReason::SiteGivenUp, message }
+}
+
+fn writers_of(own: &Records, site: &str) -> String {
+    if own.keys.fenced {
+        format!("Writers of {site} are fenced.")
+    } else {
+        format!("Stop the writers of {site}.")
+    }
+}

@@ -1,0 +1,185 @@
+//! Reads the mirror's own keys at a site. Each site is read by itself, so that a lost one hides nothing about the other.
+
+use std::time::{Duration, Instant};
+
+use etcd_client::{Client, GetOptions};
+use quorate_etcd::ClusterId;
+
+use super::duty::{Records, Sight};
+use super::next_action::SiteKeys;
+use crate::client::connect::{Access, describe_error, reach};
+use crate::client::denial::Denial;
+use crate::client::error::{ErrorKind, RequestError};
+use crate::client::keys::{Keys, read_with};
+use crate::config::MirrorId;
+use crate::run::Trouble;
+use crate::store::checkpoint::{Checkpoint, Opening, Position, Refusals, SiteRecord};
+use crate::switchover::loss::Unsent;
+use crate::switchover::steps::Attempt;
+
+/// Deadline for connecting to a site and reading its records.
+const DEADLINE: Duration = Duration::from_secs(8);
+/// How long a connection that has worked may take, before all endpoints are tried.
+const KNOWN_DEADLINE: Duration = Duration::from_secs(3);
+/// How long a site must be silent, or answer as an empty etcd, to count as lost: longer than an election of its leader.
+pub(super) const SILENCE: Duration = Duration::from_secs(4);
+/// Of a fence only the existence matters here, and its record can be large.
+const FENCE: &str = "fence";
+const KEYS: [&str; 7] = ["site", FENCE, "switch", "unsent", "opening", "refused", "checkpoint"];
+
+/// The last reading of a site. The cluster, revision and checkpoint stay while it does not answer.
+#[derive(Clone, Debug, Default)]
+pub struct Reading {
+    /// When it began; `None` if the site has not been read yet.
+    pub at: Option<Instant>,
+    pub sight: Sight,
+    /// Why the site is silent or unreadable.
+    pub trouble: Option<Trouble>,
+    pub cluster: Option<ClusterId>,
+    /// The site's own revision.
+    pub revision: i64,
+    pub checkpoint: Option<Checkpoint>,
+    /// Since when another, empty cluster answers in its place.
+    pub replaced: Option<Instant>,
+}
+
+impl Reading {
+    /// Takes over a reading, unless that began before this one.
+    pub(super) fn update(&mut self, next: Self) {
+        if next.at < self.at {
+            return;
+        }
+        // That may be one stray member behind a load balancer, or the only one that answers during an election.
+        let is_another =
+            next.sight == Sight::Empty && self.cluster.is_some_and(|known| Some(known) != next.cluster);
+        if let Some(at) = next.at.filter(|_| is_another)
+            && at.duration_since(*self.replaced.get_or_insert(at)) < SILENCE
+        {
+            return (self.at, self.sight) = (next.at, Sight::Silent);
+        }
+        let Some(trouble) = next.trouble else { return *self = next };
+        let since = self.trouble.as_ref().map_or(trouble.since, |earlier| earlier.since);
+        (self.at, self.sight, self.trouble) = (next.at, next.sight, Some(Trouble { since, ..trouble }));
+    }
+}
+
+/// Reads one site, and keeps its connection.
+pub(super) struct Reader<'a> {
+    access: &'a Access,
+    id: &'a MirrorId,
+    client: Option<Client>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(access: &'a Access, id: &'a MirrorId) -> Self {
+        Self { access, id, client: None }
+    }
+
+    /// `attempt` is this agent's last one to switch.
+    pub(super) async fn read(&mut self, attempt: Option<&Attempt>) -> Reading {
+        let at = Instant::now();
+        let late =
+            || Err(format!("{}: no answer within {}s", self.access.endpoints.join(","), DEADLINE.as_secs()));
+        let late = late();
+        let keys = tokio::time::timeout(DEADLINE, Box::pin(self.keys())).await.unwrap_or(late);
+        let failed = |sight, text: String| {
+            let trouble = Trouble::new(RequestError::new(ErrorKind::of(&text), text), at);
+            Reading { sight, trouble: Some(trouble), ..Reading::default() }
+        };
+        let reading = match keys.map(|keys| parsed(&keys, attempt)) {
+            Ok(Ok(reading)) => reading,
+            Ok(Err(damage)) => failed(Sight::Unreadable, damage),
+            Err(text) if matches!(Denial::of(&text), Some(Denial::Permission | Denial::Credentials)) => {
+                failed(Sight::Unreadable, text)
+            }
+            Err(text) => failed(Sight::Silent, text),
+        };
+        // An endpoint without records may be a stray one, so the next reading asks all again.
+        self.client.take_if(|_| reading.sight.records().is_none());
+        Reading { at: Some(at), ..reading }
+    }
+
+    async fn keys(&mut self) -> Result<Keys, String> {
+        let wanted = KEYS.map(|name| {
+            (
+                self.id.key(name),
+                if name == FENCE { GetOptions::new().with_keys_only() } else { GetOptions::new() },
+            )
+        });
+        if let Some(client) = &self.client
+            && let Ok(Ok(keys)) =
+                tokio::time::timeout(KNOWN_DEADLINE, read_with(&client.kv_client(), &wanted)).await
+        {
+            return Ok(keys);
+        }
+        let client = self.client.insert(reach(self.access).await.map_err(|error| error.to_string())?);
+        read_with(&client.kv_client(), &wanted).await.map_err(|error| describe_error(self.access, &error))
+    }
+}
+
+fn parsed(keys: &Keys, attempt: Option<&Attempt>) -> Result<Reading, String> {
+    let [site, fence, switch, unsent, opening, refusal, checkpoint] = keys.values.as_slice() else {
+        return Err("etcd has not returned all keys".to_owned());
+    };
+    let checkpoint = checkpoint.as_ref().and_then(|stored| Checkpoint::parse(&stored.value).ok());
+    let site = site.as_ref().map(|stored| SiteRecord::parse(&stored.value)).transpose();
+    let records = |site: SiteRecord| Records {
+        fenced_at: fence.as_ref().map_or(0, |stored| stored.modified),
+        unsent: unsent.as_ref().map(|stored| Unsent::of(&stored.value)),
+        opening: opening
+            .as_ref()
+            .and_then(|stored| Opening::parse(&stored.value).ok())
+            .filter(|opening| opening.term == site.term),
+        refusals: refusal.as_ref().and_then(|stored| Refusals::parse(&stored.value).ok()).unwrap_or_default(),
+        is_exact: checkpoint
+            .as_ref()
+            .is_some_and(|stored| matches!(stored.position, Position::Stream { .. })),
+        keys: SiteKeys {
+            site,
+            fenced: fence.is_some(),
+            begun: switch.is_some(),
+            unsent: unsent.as_ref().zip(attempt).is_some_and(|(stored, attempt)| attempt.is(&stored.value)),
+        },
+    };
+    let site = site.map_err(|problem| format!("the key `site`: {problem}"))?;
+    let sight = site.map(records).map_or(Sight::Empty, Sight::Recorded);
+    let cluster = Some(ClusterId(keys.cluster));
+    Ok(Reading {
+        at: None,
+        sight,
+        trouble: None,
+        cluster,
+        revision: keys.revision,
+        checkpoint,
+        replaced: None,
+    })
+}
+
+/// The records of one site, by a new connection.
+pub(super) async fn records(access: &Access, id: &MirrorId) -> Option<Records> {
+    Reader::new(access, id).read(None).await.sight.records().cloned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_cluster_speaks_for_a_site_only_after_a_while() {
+        let begun = Instant::now();
+        let empty = |cluster, after| Reading {
+            at: Some(begun + after),
+            sight: Sight::Empty,
+            cluster: Some(ClusterId(cluster)),
+            ..Reading::default()
+        };
+        let mut reading = empty(1, Duration::ZERO);
+        reading.update(empty(2, Duration::ZERO));
+        assert_eq!((&reading.sight, reading.cluster), (&Sight::Silent, Some(ClusterId(1))));
+        reading.update(empty(1, SILENCE / 2));
+        reading.update(empty(2, SILENCE));
+        assert_eq!(reading.sight, Sight::Silent, "its own answer in between starts the time again");
+        reading.update(empty(2, SILENCE * 2));
+        assert_eq!((reading.sight, reading.cluster), (Sight::Empty, Some(ClusterId(2))));
+    }
+}

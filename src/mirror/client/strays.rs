@@ -1,0 +1,79 @@
+//! Finds endpoints that belong to another cluster than the rest of their side, such as a member that was wiped and started alone.
+
+use std::collections::BTreeMap;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use quorate_etcd::ClusterId;
+use tokio::time::{Instant, timeout_at};
+
+use super::connect::{Access, OTHERS, reach};
+use super::target::within;
+use crate::config::MirrorId;
+use crate::store::checkpoint::Checkpoint;
+
+/// What an endpoint has answered.
+struct Answer {
+    cluster: ClusterId,
+    /// The source that its checkpoint names, if it has one.
+    copies: Option<ClusterId>,
+}
+
+type Answers<'a> = BTreeMap<&'a String, Answer>;
+
+/// Source and target without their stray endpoints. The target is the cluster with the checkpoint, and the source the one that
+/// the checkpoint names. It fails if the endpoints of a side disagree and none of them is the recorded cluster.
+pub(crate) async fn sift(source: &Access, target: &Access, id: &MirrorId) -> Result<[Access; 2], String> {
+    if source.endpoints.len() < 2 && target.endpoints.len() < 2 {
+        return Ok([source.clone(), target.clone()]);
+    }
+    let (sources, targets) = tokio::join!(ask(source, id), ask(target, id));
+    let recorded = targets.values().find(|answer| answer.copies.is_some());
+    Ok([
+        keep("source", source, &sources, recorded.and_then(|answer| answer.copies))?,
+        keep("target", target, &targets, recorded.map(|answer| answer.cluster))?,
+    ])
+}
+
+/// Asks all endpoints. After the first answer the others have only a moment, so that a member that is down delays little.
+async fn ask<'a>(side: &'a Access, id: &MirrorId) -> Answers<'a> {
+    let asked = side.endpoints.iter().map(async |endpoint| {
+        let client = reach(&Access { endpoints: vec![endpoint.clone()], ..side.clone() }).await.ok()?;
+        let Ok(read) = within(client.kv_client().get(id.key("checkpoint"), None)).await else {
+            // The user of a source may lack the permission for the mirror's own keys.
+            let members = within(client.cluster_client().member_list()).await.ok()?;
+            return Some((
+                endpoint,
+                Answer { cluster: ClusterId(members.header()?.cluster_id()), copies: None },
+            ));
+        };
+        let checkpoint = read.kvs().first().and_then(|stored| Checkpoint::parse(stored.value()).ok());
+        let copies = checkpoint.map(|checkpoint| checkpoint.source.cluster);
+        Some((endpoint, Answer { cluster: ClusterId(read.header()?.cluster_id()), copies }))
+    });
+    let mut asked: FuturesUnordered<_> = asked.collect();
+    let (mut answers, mut end) = (Answers::new(), Instant::now() + OTHERS);
+    while let Ok(Some(answer)) = timeout_at(end, asked.next()).await {
+        if answers.is_empty() && answer.is_some() {
+            end = Instant::now() + OTHERS;
+        }
+        answers.extend(answer);
+    }
+    answers
+}
+
+fn keep(name: &str, side: &Access, answers: &Answers, recorded: Option<ClusterId>) -> Result<Access, String> {
+    let clusters = || answers.values().map(|answer| answer.cluster);
+    if clusters().min() == clusters().max() {
+        return Ok(side.clone());
+    }
+    let each: Vec<String> =
+        answers.iter().map(|(endpoint, answer)| format!("{endpoint} is {}", answer.cluster)).collect();
+    let disagree = format!("the endpoints of the {name} belong to different clusters ({})", each.join(", "));
+    let Some(recorded) = recorded.filter(|recorded| clusters().any(|cluster| cluster == *recorded)) else {
+        return Err(format!("{disagree}; remove the wrong endpoint, or let its member rejoin its cluster"));
+    };
+    tracing::warn!("{disagree}; only those of {recorded} are used, which the checkpoint belongs to");
+    let is_kept = |endpoint: &&String| answers.get(endpoint).is_none_or(|answer| answer.cluster == recorded);
+    Ok(Access { endpoints: side.endpoints.iter().filter(is_kept).cloned().collect(), ..side.clone() })
+}

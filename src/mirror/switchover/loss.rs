@@ -1,0 +1,116 @@
+//! The steps that one site can take without the other. Each is one transaction, which compares what its decision rested on.
+//!
+//! - **Invariant (P3), a site is given up once, and by a user:** `givesUp` counts only in the term that it names, which it ends.
+//!   If it is refused, the sites record that in the key `refused`, so that a later outage does not carry it out.
+//! - **Invariant (P4), no acknowledged write is overwritten without approval:** a site that takes over clears
+//!   `handledActive`, so the other one returns through a list of its changes. A site that stays active skips a term, because
+//!   its follower may have been promoted unseen. A pair also lists puts that arrived after a planned promotion; deletes
+//!   alone cannot be told from expired leases.
+//! - **Invariant (P5), a fence is lifted only if no promotion can follow:** the observer first replaces the key `unsent`, so that
+//!   the attempt that closed the fence cannot send its promotion, and no other attempt can begin until the writers are back.
+//!
+//! The key `opening` is written with every promotion, and deleted when writers are let in. It tells the fence of a former
+//! follower, which must be lifted, from that of a later switch.
+
+use etcd_client::{Compare, CompareOp, KeyValue, Txn, TxnOp};
+
+use super::steps::{LIFTING, SwitchError, client, epoch, is, own, parsed, switch_error, timed, transact};
+use crate::client::connect::Access;
+use crate::config::MirrorId;
+use crate::store::checkpoint::{Opening, Owner, Refusals, Role, SiteRecord, SiteRole};
+
+/// Who has written the key `unsent`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unsent {
+    /// An attempt to switch, which has not sent its promotion.
+    Attempt,
+    /// An observer, which lifts the fence.
+    Lifting,
+}
+
+impl Unsent {
+    pub(crate) fn of(value: &[u8]) -> Self {
+        if value == LIFTING.as_bytes() { Self::Lifting } else { Self::Attempt }
+    }
+}
+
+/// The record of a site that takes over in `term`.
+pub fn taken_over(before: &SiteRecord, term: u64) -> SiteRecord {
+    let active_since = (before.role == SiteRole::Active).then(|| before.promoted_in());
+    SiteRecord { term, role: SiteRole::Active, handled_active: String::new(), active_since, ..before.clone() }
+}
+
+/// Makes a site active in the term of `opening`, if its record is still `seen`. No agent copies into it afterwards.
+pub async fn take_over(
+    site: &Access,
+    id: &MirrorId,
+    seen: &SiteRecord,
+    opening: Opening,
+) -> Result<(), SwitchError> {
+    let mut changes =
+        vec![TxnOp::put(id.key("opening"), opening.text(), None), TxnOp::delete(id.key("unsent"), None)];
+    if seen.role == SiteRole::Follower {
+        // The revision of this key tells later which keys were written after the promotion.
+        let owner = Owner { epoch: epoch(), role: Role::Promoted };
+        changes.push(TxnOp::put(id.key("owner"), owner.text(), None));
+    }
+    replace(site, id, (seen, &taken_over(seen, opening.term)), changes).await
+}
+
+/// Moves a follower to the term in which the active site went on without it. Its checkpoint stays valid.
+pub async fn rejoin(site: &Access, id: &MirrorId, seen: &SiteRecord, term: u64) -> Result<(), SwitchError> {
+    replace(site, id, (seen, &SiteRecord { term, ..seen.clone() }), Vec::new()).await
+}
+
+/// Replaces the key `site`. A promotion that arrives later changes nothing.
+async fn replace(
+    site: &Access,
+    id: &MirrorId,
+    (seen, next): (&SiteRecord, &SiteRecord),
+    mut changes: Vec<TxnOp>,
+) -> Result<(), SwitchError> {
+    let changed = || SwitchError("the site's record has changed meanwhile".to_owned());
+    let stored =
+        timed(async { own(&client(site).await?, site, id).await }).await?.site.ok_or_else(changed)?;
+    if parsed(&stored)? != *seen {
+        return Err(changed());
+    }
+    changes.extend([TxnOp::put(id.key("site"), next.text(), None), TxnOp::delete(id.key("switch"), None)]);
+    let transaction = Txn::new().when([is(id.key("site"), &stored)]).and_then(changes);
+    transact(site, transaction).await?.then_some(()).ok_or_else(changed)
+}
+
+/// Adds an attempt to the refusals of a site.
+pub async fn refuse(site: &Access, id: &MirrorId, term: u64, attempt: u32) -> Result<(), SwitchError> {
+    let key = id.key("refused");
+    let read =
+        timed(async { client(site).await?.get(key.clone(), None).await.map_err(switch_error(site)) }).await?;
+    let stored = read.kvs().first();
+    let mut refusals = stored.and_then(|stored| Refusals::parse(stored.value()).ok()).unwrap_or_default();
+    refusals.add(term, attempt);
+    let unchanged =
+        Compare::mod_revision(key.clone(), CompareOp::Equal, stored.map_or(0, KeyValue::mod_revision));
+    let transaction = Txn::new().when([unchanged]).and_then([TxnOp::put(key, refusals.text(), None)]);
+    transact(site, transaction)
+        .await?
+        .then_some(())
+        .ok_or_else(|| SwitchError("the key `refused` has changed meanwhile".to_owned()))
+}
+
+/// Deletes one of the mirror's own keys.
+pub(crate) async fn forget(site: &Access, id: &MirrorId, name: &str) -> Result<(), SwitchError> {
+    transact(site, Txn::new().and_then([TxnOp::delete(id.key(name), None)])).await.map(drop)
+}
+
+/// Begins to lift the fence that was written at this revision. Returns `false` if that is another one by now, or if its attempt
+/// has sent the promotion and `is_cancelled` does not say that the follower will refuse it.
+pub async fn begin_lifting(
+    site: &Access,
+    id: &MirrorId,
+    fenced_at: i64,
+    is_cancelled: bool,
+) -> Result<bool, SwitchError> {
+    let mut when = vec![Compare::mod_revision(id.key("fence"), CompareOp::Equal, fenced_at)];
+    when.extend((!is_cancelled).then(|| Compare::create_revision(id.key("unsent"), CompareOp::Greater, 0)));
+    transact(site, Txn::new().when(when).and_then([TxnOp::put(id.key("unsent"), LIFTING, None)])).await
+}

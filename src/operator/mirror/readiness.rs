@@ -1,0 +1,93 @@
+//! The conditions that tell ahead of time whether a mirror will do its job: SwitchoverReady and CertificatesValid. Pure.
+
+use jiff::SignedDuration;
+use quorate_api::condition::{CERTIFICATES_VALID, SWITCHOVER_READY, Statement};
+use quorate_api::mirror::Revisions;
+use quorate_api::reason::Reason;
+use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
+use quorate_plan::tls::credentials::end_of;
+
+use super::desired::Desired;
+use super::observed::Observed;
+use super::status::api_reason;
+
+/// A certificate that was copied from another Kubernetes cluster is not renewed with its original.
+const WARNING: SignedDuration = SignedDuration::from_hours(30 * 24);
+
+/// Whether a change of `spec.active` would switch the sites. `ready` is the condition Ready.
+pub(super) fn switchover(
+    desired: &Desired,
+    agent: Option<&AgentStatus>,
+    ready: Option<&Statement>,
+) -> Statement {
+    let statement =
+        |status, reason, message: String| Statement { type_: SWITCHOVER_READY, status, reason, message };
+    let not =
+        |reason, why: &str| statement(false, reason, format!("A switchover would not succeed now: {why}"));
+    let Some(ready) = ready else { return not(Reason::PausedByUser, "spec.state is not Running.") };
+    let Some(agent) = agent.filter(|agent| ready.status && agent.phase == AgentPhase::Streaming) else {
+        return not(ready.reason, "the mirror is not Ready.");
+    };
+    if let Some(problem) =
+        agent.problem.as_ref().filter(|problem| problem.reason != ProblemReason::FenceMissing)
+    {
+        return not(api_reason(problem.reason), "see the condition Stalled.");
+    }
+    if agent.verification.as_ref().is_some_and(|last| last.mismatched() > 0) {
+        return not(Reason::MismatchFound, "the sites differed when they were last compared.");
+    }
+    let Some(readiness) = &agent.readiness else {
+        return statement(false, Reason::AgentStarting, "The agent has not checked that yet.".to_owned());
+    };
+    if let Some(obstacle) = &readiness.obstacle {
+        return statement(
+            false,
+            api_reason(obstacle.reason),
+            format!("Before a switchover, solve this: {}.", obstacle.message),
+        );
+    }
+    let revisions = match desired.spec.revisions {
+        Revisions::Rising => "",
+        Revisions::Independent => {
+            " The sites have unrelated revisions, so a client that resumes a watch at the other one silently misses changes: \
+             restart all clients and those that cache their data, or set spec.revisions: Rising."
+        }
+    };
+    if desired.spec.fence.is_none() || desired.fence_is_left_over {
+        let why = format!(
+            "Nothing stops the writers for a switchover: set spec.fence, or use --writers-stopped.{revisions}"
+        );
+        return statement(false, Reason::FenceMissing, why);
+    }
+    statement(true, Reason::Healthy, format!("A change of spec.active would switch the sites.{revisions}"))
+}
+
+/// When the first client certificate in the Secrets of an external site expires; `None` without one.
+pub(super) fn certificates(desired: &Desired, observed: &Observed) -> Option<Statement> {
+    let roots = || desired.spec.fence.iter().flat_map(|fence| &fence.root);
+    let secrets = desired.sites.iter().filter_map(|site| {
+        let root = roots().find(|root| root.site == site.name).and_then(|root| root.tls_secret_ref.as_ref());
+        Some([site.external.as_ref()?.tls_secret_ref.as_ref(), root])
+    });
+    let ends = secrets.flatten().flatten().filter_map(|secret| {
+        Some((end_of(&observed.secrets.get(&secret.name)?.text("tls.crt")?).ok()?, &secret.name))
+    });
+    let (end, secret) = ends.min()?;
+    let renew = "The agent then cannot reach that site. Put the renewed certificate into the Secret.";
+    let (reason, message) = match end.duration_since(observed.now) {
+        left if left > WARNING => {
+            (Reason::Healthy, format!("The client certificates for external sites are valid until {end}."))
+        }
+        left if left.is_positive() => (
+            Reason::CertificateExpiring,
+            format!("The certificate in the Secret {secret} expires at {end}. {renew}"),
+        ),
+        _ => (
+            Reason::CertificateExpired,
+            format!(
+                "The certificate in the Secret {secret} has expired at {end}. Put the renewed one into the Secret."
+            ),
+        ),
+    };
+    Some(Statement { type_: CERTIFICATES_VALID, status: reason == Reason::Healthy, reason, message })
+}

@@ -1,0 +1,83 @@
+//! Tells a switch that a user has committed from a tool that only restores what Git has always said.
+//!
+//! **Invariant:** if `kubectl quorate mirror switch` has overridden a `spec.active` that Git owns, the return of Git's old value
+//! requests no switch, until Git has had the new value.
+
+use kube::ResourceExt;
+use quorate_api::mirror::EtcdMirror;
+use serde_json::Value;
+
+use super::writers::{ACTIVE, COMMAND, entries};
+
+/// Annotation on an EtcdMirror: the `active` that Git had when the command overrode it; see [`overridden`].
+pub const GIT_HAS: &str = "quorate.dev/git-has";
+
+/// The annotation's value. The generation tells one override from the next.
+pub fn overridden(active: &str, generation: i64) -> String {
+    format!("{active} in generation {generation}")
+}
+
+/// The site that Git names, as long as it is not known to have caught up.
+pub fn git_has(object: &EtcdMirror) -> Option<&str> {
+    let value = object.annotations().get(GIT_HAS)?;
+    let committed =
+        object.status.as_ref().and_then(|status| status.requests_done.as_ref()?.committed.as_ref());
+    value.split(' ').next().filter(|_| committed != Some(value))
+}
+
+/// The annotation's value, if Git has the site that the command has chosen.
+pub fn committed(object: &EtcdMirror) -> Option<String> {
+    let old = git_has(object)?;
+    // A client-side apply that changes no field is not recorded as an owner.
+    let file = object.annotations().get("kubectl.kubernetes.io/last-applied-configuration");
+    let file = file.and_then(|text| serde_json::from_str::<Value>(text).ok());
+    let is_in_file =
+        file.is_some_and(|file| file.pointer("/spec/active").is_some_and(|active| active != old));
+    let has_new = is_in_file || (object.spec.active != old && is_written_by_others(object));
+    object.annotations().get(GIT_HAS).filter(|_| has_new).cloned()
+}
+
+/// Whether `spec.active` is only Git's old value again, after the sites were switched.
+pub fn is_reverted(object: &EtcdMirror) -> bool {
+    let source = object.status.as_ref().and_then(|status| status.source.as_ref());
+    git_has(object) == Some(&object.spec.active)
+        && source.is_some_and(|source| *source != object.spec.active)
+        && is_written_by_others(object)
+        // Only a user gives up the site that is active.
+        && object.spec.gives_up.as_ref().map(|gives_up| &gives_up.site) != source
+}
+
+fn is_written_by_others(object: &EtcdMirror) -> bool {
+    entries(object).iter().any(|entry| entry.pointer(ACTIVE).is_some() && entry["manager"] != COMMAND)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn mirror(active: &str, owners: &[&str], status: &Value) -> EtcdMirror {
+        let entry = |manager| json!({"manager": manager, "fieldsV1": {"f:spec": {"f:active": {}}}});
+        let entries: Vec<Value> = owners.iter().map(entry).collect();
+        let metadata = json!({"annotations": {GIT_HAS: overridden("south", 3)}, "managedFields": entries});
+        let object = json!({"metadata": metadata, "spec": {"active": active, "sites": []}, "status": status});
+        serde_json::from_value(object).unwrap()
+    }
+
+    #[test]
+    fn gits_old_value_is_no_request_until_git_has_had_the_new_one() {
+        let (git, switched) = ("argocd-controller", json!({"source": "north"}));
+        assert!(is_reverted(&mirror("south", &[git], &switched)));
+        assert!(!is_reverted(&mirror("south", &[COMMAND], &switched)), "a user has switched back");
+        assert!(!is_reverted(&mirror("south", &[git], &json!({"source": "south"}))), "it cancels the switch");
+        assert_eq!(committed(&mirror("north", &[COMMAND], &switched)), None);
+        assert_eq!(committed(&mirror("south", &[git], &switched)), None);
+        let mut failover = mirror("south", &[git], &switched);
+        failover.spec.gives_up = serde_json::from_value(json!({"site": "north", "term": 2})).unwrap();
+        assert!(!is_reverted(&failover));
+        let done = committed(&mirror("north", &[COMMAND, git], &switched)).unwrap();
+        let status = json!({"source": "north", "requestsDone": {"committed": done}});
+        assert!(!is_reverted(&mirror("south", &[git], &status)));
+    }
+}

@@ -1,0 +1,470 @@
+//! A pair with an agent at each site: switches, the loss of either site, and a cut link. Each agent reaches its own site
+//! directly, and the other one through its proxy.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use etcd_client::{Permission, WatchOptions};
+use quorate_mirror::agent::config::{AgentConfig, Fence, GivesUp, Revisions};
+use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
+use quorate_mirror::switchover::lost_writes::Lost;
+use quorate_mirror::switchover::steps::KEPT_OUT;
+use quorate_pair::programs::until;
+use quorate_pair::{Pair, Settings, Side};
+
+use super::agent::{File, problem, status, until_it_says};
+use super::switch::{Application, follows, guarded, has_all, may_write, mirror, own};
+use super::{Mirror, alike, held, level, pass};
+
+const NAMES: [&str; 2] = ["a", "b"];
+/// Of the 15 s from a commit to a write, the agent may take this much.
+const FAILOVER: Duration = Duration::from_secs(12);
+
+pub(super) struct Sites {
+    pair: Pair,
+    /// Owns the credential files.
+    _secrets: File,
+    files: [File; 2],
+    agents: [Option<Mirror>; 2],
+}
+
+impl Sites {
+    /// `a` is active, and `b` has all of its keys.
+    async fn start(revisions: Revisions) -> Self {
+        let (pair, secrets) = guarded().await;
+        let sites = Self::of(pair, secrets, revisions);
+        sites.settled(0).await;
+        sites
+    }
+
+    /// Starts an agent at each site, with the settings of this file.
+    pub(super) fn of(pair: Pair, secrets: File, revisions: Revisions) -> Self {
+        let files = [0, 1].map(|site| {
+            let (mut file, etcd) = (File::of(&pair), &[&pair.source, &pair.target][site].etcd);
+            file.change(|config| {
+                *config =
+                    AgentConfig { site: Some(NAMES[site].to_owned()), revisions, ..secrets.config.clone() };
+                config.sites[site].endpoints = vec![etcd.url(etcd.address(0))];
+            });
+            file
+        });
+        let agents = files.each_ref().map(|file| Some(Mirror::by_file(&file.path())));
+        Self { pair, _secrets: secrets, files, agents }
+    }
+
+    pub(super) fn side(&self, site: usize) -> &Side {
+        [&self.pair.source, &self.pair.target][site]
+    }
+
+    fn side_mut(&mut self, site: usize) -> &mut Side {
+        if site == 0 { &mut self.pair.source } else { &mut self.pair.target }
+    }
+
+    fn agent(&self, site: usize) -> &Mirror {
+        self.agents[site].as_ref().unwrap()
+    }
+
+    async fn says(&self, site: usize, what: &str, is_so: impl Fn(&AgentStatus) -> bool) -> AgentStatus {
+        until_it_says(self.agent(site), &format!("at {} {what}", NAMES[site]), is_so).await
+    }
+
+    async fn has_problem(&self, site: usize, reason: ProblemReason) -> AgentStatus {
+        let is_so = |said: &AgentStatus| {
+            problem(said) == Some(reason) && said.fingerprint == self.files[site].fingerprint()
+        };
+        self.says(site, &reason.to_string(), is_so).await
+    }
+
+    /// Both agents publish the site, and the one beside the follower copies.
+    pub(super) async fn agreed(&self, active: usize) {
+        for site in [1 - active, active] {
+            let is_so =
+                |said: &AgentStatus| follows(NAMES[active])(said) && said.observes == (site == active);
+            assert!(!self.says(site, "that the pair has settled", is_so).await.withdrawn);
+        }
+    }
+
+    /// The same, and a write reaches the follower.
+    async fn settled(&self, active: usize) {
+        self.agreed(active).await;
+        assert!(may_write(self.side(active), "/k/settled").await);
+        level(self.side(active), self.side(1 - active)).await;
+    }
+
+    pub(super) fn commit(&mut self, active: usize, gives_up: Option<&GivesUp>) {
+        for site in 0..2 {
+            self.commit_at(site, active, gives_up);
+        }
+    }
+
+    fn commit_at(&mut self, site: usize, active: usize, gives_up: Option<&GivesUp>) {
+        self.files[site].change(|config| {
+            (config.active, config.gives_up) = (NAMES[active].to_owned(), gives_up.cloned());
+        });
+    }
+
+    fn distance(&self, milliseconds: u64) {
+        (0..2).for_each(|site| self.side(site).distance(Duration::from_millis(milliseconds)));
+    }
+
+    pub(super) fn cut(&self, is_cut: bool) {
+        (0..2).for_each(|site| self.side(site).hold(is_cut));
+    }
+
+    /// Its etcd and its agent end, and nothing answers at its address.
+    pub(super) fn lose(&mut self, site: usize) {
+        self.cut(true);
+        self.agents[site].take().unwrap().kill();
+        self.side_mut(site).etcd.kill(0);
+        self.side(1 - site).cut();
+        self.side(1 - site).hold(false);
+    }
+
+    async fn bring_back(&mut self, site: usize) {
+        self.side_mut(site).etcd.spawn(0);
+        self.side(site).etcd.serves().await;
+        self.side(site).cut();
+        self.cut(false);
+        self.agents[site] = Some(Mirror::by_file(&self.files[site].path()));
+    }
+
+    async fn offered(&self, site: usize) -> GivesUp {
+        self.says(site, "how to fail over", |said| said.failover.is_some()).await.failover.unwrap()
+    }
+
+    /// Commits what the status offers, and waits until the site is published. Returns the time of the commit.
+    pub(super) async fn give_up(&mut self, to: usize) -> Instant {
+        let (gives_up, begun) = (self.offered(to).await, Instant::now());
+        self.commit(to, Some(&gives_up));
+        let is_active =
+            |said: &AgentStatus| said.active.as_deref() == Some(NAMES[to]) && said.term > Some(gives_up.term);
+        self.says(to, "that it is active", is_active).await;
+        begun
+    }
+
+    /// The same, and waits until it takes a write.
+    async fn fail_over(&mut self, to: usize) -> Duration {
+        let begun = self.give_up(to).await;
+        until("writers are let in", async || may_write(self.side(to), "/k/after the failover").await).await;
+        begun.elapsed()
+    }
+
+    /// Approves the list of the returned site's changes, and returns the keys that were put there.
+    async fn approve(&mut self, at: usize) -> BTreeSet<Vec<u8>> {
+        let plan = self.has_problem(at, ProblemReason::SiteReturned).await.plan.unwrap();
+        let lost = Lost::parse(&own(self.side(at), "lost").await.unwrap()).unwrap();
+        self.files[at].change(|config| config.requests.resync = Some(plan.hash));
+        lost.puts.into_iter().map(|put| put.key.replace("%20", " ").into_bytes()).collect()
+    }
+}
+
+/// Whether a watch from this revision is told that it is compacted.
+async fn must_list_again(side: &Side, revision: i64) -> bool {
+    let options = WatchOptions::new().with_prefix().with_start_revision(revision + 1);
+    let mut stream = side.client().await.watch("/k/", Some(options)).await.unwrap();
+    let ended = async { while stream.message().await.unwrap().unwrap().compact_revision() == 0 {} };
+    tokio::time::timeout(Duration::from_secs(5), ended).await.is_ok()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn two_agents_switch_both_ways_and_the_revision_rises() {
+    let mut sites = Sites::start(Revisions::Rising).await;
+    let mut client = sites.side(0).client().await;
+    for _ in 0..2000 {
+        client.put("/k/often", "1", None).await.unwrap();
+    }
+    for (to, name) in [(1, "first"), (0, "second")] {
+        let application = Application::writing(sites.side(1 - to), name).await;
+        sites.commit(to, None);
+        let acknowledged = application.denied().await;
+        let last = sites.side(1 - to).etcd.head().await;
+        sites.settled(to).await;
+        has_all(sites.side(to), &acknowledged).await;
+        assert!(!may_write(sites.side(1 - to), "/k/denied").await);
+        assert!(sites.side(to).etcd.head().await > last && must_list_again(sites.side(to), last).await);
+        let said = sites.says(to, "that the lag is known", |said| said.lag_revisions == Some(0)).await;
+        assert!(said.lag_seconds < Some(5.0), "{said:?}");
+    }
+    let ready =
+        |said: &AgentStatus| said.readiness.as_ref().is_some_and(|readiness| readiness.obstacle.is_none());
+    sites.says(0, "that a switch would succeed", ready).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn a_lost_site_is_given_up_once_and_returns_with_approval() {
+    let mut sites = Sites::start(Revisions::Rising).await;
+    sites.cut(true);
+    assert!(may_write(sites.side(0), "/k/only at a").await);
+    let last = sites.side(0).etcd.head().await;
+    sites.lose(0);
+    let took = sites.fail_over(1).await;
+    println!("measured: from the edit to a write at the other site: {took:.1?}");
+    assert!(took < FAILOVER, "{took:?}");
+    assert!(must_list_again(sites.side(1), last).await);
+    let is_told = |said: &AgentStatus| {
+        said.switch.is_some() && said.sites.iter().map(|site| site.reachable).eq([false, true])
+    };
+    let said = sites.says(1, "which site is down", is_told).await;
+    assert!(said.switch.unwrap().lost.unwrap().contains("a was given up: its writes after revision"));
+
+    let old = sites.files[0].config.gives_up.clone();
+    // The returned site has not got the commit yet.
+    sites.commit_at(0, 0, None);
+    sites.bring_back(0).await;
+    assert_eq!(sites.has_problem(0, ProblemReason::SiteReturned).await.active.as_deref(), Some("b"));
+    let hash = sites.has_problem(1, ProblemReason::SiteReturned).await.plan.unwrap().hash;
+    assert!(!may_write(sites.side(0), "/k/denied").await);
+    sites.files[0].change(|config| config.requests.resync = Some(hash));
+    sites.commit_at(0, 1, old.as_ref());
+    sites.has_problem(0, ProblemReason::SiteReturned).await;
+    assert_eq!(held(sites.side(0), "/k/only at a").await.len(), 1, "an observer has taken an approval");
+    assert_eq!(sites.approve(1).await, BTreeSet::from([b"/k/only at a".to_vec()]));
+    sites.settled(1).await;
+    alike(sites.side(1), "/k/", sites.side(0), "/k/").await;
+
+    sites.commit(0, None);
+    sites.settled(0).await;
+    // The old commit again, during an outage.
+    sites.cut(true);
+    sites.commit(1, old.as_ref());
+    let silent =
+        |said: &AgentStatus| said.fingerprint == sites.files[1].fingerprint() && said.failover.is_some();
+    sites.says(1, "that a is silent", silent).await;
+    pass(FAILOVER).await;
+    for site in 0..2 {
+        let said = status(sites.agent(site)).await.unwrap();
+        assert_eq!((said.active.as_deref(), said.term, said.withdrawn), (Some("a"), Some(3), false));
+    }
+}
+
+async fn lose_in_step(lost: usize, step: &'static str) {
+    let mut sites = Sites::start(Revisions::Independent).await;
+    assert!(may_write(sites.side(0), "/k/before").await);
+    level(sites.side(0), sites.side(1)).await;
+    // So far that each step can be seen, also those that only ask the agent's own site.
+    sites.distance(200);
+    let endpoints = sites.side(1).endpoints();
+    sites.files[1].change(|config| config.sites[1].endpoints = vec![endpoints]);
+    sites.commit(1, None);
+    let has_begun =
+        |said: &AgentStatus| said.switch.iter().flat_map(|switch| &switch.steps).any(|one| one.name == step);
+    sites.says(1, step, has_begun).await;
+    sites.lose(lost);
+    sites.distance(0);
+    let to = 1 - lost;
+    // A site that is active and open already needs no decision.
+    let needs_none = async |said: &AgentStatus| {
+        said.active.as_deref() == Some(NAMES[to])
+            && said.sites.iter().any(|site| !site.reachable)
+            && own(sites.side(to), "fence").await.is_none()
+    };
+    let mut is_needed = false;
+    until("the remaining agent knows of the loss", async || {
+        let Some(said) = status(sites.agent(to)).await else { return false };
+        is_needed = said.failover.is_some();
+        is_needed || needs_none(&said).await
+    })
+    .await;
+    if is_needed {
+        println!("{} lost in {step}: a write after {:.1?}", NAMES[lost], sites.fail_over(to).await);
+    } else {
+        sites.commit(to, None);
+    }
+    assert!(may_write(sites.side(to), "/k/after").await, "{lost} {step}");
+    sites.bring_back(lost).await;
+    let is_over = |said: &AgentStatus| said.plan.is_some() || (said.observes && follows(NAMES[to])(said));
+    if sites.says(to, "that the other site is back", is_over).await.plan.is_some() {
+        assert_eq!(sites.approve(to).await, BTreeSet::new(), "{lost} {step}");
+    }
+    sites.settled(to).await;
+    has_all(sites.side(lost), &BTreeSet::from([b"/k/before".to_vec(), b"/k/after".to_vec()])).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn either_site_is_lost_in_each_step_of_a_switch() {
+    for steps in [["Verify", "Fence", "Drain"], ["Compare", "Promote", "Reverse"]] {
+        let cases = steps.into_iter().flat_map(|step| [0, 1].map(|lost| Box::pin(lose_in_step(lost, step))));
+        futures::future::join_all(cases).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn a_site_that_is_given_up_behind_a_cut_link_withdraws() {
+    let mut sites = Sites::start(Revisions::Independent).await;
+    sites.cut(true);
+    assert!(may_write(sites.side(0), "/k/only at a").await);
+    sites.fail_over(1).await;
+    assert!(sites.has_problem(0, ProblemReason::SiteGivenUp).await.withdrawn);
+    until("a is fenced", async || !may_write(sites.side(0), "/k/only at a").await).await;
+    sites.cut(false);
+    assert_eq!(sites.approve(1).await, BTreeSet::from([b"/k/only at a".to_vec()]));
+    sites.settled(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn a_refused_failover_is_not_carried_out_in_a_later_outage() {
+    let mut sites = Sites::start(Revisions::Independent).await;
+    // With roles, the change of `active` would switch the sites without loss.
+    sites.files.iter_mut().for_each(|file| file.change(|config| config.fence = Some(Fence::Manual)));
+    sites.commit(1, Some(&GivesUp { site: "a".to_owned(), term: 1, attempt: 1, unfinished_scan: false }));
+    sites.has_problem(1, ProblemReason::FailoverRefused).await;
+    sites.agents[1].take().unwrap().kill();
+    sites.cut(true);
+    sites.agents[1] = Some(Mirror::by_file(&sites.files[1].path()));
+    assert_eq!(sites.offered(1).await.attempt, 2);
+    let message = sites.has_problem(1, ProblemReason::FailoverRefused).await.problem.unwrap().message;
+    assert!(message.contains("givesUp: {site: a, term: 1, attempt: 2}"), "{message}");
+    let said = sites.has_problem(0, ProblemReason::TargetUnreachable).await;
+    assert_eq!((said.active.as_deref(), said.withdrawn), (Some("a"), false));
+    sites.fail_over(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn a_link_that_is_cut_in_the_fence_keeps_writers_out_for_seconds_only() {
+    let mut sites = Sites::start(Revisions::Independent).await;
+    sites.distance(300);
+    sites.commit(1, None);
+    until("writers are kept out", async || !may_write(sites.side(0), "/k/before").await).await;
+    let begun = Instant::now();
+    sites.cut(true);
+    until("writers are let in", async || may_write(sites.side(0), "/k/meanwhile").await).await;
+    assert!(begun.elapsed() < 2 * KEPT_OUT, "{:?}", begun.elapsed());
+    sites.commit(0, None);
+    sites.distance(0);
+    sites.cut(false);
+    sites.settled(0).await;
+    has_all(sites.side(1), &BTreeSet::from([b"/k/meanwhile".to_vec()])).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn if_both_sites_are_given_up_a_user_chooses_and_approves() {
+    let mut sites = Sites::start(Revisions::Independent).await;
+    sites.cut(true);
+    for site in 0..2 {
+        let gives_up =
+            GivesUp { site: NAMES[1 - site].to_owned(), term: 1, attempt: 1, unfinished_scan: false };
+        sites.commit_at(site, site, Some(&gives_up));
+    }
+    for (site, term) in [(0, 3), (1, 2)] {
+        sites.says(site, "that it has taken over", |said| said.term == Some(term)).await;
+        assert!(may_write(sites.side(site), &format!("/k/only at {}", NAMES[site])).await);
+    }
+    sites.cut(false);
+    sites.has_problem(0, ProblemReason::SiteReturned).await;
+    let lost = Lost::parse(&own(sites.side(0), "lost").await.unwrap()).unwrap();
+    assert_eq!((lost.put_count, lost.delete_count, lost.puts[0].key.as_str()), (1, 0, "/k/only%20at%20b"));
+    // The user prefers the site of the earlier term.
+    sites.has_problem(1, ProblemReason::SiteReturned).await;
+    sites.fail_over(1).await;
+    assert_eq!(sites.approve(1).await, BTreeSet::from([b"/k/only at a".to_vec()]));
+    sites.settled(1).await;
+    has_all(sites.side(0), &BTreeSet::from([b"/k/only at b".to_vec()])).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn declarations_that_disagree_are_reported_by_the_observer() {
+    let with = async |edit: fn(&mut AgentConfig), reason| {
+        let mut sites = Sites::start(Revisions::Independent).await;
+        sites.files[0].change(edit);
+        assert_eq!(sites.has_problem(0, reason).await.active.as_deref(), Some("a"));
+        assert!(may_write(sites.side(0), "/k/still").await);
+    };
+    let both_observe = async {
+        let mut sites = Sites::start(Revisions::Independent).await;
+        sites.files[1].change(|config| config.site = Some("a".to_owned()));
+        sites.says(1, "that it observes", |said| said.observes).await;
+        assert!(may_write(sites.side(0), "/k/not copied").await);
+        sites.has_problem(0, ProblemReason::PairIncomplete).await;
+        std::fs::write(sites.files[0].path(), "givesup: {}").unwrap();
+        sites.says(0, "that its file is invalid", |said| said.file_error.is_some()).await;
+    };
+    tokio::join!(
+        Box::pin(with(|config| config.active = "b".to_owned(), ProblemReason::ActiveMismatch)),
+        Box::pin(with(|config| config.ignore = vec!["/k/a".to_owned()], ProblemReason::PairIncomplete)),
+        Box::pin(both_observe),
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn a_site_that_is_promoted_by_hand_is_published_while_the_other_is_down() {
+    let (mut pair, mut file) = guarded().await;
+    let agent = Mirror::by_file(&file.path());
+    level(&pair.source, &pair.target).await;
+    pair.source.etcd.kill(0);
+    assert!(mirror(&pair, &file, "promote").status.success());
+    file.change(|config| config.active = "b".to_owned());
+    let is_true = |said: &AgentStatus| {
+        let sites = said.sites.iter().map(|site| site.reachable);
+        said.active.as_deref() == Some("b") && said.term == Some(2) && sites.eq([false, true])
+    };
+    until_it_says(&agent, "that b is active", is_true).await;
+    agent.kill();
+    until_it_says(&Mirror::by_file(&file.path()), "that b is active, after a restart", is_true).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn the_fence_covers_quorates_roles_and_another_writer_is_reported_before_a_switch() {
+    let (pair, mut file) = guarded().await;
+    let writes = || vec![Permission::read_write("/k/").with_prefix()];
+    for user in ["shop/app", "main-client", "stranger"] {
+        pair.source.etcd.user(user, user, writes()).await;
+    }
+    pair.source.client().await.role_add("quorate.dev/owns/shop/app").await.unwrap();
+    file.change(|config| {
+        config.sites.iter_mut().for_each(|site| site.client_role = Some("main-client".to_owned()));
+    });
+    let agent = Mirror::by_file(&file.path());
+    let obstacle = |said: &AgentStatus| Some(said.readiness.clone()?.obstacle.map(|problem| problem.message));
+    let said = until_it_says(&agent, "whether it could switch", |said| obstacle(said).is_some()).await;
+    assert!(obstacle(&said).flatten().unwrap().contains("the user stranger"), "{said:?}");
+    pair.source.client().await.user_delete("stranger").await.unwrap();
+    until_it_says(&agent, "that it could switch", |said| obstacle(said) == Some(None)).await;
+    file.change(|config| config.active = "b".to_owned());
+    until_it_says(&agent, "that b is active", follows("b")).await;
+    for user in ["shop/app", "main-client"] {
+        assert!(pair.source.etcd.client_as(user).await.put("/k/denied", "1", None).await.is_err(), "{user}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn a_stray_endpoint_does_not_speak_for_its_site() {
+    let (pair, stray) = tokio::join!(Pair::of("3.6"), Side::start(Settings::of("3.6")));
+    pair.source.etcd.fill("/k/", 4, 10).await;
+    pair.source.etcd.fill("/locks/", 3, 10).await;
+    stray.etcd.put("/k/stray", "1").await;
+    let mut file = File::of(&pair);
+    let real = file.config.sites.clone();
+    file.change(|config| {
+        config.sites.iter_mut().for_each(|site| site.endpoints.insert(0, stray.endpoints()));
+        config.ignore = vec!["/locks/.*".to_owned(), "/locks/*".to_owned()];
+    });
+    let agent = Mirror::by_file(&file.path());
+    let disagree = |said: &AgentStatus| problem(said) == Some(ProblemReason::EndpointsDisagree);
+    let said = until_it_says(&agent, "that it cannot tell which is right", disagree).await;
+    assert!(said.plan.is_none() && said.problem.unwrap().message.contains(&stray.endpoints()));
+    let with_stray = file.config.sites.clone();
+    file.change(|config| config.sites = real);
+    level(&pair.source, &pair.target).await;
+    agent.kill();
+
+    file.change(|config| config.sites = with_stray);
+    pair.source.etcd.put("/k/later", "1").await;
+    let agent = Mirror::by_file(&file.path());
+    level(&pair.source, &pair.target).await;
+    let said = until_it_says(&agent, "what is ignored", |said| !said.ignored.is_empty()).await;
+    assert_eq!((said.phase, said.problem, said.plan), (AgentPhase::Streaming, None, None));
+    assert_eq!((said.ignored["/locks/.*"], said.ignored["/locks/*"]), (3, 0));
+    assert!(agent.said().contains("belong to different clusters"));
+    assert_eq!(held(&stray, "").await.len(), 1, "the stray member was written to");
+}

@@ -1,0 +1,436 @@
+//! An agent of a pair: the real decisions, and a model of each request that carries them out.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use quorate_mirror::agent::config::{ActiveSite, AgentConfig};
+use quorate_mirror::agent::duty::{Duty, Sight, Situation};
+use quorate_mirror::agent::next_action::{NextAction, agreed_term, next_action};
+use quorate_mirror::store::checkpoint::{Opening, SiteRecord, SiteRole};
+use quorate_mirror::switchover::loss::taken_over;
+
+use super::{Bug, LIFTING, NAMES, World};
+
+pub(super) struct Agent {
+    pub(super) config: AgentConfig,
+    sights: [Sight; 2],
+    published: Option<ActiveSite>,
+    agreed: Option<u64>,
+    attempt: Option<u64>,
+    duty: Duty,
+    /// Whether a change of its duty must wait, as during a switch.
+    is_switching: bool,
+    steps: VecDeque<(usize, Step)>,
+    /// The term and the writes that wait for approval, and those that were approved here.
+    plan: Option<(u64, BTreeSet<u64>)>,
+    approval: Option<(u64, BTreeSet<u64>)>,
+}
+
+/// One request to a site. If it fails, the agent reads both sites again.
+#[derive(Clone, Debug)]
+enum Step {
+    Read,
+    Decide,
+    /// One transaction of the engine, into this site.
+    Copy,
+    Attempt,
+    NoteUnsent,
+    /// Restores the permissions of the fence that is there, and deletes its record.
+    GiveBack,
+    Grant,
+    DeleteFence(i64),
+    NoteFence,
+    Close,
+    /// The fence still holds, and the follower has all writes.
+    Holds,
+    Sends,
+    Promote,
+    Raise,
+    ForgetOpening,
+    ForgetUnsent,
+    /// Goes on only if the follower is still one.
+    TakeBack,
+    /// Goes on only if this agent's word is still in the key `unsent`.
+    IsUnsent,
+    /// Goes on only with an approval of this site's own writes, or if it has none after a planned promotion.
+    List,
+    /// From the first term to the second.
+    Reverse(u64, u64),
+    TakeOver(SiteRecord, u64),
+    Refuse,
+    Rejoin(SiteRecord, u64),
+    /// Asks the follower, before the fence of that revision is lifted.
+    Cancel(i64),
+    BeginLifting(i64, bool),
+}
+
+fn index(name: &str) -> usize {
+    usize::from(name == NAMES[1])
+}
+
+impl Agent {
+    pub(super) fn new(site: usize, bug: Bug) -> Self {
+        let text = r#"{"id": "default", "active": "north", "revisions": "Rising", "fence": {"Roles": {"root": {}}},
+            "sites": [{"name": "north", "endpoints": []}, {"name": "south", "endpoints": []}]}"#;
+        let site = (bug != Bug::BothAct).then(|| NAMES[site].to_owned());
+        Self::started(AgentConfig { site, ..serde_json::from_str(text).unwrap() }, None, None)
+    }
+
+    fn started(config: AgentConfig, published: Option<ActiveSite>, agreed: Option<u64>) -> Self {
+        let (sights, steps, duty) = (Default::default(), VecDeque::new(), Duty::Observe);
+        Self {
+            config,
+            sights,
+            published,
+            agreed,
+            attempt: None,
+            duty,
+            is_switching: false,
+            steps,
+            plan: None,
+            approval: None,
+        }
+    }
+
+    pub(super) fn situation(&self) -> Situation<'_> {
+        Situation {
+            config: &self.config,
+            sights: self.sights.each_ref(),
+            remembered: self.published.as_ref(),
+        }
+    }
+
+    /// The site that its applications are sent to.
+    pub(super) fn publishes(&self) -> Option<usize> {
+        self.published.as_ref().filter(|_| !self.situation().is_withdrawn()).map(|active| index(&active.site))
+    }
+
+    pub(super) fn is_calm(&self) -> bool {
+        !self.is_switching && matches!(self.situation().duty(), Duty::Act | Duty::Observe)
+    }
+
+    fn interrupt(&mut self) {
+        self.steps.clear();
+        self.is_switching = false;
+    }
+}
+
+impl World {
+    /// A declaration gets the newest commit.
+    pub(super) fn sync(&mut self, side: usize) {
+        let (active, gives_up) = (NAMES[self.commit.0].to_owned(), self.commit.1.clone());
+        let config = AgentConfig { active, gives_up, ..self.agents[side].config.clone() };
+        if self.sites[side].is_up && config != self.agents[side].config {
+            self.journal.push(format!("{} gets the commit", NAMES[side]));
+            self.abandon(side);
+            self.agents[side].config = config;
+        }
+    }
+
+    /// The operator keeps the published site and the agreed term; on a host they may be lost.
+    pub(super) fn crash(&mut self, side: usize) {
+        self.journal.push(format!("the agent at {} ends", NAMES[side]));
+        self.abandon(side);
+        let old = &self.agents[side];
+        let remembers = self.clock.is_multiple_of(2);
+        let (published, agreed) =
+            (old.published.clone().filter(|_| remembers), old.agreed.filter(|_| remembers));
+        self.agents[side] = Agent::started(old.config.clone(), published, agreed);
+    }
+
+    /// A promotion that was sent may still arrive.
+    fn abandon(&mut self, side: usize) {
+        let agent = &mut self.agents[side];
+        if let (Some((site, Step::Promote)), Some(attempt)) = (agent.steps.front(), agent.attempt) {
+            self.ghosts.push((*site, attempt));
+        }
+        agent.interrupt();
+    }
+
+    pub(super) fn haunt(&mut self) {
+        if let Some((site, attempt)) = self.ghosts.pop().filter(|(site, _)| self.sites[*site].is_up) {
+            self.journal.push("a promotion arrives late".to_owned());
+            self.promote(site, attempt);
+        }
+    }
+
+    pub(super) fn approve(&mut self, side: usize) {
+        if let Some(plan) = self.agents[side].plan.take() {
+            // A person takes longer to read a list than the deadline of the other agent's current step.
+            self.abandon(1 - side);
+            self.approved.extend(&plan.1);
+            self.agents[side].approval = Some(plan);
+        }
+    }
+
+    pub(super) fn read(&mut self, side: usize, site: usize) {
+        if !self.sites[side].is_up {
+            return;
+        }
+        let sight = if self.reaches(side, site) {
+            self.sites[site].sight(self.agents[side].attempt)
+        } else {
+            Sight::Silent
+        };
+        let agent = &mut self.agents[side];
+        agent.sights[site] = sight;
+        let before = agent.published.as_ref().map_or(0, |active| active.term);
+        let has_follower =
+            agent.sights.iter().any(|sight| sight.records().is_some_and(|own| !own.is_active()));
+        if self.bug != Bug::PublishesByFollower || has_follower {
+            agent.published = agent.situation().published();
+        }
+        let after = agent.published.as_ref().map_or(0, |active| active.term);
+        let opened = agent
+            .sights
+            .iter()
+            .filter_map(Sight::records)
+            .filter(|own| own.is_active() && own.opening.is_none());
+        let is_behind = opened.into_iter().any(|own| own.term() > after);
+        let is_silent = agent.sights.contains(&Sight::Silent);
+        let publishes = agent.publishes();
+        if is_behind || (is_silent && after < before) {
+            self.violate("P2: an earlier term is published than the agent has seen");
+        }
+        if let Some(site) = publishes.filter(|site| !self.sites[*site].has_clients) {
+            self.sites[site].has_clients = true;
+            if !self.sites[site].is_raised {
+                self.violate("P6: a site is published before its revision is raised");
+            }
+        }
+    }
+
+    pub(super) fn step(&mut self, side: usize) {
+        if !self.sites[side].is_up {
+            return;
+        }
+        let agent = &mut self.agents[side];
+        let is_reading = matches!(agent.steps.front(), Some((_, Step::Read | Step::Decide)));
+        if !is_reading && !agent.is_switching && agent.situation().duty() != agent.duty {
+            agent.interrupt();
+        }
+        let Some((site, step)) = agent.steps.front().cloned() else {
+            agent.is_switching = false;
+            return agent.steps.extend([(0, Step::Read), (1, Step::Read), (side, Step::Decide)]);
+        };
+        let is_optional = matches!(step, Step::Read | Step::Cancel(_) | Step::Refuse);
+        if !is_optional && !self.reaches(side, site) {
+            return self.abandon(side);
+        }
+        self.agents[side].steps.pop_front();
+        if !matches!(step, Step::Read | Step::Decide | Step::Copy) {
+            self.journal.push(format!("{} at {}: {step:?}", NAMES[side], NAMES[site]));
+        }
+        if !self.carry_out(side, site, step) {
+            self.agents[side].interrupt();
+        }
+    }
+
+    fn decide(&mut self, side: usize) {
+        let (agent, other) = (&mut self.agents[side], 1 - side);
+        let records =
+            agent.sights.each_ref().map(|sight| sight.records().map(|records| records.keys.clone()));
+        agent.agreed = agreed_term(&agent.config, &records).or(agent.agreed);
+        agent.duty = agent.situation().duty();
+        let seen = |site: &str| records[index(site)].clone().unwrap().site;
+        let fence = |site| vec![(site, Step::ForgetUnsent), (site, Step::NoteFence), (site, Step::Close)];
+        let open = |site| vec![(site, Step::Raise), (site, Step::GiveBack), (site, Step::ForgetOpening)];
+        let steps = match agent.duty.clone() {
+            Duty::Observe => Vec::new(),
+            Duty::TakeOver { site, term } => {
+                agent.is_switching = true;
+                [vec![(index(&site), Step::TakeOver(seen(&site), term))], open(index(&site))].concat()
+            }
+            Duty::Refuse => vec![(other, Step::Refuse), (side, Step::Refuse)],
+            Duty::Open { site } => open(index(&site)),
+            Duty::Rejoin { site, term } => vec![(index(&site), Step::Rejoin(seen(&site), term))],
+            Duty::Withdraw { site, .. } => fence(index(&site)),
+            Duty::Lift { site, .. } if self.bug == Bug::LiftsAtOnce => vec![(index(&site), Step::GiveBack)],
+            Duty::Lift { site, fenced_at } => vec![(1 - index(&site), Step::Cancel(fenced_at))],
+            Duty::Act => match next_action(&agent.config, &records, agent.agreed) {
+                NextAction::Follow(by) | NextAction::NoFence(by) | NextAction::NotAsked(by) => {
+                    vec![(1 - index(&by.active), Step::Copy)]
+                }
+                NextAction::TakeBack { to, .. } => {
+                    let (new, old) = (index(&to), 1 - index(&to));
+                    let first =
+                        if records[new].is_some() { (new, Step::TakeBack) } else { (old, Step::IsUnsent) };
+                    vec![first, (old, Step::GiveBack)]
+                }
+                NextAction::Switch { to, .. } => {
+                    let (new, old) = (index(&to), 1 - index(&to));
+                    agent.is_switching = true;
+                    let fenced = [Step::NoteUnsent, Step::GiveBack, Step::NoteFence, Step::Close]
+                        .map(|step| (old, step));
+                    let promoted =
+                        vec![(new, Step::Copy), (old, Step::Holds), (old, Step::Sends), (new, Step::Promote)];
+                    let reversed =
+                        vec![(old, Step::List), (old, Step::Reverse(seen(&to).term, seen(&to).term + 1))];
+                    [vec![(new, Step::Attempt)], fenced.to_vec(), promoted, open(new), reversed].concat()
+                }
+                NextAction::Reverse { to, term, .. } if self.bug == Bug::KeepsTerm => {
+                    vec![(1 - index(&to), Step::Reverse(term - 1, term))]
+                }
+                NextAction::Reverse { to, term, .. } | NextAction::Return { to, term, .. } => {
+                    let (new, old) = (index(&to), 1 - index(&to));
+                    agent.is_switching = true;
+                    [
+                        fence(old),
+                        open(new),
+                        vec![(old, Step::List), (old, Step::Reverse(seen(NAMES[old]).term, term))],
+                    ]
+                    .concat()
+                }
+            },
+        };
+        agent.steps = steps.into();
+    }
+
+    /// Returns whether the agent goes on with its next step.
+    #[expect(clippy::match_same_arms, reason = "each step has its own arms, in the order of the protocol")]
+    fn carry_out(&mut self, side: usize, at: usize, step: Step) -> bool {
+        let (now, attempt) = (self.tick(), self.agents[side].attempt);
+        let (other, site) = (self.sites[1 - at].clone(), &mut self.sites[at]);
+        match step {
+            Step::Read => self.read(side, at),
+            Step::Decide => self.decide(side),
+            Step::Copy => return self.copy(side, at),
+            Step::Attempt if site.is_active() => return false,
+            Step::Attempt => (site.switch, self.agents[side].attempt) = (Some(now), Some(now)),
+            Step::NoteUnsent if site.unsent == Some(LIFTING) => return false,
+            Step::NoteUnsent => {
+                (site.unsent, site.opening) = (attempt, None);
+                return other.switch == attempt;
+            }
+            Step::GiveBack if site.fenced_at > 0 && site.is_active() => {
+                let (fence, steps) = (site.fenced_at, &mut self.agents[side].steps);
+                steps.push_front((at, Step::DeleteFence(fence)));
+                steps.push_front((at, Step::Grant));
+            }
+            Step::GiveBack => {}
+            Step::Grant => site.is_closed = false,
+            Step::DeleteFence(fence) if site.fenced_at != fence => return false,
+            Step::DeleteFence(_) => site.fenced_at = 0,
+            Step::NoteFence if site.fenced_at == 0 => site.fenced_at = now.cast_signed(),
+            Step::NoteFence => {}
+            // It writes the record again, or restores the permissions if that is gone. The real agent needs a second request for
+            // that, so a crash between the two, while the other agent lifts the same fence, is not covered.
+            Step::Close if site.fenced_at == 0 => return false,
+            Step::Close => (site.is_closed, site.fenced_at) = (true, now.cast_signed()),
+            Step::Holds => return site.fenced_at > 0 && site.is_closed && site.writes == other.writes,
+            Step::Sends => return site.unsent.take_if(|word| Some(*word) == attempt).is_some(),
+            Step::IsUnsent => return site.unsent.is_some() && site.unsent == attempt,
+            Step::Promote => return attempt.is_some_and(|attempt| self.promote(at, attempt)),
+            Step::Raise => {
+                site.is_raised |= self.bug != Bug::NotRaised;
+                site.opening.iter_mut().for_each(|opening| opening.above = None);
+            }
+            Step::ForgetOpening => site.opening = None,
+            Step::ForgetUnsent => site.unsent = None,
+            Step::TakeBack if site.is_active() => return false,
+            Step::TakeBack => site.switch = None,
+            Step::List => {
+                let own: BTreeSet<u64> = site.writes.difference(&other.writes).copied().collect();
+                let agent = &mut self.agents[side];
+                let is_planned = other.record.handled_active == NAMES[1 - at] && own.is_empty();
+                let plan = (other.record.term, own);
+                let goes_on =
+                    is_planned || agent.approval.as_ref() == Some(&plan) || self.bug == Bug::NoApproval;
+                agent.plan = (!goes_on).then_some(plan);
+                return goes_on;
+            }
+            Step::Reverse(from, _) if !site.is_active() || site.record.term != from => return false,
+            Step::Reverse(_, term) => {
+                site.record =
+                    SiteRecord::new(term, SiteRole::Follower, String::new(), NAMES[1 - at].to_owned());
+                (site.is_exact, site.is_raised) = (false, false);
+                self.seen.returns += u64::from(other.record.handled_active.is_empty());
+            }
+            Step::TakeOver(seen, _) | Step::Rejoin(seen, _) if site.record != seen => return false,
+            Step::TakeOver(seen, term) => self.take_over(side, at, &seen, term),
+            Step::Rejoin(_, term) => {
+                (site.record.term, site.switch) = (term, None);
+                self.seen.rejoins += 1;
+            }
+            Step::Refuse => self.refuse(side, at),
+            Step::Cancel(fence) => {
+                let is_cancelled = self.reaches(side, at);
+                if is_cancelled && !self.carry_out(side, at, Step::TakeBack) {
+                    return false;
+                }
+                self.agents[side].steps.push_back((1 - at, Step::BeginLifting(fence, is_cancelled)));
+            }
+            Step::BeginLifting(fence, is_cancelled)
+                if site.fenced_at != fence || !(is_cancelled || site.unsent.is_some()) =>
+            {
+                return false;
+            }
+            Step::BeginLifting(..) => {
+                site.unsent = Some(LIFTING);
+                self.seen.lifts += 1;
+                self.agents[side].is_switching = true;
+                self.agents[side].steps.extend([(at, Step::GiveBack), (at, Step::ForgetUnsent)]);
+            }
+        }
+        true
+    }
+
+    /// The engine copies only from an active site into its follower of the same term.
+    fn copy(&mut self, side: usize, at: usize) -> bool {
+        let (source, target) = (&self.sites[1 - at], &self.sites[at]);
+        let is_direction =
+            source.is_active() && !target.is_active() && source.record.term == target.record.term;
+        if !is_direction || !self.reaches(side, 1 - at) {
+            return false;
+        }
+        let writes = source.writes.clone();
+        if target.writes.difference(&writes).any(|write| !self.approved.contains(write)) {
+            self.violate("P4: an acknowledged write is overwritten without approval");
+        }
+        (self.sites[at].writes, self.sites[at].is_exact) = (writes, true);
+        true
+    }
+
+    fn promote(&mut self, at: usize, attempt: u64) -> bool {
+        let (old, site) = (self.sites[1 - at].clone(), &mut self.sites[at]);
+        if site.is_active() || site.switch != Some(attempt) {
+            return false;
+        }
+        let is_of_this_term = old.record.term == site.record.term;
+        let term = site.record.term + 1;
+        site.record = SiteRecord::new(term, SiteRole::Active, String::new(), NAMES[at].to_owned());
+        (site.switch, site.opening) = (None, Some(Opening { term, above: Some(1) }));
+        self.seen.promotions += 1;
+        // A user who has given up this site has accepted two active ones.
+        if is_of_this_term && (!old.is_closed || old.writes != self.sites[at].writes) {
+            self.violate("P5: a switch promotes a site while the old one takes writes");
+        }
+        true
+    }
+
+    fn take_over(&mut self, side: usize, at: usize, seen: &SiteRecord, term: u64) {
+        let gives_up = self.agents[side].config.gives_up.clone().unwrap();
+        if !self.decided.insert((at, gives_up.term, gives_up.attempt)) {
+            self.violate("P3: a givesUp counts that was refused or carried out before");
+        }
+        let site = &mut self.sites[at];
+        if self.bug != Bug::KeepsTerm || !site.is_active() {
+            site.record = taken_over(seen, term);
+        }
+        (site.opening, site.unsent, site.switch) = (Some(Opening { term, above: Some(1) }), None, None);
+        self.seen.failovers += 1;
+    }
+
+    fn refuse(&mut self, side: usize, at: usize) {
+        let gives_up = self.agents[side].config.gives_up.clone().unwrap();
+        if !self.reaches(side, at) {
+            return;
+        }
+        if self.bug != Bug::RefusalForgotten {
+            self.sites[at].refusals.add(gives_up.term, gives_up.attempt);
+        }
+        if at == side {
+            self.decided.insert((at, gives_up.term, gives_up.attempt));
+            self.seen.refusals += 1;
+        }
+    }
+}
