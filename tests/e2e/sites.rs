@@ -226,13 +226,12 @@ impl Sites {
         tokio::time::sleep(Duration::from_millis(300)).await;
         self.tool(lost, "stop-apiserver", "kill-node");
         self.sites[1 - lost].balancer.cut();
-        self.sites[1 - lost].balancer.hold(false);
-        self.sites.iter().for_each(|site| site.balancer.distance(DISTANCE));
+        self.sites[1 - lost].balancer.distance(DISTANCE);
     }
 
     fn switch_on(&self, site: usize) {
         self.sites[site].balancer.cut();
-        self.sites[site].balancer.hold(false);
+        self.sites[site].balancer.distance(DISTANCE);
         self.tool(site, "start-apiserver", "restart-node");
     }
 
