@@ -3609,6 +3609,15 @@ spec:
                 - subject
                 - witnesses
                 type: object
+              fencedBy:
+                description: >-
+                  IDs of the mirrors whose fences keep applications from writing, as last
+                  checked. A follower has one after a switchover; kubectl quorate mirror unfence lifts one
+                  whose mirror is gone.
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
               grownQuota:
                 description: Quota in bytes to which the operator has raised quotaBackend.
                 format: int64
@@ -6699,6 +6708,13 @@ spec:
                 maxLength: 16
                 minLength: 1
                 type: string
+              raiseRevisionTo:
+                description: "Revision at which the restored cluster starts; only for the follower of a mirror with revisions: Rising. The cluster starts at least 100,000 above its highest known revision. Default: a billion above that."
+                format: int64
+                maximum: 1000000000000000.0
+                minimum: 1.0
+                nullable: true
+                type: integer
             required:
             - clusterRef
             - from

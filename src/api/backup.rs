@@ -391,6 +391,10 @@ pub struct StartFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 16))]
     pub gives_up: Option<String>,
+    /// Set by an EtcdRestore only. In an EtcdCluster it could stay in Git, and weaken the recovery from a later loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub raise_revision_to: Option<i64>,
 }
 
 /// A bucket or a volume with backups.

@@ -927,6 +927,11 @@ pub struct EtcdClusterStatus {
     /// Absent if spec.auth was never used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<String>,
+    /// IDs of the mirrors whose fences keep applications from writing, as last checked. A follower has one after a switchover; kubectl quorate
+    /// mirror unfence lifts one whose mirror is gone.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub fenced_by: Vec<String>,
     /// The certificate authorities, in tls.mode OperatorManaged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority: Option<AuthorityStatus>,

@@ -55,6 +55,11 @@ pub struct EtcdRestoreSpec {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(min = 1, max = 16))]
     pub gives_up: String,
+    /// Revision at which the restored cluster starts; only for the follower of a mirror with revisions: Rising. The cluster starts at
+    /// least 100,000 above its highest known revision. Default: a billion above that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_000_000_000_000_000_i64))]
+    pub raise_revision_to: Option<i64>,
 }
 
 /// Where a backup is kept, and which one it is.

@@ -16,8 +16,10 @@ use crate::replay::{Moment, Replay};
 use crate::store::Store;
 use crate::timeline::{Backup, PIECE_SPAN, SECOND, Stretch, Timeline};
 
-/// A restore raises the revision by at least this, so a cluster with lower ones has begun empty.
+/// A restore raises the revision by this unless a user names one, so a cluster with lower ones may have begun empty.
 pub const REVISION_BUMP: i64 = 1_000_000_000;
+/// The least that it adds if a user names the revision, because the highest known one is not always the last.
+const LEAST_BUMP: i64 = 100_000;
 /// The clock that named a backup may be so far ahead of this one.
 const AHEAD: i64 = 600 * SECOND;
 
@@ -164,6 +166,14 @@ pub fn highest_revision(catalog: &Catalog, request: &Request, choice: &Choice) -
     let names = [chosen, request.for_cluster.as_ref()];
     let own = catalog.timelines.iter().filter(|timeline| names.contains(&Some(&timeline.cluster)));
     own.map(Timeline::highest).max().unwrap_or_default()
+}
+
+/// The revision at which a restored cluster starts. `None` if that is too high.
+pub fn first_revision(highest_known: i64, named: Option<i64>) -> Option<i64> {
+    match named {
+        None => highest_known.checked_add(REVISION_BUMP),
+        Some(named) => Some(highest_known.checked_add(LEAST_BUMP)?.max(named)),
+    }
 }
 
 /// An earlier timeline with more revisions, if the chosen one began empty and the user has not named it.

@@ -15,6 +15,10 @@ pub const META: &[u8] = b"meta";
 /// The revisions up to which history was compacted, and will be.
 pub const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 
+/// What Quorate's own keys begin with, and how many of them are remembered.
+const OWN_KEYS: &[u8] = b"/__quorate/";
+const MOST_OWN_KEYS: usize = 1000;
+
 /// The version of the database's format, such as 3.6.0.
 const VERSION: &[u8] = b"storageVersion";
 
@@ -92,6 +96,8 @@ pub struct Contents {
     pub minor: Option<u32>,
     /// The revision of the last record, which `etcdutl` raises. A compaction may have removed later ones.
     pub last_record: i64,
+    /// Quorate's own keys that exist, such as the fences of mirrors.
+    pub own_keys: BTreeSet<Vec<u8>>,
     /// Checksums of the records of the last revision; none if a compaction may have removed some.
     pub(crate) last_records: BTreeSet<u32>,
     pub(crate) living: HashMap<KeyHash, Living>,
@@ -145,6 +151,7 @@ impl Contents {
             compacted: 0,
             minor: None,
             last_record: 0,
+            own_keys: BTreeSet::new(),
             last_records: BTreeSet::new(),
             living: HashMap::new(),
             hasher: RandomState::new(),
@@ -165,6 +172,12 @@ impl Contents {
         let (mut hash, mut early) = (crc32c::crc32c(KEYS), 0);
         records(database, |name, at, deleted, value| {
             let Leased { key, lease } = decoded(value)?;
+            if key.starts_with(OWN_KEYS) {
+                contents.own_keys.remove(&key);
+                if !deleted && contents.own_keys.len() < MOST_OWN_KEYS {
+                    contents.own_keys.insert(key.clone());
+                }
+            }
             let key = contents.hash_of(&key);
             if std::mem::replace(&mut contents.last_record, at.0) != at.0 {
                 contents.last_records.clear();

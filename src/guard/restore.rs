@@ -9,6 +9,7 @@
 //!   says `starting`. So a crash leaves either nothing, and the next start repeats the restore, or all.
 //! - Without the snapshot such a member does not start, because it would be empty, unless its [`Instructions`] say so.
 
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
@@ -31,7 +32,7 @@ const SCRATCH: &str = "salvaging";
 /// etcd's flags that name the new member and cluster. `etcdutl` has the same ones.
 const IDENTITY: [&str; 4] =
     ["name", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls"];
-/// The revision is raised by at least this, so that clients discard their caches; at 1,500 writes a second it lasts for a week. All
+/// Without instructions the revision is raised by this, so that clients discard their caches; at 1,500 writes a second it lasts for a week. All
 /// revisions before count as compacted, so that every watch begins anew.
 const BUMP: u64 = 1_000_000_000;
 
@@ -40,7 +41,7 @@ const BUMP: u64 = 1_000_000_000;
 #[serde(default)]
 struct Instructions {
     /// What takes the revision above all that the cluster is known to have had.
-    bump: u64,
+    bump: Option<NonZeroU64>,
     /// The store has no backup, and the user wants an empty cluster then.
     empty: bool,
 }
@@ -79,7 +80,7 @@ pub fn restore(config: &Config, volume: &Volume, source: &Source) -> Result<bool
     if empty {
         return Ok(false);
     }
-    let bump = format!("--bump-revision={}", bump.max(BUMP));
+    let bump = format!("--bump-revision={}", bump.map_or(BUMP, NonZeroU64::get));
     for step in steps(&decision, config, volume) {
         perform(&step, config)?;
     }

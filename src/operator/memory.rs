@@ -86,6 +86,8 @@ struct Nodes {
 pub enum Question {
     /// Whether etcd's auth is on.
     Auth,
+    /// Which mirrors have fenced the cluster.
+    Fences,
     /// Which nodes have room for a member that shares its node or zone with others.
     Room,
 }

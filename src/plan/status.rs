@@ -84,6 +84,7 @@ pub fn status(
     status.proven_settings = last_good::recorded(facts.inputs);
     status.authority = authority(before, observed);
     status.auth = observed.credentials.auth.map(Auth::word).map(str::to_owned).or(status.auth);
+    status.fenced_by = observed.credentials.fenced_by.clone().unwrap_or(status.fenced_by);
     status.restored_from = status.restored_from.or_else(|| {
         let from =
             observed.record.members.keys().find_map(|name| observed.pods.get(name)?.restored_from.clone())?;
@@ -140,6 +141,7 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
     if let Some(id) = status.cluster_id.as_ref().filter(|_| before.cluster_id.is_none()) {
         // What was seen of other data does not hold for these.
         status.auth = None;
+        status.fenced_by.clear();
         status.restored_from = status.restored_from.filter(|from| from.cluster_id == *id);
     }
     if !record.members.is_empty() || !record.guests.is_empty() {

@@ -5,7 +5,8 @@ use jiff::Timestamp;
 use quorate_backup::catalog::Catalog;
 use quorate_backup::change_log::{LogEntry, Piece, text};
 use quorate_backup::choose::{
-    Choice, REVISION_BUMP as BUMP, Refusal, Request, Target, choose, highest_revision, passed_over,
+    Choice, REVISION_BUMP as BUMP, Refusal, Request, Target, choose, first_revision, highest_revision,
+    passed_over,
 };
 use quorate_backup::manifest::{Manifest, beside};
 use quorate_backup::recovery_chain::Missing;
@@ -166,6 +167,14 @@ async fn a_second_restore_blocks_no_further_one() {
     let newest = files.choose(&Request::default()).await.unwrap();
     assert_eq!((newest.cluster_id.as_deref(), newest.revision, newest.later), (Some("c"), None, 4));
     assert_eq!(highest_revision(&files.catalog().await.1, &Request::default(), &newest), BUMP + 14);
+}
+
+#[test]
+fn a_named_revision_is_taken_exactly_but_never_lets_the_revision_go_back() {
+    assert_eq!(first_revision(7, None), Some(BUMP + 7));
+    assert_eq!(first_revision(7, Some(5_000_000)), Some(5_000_000));
+    assert_eq!(first_revision(5_000_000, Some(7)), Some(5_100_000));
+    assert_eq!(first_revision(i64::MAX, Some(7)), None);
 }
 
 #[tokio::test]

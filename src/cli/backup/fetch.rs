@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use quorate_api::quantity::format_bytes;
 use quorate_backup::catalog::Catalog;
-use quorate_backup::choose::{Choice, REVISION_BUMP, Refusal, Request, highest_revision, passed_over};
+use quorate_backup::choose::{Choice, Refusal, Request, first_revision, highest_revision, passed_over};
 use quorate_backup::fetched::{self, FetchReport, REPORT_VARIABLE};
 use quorate_backup::inspect::{InvalidSnapshot, Snapshot, inspect, inspect_member_file};
 use quorate_backup::manifest::Parent;
@@ -15,6 +15,7 @@ use quorate_backup::rebuild::Edits;
 use quorate_backup::save::while_syncing;
 use quorate_backup::store::Store;
 use quorate_etcd::version::{InvalidVersion, Minor};
+use quorate_mirror::switchover::fenced_keys::fence_ids;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -30,7 +31,7 @@ use crate::{Exit, terminal};
 
 /// The first file of etcd's log.
 const LOG_BYTES: u64 = 64 << 20;
-/// A message names so many other clusters.
+/// A message names so many other clusters, or mirrors.
 const NAMED: usize = 5;
 
 #[derive(clap::Args, Debug)]
@@ -75,6 +76,9 @@ struct Member {
     /// The last revision of the data that are given up.
     #[arg(long, hide = true, requires = "quota")]
     above: Option<i64>,
+    /// The revision at which a user wants it to start.
+    #[arg(long, hide = true, requires = "quota")]
+    raise_to: Option<i64>,
     /// The member starts empty if the store has no backup.
     #[arg(long, hide = true, requires = "quota")]
     or_empty: bool,
@@ -141,9 +145,12 @@ impl Fetch {
         self.check_version(&snapshot, &what)?;
         if self.member.quota.is_some() {
             let known = highest_revision(&catalog, &request, &choice).max(self.member.above.unwrap_or(0));
-            let raised = known.max(snapshot.contents.revision).checked_add(REVISION_BUMP);
-            let bump = raised.and_then(|raised| raised.checked_sub(snapshot.contents.last_record));
-            let bump = bump.context("its revision is too high to be raised")?;
+            let first = first_revision(known.max(snapshot.contents.revision), self.member.raise_to);
+            let bump = first.and_then(|first| first.checked_sub(snapshot.contents.last_record));
+            let (first, bump) = first.zip(bump).context("its revision is too high to be raised")?;
+            notes.extend(
+                self.member.raise_to.map(|_| format!("The revision is raised to {}.", grouped(first))),
+            );
             directory.write(&instructions(name), json!({"bump": bump}).to_string().as_bytes()).await?;
         }
         directory.keep(part, name, true, |_, _| ()).await?;
@@ -287,7 +294,14 @@ impl Fetch {
                 "The user {user} has no role in the backup, and gets the one that spec.auth.enabled gives it."
             )
         });
-        [leases, auth, granted, alarms].into_iter().flatten().collect()
+        let fences = fence_ids(result.contents.own_keys.iter().map(Vec::as_slice));
+        let fence = (after.auth_enabled && !fences.is_empty()).then(|| {
+            format!(
+                "It has the fence of a mirror ({}), so applications cannot write. Unless that mirror still copies into the cluster, lift the fence afterwards with kubectl quorate mirror unfence.",
+                fences.iter().take(NAMED).map(|id| format!("ID {id}")).collect::<Vec<_>>().join(", ")
+            )
+        });
+        [leases, auth, granted, fence, alarms].into_iter().flatten().collect()
     }
 }
 

@@ -22,7 +22,7 @@ use super::bundle::{self, Bundle};
 use super::screen::paragraph;
 use super::source::{Failure, metrics, parsed};
 use crate::comparison::{compare, settled};
-use crate::mirror::unfence::orphans;
+use crate::mirror::unfence::read_orphans;
 use crate::output::Output;
 use crate::problem::{self, Problem};
 use crate::reach::{Members, Target};
@@ -91,7 +91,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             // Only now, so that its requests are not in the metrics.
             facts.data = compare(&members, &survey, depth).await;
             if let Some((host, name)) = &kubernetes {
-                match orphans(host, name, &members).await {
+                match read_orphans(host, name, &members).await {
                     Ok(found) => fences = found,
                     Err(error) => unchecked.push(format!("the mirrors' fences: {error:#}")),
                 }

@@ -3,14 +3,13 @@
 use std::io::Write as _;
 
 use anyhow::Context as _;
-use etcd_client::GetOptions;
 use kube::Api;
 use kube::api::ListParams;
 use quorate_api::EtcdMirror;
 use quorate_client::connect::connect as connect_to;
 use quorate_etcd::address::Address;
 use quorate_mirror::client::connect::Access;
-use quorate_mirror::keyspace::OWN_KEYS;
+use quorate_mirror::switchover::fenced_keys::fenced_by;
 use quorate_mirror::switchover::permissions::give_back;
 use quorate_operator::mirror::observed::using;
 use tempfile::NamedTempFile;
@@ -84,17 +83,23 @@ async fn mirrors(host: &Host, cluster: &str, id: &str) -> Result<String, Problem
     Ok(using(&mirrors, &host.namespace, cluster))
 }
 
-/// The IDs of the mirrors that have fenced an EtcdCluster, and of which no EtcdMirror is found.
-pub(crate) async fn orphans(host: &Host, cluster: &str, members: &Members) -> anyhow::Result<Vec<String>> {
+/// The same as [`orphans`], of the fences that a member has now.
+pub(crate) async fn read_orphans(
+    host: &Host,
+    cluster: &str,
+    members: &Members,
+) -> anyhow::Result<Vec<String>> {
     let Some(address) = serving(members) else { return Ok(Vec::new()) };
-    let mut client = connect_to(address, members.identity.as_ref()).await?;
-    let names = client.get(OWN_KEYS, Some(GetOptions::new().with_prefix().with_keys_only()));
-    let names = tokio::time::timeout(host.timeout, names).await??;
+    let client = connect_to(address, members.identity.as_ref()).await?;
+    Ok(orphans(host, cluster, &fenced_by(&client).await?).await?)
+}
+
+/// Of the IDs of mirrors that have fenced an EtcdCluster, those of which no EtcdMirror is found.
+pub(crate) async fn orphans(host: &Host, cluster: &str, ids: &[String]) -> Result<Vec<String>, Problem> {
     let mut orphans = Vec::new();
-    for id in names.kvs().iter().filter_map(|kv| kv.key().strip_prefix(OWN_KEYS)?.strip_suffix(b"/fence")) {
-        let id = String::from_utf8_lossy(id).into_owned();
-        if mirrors(host, cluster, &id).await?.is_empty() {
-            orphans.push(id);
+    for id in ids {
+        if mirrors(host, cluster, id).await?.is_empty() {
+            orphans.push(id.clone());
         }
     }
     Ok(orphans)

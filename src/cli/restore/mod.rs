@@ -43,6 +43,10 @@ pub(crate) struct Arguments {
     /// Also take a database without a checksum, such as a copy of member/snap/db.
     #[arg(long)]
     member_file: bool,
+    /// Start the restored cluster at this revision, instead of a billion above its last one: for the follower of a mirror
+    /// with revisions: Rising.
+    #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
+    raise_revision_to: Option<i64>,
     /// Current cluster ID; confirms that its data will be replaced. Without this, the command only checks the backup and shows
     /// the plan.
     #[arg(long, value_name = "CLUSTER_ID")]
@@ -94,7 +98,10 @@ impl Restore {
             restores(&backup),
             consequences(&self.target.found, &self.target.mirrors().await)
         ))?;
-        let flags = [source::flags(&from), pin(&from, &backup)].concat().join(" ");
+        let raised =
+            self.arguments.raise_revision_to.map(|revision| format!("--raise-revision-to={revision}"));
+        let flags =
+            [source::flags(&from), pin(&from, &backup), raised.into_iter().collect()].concat().join(" ");
         let place = &self.target.place;
         let command = format!("kubectl quorate restore {name} {flags} --gives-up={present} {place}");
         self.target.output.text(&format!("The cluster was not changed. To restore, run:\n  {command}\n"))?;
@@ -188,7 +195,12 @@ impl Restore {
 
     fn object(&self, from: RestoreFrom, gives_up: &str) -> EtcdRestore {
         let cluster_ref = ClusterRef { name: self.arguments.name.clone() };
-        let spec = EtcdRestoreSpec { cluster_ref, from, gives_up: gives_up.to_owned() };
+        let spec = EtcdRestoreSpec {
+            cluster_ref,
+            from,
+            gives_up: gives_up.to_owned(),
+            raise_revision_to: self.arguments.raise_revision_to,
+        };
         EtcdRestore { metadata: kube::api::ObjectMeta::default(), spec, status: None }
     }
 
@@ -225,10 +237,17 @@ impl Restore {
     }
 
     async fn create(&self, object: &EtcdRestore) -> Result<EtcdRestore, Problem> {
-        self.target
-            .host
-            .call(self.request("create", None), self.api().create(&PostParams::default(), object))
-            .await
+        let create = async |dry_run| {
+            let parameters = PostParams { dry_run, ..PostParams::default() };
+            self.target.host.call(self.request("create", None), self.api().create(&parameters, object)).await
+        };
+        // The apiserver silently drops a field that its CRD lacks.
+        if object.spec.raise_revision_to.is_some() && create(true).await?.spec.raise_revision_to.is_none() {
+            return Err(Problem::Usage(
+                "the installed CRD does not know --raise-revision-to, so nothing was changed: upgrade the operator and its CRDs".to_owned(),
+            ));
+        }
+        create(false).await
     }
 
     async fn delete(&self, name: &str) -> Result<(), Problem> {

@@ -7,15 +7,16 @@ mod summary;
 mod watch;
 
 use anyhow::Context as _;
-use backups::Backups;
 use fleet::Fleet;
 use kube::api::{Api, DynamicObject, ListParams};
 use kube::core::ApiResource;
 use kube::{Resource as _, ResourceExt as _};
 use quorate_api::EtcdCluster;
+use render::Related;
 use serde_json::{Value, json};
 
 use crate::connect::Host;
+use crate::mirror::unfence::orphans;
 use crate::problem::{Problem, Request};
 use crate::terminal::Appearance;
 use crate::{Exit, connect, terminal};
@@ -76,15 +77,14 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             terminal::print_error(&none(&host, arguments.all_namespaces).await);
             return Ok(Exit::Done);
         }
-        let backups = match objects.as_slice() {
-            [only] if !arguments.all_namespaces => arguments.backups(&host, &only.name_any()).await,
-            _ => None,
+        let related = match objects.as_slice() {
+            [only] if !arguments.all_namespaces => arguments.related(&host, &understand(only)?).await,
+            _ => Related::default(),
         };
-        return arguments.show_all(&objects, backups.as_ref());
+        return arguments.show_all(&objects, &related);
     };
     let object = get(&host, name).await?;
-    let backups = arguments.backups(&host, name).await;
-    arguments.show(&object, backups.as_ref())
+    arguments.show(&object, &arguments.related(&host, &understand(&object)?).await)
 }
 
 impl Arguments {
@@ -93,18 +93,23 @@ impl Arguments {
         (!self.all_namespaces).then_some(host.namespace.as_str())
     }
 
-    async fn backups(&self, host: &Host, name: &str) -> Option<Backups> {
+    async fn related(&self, host: &Host, cluster: &EtcdCluster) -> Related {
         if self.output != Output::Table {
-            return None;
+            return Related::default();
         }
-        backups::read(host, name, &self.appearance.style()).await
+        let name = cluster.name_any();
+        let fences = cluster.status.as_ref().map(|status| status.fenced_by.as_slice()).unwrap_or_default();
+        Related {
+            backups: backups::read(host, &name, &self.appearance.style()).await,
+            orphaned_fences: orphans(host, &name, fences).await.unwrap_or_default(),
+        }
     }
 
     /// Shows one cluster.
-    fn show(&self, object: &DynamicObject, backups: Option<&Backups>) -> anyhow::Result<Exit> {
+    fn show(&self, object: &DynamicObject, related: &Related) -> anyhow::Result<Exit> {
         let cluster = understand(object)?;
         let text = match self.output {
-            Output::Table => render::details(&cluster, backups, &self.appearance.style()),
+            Output::Table => render::details(&cluster, related, &self.appearance.style()),
             Output::Json => json_text(&plain(object)?)?,
             Output::Yaml => yaml_text(&plain(object)?)?,
             Output::Name => name_text(object),
@@ -114,10 +119,10 @@ impl Arguments {
     }
 
     /// Shows the result of a list: the details of a single cluster, else one row per cluster.
-    fn show_all(&self, objects: &[DynamicObject], backups: Option<&Backups>) -> anyhow::Result<Exit> {
+    fn show_all(&self, objects: &[DynamicObject], related: &Related) -> anyhow::Result<Exit> {
         let clusters: Vec<EtcdCluster> = objects.iter().map(understand).collect::<anyhow::Result<_>>()?;
         let text = match self.output {
-            Output::Table => self.table(&clusters, backups),
+            Output::Table => self.table(&clusters, related),
             Output::Json => json_text(&list_value(objects)?)?,
             Output::Yaml => yaml_text(&list_value(objects)?)?,
             Output::Name => objects.iter().map(name_text).collect(),
@@ -126,9 +131,9 @@ impl Arguments {
         Ok(worst(&clusters))
     }
 
-    fn table(&self, clusters: &[EtcdCluster], backups: Option<&Backups>) -> String {
+    fn table(&self, clusters: &[EtcdCluster], related: &Related) -> String {
         match clusters {
-            [only] if !self.all_namespaces => render::details(only, backups, &self.appearance.style()),
+            [only] if !self.all_namespaces => render::details(only, related, &self.appearance.style()),
             clusters => {
                 let Fleet { listed, count } = Fleet::of(clusters, terminal::is_terminal());
                 let rows = if listed.is_empty() {

@@ -11,6 +11,7 @@ use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
 use quorate_api::EtcdCluster;
 
+use super::render::Related;
 use super::{
     Arguments, Output, RESOURCE, api, json_text, missing, name_text, plain, render, understand, worst,
     yaml_text,
@@ -178,7 +179,7 @@ impl Scene {
         let clusters = self.clusters()?;
         let details = match clusters.as_slice() {
             [] => "There is no EtcdCluster any more.\n".to_owned(),
-            clusters => arguments.table(clusters, None),
+            clusters => arguments.table(clusters, &Related::default()),
         };
         let seen = Timestamp::now();
         terminal::print(&format!("{CLEAR}{details}\nLast change at {seen:.0}. Press Ctrl-C to stop.\n"))

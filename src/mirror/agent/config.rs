@@ -313,7 +313,17 @@ impl AgentConfig {
     /// Name of the other site.
     pub fn other(&self, site: &str) -> &str {
         let [first, second] = &self.sites;
-        if first.name == site { &second.name } else { &first.name }
+        &self.of_site(site, [second, first]).name
+    }
+
+    /// Of two things in the order of the sites, that of this site.
+    pub(super) fn of_site<T>(&self, site: &str, [first, second]: [T; 2]) -> T {
+        if self.sites[0].name == site { first } else { second }
+    }
+
+    /// The same configuration with another active site.
+    pub(super) fn with_active(&self, site: &str) -> Self {
+        Self { active: site.to_owned(), ..self.clone() }
     }
 
     /// Whether the agent keeps writers out itself.

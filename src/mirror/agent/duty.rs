@@ -123,8 +123,7 @@ pub enum Verdict {
 
 impl<'a> Situation<'a> {
     pub fn sight(&self, site: &str) -> &'a Sight {
-        let [first, second] = self.sights;
-        if self.config.sites[0].name == site { first } else { second }
+        self.config.of_site(site, self.sights)
     }
 
     pub fn other(&self, site: &str) -> &'a str {

@@ -68,7 +68,7 @@ pub fn sites(config: &AgentConfig) -> Result<(&Site, &Site), Problem> {
 /// Writers of a site and the credentials to fence them; `None` if a user stops the writers, or no fence is set.
 pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Problem> {
     let Some(Fence::Roles { roles, root }) = &config.fence else { return Ok(None) };
-    let config = AgentConfig { active: site.to_owned(), ..config.clone() };
+    let config = config.with_active(site);
     let (source, _) = sites(&config)?;
     let refused = |message: String| problem(ProblemReason::FenceRefused, message);
     let missing = || refused(format!("fence.root has no entry for the site {site}; add one for each site"));
@@ -89,8 +89,7 @@ pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Prob
 
 /// The mirror's own access to a site.
 pub(super) fn site_access(config: &AgentConfig, name: &str) -> Access {
-    let [first, second] = &config.sites;
-    access(if first.name == name { first } else { second })
+    access(config.of_site(name, config.sites.each_ref()))
 }
 
 /// Root's access to a site if the file has it, else the mirror's own.

@@ -43,8 +43,7 @@ impl Agent {
         asked: Instant,
     ) -> Result<(), Problem> {
         let lost = config.other(site);
-        let old = AgentConfig { active: lost.to_owned(), ..config.clone() };
-        let pair = pair(&old, site)?;
+        let pair = pair(&config.with_active(lost), site)?;
         let (own, other) = (self.reading(site), self.reading(lost));
         let Some(seen) = own.sight.records() else { return Ok(()) };
         let mut reader = Reader::new(&pair.old, &pair.id);
@@ -83,7 +82,7 @@ impl Agent {
 
     /// Lets writers into a site that has become active.
     pub(super) async fn open(&self, config: &AgentConfig, site: &str) -> Result<(), Problem> {
-        let old = AgentConfig { active: config.other(site).to_owned(), ..config.clone() };
+        let old = config.with_active(config.other(site));
         let pair = pair(&old, site)?;
         raise(&old, &pair, site).await?;
         let kept_out = welcome(&old, &pair, site).await;
@@ -126,8 +125,7 @@ impl Agent {
         if self.reading(site).sight.records().is_none_or(|own| own.unsent != Some(Unsent::Lifting)) {
             tokio::time::sleep(OVERDUE).await;
         }
-        let old = AgentConfig { active: site.to_owned(), ..config.clone() };
-        let pair = pair(&old, config.other(site))?;
+        let pair = pair(&config.with_active(site), config.other(site))?;
         let no_root =
             || kept_out(site, "this file has no fence with root's credentials to restore their permissions");
         let root = writers(config, site)?.ok_or_else(no_root)?.root;

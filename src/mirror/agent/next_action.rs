@@ -71,7 +71,7 @@ pub enum NextAction {
 /// `records` are those of the sites, in the order of the file; `None` if a record is missing or cannot be read.
 /// `agreed` is the last term in which the records and the file named the same site.
 pub fn next_action(config: &AgentConfig, records: &[Option<SiteKeys>; 2], agreed: Option<u64>) -> NextAction {
-    let by = |active: &str| Box::new(AgentConfig { active: active.to_owned(), ..config.clone() });
+    let by = |active: &str| Box::new(config.with_active(active));
     let ([first, second], [Some(here), Some(there)]) = (&config.sites, records) else {
         // Writers do not wait for a follower that is silent, and cannot have become active.
         let closed =

@@ -11,6 +11,7 @@ use super::report::Observation;
 use super::run::{Agent, settle};
 use super::sites::Reading;
 use super::status::{Problem, ProblemReason};
+use crate::config::Config;
 use crate::engine::lag::Lag;
 use crate::engine::machine::{Phase, View};
 use crate::run::Report;
@@ -35,23 +36,31 @@ enum Finding {
     Early(Problem),
 }
 
+/// What an observer keeps from one report to the next.
+struct Earlier {
+    begun: Instant,
+    lag: Lag,
+    /// Time of the last reading of the source that `lag` has.
+    sampled: Option<Instant>,
+    /// The current finding, and since when.
+    found: Option<(Problem, Instant)>,
+    /// The keys that this declaration copies.
+    own: Option<Config>,
+}
+
 impl Agent {
     /// Reports until it is dropped.
     pub(super) async fn observe(&self, config: &AgentConfig) -> Infallible {
-        let (begun, mut lag, mut sampled) = (Instant::now(), Lag::default(), None);
-        let mut found: Option<(Problem, Instant)> = None;
+        let own = run_request(config, false).ok().map(|request| request.settings.config);
+        let mut earlier =
+            Earlier { begun: Instant::now(), lag: Lag::default(), sampled: None, found: None, own };
         loop {
-            self.observe_once(config, (begun, &mut lag, &mut sampled), &mut found);
+            self.observe_once(config, &mut earlier);
             tokio::time::sleep(REPORT_AGAIN).await;
         }
     }
 
-    fn observe_once(
-        &self,
-        config: &AgentConfig,
-        (begun, lag, sampled): (Instant, &mut Lag, &mut Option<Instant>),
-        found: &mut Option<(Problem, Instant)>,
-    ) {
+    fn observe_once(&self, config: &AgentConfig, Earlier { begun, lag, sampled, found, own }: &mut Earlier) {
         let mut state = self.state();
         state.agree(config);
         let known = &mut state.known;
@@ -61,25 +70,24 @@ impl Agent {
         if source.trouble.is_none() && source.at > *sampled {
             *sampled = source.at;
             lag.look(
-                source.at.map_or(Duration::ZERO, |at| at.saturating_duration_since(begun)),
+                source.at.map_or(Duration::ZERO, |at| at.saturating_duration_since(*begun)),
                 source.revision,
             );
         }
         let view = view(source, target);
         let reached = if view.exact { view.revision } else { 0 };
         lag.reached(reached);
+        let lag_seconds = lag.seconds(begun.elapsed(), reached);
         *self.shared_report.read() = Report {
             lag: lag.age(begun.elapsed(), reached),
-            lag_seconds: lag.seconds(begun.elapsed(), reached),
+            lag_seconds,
             source_problem: source.trouble.clone(),
             target_problem: target.trouble.clone(),
             view: Some(view),
             ..Report::default()
         };
         let follows = target.sight.records().is_some_and(|follower| !follower.is_active());
-        let is_left = follows
-            && source.trouble.is_none()
-            && lag.seconds(begun.elapsed(), reached) >= IDLE.as_secs_f64();
+        let is_left = follows && source.trouble.is_none() && lag_seconds >= IDLE.as_secs_f64();
         let idle = || {
             target
                 .checkpoint
@@ -87,7 +95,7 @@ impl Agent {
                 .filter(|_| is_left)
                 .map(|stored| Finding::Early(uncopied(config, &active, stored)))
         };
-        let finding = finding(&situation, &active, target).or_else(idle);
+        let finding = finding(&situation, &active, target, own.as_ref()).or_else(idle);
         let (problem, is_certain, switches) = match finding {
             Some(Finding::Certain(problem)) => (Some(problem), true, false),
             Some(Finding::Switching(problem)) => (Some(problem), false, true),
@@ -130,7 +138,12 @@ fn view(source: &Reading, target: &Reading) -> View {
     }
 }
 
-fn finding(situation: &Situation, active: &str, follower: &Reading) -> Option<Finding> {
+fn finding(
+    situation: &Situation,
+    active: &str,
+    follower: &Reading,
+    copies: Option<&Config>,
+) -> Option<Finding> {
     let config = situation.config;
     let site = config.site.as_deref()?;
     let other = config.other(site);
@@ -189,8 +202,8 @@ fn finding(situation: &Situation, active: &str, follower: &Reading) -> Option<Fi
         let reason = if is_begun { ProblemReason::SwitchUnfinished } else { ProblemReason::ActiveMismatch };
         return Some(Finding::Switching(problem(reason, message)));
     }
-    let own = run_request(config, false).ok()?.settings.config;
-    follower.checkpoint.as_ref().filter(|stored| stored.config != own && follower.sight.records().is_some()).map(|_| {
+    let copies = copies?;
+    follower.checkpoint.as_ref().filter(|stored| stored.config != *copies && follower.sight.records().is_some()).map(|_| {
         Finding::Early(incomplete(format!(
             "The declaration at {other} copies other keys than this one would after a switch. Use the same mappings, ignore, \
              ignoreSite and leases in both."

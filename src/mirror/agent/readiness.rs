@@ -40,7 +40,7 @@ impl Agent {
             if last.is_some_and(|(checked, at)| checked == term && at.elapsed() < pause) {
                 continue;
             }
-            let old = AgentConfig { active, ..config.clone() };
+            let old = config.with_active(&active);
             let to = old.other(&old.active);
             let back = async {
                 let Some(writers) = writers(&old, to)? else { return Ok(()) };
@@ -61,7 +61,8 @@ impl Agent {
             permits(&writers).await?;
         }
         if old.revisions == Revisions::Rising {
-            if let Some(why) = too_large(to, self.gap(old).unwrap_or(0)) {
+            let head = self.reading(to).revision;
+            if let Some(why) = too_large(to, head, head.saturating_add(self.gap(old).unwrap_or(0))) {
                 return Err(refused(why));
             }
             may_compact(&strongest_access(old, to)).await.map_err(|error| Problem {

@@ -91,8 +91,7 @@ impl AgentFacts {
     }
 
     pub(super) fn reading(&self, config: &AgentConfig, site: &str) -> &Reading {
-        let [first, second] = &self.readings;
-        if config.sites[0].name == site { first } else { second }
+        config.of_site(site, self.readings.each_ref())
     }
 
     /// The active site and its term, while both sites answer and agree.
@@ -114,8 +113,7 @@ impl AgentFacts {
 
     /// The configuration in effect: its source is the site that etcd's records call active.
     pub fn carried_out(&self, config: &AgentConfig) -> AgentConfig {
-        let active = self.recorded.clone().unwrap_or_else(|| config.active.clone());
-        AgentConfig { active, ..config.clone() }
+        config.with_active(self.recorded.as_ref().unwrap_or(&config.active))
     }
 }
 

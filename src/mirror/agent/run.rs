@@ -100,8 +100,7 @@ impl State {
 
     /// Takes over a reading of a site.
     fn note(&mut self, config: &AgentConfig, site: &str, reading: Reading) {
-        let [first, second] = &mut self.known.readings;
-        if config.sites[0].name == site { first } else { second }.update(reading);
+        config.of_site(site, self.known.readings.each_mut()).update(reading);
         // The first site alone may name an active site that the second one is about to contradict.
         if self.known.readings.iter().all(|reading| reading.at.is_some()) {
             self.known.published = self.known.situation(config).published();
@@ -528,7 +527,7 @@ impl Agent {
         };
         // After a failover no agent copies from this site, which would see to it.
         let expiry = async {
-            let own = config.site.clone().map(|active| AgentConfig { active, ..config.clone() });
+            let own = config.site.as_ref().map(|site| config.with_active(site));
             match own.and_then(|own| engine_settings::run_request(&own, false).ok()) {
                 Some(own) => let_expire(&own.source, id, &own.settings.config).await,
                 None => std::future::pending().await,

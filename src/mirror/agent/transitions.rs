@@ -827,7 +827,6 @@ pub(super) fn pair(old: &AgentConfig, to: &str) -> Result<BothSides, Problem> {
         ));
     }
     let there = engine_settings::run_request(old, false)?;
-    let new = AgentConfig { active: to.to_owned(), ..old.clone() };
-    let back = engine_settings::run_request(&new, false)?;
+    let back = engine_settings::run_request(&old.with_active(to), false)?;
     Ok(BothSides { id: there.settings.id, old: there.source, new: there.target, back: back.settings.config })
 }

@@ -63,6 +63,7 @@ pub(crate) async fn check_gap(
         if message.canceled() {
             let gone = message.compact_revision() > 0
                 || EtcdError::of(message.cancel_reason()) == Some(EtcdError::Compacted);
+            let unknown = GapCheck { compacted: message.compact_revision(), ..unknown };
             return if gone { Ok(unknown) } else { Err(Error::Internal(message.cancel_reason().to_owned())) };
         }
         created += usize::from(message.created());
@@ -92,7 +93,7 @@ fn found(mut changes: Changes, ours: &[i64]) -> GapCheck {
         writes: changes.values().map(|(count, _)| count).sum(),
         first: changes.keys().next().copied(),
         keys: names.collect(),
-        unknown: false,
+        ..GapCheck::default()
     }
 }
 
@@ -106,7 +107,12 @@ mod tests {
         let gap = found(changes.into_iter().collect(), &[4, 6]);
         assert_eq!(
             gap,
-            GapCheck { writes: 4, first: Some(5), keys: vec![b"b".to_vec(), b"c".to_vec()], unknown: false }
+            GapCheck {
+                writes: 4,
+                first: Some(5),
+                keys: vec![b"b".to_vec(), b"c".to_vec()],
+                ..GapCheck::default()
+            }
         );
         assert_eq!(found(Changes::new(), &[3]), GapCheck::default());
     }

@@ -1,11 +1,34 @@
 //! Which keys of a site are fenced, for others that manage its roles: a permission to write them would open the fence (F2).
 
+use etcd_client::{Client, Error, GetOptions, KeyValue};
 use quorate_etcd::users::{Fences, Range};
 
 use super::fence::FenceRecord;
-use crate::config::claims_key;
+use crate::client::target::within;
+use crate::config::{MirrorId, claims_key};
 use crate::keyspace::OWN_KEYS;
 use crate::store::checkpoint::parse_claims;
+
+/// A mirror has about ten keys.
+const MOST_OWN_KEYS: i64 = 1000;
+
+/// The ID of the mirror whose fence this key records.
+fn fence_id(key: &[u8]) -> Option<&[u8]> {
+    key.strip_prefix(OWN_KEYS)?.strip_suffix(b"/fence")
+}
+
+/// The IDs of the mirrors whose fences are among these keys. A key that no mirror can have written is left out.
+pub fn fence_ids<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Vec<String> {
+    let ids = keys.filter_map(|key| str::from_utf8(fence_id(key)?).ok());
+    ids.filter(|id| MirrorId::new(id).is_ok()).map(str::to_owned).collect()
+}
+
+/// The IDs of the mirrors that have fenced this etcd.
+pub async fn fenced_by(client: &Client) -> Result<Vec<String>, Error> {
+    let options = GetOptions::new().with_prefix().with_keys_only().with_limit(MOST_OWN_KEYS);
+    let names = within(client.kv_client().get(OWN_KEYS, Some(options))).await?;
+    Ok(fence_ids(names.kvs().iter().map(KeyValue::key)))
+}
 
 /// The fences, from all keys below [`OWN_KEYS`] and their values. A record lists only what was revoked. The rest of the mirrored keys are
 /// known from the mirror's claim, and during a switch there may be none yet.
@@ -14,9 +37,7 @@ pub fn fences(own_keys: &[(Vec<u8>, Vec<u8>)]) -> Fences {
     let claims = claims.and_then(|(_, value)| parse_claims(value).ok()).unwrap_or_default();
     let mut fences = Fences::default();
     for (key, value) in own_keys {
-        let Some(id) = key.strip_prefix(OWN_KEYS).and_then(|rest| rest.strip_suffix(b"/fence")) else {
-            continue;
-        };
+        let Some(id) = fence_id(key) else { continue };
         let (claim, record) = (claims.get(&*String::from_utf8_lossy(id)), FenceRecord::parse(value).ok());
         fences.has_unknown |= claim.is_none() || record.is_none();
         fences
@@ -45,7 +66,7 @@ pub fn corrections(
     own_keys: &[(Vec<u8>, Vec<u8>)],
     is_withdrawn: impl Fn(&str, &Range) -> bool,
 ) -> Vec<Correction> {
-    let records = own_keys.iter().filter(|(key, _)| key.starts_with(OWN_KEYS) && key.ends_with(b"/fence"));
+    let records = own_keys.iter().filter(|(key, _)| fence_id(key).is_some());
     let correct = |(key, stored): &(Vec<u8>, Vec<u8>)| {
         let mut record = FenceRecord::parse(stored).ok()?;
         let before = record.taken.len();

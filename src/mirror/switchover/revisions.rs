@@ -24,6 +24,8 @@ use crate::store::checkpoint::Opening;
 pub const MARGIN: i64 = 5_000;
 /// The largest gap that is closed by puts. At a few thousand a second it takes minutes.
 pub const LARGEST_GAP: i64 = 1_000_000;
+/// Revisions in a message are rounded down to a multiple of this, so that the message does not change with every write.
+const ROUNDED: i64 = 50_000;
 /// Puts at the same time, which etcd writes to its disk together.
 const TOGETHER: i64 = 128;
 
@@ -39,13 +41,15 @@ pub async fn pad(client: &Client, id: &MirrorId, mut head: i64, goal: i64) -> Re
     Ok(head)
 }
 
-/// Why a gap is too large, with the remedy.
-pub fn too_large(site: &str, gap: i64) -> Option<String> {
-    (gap > LARGEST_GAP).then(|| {
+/// Why a site cannot be raised from `head` to `goal` by puts, with the remedy.
+pub fn too_large(site: &str, head: i64, goal: i64) -> Option<String> {
+    (goal.saturating_sub(head) > LARGEST_GAP).then(|| {
+        let [goal, bump] = [goal, goal.saturating_sub(head)].map(|number| number - number % ROUNDED);
         format!(
-            "{site} is more than {LARGEST_GAP} revisions behind the other site, which is too many to add by writes. Restore \
-             {site} from its own snapshot with its revision raised by the gap (status.revisionGap); or set revisions: \
-             Independent, and restart all clients and their caches after the switch"
+            "{site} is more than {LARGEST_GAP} revisions behind the other site, which is too many to add by writes. Back up \
+             {site} and restore it: an EtcdCluster with kubectl quorate restore --raise-revision-to={goal}, another etcd with \
+             etcdutl snapshot restore --mark-compacted --bump-revision={bump}. Or set revisions: Independent, and restart all \
+             clients and their caches after the switch"
         )
     })
 }
@@ -66,7 +70,7 @@ pub async fn raise(site: &Access, name: &str, id: &MirrorId, rises: bool) -> Res
     let Some(opening @ Opening { above: Some(above), .. }) = opening else { return Ok(()) };
     if rises {
         let head = read.header().map_or(0, ResponseHeader::revision);
-        if let Some(why) = too_large(name, above.saturating_sub(head)) {
+        if let Some(why) = too_large(name, head, above) {
             return Err(SwitchError(why));
         }
         let head = pad(&client, id, head, above).await.map_err(&failed)?;

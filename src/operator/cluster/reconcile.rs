@@ -268,8 +268,9 @@ async fn carry_out(
     publish(context, object, notes).await;
     let chosen = |status: &EtcdClusterStatus| status.version.as_ref().map(|version| version.resolved.clone());
     let decided = before.version.is_some() && chosen(&before) != chosen(&after);
-    // The next pass follows at once, so the revision is worth no write in this one.
-    if applied.as_ref().is_ok_and(|applied| applied.changed) {
+    // The next pass follows at once, so the revision is worth no write in this one. But a restore stops the members, and must
+    // start above their last revision.
+    if applied.as_ref().is_ok_and(|applied| applied.changed) && desired.restore.is_none() {
         after.revision = before.revision.or(after.revision);
     }
     write_status(context, object, after).await?;

@@ -25,6 +25,8 @@ use super::readiness;
 const NUMBERS_PAUSE: SignedDuration = SignedDuration::from_secs(10);
 /// A shorter lag counts as none, because the source is polled once a second.
 const NO_LAG_SECONDS: f64 = 2.0;
+/// The step of a switch that has succeeded.
+const DONE: &str = "Done";
 /// Maximum number of steps that are kept from agents that ended during the same switch.
 const EARLIER_STEPS: usize = 20;
 /// If less of the source's history than this is left behind the checkpoint, the next compaction may remove needed
@@ -179,6 +181,10 @@ fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
     if let Some(switch) = &agent.switch {
         status.switch = Some(switched(status.switch.take(), switch, agent.started_at));
     }
+    // A switch that the other agent of a pair has reversed since is no longer the last one.
+    status.switch.take_if(|switch| {
+        switch.step == DONE && agent.active.as_ref().is_some_and(|active| *active != switch.to)
+    });
     if !agent.sites.is_empty() {
         let site = |seen: &quorate_mirror::agent::status::SiteSeen| SiteStatus {
             name: seen.name.clone(),
@@ -261,7 +267,7 @@ fn switched(before: Option<SwitchStatus>, switch: &Switch, started: Option<Times
     });
     let steps = earlier.chain(now);
     let step = match switch.result {
-        Some(SwitchResult::Done) => "Done".to_owned(),
+        Some(SwitchResult::Done) => DONE.to_owned(),
         Some(SwitchResult::Aborted) => "Aborted".to_owned(),
         None => switch.steps.last().map(|step| step.name.clone()).unwrap_or_default(),
     };

@@ -68,6 +68,7 @@ fn flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Vec<Stri
         ("volume", parse_bytes(&desired.volume_size()).ok().map(|bytes| bytes.to_string())),
         ("auth-user", desired.spec.auth.enabled.then(|| names::client_certificate(&desired.name))),
         ("above", text(desired.last_revision)),
+        ("raise-to", text(from.raise_revision_to)),
     ];
     let switches =
         [("drop-leases", from.drop_leases), ("member-file", from.member_file), ("or-empty", from.or_empty)];

@@ -70,6 +70,8 @@ pub struct Credentials {
     pub trust: Option<String>,
     /// State of etcd's auth; `None` if no member was asked in this observation.
     pub auth: Option<Auth>,
+    /// IDs of the mirrors that have fenced the cluster's roles; `None` if no member was asked.
+    pub fenced_by: Option<Vec<String>>,
     /// Members that do not know the authority of the operator's certificate. Only checked if the user brings the
     /// Secrets.
     pub refused_by: BTreeSet<String>,

@@ -55,6 +55,21 @@ async fn writes_of_others_are_counted_and_what_is_not_mirrored_is_none() {
     }
 }
 
+/// A billion revisions would take hours to check.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn writes_of_others_are_counted_after_a_restore_has_raised_the_targets_revision() {
+    let Pair { source, mut target } = Pair::of("3.6").await;
+    source.etcd.fill("/a/", 10, 10).await;
+    assert_eq!(ended(&source, &target, &["--once"]).await.code, Some(0));
+    target.etcd.snapshot("snapshot");
+    target.etcd.restore("snapshot", &["--bump-revision", "1000000000", "--mark-compacted"]).await;
+    let mirror = Mirror::start(&source, &target, &[]);
+    level(&source, &target).await;
+    target.etcd.put("/a/00001", "meddled").await;
+    counts(&mirror, 1.0).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs etcd"]
 async fn writes_of_others_are_made_good_where_that_is_asked_for() {

@@ -191,6 +191,31 @@ async fn two_agents_switch_both_ways_and_the_revision_rises() {
     sites.says(0, "that a switch would succeed", ready).await;
 }
 
+/// The mirror has switched before, so one site is fenced.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn a_mirror_with_one_agent_becomes_a_pair_without_a_new_copy() {
+    let (pair, mut file) = guarded().await;
+    pair.source.etcd.fill("/k/before/", 100, 10).await;
+    let alone = Mirror::by_file(&file.path());
+    level(&pair.source, &pair.target).await;
+    file.change(|config| NAMES[1].clone_into(&mut config.active));
+    until_it_says(&alone, "that it has switched", follows(NAMES[1])).await;
+    assert!(may_write(&pair.target, "/k/alone").await);
+    level(&pair.target, &pair.source).await;
+    alone.kill();
+
+    let mut sites = Sites::of(pair, file, Revisions::Rising);
+    sites.settled(1).await;
+    let copier = sites.says(0, "what it has done", |_| true).await;
+    assert_eq!((copier.term, copier.last_resync.map(|resync| resync.reason)), (Some(2), None));
+    assert!(!may_write(sites.side(0), "/k/fenced").await);
+    sites.commit(0, None);
+    sites.settled(0).await;
+    sites.lose(0);
+    sites.fail_over(1).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs etcd"]
 async fn a_lost_site_is_given_up_once_and_returns_with_approval() {

@@ -3613,6 +3613,15 @@ spec:
                 - subject
                 - witnesses
                 type: object
+              fencedBy:
+                description: >-
+                  IDs of the mirrors whose fences keep applications from writing, as last
+                  checked. A follower has one after a switchover; kubectl quorate mirror unfence lifts one
+                  whose mirror is gone.
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
               grownQuota:
                 description: Quota in bytes to which the operator has raised quotaBackend.
                 format: int64

@@ -285,6 +285,13 @@ spec:
                 maxLength: 16
                 minLength: 1
                 type: string
+              raiseRevisionTo:
+                description: "Revision at which the restored cluster starts; only for the follower of a mirror with revisions: Rising. The cluster starts at least 100,000 above its highest known revision. Default: a billion above that."
+                format: int64
+                maximum: 1000000000000000.0
+                minimum: 1.0
+                nullable: true
+                type: integer
             required:
             - clusterRef
             - from

@@ -18,9 +18,17 @@ use crate::style::{Cell, Ink, Style, grouped, printable, table};
 /// Width of the labels.
 const LABEL: usize = 10;
 
-/// Details of one cluster, with a line about its backups. Lines without data are left out.
-pub(super) fn details(cluster: &EtcdCluster, backups: Option<&Backups>, style: &Style) -> String {
-    let summary = summarize(cluster);
+/// What other objects say about a cluster, as far as this user may read them.
+#[derive(Default)]
+pub(super) struct Related {
+    pub(super) backups: Option<Backups>,
+    /// IDs of the mirrors that have fenced it, and of which no EtcdMirror is found.
+    pub(super) orphaned_fences: Vec<String>,
+}
+
+/// Details of one cluster. Lines without data are left out.
+pub(super) fn details(cluster: &EtcdCluster, related: &Related, style: &Style) -> String {
+    let (summary, backups) = (summarize(cluster), related.backups.as_ref());
     let mut text = header(cluster, &summary, style);
     text.push('\n');
     let unknown = EtcdClusterStatus::default();
@@ -31,6 +39,7 @@ pub(super) fn details(cluster: &EtcdCluster, backups: Option<&Backups>, style: &
         ("DB", db(status, style)),
         ("Backup", backups.map(|backups| backups.line.clone())),
         ("Alarms", alarms(status, style)),
+        ("Fence", fence(status)),
         ("Repair", last_repair(status, style)),
         ("Spec", spec(cluster, status)),
         ("Handover", handover(cluster, status)),
@@ -45,11 +54,14 @@ pub(super) fn details(cluster: &EtcdCluster, backups: Option<&Backups>, style: &
         text.push_str(&members(status, style));
     }
     text.push('\n');
-    let of_backups = backups.and_then(|backups| backups.problem.as_ref());
-    text.push_str(&match of_backups.filter(|_| abnormal(status).is_empty()) {
-        Some(problem) => labelled("What now", &style.wrap(problem, LABEL)),
+    let of_fence = related.orphaned_fences.first().map(|id| unfence(cluster, id));
+    let of_backups = backups.and_then(|backups| backups.problem.clone());
+    let mut problems = of_backups.into_iter().chain(of_fence).filter(|_| abnormal(status).is_empty());
+    text.push_str(&match problems.next() {
+        Some(problem) => labelled("What now", &style.wrap(&problem, LABEL)),
         None => advice(cluster, status, &summary, style),
     });
+    text.extend(problems.map(|problem| labelled("Also", &style.wrap(&problem, LABEL))));
     text
 }
 
@@ -199,6 +211,20 @@ fn db(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
 fn alarms(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     let text = printable(&status.alarms.join(", "));
     (!text.is_empty()).then(|| style.paint(&text, Ink::Bad))
+}
+
+fn fence(status: &EtcdClusterStatus) -> Option<String> {
+    let ids = printable(&status.fenced_by.join(", "));
+    (!ids.is_empty()).then(|| format!("applications cannot write mirrored keys (mirror ID {ids})"))
+}
+
+fn unfence(cluster: &EtcdCluster, id: &str) -> String {
+    printable(&format!(
+        "No EtcdMirror of the fence is found. Unless a mirror elsewhere copies into this cluster, lift it: kubectl quorate mirror \
+         unfence {} -n {} --id={id}",
+        cluster.name_any(),
+        cluster.namespace().unwrap_or_default()
+    ))
 }
 
 fn last_repair(status: &EtcdClusterStatus, style: &Style) -> Option<String> {

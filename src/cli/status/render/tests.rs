@@ -5,7 +5,7 @@ use crate::Exit;
 use crate::status::fleet::Fleet;
 
 fn check(cluster: &EtcdCluster, exit: Exit, expected: &Expect) {
-    expected.assert_eq(&details(cluster, None, &samples::style()));
+    expected.assert_eq(&details(cluster, &Related::default(), &samples::style()));
     assert_eq!(summarize(cluster).exit(), exit);
 }
 
@@ -35,7 +35,7 @@ fn healthy() {
 fn a_newer_patch_than_the_cluster_has_is_named() {
     let mut cluster = samples::healthy();
     cluster.status.as_mut().unwrap().version.as_mut().unwrap().resolved = "3.6.14".to_owned();
-    let text = details(&cluster, None, &samples::style());
+    let text = details(&cluster, &Related::default(), &samples::style());
     assert!(text.contains("etcd 3.6.16 is out: set spec.version to it\n"), "{text}");
 }
 
@@ -47,7 +47,7 @@ fn the_last_repair_is_shown_with_its_node() {
         "cause": "DataDiffer", "message": "its data differ", "replacement": "main-2-r1",
     }});
     cluster.status.as_mut().unwrap().repairs = serde_json::from_value(repairs).unwrap();
-    let text = details(&cluster, None, &samples::style());
+    let text = details(&cluster, &Related::default(), &samples::style());
     let line = "Repair    main-2 on the node worker-3 (DataDiffer), 3h ago; the last of 3\n";
     assert!(text.contains(line), "{text}");
 }
@@ -111,7 +111,7 @@ fn a_roll_out_comes_before_the_member_that_it_has_stopped() {
         "Members restart (e.g. main-2). One at a time.",
     );
     conditions.push(serde_json::from_value(roll_out).unwrap());
-    let text = details(&cluster, None, &samples::style());
+    let text = details(&cluster, &Related::default(), &samples::style());
     assert!(text.contains("What now  RollingOut: Members restart (e.g. main-2). ("), "{text}");
 }
 
@@ -380,7 +380,7 @@ fn being_deleted() {
 #[test]
 fn in_ascii() {
     let style = Style { ascii: true, ..samples::style() };
-    let text = details(&samples::degraded(), None, &style);
+    let text = details(&samples::degraded(), &Related::default(), &style);
     assert!(text.is_ascii(), "{text}");
     expect![[r#"
         main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  * DEGRADED - serving, one failure from outage
@@ -421,13 +421,14 @@ fn in_colour() {
         What now  MemberDown: main-2 is down since its node has no room for it. (12m)
         Details   The operator waits for the node. Free memory on worker-3.
                   ESC[2mMore: kubectl quorate explain MemberDownESC[0m
-    "#]].assert_eq(&details(&samples::degraded(), None, &style).replace('\u{1b}', "ESC"));
+    "#]].assert_eq(&details(&samples::degraded(), &Related::default(), &style).replace('\u{1b}', "ESC"));
 }
 
 #[test]
 fn colour_changes_no_alignment() {
-    let plain = details(&samples::quorum_lost(), None, &samples::style());
-    let mut colored = details(&samples::quorum_lost(), None, &Style { color: true, ..samples::style() });
+    let plain = details(&samples::quorum_lost(), &Related::default(), &samples::style());
+    let mut colored =
+        details(&samples::quorum_lost(), &Related::default(), &Style { color: true, ..samples::style() });
     for code in ["0", "1", "2", "31", "32", "33"] {
         colored = colored.replace(&format!("\u{1b}[{code}m"), "");
     }
@@ -454,7 +455,7 @@ fn on_a_narrow_terminal() {
         Details   Nothing is changed automatically. Bring back the node of main-2.
                   More: kubectl quorate explain QuorumLost
     "#]]
-    .assert_eq(&details(&samples::quorum_lost(), None, &style));
+    .assert_eq(&details(&samples::quorum_lost(), &Related::default(), &style));
 }
 
 #[test]
@@ -489,7 +490,22 @@ fn a_change_in_one_line() {
 fn a_stalled_schedule_of_a_healthy_cluster_is_something_to_do() {
     let backups = Backups { line: "none yet".to_owned(), problem: Some("It never runs.".to_owned()) };
     assert!(
-        details(&samples::healthy(), Some(&backups), &samples::style())
-            .ends_with("What now  It never runs.\n")
+        details(
+            &samples::healthy(),
+            &Related { backups: Some(backups), ..Related::default() },
+            &samples::style()
+        )
+        .ends_with("What now  It never runs.\n")
     );
+}
+
+#[test]
+fn a_fence_is_shown_and_only_one_without_a_mirror_is_to_be_lifted() {
+    let mut cluster = samples::healthy();
+    cluster.status.as_mut().unwrap().fenced_by = vec!["dc".to_owned()];
+    let of_follower = details(&cluster, &Related::default(), &samples::style());
+    assert!(of_follower.contains("Fence     applications cannot write mirrored keys (mirror ID dc)\n"));
+    assert!(!of_follower.contains("unfence"), "{of_follower}");
+    let related = Related { orphaned_fences: vec!["dc".to_owned()], ..Related::default() };
+    assert!(details(&cluster, &related, &samples::style()).ends_with("--id=dc\n"));
 }

@@ -37,6 +37,8 @@ pub struct GapCheck {
     pub keys: Vec<Vec<u8>>,
     /// Whether the target's history of the gap is gone, so that the result stays unknown.
     pub unknown: bool,
+    /// The revision up to which it is gone, if etcd has named that. After a restore it is far beyond the gap.
+    pub compacted: i64,
 }
 
 /// Other clients' writes that no scan has repaired yet.
@@ -140,7 +142,7 @@ impl Machine {
         let found = Standing { writes: gap.writes, keys: gap.keys, first };
         let scans = self.position.scan().is_some();
         if scans { &mut foreign.during } else { &mut foreign.standing }.add(found);
-        foreign.looked = through.max(foreign.looked);
+        foreign.looked = through.max(gap.compacted.min(foreign.newest)).max(foreign.looked);
     }
 
     pub(super) fn on_gap_check_lost(&mut self, number: u64) {

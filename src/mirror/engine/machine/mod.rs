@@ -531,7 +531,7 @@ impl Machine {
             scan: pages::Pages::default(),
             foreign: foreign::Foreign::default(),
             last_landed: 0,
-            scanning: ("an interrupted scan was resumed", Stats::default()),
+            scanning: ("the sites were switched, or an earlier scan was interrupted", Stats::default()),
             resynced: None,
             counts: Counts::default(),
             commands: Vec::new(),

@@ -6,7 +6,7 @@ use quorate_api::backup::{BackupStore, StartFrom};
 use quorate_api::cluster::ClusterState;
 use quorate_api::condition::{PAUSED, READY, STALLED, is_true};
 use quorate_api::reason::Reason;
-use quorate_api::restore::{CheckedBackup, RestoreFrom, RestorePhase as Phase};
+use quorate_api::restore::{CheckedBackup, EtcdRestoreSpec, RestoreFrom, RestorePhase as Phase};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
 use quorate_backup::fetched::{FetchReport, Fetched};
 use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
@@ -126,12 +126,18 @@ fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdC
 }
 
 /// A store, with what the spec says about the data.
-fn in_store(store: BackupStore, from: &RestoreFrom) -> StartFrom {
-    StartFrom { drop_leases: from.drop_leases, member_file: from.member_file, ..drill::backup(store, None) }
+fn in_store(store: BackupStore, spec: &EtcdRestoreSpec) -> StartFrom {
+    StartFrom {
+        drop_leases: spec.from.drop_leases,
+        member_file: spec.from.member_file,
+        raise_revision_to: spec.raise_revision_to,
+        ..drill::backup(store, None)
+    }
 }
 
 /// The state that the spec asks for.
-fn source(from: &RestoreFrom, observed: &Observed) -> Result<StartFrom, String> {
+fn source(spec: &EtcdRestoreSpec, observed: &Observed) -> Result<StartFrom, String> {
+    let from = &spec.from;
     let missing =
         |kind: &str, name: &str| format!("There is no {kind} {name} in this namespace. Correct spec.from");
     let mut file = from.file.clone();
@@ -157,7 +163,7 @@ fn source(from: &RestoreFrom, observed: &Observed) -> Result<StartFrom, String> 
         file,
         revision: from.revision,
         time: from.time.clone(),
-        ..in_store(store.clone(), from)
+        ..in_store(store.clone(), spec)
     })
 }
 
@@ -187,7 +193,7 @@ fn check(
             "The volume {member} is being deleted and would go when the members stop, so {name} could not wake as it was. Wait until that member is replaced, or delete its Pod"
         ));
     }
-    let from = source(asked, observed)?;
+    let from = source(&restore.spec, observed)?;
     let store = from.store.clone().unwrap_or_default();
     let Some(own) = own else {
         let pods = drill::pods(&task, &pod, cluster, installation, &from);
@@ -256,8 +262,7 @@ fn carry_out(
     let stage = observed.order.as_ref().filter(|order| order.uid == uid).map(|order| &order.stage);
     let order = |stage| {
         let (file, revision, gives_up) = (backup.file.clone(), backup.revision, Some(given.clone()));
-        let from =
-            StartFrom { file, revision, gives_up, ..in_store(backup.store.clone(), &restore.spec.from) };
+        let from = StartFrom { file, revision, gives_up, ..in_store(backup.store.clone(), &restore.spec) };
         Next::Order(RestoreOrder { name: restore.name_any(), uid: uid.clone(), stage, from })
     };
     let restoring =

@@ -8,10 +8,12 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_client::auth::{AuthError, has_role, is_enabled};
+use quorate_client::connect::connect;
 use quorate_client::error::chain;
 use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::survey::Survey;
+use quorate_mirror::switchover::fenced_keys::fenced_by;
 use quorate_plan::desired::Desired;
 use quorate_plan::names;
 use quorate_plan::observed::member_volume::{Volume, holders};
@@ -29,6 +31,10 @@ use crate::read::{ObserveError, get};
 
 /// Interval of the checks of etcd's auth while it matches the spec, because a user may change it by hand.
 const AUTH_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
+/// The same for the fences of mirrors while there is one, so that the status soon shows that it was lifted.
+const FENCED_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
+/// How long the leader may take to list them.
+const FENCES_DEADLINE: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Reads all Secrets with certificates.
 pub(crate) async fn certificates(
@@ -148,17 +154,18 @@ async fn secrets(
     try_join_all(requests).await
 }
 
-/// Asks members what the Secrets do not show: which certificates they serve and trust, and whether auth is on.
+/// Asks members what the Secrets do not show: which certificates they serve and trust, whether auth is on, and who has fenced it.
 pub(crate) async fn inspect(
     context: &Context,
     desired: &Desired,
     status: Option<&EtcdClusterStatus>,
     credentials: &Credentials,
     addresses: &BTreeMap<String, Address>,
-) -> (BTreeMap<String, Presented>, Option<Auth>) {
+) -> (BTreeMap<String, Presented>, Option<Auth>, Option<Vec<String>>) {
     tokio::join!(
         presented(context, credentials, addresses),
         auth(context, desired, status, credentials, addresses),
+        fences(context, desired, status, credentials, addresses),
     )
 }
 
@@ -218,6 +225,28 @@ async fn accepts(address: &Address, identity: &ClientIdentity) -> Option<bool> {
         Handshake::UnknownAuthority => Some(false),
         Handshake::Failed(_) => None,
     }
+}
+
+/// Asks the leader for the fences of mirrors, which have an effect only with auth.
+async fn fences(
+    context: &Context,
+    desired: &Desired,
+    status: Option<&EtcdClusterStatus>,
+    credentials: &Credentials,
+    addresses: &BTreeMap<String, Address>,
+) -> Option<Vec<String>> {
+    let (status, identity) =
+        status.filter(|status| status.handover.is_none()).zip(credentials.operator.as_ref())?;
+    if status.auth.as_deref().and_then(Auth::of) != Some(Auth::On) {
+        return Some(Vec::new());
+    }
+    let leader = addresses.get(status.leader.as_ref()?)?;
+    let pause = if status.fenced_by.is_empty() { AUTH_PAUSE } else { FENCED_PAUSE };
+    if !context.memory.is_due(&desired.uid, Question::Fences, pause) {
+        return None;
+    }
+    let asked = async { fenced_by(&connect(leader, Some(identity)).await.ok()?).await.ok() };
+    tokio::time::timeout(FENCES_DEADLINE, asked).await.ok()?
 }
 
 /// Asks for the state of etcd's auth: always while it differs from the spec, later only every [`AUTH_PAUSE`].

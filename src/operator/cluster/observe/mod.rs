@@ -127,7 +127,7 @@ pub async fn observe(
         inspect(context, desired, status, &credentials, &addresses),
         monitor::survey(context, &addresses, credentials.operator.as_ref()),
     );
-    (credentials.presented, credentials.auth) = inspection;
+    (credentials.presented, credentials.auth, credentials.fenced_by) = inspection;
     credentials.refused_by = refused_by(&credentials, &addresses, &survey).await;
     high_water::raise(&mut record, &pods, &survey, |id, mark| {
         context.memory.raise_mark(&desired.uid, id, mark)
