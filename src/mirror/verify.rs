@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use etcd_client::{Client, Error};
+use etcd_client::{Client, Error, GetOptions};
 use futures::{StreamExt, TryStreamExt};
-use quorate_client::error::EtcdError;
+use quorate_client::error::{EtcdError, classify};
 
 use crate::client::connect::{Access, describe_error, reach};
 use crate::client::error::{ErrorKind, RequestError};
@@ -145,7 +145,7 @@ fn batches<'a>(changes: &'a [&'a WatchEvent]) -> Vec<&'a [&'a WatchEvent]> {
     batches
 }
 
-/// The target at the revision of its checkpoint.
+/// The target at a revision at which it has the data of its checkpoint.
 pub struct Stand {
     client: Client,
     /// Revision of the source.
@@ -195,9 +195,22 @@ pub async fn stand(target: &Access, id: &MirrorId) -> Result<Stand, VerifyError>
         )));
     };
     let keyspace = checkpoint.config.keyspace().map_err(|problem| VerifyError(problem.to_string()))?;
-    // The checkpoint's own revision is the newest one for which the checkpoint is certainly valid.
-    let target_revision = stored.modified;
+    // The checkpoint's own revision is the newest one for which the checkpoint is certainly valid: later, leases may have ended.
+    // But while the source is idle the target can move on, and compact that revision. The mirror has written nothing since.
+    let is_gone = own.revision > stored.modified
+        && is_compacted(&client, id, stored.modified)
+            .await
+            .map_err(|error| VerifyError(describe_error(target, &error)))?;
+    let target_revision = if is_gone { own.revision } else { stored.modified };
     Ok(Stand { client, revision, target_revision, keyspace, config: checkpoint.config })
+}
+
+async fn is_compacted(client: &Client, id: &MirrorId, revision: i64) -> Result<bool, Error> {
+    let options = GetOptions::new().with_count_only().with_revision(revision);
+    match within(client.kv_client().get(id.key("checkpoint"), Some(options))).await {
+        Err(error) if classify(&error) == Some(EtcdError::Compacted) => Ok(true),
+        read => read.map(|_| false),
+    }
 }
 
 impl VerifyResult {

@@ -31,7 +31,7 @@ use crate::{Exit, terminal};
 
 /// The first file of etcd's log.
 const LOG_BYTES: u64 = 64 << 20;
-/// A message names so many other clusters, or mirrors.
+/// A message names so many other clusters.
 const NAMED: usize = 5;
 
 #[derive(clap::Args, Debug)]
@@ -295,10 +295,10 @@ impl Fetch {
             )
         });
         let fences = fence_ids(result.contents.own_keys.iter().map(Vec::as_slice));
-        let fence = (after.auth_enabled && !fences.is_empty()).then(|| {
+        let fence = fences.first().filter(|_| after.auth_enabled).map(|id| {
             format!(
-                "It has the fence of a mirror ({}), so applications cannot write. Unless that mirror still copies into the cluster, lift the fence afterwards with kubectl quorate mirror unfence.",
-                fences.iter().take(NAMED).map(|id| format!("ID {id}")).collect::<Vec<_>>().join(", ")
+                "It has the fence of a mirror, so applications cannot write. Unless that mirror still copies into the cluster, lift the fence afterwards: kubectl quorate mirror unfence {} --id={id}",
+                self.for_cluster.for_cluster.as_deref().unwrap_or("NAME")
             )
         });
         [leases, auth, granted, fence, alarms].into_iter().flatten().collect()

@@ -562,16 +562,13 @@ impl Agent {
     /// Copies, and compares both sides regularly.
     pub(super) async fn copy(&self, config: &AgentConfig) -> RunOutcome {
         self.state().known.switching = false;
-        let done = self.state().known.done.clone();
-        let is_new = |of: fn(&Requests) -> &Option<String>| {
-            of(&config.requests).is_some() && of(&done) != of(&config.requests)
-        };
         // It was checked before.
-        let Ok(request) = engine_settings::run_request(config, is_new(|requests| &requests.resync)) else {
+        let Ok(request) = self.run_request(config) else {
             return std::future::pending().await;
         };
         let every = config.verify.map(|verify| Duration::from_secs(verify.every_seconds));
-        let first = if is_new(|requests| &requests.verify) { Some(Duration::ZERO) } else { every };
+        let first =
+            if self.is_new(config, |requests| &requests.verify) { Some(Duration::ZERO) } else { every };
         let (source, target) = (request.source.clone(), request.target.clone());
         let (id, keys) = (request.settings.id.clone(), request.settings.config.clone());
         let compare = self.compare(&source, &target, id.clone(), first, every);
@@ -581,6 +578,15 @@ impl Agent {
             never = self.keep_ahead(config, &id, false) => match never {},
             never = let_expire(&source, &id, &keys) => match never {},
         }
+    }
+
+    /// The engine's settings, with a scan if a user has requested one.
+    pub(super) fn run_request(&self, config: &AgentConfig) -> Result<RunRequest, Problem> {
+        engine_settings::run_request(config, self.is_new(config, |requests| &requests.resync))
+    }
+
+    fn is_new(&self, config: &AgentConfig, of: fn(&Requests) -> &Option<String>) -> bool {
+        of(&config.requests).is_some() && of(&self.state().known.done) != of(&config.requests)
     }
 
     pub(super) fn note(&self, verdict: &VerifyResult) {

@@ -202,9 +202,11 @@ impl Agent {
             // An agent that has ended may have kept them out. They do not wait for the comparison of all keys.
             permissions::give_back(&writers.root, &pair.id).await?;
         }
+        // A resync may be what the switch needs.
+        let copying = self.run_request(old)?;
         // The mirror runs on during the fence: one that starts anew would keep writers waiting.
         let copied = tokio::select! {
-            ended = self.mirror(request.clone()) => return Err(refused(format!("the mirror ended: {ended:?}"))),
+            ended = self.mirror(copying) => return Err(refused(format!("the mirror ended: {ended:?}"))),
             never = self.keep_ahead(old, &pair.id, true) => match never {},
             copied = Box::pin(self.keep_out(old, &request, writers.as_ref(), closed)) => copied?,
         };
@@ -572,7 +574,7 @@ impl Agent {
 
     /// Ends the current step, and begins the next one.
     pub(super) fn step(&self, name: &str) {
-        tracing::info!(step = name, "the sites are switched");
+        tracing::info!(step = name, "a step of the switch begins");
         let mut state = self.state();
         let Some(switch) = &mut state.known.switch else { return };
         let now = Timestamp::now();

@@ -46,9 +46,10 @@ pub fn too_large(site: &str, head: i64, goal: i64) -> Option<String> {
     (goal.saturating_sub(head) > LARGEST_GAP).then(|| {
         let [goal, bump] = [goal, goal.saturating_sub(head)].map(|number| number - number % ROUNDED);
         format!(
-            "{site} is more than {LARGEST_GAP} revisions behind the other site, which is too many to add by writes. Back up \
-             {site} and restore it: an EtcdCluster with kubectl quorate restore --raise-revision-to={goal}, another etcd with \
-             etcdutl snapshot restore --mark-compacted --bump-revision={bump}. Or set revisions: Independent, and restart all \
+            "{site} is more than {LARGEST_GAP} revisions behind the other site, which is too many to add by writes. Restore \
+             it from a new backup of itself. For the EtcdCluster NAME, run kubectl quorate backup save NAME own.db, and then \
+             kubectl quorate restore NAME --from=own.db --raise-revision-to={goal}, which prints the last step. For another \
+             etcd, give etcdutl the flags --mark-compacted --bump-revision={bump}. Or set revisions: Independent, and restart all \
              clients and their caches after the switch"
         )
     })

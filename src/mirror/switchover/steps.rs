@@ -417,7 +417,7 @@ fn is_as_compared(checkpoint: &OwnKey, compared: &VerifyResult) -> Result<(), Sw
     let position = Checkpoint::parse(&checkpoint.value).map(|checkpoint| checkpoint.position);
     let same =
         matches!(position, Ok(Position::Stream { revision, offset: 0 }) if revision == compared.revision);
-    if same && checkpoint.modified == compared.target_revision {
+    if same && checkpoint.modified <= compared.target_revision {
         return Ok(());
     }
     Err(SwitchError("the follower was written to after the comparison".to_owned()))

@@ -147,12 +147,7 @@ fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
         status.checkpoint = None;
     }
     (status.observes, status.revision_gap) = (agent.observes, agent.revision_gap);
-    status.failover = agent.failover.as_ref().map(|failover| GivesUp {
-        site: failover.site.clone(),
-        term: count(failover.term),
-        attempt: i32::try_from(failover.attempt).ok().filter(|attempt| *attempt > 1),
-        unfinished_scan: failover.unfinished_scan,
-    });
+    status.failover = agent.failover.as_ref().map(gives_up);
     status.term = agent.term.and_then(|term| i64::try_from(term).ok()).or(status.term);
     status.checkpoint = agent.checkpoint_revision.or(status.checkpoint);
     status.lag = Some(LagStatus { revisions: agent.lag_revisions, time: agent.lag_seconds.map(age) });
@@ -195,6 +190,15 @@ fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
         status.sites = agent.sites.iter().map(site).collect();
     }
     status.measured_at = Some(now.to_string());
+}
+
+fn gives_up(failover: &quorate_mirror::agent::config::GivesUp) -> GivesUp {
+    GivesUp {
+        site: failover.site.clone(),
+        term: count(failover.term),
+        attempt: i32::try_from(failover.attempt).ok().filter(|attempt| *attempt > 1),
+        unfinished_scan: failover.unfinished_scan,
+    }
 }
 
 fn target_differs(agent: &AgentStatus) -> bool {
@@ -309,11 +313,12 @@ impl StatusInputs<'_> {
         Some((problem.reason.may_pass(), api_reason(problem.reason), message))
     }
 
-    /// How to go on without a site.
+    /// How to go on without a site, unless the spec says so already.
     fn failover(&self) -> Option<String> {
         let failover = self.agent?.failover.as_ref()?;
+        let is_written = self.desired.spec.gives_up.as_ref() == Some(&gives_up(failover));
         let (lost, remaining) = (&failover.site, &self.desired.other(&failover.site).name);
-        Some(format!(
+        (!is_written).then(|| format!(
             "To go on at {remaining} without {lost}, commit `active: {remaining}` and `{failover}`, or run: kubectl quorate \
              mirror switch {} --gives-up {lost}. Writes that only {lost} has will be missing.",
             self.desired.name

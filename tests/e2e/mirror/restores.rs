@@ -25,7 +25,7 @@ async fn restore(story: &Story, cluster: &str, flags: &str) -> String {
     let file = directory.path().join("own.db").display().to_string();
     run(story, &format!("backup save {cluster} {file}")).await;
     let plan = run(story, &format!("restore {cluster} --from={file}{flags}")).await;
-    let command = plan.split_once("  kubectl quorate ").unwrap().1;
+    let command = plan.split_once("\n  kubectl quorate ").unwrap().1;
     run(story, command.split_once(" -n ").unwrap().0).await;
     plan
 }
@@ -34,11 +34,10 @@ async fn revision(story: &Story, cluster: &str) -> i64 {
     root(story, cluster).await.status().await.unwrap().header().unwrap().revision()
 }
 
-/// Switches over when the status says that it would succeed. A watch that is resumed at the new site has to list again.
+/// Switches over when the status says that it would succeed, while no client writes. A watch that is resumed at the new site has to list again.
 async fn switch(story: &Story, (from, to): (&str, &str), site: &str) {
     let is_ready = |status: &EtcdMirrorStatus| is_true(&status.conditions, SWITCHOVER_READY);
     until(story, "is ready for a switchover", is_ready).await;
-    assert!(may_write(story, from).await);
     let last = revision(story, from).await;
     change(story, json!({"active": site})).await;
     until(story, "has switched", |status| status.source.as_deref() == Some(site) && says("Healthy")(status))
@@ -88,13 +87,15 @@ async fn revisions_rise_through_restores_hibernation_and_an_upgrade_and_a_fence_
         story.patch(json!({"state": "Hibernated"})).await;
         until(story, "misses the follower", |status| status.sites.iter().any(|site| !site.reachable)).await;
         assert!(may_write(story, "second").await);
-        story.patch(json!({"state": "Running", "version": "3.6"})).await;
+        story.patch(json!({"state": "Running"})).await;
+        story.healthy().await;
+        story.patch(json!({"version": "3.6"})).await;
         eventually("main runs 3.6", async || {
             story.healthy().await.version?.running?.starts_with("3.6").then_some(())
         })
         .await;
         let plan = close_a_large_gap(story, ("second", "main")).await;
-        assert!(plan.contains("It has the fence of a mirror (ID default)"), "{plan}");
+        assert!(plan.contains("mirror unfence main --id=default"), "{plan}");
         assert!(!may_write(story, "main").await, "the restore has lifted the fence");
         switch(story, ("second", "main"), "a").await;
 

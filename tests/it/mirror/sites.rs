@@ -191,6 +191,21 @@ async fn two_agents_switch_both_ways_and_the_revision_rises() {
     sites.says(0, "that a switch would succeed", ready).await;
 }
 
+/// The empty writes take the follower past its checkpoint, and the automatic compaction then removes the checkpoint's revision.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn an_idle_site_is_switched_after_its_follower_has_compacted() {
+    let mut sites = Sites::start(Revisions::Rising).await;
+    sites.says(1, "that it is ahead", |said| said.revision_gap == Some(0)).await;
+    sites.side(1).etcd.put("/__quorate/mirror/default/pad", "").await;
+    sites.side(1).etcd.compact().await;
+    sites.files[1].change(|config| config.requests.verify = Some("now".to_owned()));
+    let compared = sites.says(1, "that it has compared", |said| said.verification.is_some()).await;
+    assert_eq!(compared.verification.unwrap().mismatched(), 0);
+    sites.commit(1, None);
+    sites.settled(1).await;
+}
+
 /// The mirror has switched before, so one site is fenced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs etcd"]

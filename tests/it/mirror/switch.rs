@@ -746,6 +746,26 @@ async fn permissions_are_restored_exactly_after_every_crash() {
     }
 }
 
+/// The source stays idle, and the follower has compacted the revision of its checkpoint.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn a_switch_that_a_foreign_key_has_refused_succeeds_after_a_resync() {
+    let (pair, mut file) = guarded().await;
+    pair.source.etcd.fill("/k/", 10, 10).await;
+    let agent = Mirror::by_file(&file.path());
+    level(&pair.source, &pair.target).await;
+    pair.target.etcd.put("/k/foreign", "1").await;
+    pair.target.etcd.compact().await;
+    file.change(|config| "b".clone_into(&mut config.active));
+    let is_refused = |said: &AgentStatus| {
+        said.problem.as_ref().is_some_and(|problem| problem.message.contains("1 additional"))
+    };
+    until_it_says(&agent, "that the sites differ", is_refused).await;
+    file.change(|config| config.requests.resync = Some("now".to_owned()));
+    until_it_says(&agent, "that it has switched", follows("b")).await;
+    assert!(held(&pair.target, "/k/foreign").await.is_empty());
+}
+
 /// Keys that the sites have while they are switched.
 fn many() -> usize {
     if super::full() { 1_000_000 } else { 20_000 }

@@ -31,8 +31,8 @@ use crate::read::{ObserveError, get};
 
 /// Interval of the checks of etcd's auth while it matches the spec, because a user may change it by hand.
 const AUTH_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
-/// The same for the fences of mirrors while there is one, so that the status soon shows that it was lifted.
-const FENCED_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
+/// Interval of the checks of mirrors' fences.
+const FENCES_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
 /// How long the leader may take to list them.
 const FENCES_DEADLINE: std::time::Duration = std::time::Duration::from_secs(2);
 
@@ -241,8 +241,7 @@ async fn fences(
         return Some(Vec::new());
     }
     let leader = addresses.get(status.leader.as_ref()?)?;
-    let pause = if status.fenced_by.is_empty() { AUTH_PAUSE } else { FENCED_PAUSE };
-    if !context.memory.is_due(&desired.uid, Question::Fences, pause) {
+    if !context.memory.is_due(&desired.uid, Question::Fences, FENCES_PAUSE) {
         return None;
     }
     let asked = async { fenced_by(&connect(leader, Some(identity)).await.ok()?).await.ok() };
