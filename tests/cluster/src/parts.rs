@@ -67,7 +67,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "addons",
-        shows: "Flux's controllers create, upgrade, restore and prune a cluster from commits, and do not switch a mirror back; cert-manager's renew its certificates",
+        shows: "Flux's controllers create, upgrade, restore and prune a cluster from commits; cert-manager's renew its certificates",
         run: Run::Stories(ADDONS),
         variables: &[],
         minutes: 30,

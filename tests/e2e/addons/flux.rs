@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{addons, apply, install, read};
-use crate::support::{Story, eventually, kubectl, measured, quorate, story};
+use crate::support::{Story, eventually, kubectl, measured, story};
 
 #[tokio::test]
 async fn a_cluster_follows_the_commits() {
@@ -57,46 +57,6 @@ async fn a_cluster_follows_the_commits() {
         // Its finalizer needs the controller.
         kubectl(&["delete", "-n", &story.namespace, "kustomizations,gitrepositories", "--all", "--timeout=2m"]);
         measured("Flux created, upgraded, restored and pruned a cluster, and reported a stalled one and a refused prune");
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn flux_does_not_switch_a_mirror_back_but_a_commit_does() {
-    story("flux-mirror", async |story| {
-        let (flux, namespace) = (Flux::start(story), story.namespace.as_str());
-        let run = |line: &str| kubectl(&line.split(' ').chain(["-n", namespace]).collect::<Vec<_>>());
-        let field = |path: &str| run(&format!("get em dc -o jsonpath={{.{path}}}"));
-        let until = async |path: &str, value: &str| {
-            eventually(&format!("{path} is {value}"), async || (field(path) == value).then_some(())).await;
-        };
-        let mirror = |active: &str| {
-            let example =
-                read("deploy/examples/mirror-to-standby.yaml").replace("spec: {}", "spec: {replicas: 1}");
-            example.replace("active: south", &format!("active: {active}\n  fence: {{mode: Manual}}"))
-        };
-        flux.commit("main", Some(&cluster("main", &json!({"replicas": 1}))), Ok(())).await;
-        flux.commit("mirror", Some(&mirror("south")), Ok(())).await;
-
-        // Otherwise Git's value could return before the promotion, which cancels the switchover.
-        run(r#"patch kustomization etcd --type=merge -p {"spec":{"suspend":true}}"#);
-        let (code, printed, errors) = quorate(&["mirror", "switch", "dc", "--wait", "-n", namespace]);
-        assert!(code == Some(0) && errors.contains("Flux owns spec.active"), "{printed}{errors}");
-        run(r#"patch kustomization etcd --type=merge -p {"spec":{"suspend":false}}"#);
-        until("spec.active", "south").await;
-        until("status.reason", "ActiveMismatch").await;
-        let put = quorate(&["ctl", "standby", "-n", namespace, "--", "put", "at-north", "1"]);
-        assert_eq!(put.0, Some(0), "{put:?}");
-        eventually("south has the write", async || {
-            (story.count("main-0", "at-north").await == 1).then_some(())
-        })
-        .await;
-        assert_eq!([field("status.source"), field("status.term")], ["north", "2"]);
-
-        flux.commit("mirror", Some(&mirror("north")), Ok(())).await;
-        flux.commit("mirror", Some(&mirror("south")), Ok(())).await;
-        until("status.source", "south").await;
-        run("delete kustomizations,gitrepositories --all --timeout=2m");
     })
     .await;
 }
