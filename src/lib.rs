@@ -7,4 +7,5 @@ mod released;
 #[doc(inline)]
 pub use quorate_api as api;
 #[doc(hidden)]
+#[expect(deprecated, reason = "this is where they are exported")]
 pub use released::{backup, cli, etcd, mirror, operator};

@@ -1,0 +1,3 @@
+//! `quorate::cli`.
+
+pub use quorate_cli::main;
