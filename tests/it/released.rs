@@ -66,7 +66,7 @@ paths! {
     etcd::change: Dialled;
     etcd::connect: Address ClientIdentity ConnectError connect connect_to_watch log_in_as;
     etcd::failure: Exit Failure Remedy telling;
-    etcd::flags: defragmentation CLIENT_PORT DATA_DIR Flags InitialState METRICS_PORT PEER_PORT PLAIN_PEER_PORT PeerPorts
+    etcd::flags: CLIENT_PORT DATA_DIR Flags InitialState METRICS_PORT PEER_PORT PLAIN_PEER_PORT PeerPorts
         SMALL_DATABASE TLS_DIR alone heartbeat is_checked is_defragmented most_entries_of_a_snapshot
         much_free_space quota snapshot_count url defragmentation;
     etcd::hash: Comparison Hashes KeyHash compare;
