@@ -5,13 +5,13 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::Sender;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::config::Config;
+use crate::config::{Check, Config};
 use crate::log;
 use crate::supervise::Event;
 
@@ -20,18 +20,6 @@ const START: Duration = Duration::from_hours(1);
 const PAUSE: Duration = Duration::from_millis(200);
 /// So often a request is tried.
 const TRIES: usize = 3;
-
-/// What the Pod says about the check.
-#[derive(Debug, Clone)]
-pub struct Check {
-    /// The port that opens when it has passed.
-    pub port: u16,
-    /// etcd's URL for clients, and its port for `/readyz`.
-    pub endpoint: String,
-    pub metrics_port: u16,
-    /// The directory with the certificate of etcd's user `root`.
-    pub tls: Option<PathBuf>,
-}
 
 /// Runs the check beside etcd, if the Pod asks for it. The thread ends with the process.
 pub fn begin(config: &Config, sender: &Sender<Event>) {

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::check::Check;
 use crate::identity::HexId;
 use crate::wal::Position;
 
@@ -95,6 +94,18 @@ pub struct OwnName {
     pub address: String,
     /// The Pod's address.
     pub pod_ip: IpAddr,
+}
+
+/// What the Pod says about the check of a backup (`check.rs`).
+#[derive(Debug, Clone)]
+pub struct Check {
+    /// The port that opens when it has passed.
+    pub port: u16,
+    /// etcd's URL for clients, and its port for `/readyz`.
+    pub endpoint: String,
+    pub metrics_port: u16,
+    /// The directory with the certificate of etcd's user `root`.
+    pub tls: Option<PathBuf>,
 }
 
 /// An environment variable or argument is invalid.

@@ -8,13 +8,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, Taint};
 use quorate_etcd::MemberId;
+use quorate_plan::actions::finding::Finding;
 use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::observed::fleet::Fleet;
 use quorate_plan::observed::high_water;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::nat::Translated;
-use quorate_plan::rules::Finding;
 
 use crate::clock::Clock;
 use crate::cluster::defragmentation::Defragmentation;

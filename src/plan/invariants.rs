@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_api::cluster::ClusterState;
 use quorate_api::handover::Goal;
 use quorate_api::reason::Reason;
 use quorate_api::replacement::{Phase, ReplacementStrategy};
@@ -16,14 +15,17 @@ use quorate_etcd::survey::{Alarm, Answer, ListedMember};
 use quorate_etcd::version::Minor;
 use serde_json::Value;
 
+use crate::actions::finding::Finding;
+use crate::actions::{Ensure, MemberChange, Plan, Precondition, Step, Unlisted};
 use crate::desired::{Desired, settings};
+use crate::facts::owned::is_ours;
 use crate::kind::ObjectKind;
 use crate::manifests::backup_store::mark;
 use crate::manifests::common::name_of;
 use crate::names;
 use crate::observed::Observed;
 use crate::observed::member_volume::VolumeState;
-use crate::rules::{Ensure, Finding, MemberChange, Plan, Precondition, Step, Unlisted, is_ours, plan};
+use crate::rules::plan;
 use crate::tls::credentials::{RotationStage, SecretState};
 
 /// Returns the invariant that a plan breaks, if any.
@@ -167,7 +169,7 @@ fn deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Viol
         }
         Step::Defragment(name) => defragmentation(observed, name),
         Step::Stop(precondition) => {
-            let asked = desired.spec.state == ClusterState::Hibernated;
+            let asked = desired.stops_members();
             deleted_pod(desired, observed, precondition)
                 .or_else(|| when(!asked, Violation::StopsRunningCluster))
         }

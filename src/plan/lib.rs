@@ -1,5 +1,5 @@
-//! Decides what the operator does with an EtcdCluster: [`desired`] + [`observed`] → [`rules`] → a plan, which [`invariants`]
-//! checks, and the [`status`].
+//! Decides what the operator does with an EtcdCluster: [`desired`] + [`observed`] → [`mode`] → [`rules`] → a plan, which
+//! [`invariants`] checks, and the [`status`].
 //!
 //! Everything here is a function of its arguments: the crate has no client, no runtime and no clock.
 //!
@@ -23,19 +23,21 @@
 //!   names.
 //! - A volume with another EtcdCluster's UID is never mounted, changed or deleted.
 
-mod consistency_status;
+pub mod actions;
+mod cluster;
 pub mod desired;
-mod handover_status;
+pub mod facts;
 pub mod installation;
 pub mod invariants;
 pub mod kind;
 pub mod manifests;
+pub mod mode;
 pub mod names;
 pub mod observed;
 pub mod ownership;
-mod repair_status;
 pub mod rules;
 pub mod status;
+mod steps;
 pub mod tls;
 pub mod users;
 pub mod versions;

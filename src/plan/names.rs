@@ -31,7 +31,7 @@ pub const INTENT: &str = "quorate.dev/intent";
 pub const REPLACES: &str = "quorate.dev/replaces";
 /// Annotation on a volume: its own size, if spec.storage.size does not apply to it.
 pub const SIZE: &str = "quorate.dev/size";
-/// On a volume: the storage class and access mode that the spec asked for, or [`OWN`] if the replacement named its own.
+/// Annotation on a volume: the storage class and access mode that the spec asked for, or [`OWN`] if the replacement named its own.
 pub const STORAGE: &str = "quorate.dev/storage";
 /// Value of [`STORAGE`] that no edit of the spec changes.
 pub const OWN: &str = "own";
@@ -41,7 +41,7 @@ pub const METADATA: &str = "quorate.dev/metadata";
 pub const SOURCE_RANGES: &str = "quorate.dev/source-ranges";
 /// Annotation on a volume: additional labels that its member's node must have, as JSON.
 pub const NODE_SELECTOR: &str = "quorate.dev/node-selector";
-/// Annotation on the volume of a replaced member: when the volume is deleted.
+/// Annotation on the volume of a replaced member: when the volume is deleted. Remove it to keep the volume.
 pub const DELETE_AFTER: &str = "quorate.dev/delete-after";
 /// Label on an EtcdMemberReplacement: [`REPAIR`] if the operator created it.
 pub const CREATED_BY: &str = "quorate.dev/created-by";
@@ -60,8 +60,7 @@ pub const CAUSE: &str = "quorate.dev/cause";
 pub const NODE: &str = "quorate.dev/node";
 /// Annotation on an object: hash of the settings that it was created from.
 pub const TEMPLATE: &str = "quorate.dev/template";
-/// Annotation on a member's Pod: hash of the settings that the member can take over only by a restart
-/// (`desired/settings.rs`).
+/// Annotation on a member's Pod: hash of the settings that the member can take over only by a restart.
 pub const SETTINGS: &str = "quorate.dev/settings";
 /// Annotation on a member's Pod: the `spec.resources` that it has, as JSON. Without it a member restarts for an edit of
 /// them.
@@ -71,18 +70,18 @@ pub const RESOURCES: &str = "quorate.dev/resources";
 pub const RESIZE_AFTER: &str = "quorate.dev/resize-after";
 /// Annotation on the Pod of a new cluster's first member: hash of `spec.startFrom`.
 pub const START_FROM: &str = "quorate.dev/start-from";
-/// Annotation on a member's Pod: a user requests a restart of the member. The value does not matter, except that the
-/// Pods whose UIDs it lists restart, too: so one write requests the restart of several.
+/// Annotation on a member's Pod: requests a restart of the member. The value does not matter, except that the Pods whose
+/// UIDs it lists, separated by spaces, restart too.
 pub const RESTART: &str = "quorate.dev/restart";
-/// Annotation on an EtcdCluster: UID of an earlier EtcdCluster whose volumes it takes over, or [`NONE`].
+/// Annotation on an EtcdCluster: UID of an earlier EtcdCluster whose volumes it takes over, or [`NONE`] to start without them.
 pub const ADOPT: &str = "quorate.dev/adopt";
 /// Value of [`ADOPT`]: the volumes of earlier EtcdClusters are kept, and the new one starts empty.
 pub const NONE: &str = "none";
-/// Annotation on an EtcdCluster: a time. For a day after it, members that were not defragmented since are due.
+/// Annotation on an EtcdCluster: a time in RFC 3339. For a day after it, members that were not defragmented since are due.
 pub const DEFRAGMENT: &str = "quorate.dev/defragment";
-/// Annotation on an EtcdCluster: a new value requests new certificate authorities.
+/// Annotation on an EtcdCluster: a new value requests new CAs.
 pub const ROTATE_AUTHORITY: &str = "quorate.dev/rotate-authority";
-/// Annotation on an EtcdCluster: the member whose data a user has chosen in a dispute.
+/// Annotation on an EtcdCluster: the member whose data a user has chosen with `kubectl quorate resolve`.
 pub const KEEP_DATA_OF: &str = "quorate.dev/keep-data-of";
 /// Annotation on a Pod: while it is `true`, the guard deletes no data that it has put aside.
 pub const HOLD_OLD_DATA: &str = "quorate.dev/hold-old-data";
@@ -110,7 +109,7 @@ pub const BACKUP_SCHEDULE: &str = "quorate.dev/backup-schedule";
 pub const STORE: &str = "quorate.dev/store";
 /// Label: name of the EtcdRestore.
 pub const RESTORE: &str = "quorate.dev/restore";
-/// Annotation on an EtcdCluster: what an EtcdRestore asks of it, as JSON (`desired/restore_order.rs`).
+/// Annotation on an EtcdCluster: what an EtcdRestore asks of it, as JSON.
 pub const RESTORE_ORDER: &str = "quorate.dev/restore-order";
 /// Label: UID of the EtcdBackup, EtcdBackupSchedule or EtcdRestore.
 pub const BACKUP_UID: &str = "quorate.dev/backup-uid";

@@ -5,10 +5,13 @@ use std::fs;
 use std::path::Path;
 
 use quorate::api::schema::all_crds;
+use quorate_plan::mode::{Mode, Permit, Work};
 use serde_json::{Value, json};
 
+use crate::tidy::{code, sources};
+
 /// Fields whose type is Kubernetes' own.
-const NOT_EXPANDED: [&str; 11] = [
+pub(crate) const NOT_EXPANDED: [&str; 11] = [
     "affinity",
     "conditions",
     "env",
@@ -131,4 +134,128 @@ fn the_chart_reference_is_current() {
         "deploy/chart/values.yaml",
         &format!("| value | default | description |\n|---|---|---|\n{}", rows.concat()),
     );
+}
+
+/// The annotations that users set or remove.
+const OF_USERS: [&str; 10] = [
+    "adopt",
+    "allow-mirrors-from",
+    "defragment",
+    "delete-after",
+    "keep-data-of",
+    "restart",
+    "resync",
+    "rotate-authority",
+    "verify",
+    "writers-stopped",
+];
+
+#[test]
+fn the_reference_of_labels_and_annotations_is_current() {
+    // Name, value and doc comment of each constant that is a string.
+    let mut constants = Vec::new();
+    let mut mentioned = BTreeSet::new();
+    for text in sources("src/").values() {
+        let mut comment = String::new();
+        for line in text.lines() {
+            if let Some(words) = line.strip_prefix("///") {
+                comment += words;
+                continue;
+            }
+            let comment = std::mem::take(&mut comment);
+            let declared = line.split_once("const ").and_then(|(_, rest)| rest.split_once(": &str = \""));
+            constants.extend(
+                declared.map(|(name, value)| {
+                    (name.to_owned(), value.trim_end_matches("\";").to_owned(), comment)
+                }),
+            );
+        }
+        let keys = code(text)
+            .split("\"quorate.dev/")
+            .skip(1)
+            .filter_map(|rest| Some(rest.split_once('"')?.0.to_owned()))
+            .collect::<Vec<_>>();
+        mentioned.extend(keys.into_iter().filter(|key| {
+            !key.is_empty() && key.chars().all(|letter| letter.is_ascii_lowercase() || letter == '-')
+        }));
+    }
+    let (mut of_users, mut others) = (String::new(), String::new());
+    for key in &mentioned {
+        let full = format!("quorate.dev/{key}");
+        let (.., comment) = constants
+            .iter()
+            .find(|(_, value, _)| *value == full)
+            .unwrap_or_else(|| panic!("{full} has no constant"));
+        let mut text = cell(comment).replace("`\\*`", "`*`");
+        for (name, value, _) in constants.iter().filter(|(.., comment)| !comment.is_empty()) {
+            text = text.replace(&format!("[`{name}`]"), &format!("`{value}`"));
+        }
+        let (place, meaning) = text
+            .split_once(": ")
+            .unwrap_or_else(|| panic!("the comment of {full} does not begin with its place"));
+        assert!(!meaning.contains("[`"), "the comment of {full} refers to code");
+        *(if OF_USERS.contains(&key.as_str()) { &mut of_users } else { &mut others }) +=
+            &format!("| `{full}` | {place} | {meaning} |\n");
+    }
+    assert_eq!(of_users.lines().count(), OF_USERS.len());
+    let head = "| key | kind and place | value |\n|---|---|---|";
+    let body = format!(
+        "## Yours to set\n\n{head}\n{of_users}\n## Set by Quorate\n\nYou can select by these. Do not edit or remove them.\n\n{head}\n{others}"
+    );
+    check("labels.md", "Labels and annotations", "the constants in src", &body);
+}
+
+#[test]
+fn the_table_of_modes_is_current() {
+    let when = |mode| match mode {
+        Mode::Bootstrap => "the cluster has not formed yet",
+        Mode::Serving => {
+            "no other mode applies. With `state: Hibernated` it lasts until a running replacement, scaling or roll-out has ended"
+        }
+        Mode::HandoverCheck => {
+            "the running etcd of `spec.handover` is examined, before [its adoption](adoption.md)"
+        }
+        Mode::Handover => "etcd's member list has guests",
+        Mode::Stopping => "the members stop for [hibernation](changes.md#hibernate)",
+        Mode::Hibernated => "they have stopped",
+        Mode::RestoreStop => "the members stop for [a restore](restore.md)",
+        Mode::RestoreTest => "they have stopped, and the backup is tested. `Bootstrap` follows",
+        Mode::Paused => "`spec.paused` is true",
+        Mode::Deleting => "the EtcdCluster is deleted, and does not wait for guests",
+    };
+    let what = |work| match work {
+        Work::Objects => Some("renew certificates; update Services, aliases and the PodDisruptionBudget"),
+        Work::CaRotation => Some("rotate the CAs"),
+        Work::Auth => Some("turn auth on or off"),
+        Work::Stop => Some("stop all members"),
+        Work::Pods => Some("recreate Pods"),
+        Work::Scaling => Some("scale"),
+        Work::Replacement => Some("start an EtcdMemberReplacement"),
+        Work::Repair => Some("repair members"),
+        Work::RollOut => Some("roll out an edit, restart members"),
+        Work::Defragmentation => Some("defragment"),
+        Work::Alarms => Some("disarm alarms that are over"),
+        Work::Cleanup => Some("delete unused Pods and volumes"),
+        Work::Bootstrap | Work::Records | Work::Handover | Work::Restore | Work::Health | Work::Status => {
+            None
+        }
+    };
+    let modes = Mode::ALL.map(|mode| format!("| {mode:?} | {} |\n", when(mode))).concat();
+    let head = Mode::ALL.map(|mode| format!(" {mode:?} |")).concat();
+    let row = |work| {
+        let cells = Mode::ALL.map(|mode| match mode.permits(work) {
+            Permit::Runs => " yes |",
+            Permit::Waits => " waits |",
+            Permit::Unneeded => " |",
+        });
+        Some(format!("| {} |{}\n", what(work)?, cells.concat()))
+    };
+    let rows: String = Work::ALL.into_iter().filter_map(row).collect();
+    let body = format!(
+        "An EtcdCluster is in one mode at a time, which follows from its spec and its state.\n\n| mode | when |\n|---|---|\n{modes}\n\
+         The mode decides what the operator does. If you have asked for work that waits, the condition `UpToDate` or the EtcdMemberReplacement says until\n\
+         when. An empty cell means that there is no such work in that mode.\n\n| work |{head}\n|---|{}\n{rows}",
+        "---|".repeat(Mode::ALL.len())
+    );
+    check("modes.md", "Modes", "src/plan/mode.rs", &body);
 }

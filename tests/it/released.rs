@@ -276,5 +276,5 @@ paths! {
 #[test]
 fn a_released_name_is_the_type_that_the_program_uses() {
     use quorate::operator::cluster::plan::Change;
-    assert_eq!(TypeId::of::<Change>(), TypeId::of::<quorate_plan::rules::MemberChange>());
+    assert_eq!(TypeId::of::<Change>(), TypeId::of::<quorate_plan::actions::MemberChange>());
 }

@@ -15,12 +15,13 @@ use quorate_fixtures::answer;
 use quorate_operator::cluster::apply::issue::{
     change_authority, issue_authority, issue_leaf, issue_old_client,
 };
+use quorate_plan::actions::{Ensure, Step};
 use quorate_plan::desired::{Desired, settings};
 use quorate_plan::installation::Installation;
 use quorate_plan::observed::Observed;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::member_volume::Volume;
-use quorate_plan::rules::{Ensure, Step, plan};
+use quorate_plan::rules::plan;
 use quorate_plan::status::status;
 use quorate_plan::tls::credentials;
 use quorate_plan::tls::credentials::{

@@ -405,7 +405,7 @@ fn none(complaints: &[String]) {
 }
 
 /// Rust files in a folder, by their path from the repository's root.
-fn sources(folder: &str) -> BTreeMap<String, String> {
+pub(crate) fn sources(folder: &str) -> BTreeMap<String, String> {
     texts().into_iter().filter(|(path, _)| path.starts_with(folder) && path.ends_with(".rs")).collect()
 }
 
@@ -436,7 +436,7 @@ fn is_lock(name: &str) -> bool {
 }
 
 /// A file's code without comments, and without the tests at its end.
-fn code(text: &str) -> String {
+pub(crate) fn code(text: &str) -> String {
     let product = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or(text);
     let lines = product.lines().map(|line| line.split("//").next().unwrap_or(line));
     lines.fold(String::new(), |code, line| code + line + "\n")

@@ -14,6 +14,7 @@ use quorate_api::cluster::BootstrapStatus;
 use quorate_etcd::survey::{Answer, ListedMember, QuorumAnswer};
 use quorate_etcd::version::Minor;
 use quorate_etcd::{ClusterId, MemberId};
+use quorate_plan::actions::{Ensure, Plan};
 use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
 use quorate_plan::kind::ObjectKind;
@@ -21,7 +22,6 @@ use quorate_plan::observed::Observed;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::member_volume::{Volume, VolumeState};
 use quorate_plan::observed::record::Record;
-use quorate_plan::rules::{Ensure, Plan};
 use serde_json::{Value, json};
 
 pub const UID: &str = "uid-of-ours";
@@ -69,6 +69,7 @@ pub fn nothing() -> Observed {
         out_of_sight: BTreeSet::new(),
         translated: None,
         homeless: false,
+        not_asked: BTreeSet::new(),
         peers: BTreeMap::new(),
         hashes: None,
         compared_by: quorate_etcd::hash::Subject::History,

@@ -16,16 +16,18 @@ use quorate_etcd::{ClusterId, MemberId};
 use quorate_fixtures::{
     CLUSTER, UID, answer, bootstrap, cluster, created, desired, healthy, learner, list, nothing, pod, volume,
 };
+use quorate_plan::actions::{Ensure, MemberChange, Plan, Precondition, Step};
 use quorate_plan::desired::{Desired, settings};
 use quorate_plan::invariants::{Violation, allowed, check};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use quorate_plan::observed::Observed;
-use quorate_plan::observed::member_pod::{GuardReport, MemberPod};
+use quorate_plan::observed::guard_report::GuardReport;
+use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::member_volume::{Intent, Volume, VolumeState};
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::replacement::Replacement;
-use quorate_plan::rules::{Ensure, MemberChange, Plan, Precondition, Step, plan};
+use quorate_plan::rules::plan;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};

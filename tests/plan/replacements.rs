@@ -4,12 +4,13 @@ use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::replacement::Phase;
 use quorate_etcd::MemberId;
 use quorate_fixtures::{cluster, created, desired, healthy};
+use quorate_plan::actions::Plan;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::observed::Observed;
 use quorate_plan::observed::member_volume::Intent;
 use quorate_plan::observed::replacement::Replacement;
-use quorate_plan::rules::replacement_status::without_cluster;
-use quorate_plan::rules::{Plan, plan};
+use quorate_plan::rules::members::replacement_status::without_cluster;
+use quorate_plan::rules::plan;
 use quorate_plan::status::status;
 use serde_json::{Value, json};
 

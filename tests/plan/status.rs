@@ -5,8 +5,8 @@ use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::condition::READY;
 use quorate_api::reason::Reason;
 use quorate_fixtures::{desired, healthy};
+use quorate_plan::actions::finding::Finding;
 use quorate_plan::observed::Observed;
-use quorate_plan::rules::Finding;
 use quorate_plan::status::status;
 use serde_json::json;
 

@@ -9,17 +9,19 @@ use quorate_api::cluster::ClusterState;
 use quorate_api::replacement::ReplacementStrategy;
 use quorate_etcd::MemberId;
 use quorate_etcd::membership::Call;
+use quorate_plan::actions::{Ensure, MemberChange, Plan, Precondition, Step};
 use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::common::name_of;
 use quorate_plan::manifests::pod::role_labels;
 use quorate_plan::names;
 use quorate_plan::observed::Observed;
-use quorate_plan::rules::{Ensure, MemberChange, Plan, Planner, Precondition, Step, plan};
+use quorate_plan::rules::{Planner, plan};
 use serde_json::{Value, json};
 
 use super::operator::{Fault, Moment};
-use super::search::{self, Theme};
+use super::search;
+use super::search::Theme;
 use super::story::{Act, run_story};
 
 /// Each bug must be found within this many seeds.

@@ -2,9 +2,10 @@
 
 use quorate_api::consistency::RemovalCheckState;
 use quorate_etcd::hash::KeyHash;
+use quorate_plan::actions::Plan;
 use quorate_plan::desired::Desired;
 use quorate_plan::observed::Observed;
-use quorate_plan::rules::{Plan, plan};
+use quorate_plan::rules::plan;
 use serde_json::{Value, json};
 
 pub(crate) fn records_copies_as_witnesses(desired: &Desired, observed: &Observed) -> Plan {

@@ -62,8 +62,11 @@ fn remove(world: &mut World, name: &str) {
     }
 }
 
-/// The operator disarms no alarm while there are guests.
+/// The operator disarms no alarm of an etcd in which no member votes.
 fn disarm(world: &mut World) {
+    if Truth::of(world).is_some_and(|truth| !truth.voters.values().all(|name| is_guest(name))) {
+        return;
+    }
     let Some(process) = serving(world) else { return };
     for (id, alarm) in world.etcd.alarms(&process).unwrap_or_default() {
         world.etcd.disarm(&process, id, alarm).unwrap_or_default();
@@ -311,7 +314,7 @@ fn story(seed: u64) -> Vec<Act> {
     acts
 }
 
-fn run(lines: &str) {
+pub(crate) fn run(lines: &str) {
     let report = run_story(&lines.split("; ").map(act).collect::<Vec<_>>(), checked_plan);
     assert_eq!(report.violation, None, "{lines}\n{}", report.journal.join("\n"));
 }
@@ -421,5 +424,23 @@ fn a_deleted_cluster_leaves_the_guests_first() {
 fn all_guests_stop_and_return() {
     run(
         "guests begin 3; guests goal Take; work 80; put; guests stop old-0; guests stop old-1; guests stop old-2; work 20; expect Ready QuorumLost; guests finish Take; settle",
+    );
+}
+
+#[test]
+fn a_database_that_fills_beside_guests_takes_writes_again_when_space_is_freed() {
+    for (goal, full) in [("Try", "main-0"), ("Take", "old-1")] {
+        run(&format!(
+            "guests begin 3; guests goal {goal}; work 80; data 2100 0; guests alarm {full}; work 20; expect Ready NoSpaceAlarm; \
+             expect conditions --member MEMBER -- defrag; data 1 0; work 5; expect Ready Healthy"
+        ));
+    }
+}
+
+#[test]
+fn a_handover_that_makes_no_progress_is_stalled() {
+    run(
+        "guests begin 3; work 60; guests stop old-1; work 10; expect Reconciling HandingOver; hours 1; work 2; \
+         expect Stalled ProgressDeadlineExceeded; guests finish Take; settle",
     );
 }

@@ -18,6 +18,7 @@
 //! - [`story`]: what happens, as lines that a person can read and write (`tests/scenarios/*.txt`)
 //! - [`search`]: stories generated from a seed; a story that breaks an invariant is shortened and printed
 //! - [`held_steps`]: such stories in which every step is delayed
+//! - [`modes`]: each kind of fault in each mode
 //! - [`restore`]: a backup in the place of a cluster's data, with a crash after each write
 //! - [`restores`]: an EtcdRestore, with its own reconcile beside that of the cluster
 //! - [`upgrade`]: a cluster as the first release left it
@@ -50,6 +51,7 @@ mod held_steps;
 mod invariants;
 mod kubelet;
 mod mirror_reconcile;
+mod modes;
 mod operator;
 mod rest;
 mod restore;

@@ -2,20 +2,20 @@
 
 use quorate_api::handover::Goal;
 use quorate_etcd::membership::Call;
+use quorate_plan::actions::{Ensure, Plan, Step};
 use quorate_plan::desired::Desired;
 use quorate_plan::invariants::{allowed, checked_plan};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::common::name_of;
 use quorate_plan::observed::Observed;
 use quorate_plan::observed::record::Record;
-use quorate_plan::rules::{Ensure, Plan, Planner, Step, plan};
+use quorate_plan::rules::{Planner, plan};
 use serde_json::{Value, json};
 
 use super::bugs::{change, learners, precondition, restarts_after_a_write, rewritten, rolls_without_looking};
-use super::contents_bugs;
 use super::search::{rule_of, scenario};
 use super::story::{Act, run_story, run_story_from};
-use super::{StatusBug, World, size_bugs, status};
+use super::{StatusBug, World, contents_bugs, size_bugs, status};
 
 pub(crate) struct Scripted {
     pub(crate) rule: &'static str,

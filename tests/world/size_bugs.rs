@@ -2,11 +2,12 @@
 //! scenario that the real planner passes (`scripted_bugs.rs`).
 
 use quorate_etcd::membership::Call;
+use quorate_plan::actions::{Ensure, MemberChange, Plan, Step};
 use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use quorate_plan::observed::Observed;
-use quorate_plan::rules::{Ensure, MemberChange, Plan, Step, plan};
+use quorate_plan::rules::plan;
 
 pub(crate) fn takes_the_busy_for_broken(desired: &Desired, observed: &Observed) -> Plan {
     let mut seen = observed.clone();

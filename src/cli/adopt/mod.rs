@@ -18,9 +18,9 @@ use quorate_etcd::membership::Members as _;
 use quorate_mirror::client::credential_files::text;
 use quorate_operator::cluster::observe::guests::ask;
 use quorate_plan::desired::Desired;
+use quorate_plan::facts::refusal::before_first_member;
 use quorate_plan::installation::Installation;
 use quorate_plan::observed::guests::{Access, AskedGuest, Guests, KeyHashes, PodName, Route, client_url};
-use quorate_plan::rules::handover::refusal::before_first_member;
 
 use crate::connect::Host;
 use crate::ctl::{Forward, identity_of};
@@ -56,7 +56,7 @@ pub(crate) struct Arguments {
 
 /// What is known of the etcd before it is asked.
 #[derive(Default)]
-struct Source {
+pub(crate) struct Source {
     endpoints: Vec<String>,
     /// Its Pods, which are reached through forwarded ports.
     pods: Vec<String>,
@@ -73,13 +73,13 @@ struct Source {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Verdict {
+pub(crate) enum Verdict {
     Ok,
     Warn,
     Refused,
 }
 
-type Report = Vec<(Verdict, String)>;
+pub(crate) type Report = Vec<(Verdict, String)>;
 
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let (host, mut report) = (arguments.connection.open().await?, Report::new());

@@ -11,6 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_api::EtcdCluster;
 use quorate_api::backup::{BackupStatus, BackupStore, Drill, StartFrom};
 use quorate_plan::desired::Desired;
+use quorate_plan::facts::canary::failure;
 use quorate_plan::installation::Installation;
 use quorate_plan::manifests::backup_store::{gather, identify, mark};
 use quorate_plan::manifests::common::is_controlled_by;
@@ -18,7 +19,6 @@ use quorate_plan::manifests::restore;
 use quorate_plan::manifests::trial::{trial, with_resources_of_member};
 use quorate_plan::names;
 use quorate_plan::observed::member_pod::STARTING;
-use quorate_plan::rules::trial::failure;
 use serde_json::Value;
 
 use super::manifests::{marks, metadata};

@@ -11,6 +11,7 @@ use quorate_api::cluster::{EtcdCluster, EtcdClusterStatus};
 use quorate_api::condition::{DATA_CONSISTENT, READY, STALLED};
 use quorate_api::reason::Reason;
 use quorate_etcd::membership::Call;
+use quorate_plan::actions::{Plan, StatusUpdate, Step};
 use quorate_plan::desired::Desired;
 use quorate_plan::desired::quota::fitting;
 use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
@@ -18,8 +19,8 @@ use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::replacement::Replacement;
 use quorate_plan::observed::{Inputs, Observed};
-use quorate_plan::rules::replacement_status::without_cluster;
-use quorate_plan::rules::{Plan, StatusUpdate, Step, restore};
+use quorate_plan::rules::lifecycle::restore;
+use quorate_plan::rules::members::replacement_status::without_cluster;
 use quorate_plan::{names, status};
 use serde_json::{Value, json};
 

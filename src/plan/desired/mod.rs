@@ -15,7 +15,8 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 use quorate_api::access::Alias;
 use quorate_api::cluster::{
-    CompactionMode, EtcdCluster, EtcdClusterSpec, ExistingVolumes, LogLevel, TlsMode, TlsSecrets,
+    ClusterState, CompactionMode, EtcdCluster, EtcdClusterSpec, ExistingVolumes, LogLevel, TlsMode,
+    TlsSecrets,
 };
 use quorate_api::duration::parse_duration;
 use quorate_api::handover::Goal;
@@ -23,7 +24,7 @@ use quorate_api::quantity::{format_bytes, parse_bytes};
 use quorate_api::restore::RestoreRecord;
 use quorate_etcd::version::Version;
 
-use crate::desired::restore_order::overlaid;
+use self::restore_order::{RestoreStage, overlaid};
 use crate::installation::Installation;
 use crate::names;
 use crate::versions::choice::Release;
@@ -37,10 +38,12 @@ pub struct Desired {
     /// UID of the EtcdCluster, which all of its objects contain.
     pub uid: String,
     pub generation: i64,
-    /// The spec, with the order of an EtcdRestore laid over it.
+    /// The spec. While an EtcdRestore runs, `startFrom` is its backup.
     pub spec: EtcdClusterSpec,
     /// That EtcdRestore.
     pub restore: Option<RestoreRecord>,
+    /// What it asks for.
+    pub restore_stage: Option<RestoreStage>,
     /// The last revision that a member has reported. A restore raises the revision above it.
     pub last_revision: Option<i64>,
     /// Number of voters.
@@ -69,6 +72,7 @@ pub struct Desired {
     pub data_choice: Option<String>,
     /// When a user has requested a defragmentation.
     pub defragmentation_request: Option<jiff::Timestamp>,
+    /// Whether it was deleted, and is not held.
     pub deleting: bool,
     /// Whether it was deleted, and its members must leave the guests first.
     pub is_held: bool,
@@ -123,6 +127,7 @@ impl Desired {
     /// Parses `object`. A version that was resolved earlier is kept until `spec.version` changes.
     pub fn of(object: &EtcdCluster, installation: &Installation) -> Result<Self, InvalidSpec> {
         let (mut spec, restore) = overlaid(object);
+        let (restore, restore_stage) = restore.unzip();
         let invalid =
             |field, error: &dyn std::error::Error| InvalidSpec { field, message: error.to_string() };
         let release = Release::of(object).map_err(|error| invalid("version", &error))?;
@@ -153,12 +158,9 @@ impl Desired {
                 format!("{} is the cluster's own Service. Give the EtcdCluster another name", alias.service);
             return Err(InvalidSpec { field: "access.aliases", message });
         }
-        let mut deleting = object.metadata.deletion_timestamp.is_some();
+        let deleting = object.metadata.deletion_timestamp.is_some();
         let is_held = deleting && object.finalizers().iter().any(|finalizer| finalizer == names::HANDOVER);
-        // Members that just disappeared would cost the guests their quorum.
-        if let Some(handover) = spec.handover.as_mut().filter(|_| is_held) {
-            (handover.goal, deleting) = (Goal::Give, false);
-        }
+
         let adopted = object.status.as_ref().and_then(|status| status.bootstrap.as_ref()?.adopted.as_ref());
         Ok(Self {
             namespace: object.namespace().unwrap_or_default(),
@@ -187,7 +189,7 @@ impl Desired {
                 .annotations()
                 .get(names::DEFRAGMENT)
                 .and_then(|time| time.trim().parse().ok()),
-            deleting,
+            deleting: deleting && !(is_held && spec.handover.is_some()),
             is_held,
             has_joined: object
                 .status
@@ -201,6 +203,7 @@ impl Desired {
             last_revision: object.status.as_ref().and_then(|status| status.revision),
             spec,
             restore,
+            restore_stage,
         })
     }
 
@@ -272,8 +275,16 @@ impl Desired {
         self.spec.access.as_ref().map_or(&[], |access| &access.aliases)
     }
 
+    /// The goal of the handover. A deleted cluster gives, because members that just disappeared would cost the guests their quorum.
     pub fn goal(&self) -> Option<Goal> {
-        self.spec.handover.as_ref().map(|handover| handover.goal)
+        self.spec.handover.as_ref().map(|handover| if self.is_held { Goal::Give } else { handover.goal })
+    }
+
+    /// Whether no member should run. An EtcdRestore decides that while it runs.
+    pub fn stops_members(&self) -> bool {
+        self.restore_stage
+            .as_ref()
+            .map_or(self.spec.state == ClusterState::Hibernated, |stage| *stage == RestoreStage::Stop)
     }
 
     /// Whether the PodDisruptionBudget permits no eviction: with `surge` the operator replaces members before a drain, and it cannot
@@ -346,6 +357,12 @@ pub(crate) fn image(spec: &EtcdClusterSpec, installation: &Installation, version
         Some(digest) => format!("{repository}@{digest}"),
         None => format!("{repository}:{prefix}{version}"),
     }
+}
+
+/// A duration from the spec; `otherwise` if it is invalid, which the schema does not allow.
+pub(crate) fn duration_or(text: &str, otherwise: SignedDuration) -> SignedDuration {
+    let given = parse_duration(text).ok().and_then(|given| SignedDuration::try_from(given).ok());
+    given.unwrap_or(otherwise)
 }
 
 #[cfg(test)]

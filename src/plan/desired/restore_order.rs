@@ -1,23 +1,23 @@
-//! The order of an EtcdRestore: one annotation on the EtcdCluster, which is laid over `spec.state` and `spec.startFrom`. So the planner
-//! sees the two edits that a user could make (`rules/restore.rs`), and Git finds no edit to revert.
+//! The order of an EtcdRestore: one annotation on the EtcdCluster, which takes the place of `spec.startFrom` and says whether
+//! members run. So Git finds no edit to revert.
 //!
-//! | stage | written by | the planner sees |
+//! | stage | written by | mode of the cluster |
 //! |---|---|---|
-//! | `Stop` | the pass over the EtcdRestore | Hibernated, and the backup |
-//! | `Start` | the same, when no member has a Pod | Running, and the backup |
-//! | `Failed` | the pass over the cluster, which alone sees every failure | the user's spec |
-//! | no order | the same, when the EtcdRestore has ended or is gone | the user's spec |
+//! | `Stop` | the reconcile of the EtcdRestore | `RestoreStop` |
+//! | `Start` | the same, when no member has a Pod | `RestoreTest`, then `Bootstrap` |
+//! | `Failed` | the reconcile of the cluster, which alone sees every failure | by the spec |
+//! | no order | the same, when the EtcdRestore has ended or is gone | by the spec |
 //!
 //! **Invariants:**
 //! - An order counts only for the data that it gives up, and for the first start that `status.restore` has on record for it.
-//! - A pass over the cluster follows an order only after it has seen that its EtcdRestore runs. So one that a delayed pass has
+//! - A reconcile of the cluster follows an order only after it has seen that its EtcdRestore runs. So one that a delayed reconcile has
 //!   written, or an old copy of the EtcdCluster has brought back, does nothing.
 //! - To lose an order is to remove `spec.startFrom`: the cluster continues with its former data, or with the backup if a member has
-//!   begun to restore it (`rules/records.rs`). A `spec.startFrom` of earlier days does not take the order's place.
+//!   begun to restore it (the rule `bootstrap`). A `spec.startFrom` of earlier days does not take the order's place.
 
 use kube::ResourceExt;
 use quorate_api::backup::StartFrom;
-use quorate_api::cluster::{ClusterState, EtcdCluster, EtcdClusterSpec};
+use quorate_api::cluster::{EtcdCluster, EtcdClusterSpec};
 use quorate_api::restore::RestoreRecord;
 use serde::{Deserialize, Serialize};
 
@@ -55,8 +55,8 @@ impl RestoreOrder {
     }
 }
 
-/// The spec that the planner sees, and the EtcdRestore whose order is in it.
-pub(crate) fn overlaid(cluster: &EtcdCluster) -> (EtcdClusterSpec, Option<RestoreRecord>) {
+/// The spec with the backup of an order that counts, its EtcdRestore, and its stage.
+pub(crate) fn overlaid(cluster: &EtcdCluster) -> (EtcdClusterSpec, Option<(RestoreRecord, RestoreStage)>) {
     let (mut spec, status) = (cluster.spec.clone(), cluster.status.as_ref());
     let id = status.and_then(|status| status.cluster_id.as_ref());
     let begun =
@@ -69,14 +69,11 @@ pub(crate) fn overlaid(cluster: &EtcdCluster) -> (EtcdClusterSpec, Option<Restor
         Some(id) => order.from.gives_up.as_ref() == Some(id),
         None => begun.is_some_and(|begun| begun.uid == order.uid),
     };
-    let Some(RestoreOrder { name, uid, stage, from }) = RestoreOrder::on(cluster).filter(counts) else {
+    let order = RestoreOrder::on(cluster).filter(|order| !matches!(order.stage, RestoreStage::Failed(_)));
+    let Some(RestoreOrder { name, uid, stage, from }) = order.filter(counts) else {
         return (spec, None);
     };
-    spec.state = match stage {
-        RestoreStage::Stop => ClusterState::Hibernated,
-        RestoreStage::Start => ClusterState::Running,
-        RestoreStage::Failed(_) => return (spec, None),
-    };
+
     spec.start_from = Some(from);
-    (spec, Some(RestoreRecord { name, uid, overrules }))
+    (spec, Some((RestoreRecord { name, uid, overrules }, stage)))
 }

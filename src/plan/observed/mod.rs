@@ -4,11 +4,13 @@ pub mod alias;
 pub mod comparison;
 pub mod drift;
 pub mod fleet;
+pub mod guard_report;
 pub mod guests;
 pub mod high_water;
 pub mod member_pod;
 pub mod member_volume;
 pub mod nat;
+mod pod_reader;
 pub mod record;
 pub mod replacement;
 pub mod topology;
@@ -122,8 +124,23 @@ pub struct Observed {
     pub room: BTreeMap<String, NodeState>,
     /// Zone of each node that has one, if the operator may read nodes.
     pub zones: BTreeMap<String, String>,
+    /// The questions that this observation has left out. Their fields are empty, and prove nothing.
+    pub not_asked: BTreeSet<Inquiry>,
     /// The time of the observation.
     pub now: jiff::Timestamp,
+}
+
+/// A question that costs requests, and is asked only while a decision depends on it. A rule that needs the answer waits for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Inquiry {
+    /// [`Observed::schedules`].
+    Schedules,
+    /// [`Observed::out_of_sight`] and [`Observed::peers`].
+    SilentNodes,
+    /// [`Observed::homeless`].
+    MatchingNode,
+    /// [`Observed::room`].
+    Capacity,
 }
 
 /// A request that takes longer than a reconcile.
@@ -167,6 +184,16 @@ impl NodeState {
 }
 
 impl Observed {
+    /// Notes whether a question was asked, and returns the value for its field.
+    pub fn note<T: Default>(&mut self, inquiry: Inquiry, answer: Option<T>) -> T {
+        self.not_asked.extend(answer.is_none().then_some(inquiry));
+        answer.unwrap_or_default()
+    }
+
+    pub fn has_asked(&self, inquiry: Inquiry) -> bool {
+        !self.not_asked.contains(&inquiry)
+    }
+
     /// Answers of the recorded members with the recorded IDs. All other answers are ignored.
     pub fn known_answers(&self) -> impl Iterator<Item = (&String, &Answer)> {
         self.survey.iter().filter_map(|(name, answer)| {

@@ -3,11 +3,11 @@
 use std::fmt;
 
 use jiff::Timestamp;
-use quorate_api::cluster::{ClusterState, TlsMode};
-use quorate_api::condition::{self, READY, RECONCILING, STALLED, Statement, headline, is_true};
+use quorate_api::cluster::TlsMode;
+use quorate_api::condition::{READY, RECONCILING, STALLED, Statement, headline, is_true};
 use quorate_api::reason::Reason;
 use quorate_api::user::UserStatus;
-use quorate_api::{EtcdCluster, EtcdUser};
+use quorate_api::{EtcdCluster, EtcdUser, condition};
 
 use super::consent::Refusal;
 use crate::desired::Desired;
@@ -32,7 +32,7 @@ impl Obstacle {
         let all = [
             (cluster.served_tls() == TlsMode::Disabled, Self::NoTls),
             (desired.spec.paused, Self::Paused),
-            (desired.spec.state == ClusterState::Hibernated, Self::Hibernated),
+            (desired.stops_members(), Self::Hibernated),
             (desired.spec.handover.is_some(), Self::Handover),
             (cluster.cluster_id().is_none(), Self::Starting),
         ];

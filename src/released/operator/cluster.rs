@@ -32,8 +32,8 @@ pub mod issue { pub use quorate_operator::cluster::apply::issue::{IssueError, ch
     issue_old_client}; }
 pub mod judge { pub use quorate_plan::invariants::{allowed, check, checked_plan, checked_plan as judged, violation}; }
 pub mod marks { pub use quorate_plan::observed::high_water::{Mark, raise, reported}; }
-pub mod member_pod { pub use quorate_plan::observed::member_pod::{GuardReport, MemberPod, READY, STARTING, Stamp, spread_restart_requests};
-    }
+pub mod member_pod { pub use quorate_plan::observed::{guard_report::{GuardReport, Stamp},
+        member_pod::{MemberPod, READY, STARTING, spread_restart_requests}}; }
 pub mod member_volume { pub use quorate_plan::observed::member_volume::{Intent, Volume, VolumeState, access_mode, asked_of, holders}; }
 pub mod metrics { pub use quorate_operator::cluster::metrics::ClusterSample; }
 pub mod observe {
@@ -51,8 +51,8 @@ pub mod observed {
     pub mod guests { pub use quorate_plan::observed::guests::{Access, AskedGuest, GuestPod, Guests, KeyHashes, PodName, Route, client_url,
         host}; }
     pub mod high_water { pub use quorate_plan::observed::high_water::{Mark, raise, reported}; }
-    pub mod member_pod { pub use quorate_plan::observed::member_pod::{GuardReport, MemberPod, READY, STARTING, Stamp,
-        spread_restart_requests}; }
+    pub mod member_pod { pub use quorate_plan::observed::{guard_report::{GuardReport, Stamp},
+        member_pod::{MemberPod, READY, STARTING, spread_restart_requests}}; }
     pub mod member_volume { pub use quorate_plan::observed::member_volume::{Intent, Volume, VolumeState, access_mode, asked_of, holders}; }
     pub mod nat { pub use quorate_plan::observed::nat::{Translated, translated}; }
     pub mod record { pub use quorate_plan::observed::record::{INCARNATIONS, Record}; }
@@ -62,27 +62,28 @@ pub mod observed {
 pub mod order { pub use quorate_plan::desired::restore_order::{RestoreOrder as Order, RestoreStage as Stage}; }
 pub mod places { pub use quorate_plan::observed::topology::{Places, Shared, full, shared, shared_by_all}; }
 pub mod plan {
-    pub use quorate_plan::rules::{Ensure, Finding, MemberChange, MemberChange as Change, Plan, Planner, Precondition,
-        Precondition as Premise, StatusUpdate, StatusUpdate as Told, Step, Unlisted, plan};
+    pub use quorate_plan::actions::{Ensure, MemberChange, MemberChange as Change, Plan, Precondition, Precondition as Premise,
+        StatusUpdate, StatusUpdate as Told, Step, Unlisted, finding::Finding};
+    pub use quorate_plan::rules::{Planner, plan};
     pub mod aliases {}
     pub mod defragmentation {}
     pub mod handover {
-        pub use quorate_plan::rules::handover::has_not_begun;
-        pub mod refusal { pub use quorate_plan::rules::handover::refusal::{Refusal, before_first_member}; }
+        pub use quorate_plan::facts::handover::has_not_begun;
+        pub mod refusal { pub use quorate_plan::facts::refusal::{Refusal, before_first_member}; }
     }
     pub mod last_good {}
     pub mod membership {}
-    pub mod rebalance { pub use quorate_plan::rules::rebalance::is_wanted; }
-    pub mod repair { pub use quorate_plan::rules::repair::has_been_down_too_long; }
+    pub mod rebalance { pub use quorate_plan::facts::rebalance::is_wanted; }
+    pub mod repair { pub use quorate_plan::facts::diagnosis::has_been_down_too_long; }
     pub mod replacement {}
-    pub mod replacement_status { pub use quorate_plan::rules::replacement_status::without_cluster; }
+    pub mod replacement_status { pub use quorate_plan::rules::members::replacement_status::without_cluster; }
     pub mod restart_cause {}
-    pub mod restore { pub use quorate_plan::rules::restore::{failed, wanted}; }
+    pub mod restore { pub use quorate_plan::{facts::restore::wanted, rules::lifecycle::restore::failed}; }
     pub mod roster {}
-    pub mod safety { pub use quorate_plan::rules::safety::{Stays, same_answers, same_pods, silent}; }
+    pub mod safety { pub use quorate_plan::facts::safety::{Stays, same_answers, same_pods, silent}; }
     pub mod scaling {}
-    pub mod trial { pub use quorate_plan::rules::trial::failure; }
-    pub mod upgrade_backup { pub use quorate_plan::rules::upgrade_backup::is_pending; }
+    pub mod trial { pub use quorate_plan::facts::canary::failure; }
+    pub mod upgrade_backup { pub use quorate_plan::facts::upgrade_backup::is_pending; }
 }
 pub mod quota { pub use quorate_plan::desired::quota::{fitting, in_force, largest_database, of_members, smallest_volume}; }
 pub mod reconcile {}

@@ -25,7 +25,7 @@ use std::sync::Mutex;
 use std::{env, fs, thread};
 
 use quorate_etcd::failure::{Exit, Failure, Remedy};
-use quorate_plan::observed::member_pod::GuardReport;
+use quorate_plan::observed::guard_report::GuardReport;
 use quorate_support::size::MINORS;
 
 use self::programs::on_every_minor;

@@ -10,10 +10,10 @@ use quorate_api::restore::{CheckedBackup, EtcdRestoreSpec, RestoreFrom, RestoreP
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
 use quorate_backup::fetched::{FetchReport, Fetched};
 use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
+use quorate_plan::facts::canary::failure;
 use quorate_plan::installation::Installation;
 use quorate_plan::manifests::backup_store::mark;
 use quorate_plan::manifests::common::is_controlled_by;
-use quorate_plan::rules::trial::failure;
 use serde_json::Value;
 
 use crate::backup::drill;

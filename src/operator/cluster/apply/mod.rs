@@ -11,7 +11,8 @@ use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::Eviction;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{self as meta, DeleteOptions, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta};
 use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::Status;
@@ -23,7 +24,11 @@ use quorate_client::guest::with_login;
 use quorate_etcd::MemberId;
 use quorate_etcd::membership::{Call, ChangeError, Roll};
 use quorate_etcd::survey::ListedMember;
+use quorate_plan::actions::finding::Finding;
+use quorate_plan::actions::{Ensure, MemberChange, Plan, Precondition, Step, Unlisted};
 use quorate_plan::desired::Desired;
+use quorate_plan::facts::safety::Stays;
+use quorate_plan::facts::{restore, safety};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::common::name_of;
 use quorate_plan::manifests::trial::with_resources_of_member;
@@ -32,15 +37,11 @@ use quorate_plan::observed::guests::Route;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::{Inputs, Observed};
-use quorate_plan::rules::safety::Stays;
-use quorate_plan::rules::{
-    Ensure, Finding, MemberChange, Plan, Precondition, Step, Unlisted, restore, safety,
-};
 use quorate_plan::tls::credentials::{Auth, CertificateAuthority, LeafState, SecretState};
 use serde_json::{Value, json};
 
-use super::apply::issue::change_authority;
-use super::apply::objects::{
+use self::issue::change_authority;
+use self::objects::{
     Done, create, create_authority, create_pod, delete, fields_patch, merge, put, put_leaf, stored_authority,
     write_replacement_status,
 };
@@ -51,10 +52,8 @@ use crate::write::{ApplyError, api, end_trial, refusal, write};
 
 /// Maximum number of objects that are written at the same time. They do not depend on each other.
 const WRITES_AT_ONCE: usize = 8;
-
 /// How often, and after which pause, an eviction is tried that the PodDisruptionBudget does not permit.
 const MOST_EVICTIONS: u32 = 10;
-
 const EVICTION_PAUSE: Duration = Duration::from_millis(200);
 
 /// Result of carrying out a plan.

@@ -22,6 +22,9 @@ use quorate_etcd::flags::{CLIENT_PORT, heartbeat};
 use quorate_etcd::hash::Subject;
 use quorate_etcd::survey::{Answer, Peers};
 use quorate_plan::desired::Desired;
+use quorate_plan::facts::canary::failure;
+use quorate_plan::facts::diagnosis::has_been_down_too_long;
+use quorate_plan::facts::{rebalance, upgrade_backup};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::affinity;
 use quorate_plan::names;
@@ -32,15 +35,12 @@ use quorate_plan::observed::member_volume::{Volume, VolumeState};
 use quorate_plan::observed::nat::{Translated, translated};
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::replacement::Replacement;
-use quorate_plan::observed::{Inputs, NodeState, Nodes, Observed, high_water};
+use quorate_plan::observed::{Inputs, Inquiry, NodeState, Nodes, Observed, high_water};
 use quorate_plan::ownership::{Holder, holder};
-use quorate_plan::rules::repair::has_been_down_too_long;
-use quorate_plan::rules::trial::failure;
-use quorate_plan::rules::{rebalance, upgrade_backup};
 use serde_json::Value;
 
-use super::observe::certificates::{certificates, inspect, refused_by};
-use super::observe::hashes::{spare, verify};
+use self::certificates::{certificates, inspect, refused_by};
+use self::hashes::{spare, verify};
 use super::{defragmentation, monitor};
 use crate::backup::observe::schedules;
 use crate::cache::cached;
@@ -51,10 +51,9 @@ use crate::read::{ObserveError, child, get, list, read};
 /// Interval of the searches for nodes with room for one of the members that share a node or zone.
 const ROOM_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
 /// A member that has answered none of so many heartbeats counts as dead for the Service.
-const HEARTBEATS: u32 = 5;
+pub(crate) const HEARTBEATS: u32 = 5;
 /// Maximum number of nodes in such a search.
 const MOST_NODES: u32 = 500;
-
 /// After this time without quorum, the log of a running member is read.
 const LONELY: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
 /// Interval at which it is read again.
@@ -63,7 +62,6 @@ const LOG_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
 const LOG_DEADLINE: std::time::Duration = std::time::Duration::from_secs(2);
 /// Maximum number of bytes that are read.
 const MOST_OF_A_LOG: i64 = 64 * 1024;
-
 /// A taint counts as a reason to move a member only after this time, because many taints disappear soon.
 const TAINT_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_mins(2);
 /// Interval at which all nodes are read.
@@ -133,12 +131,13 @@ pub async fn observe(
         context.memory.raise_mark(&desired.uid, id, mark)
     });
     let schedules = if upgrade_backup::is_pending(desired, &record) {
-        schedules(context, desired, &record).await?
+        Some(schedules(context, desired, &record).await?)
     } else {
-        BTreeMap::new()
+        None
     };
     let mut observed = Observed {
-        schedules,
+        schedules: BTreeMap::new(),
+        not_asked: BTreeSet::new(),
         hashes: None,
         compared_by: Subject::History,
         comparison_error: None,
@@ -173,6 +172,7 @@ pub async fn observe(
         zones: fleet(context).await.zones,
         now: context.now(),
     };
+    observed.schedules = observed.note(Inquiry::Schedules, schedules);
     observed.unheard = unheard(context, Inputs { desired, observed: &observed }).await;
     if let Some(name) = defragmentation::working(&observed) {
         spare(&mut observed, name, "it is being defragmented");
@@ -182,9 +182,12 @@ pub async fn observe(
     if observed.record.guests.is_empty() {
         verify(context, desired, status, &mut observed).await;
     }
-    observed.room = room(context, Inputs { desired, observed: &observed }).await;
-    observed.homeless = matches_no_node(context, Inputs { desired, observed: &observed }).await?;
-    observed.out_of_sight = out_of_sight(context, Inputs { desired, observed: &observed }).await?;
+    let capacity = room(context, Inputs { desired, observed: &observed }).await;
+    observed.room = observed.note(Inquiry::Capacity, capacity);
+    let has_no_node = matches_no_node(context, Inputs { desired, observed: &observed }).await?;
+    observed.homeless = observed.note(Inquiry::MatchingNode, has_no_node);
+    let silent = out_of_sight(context, Inputs { desired, observed: &observed }).await?;
+    observed.out_of_sight = observed.note(Inquiry::SilentNodes, silent);
     observed.peers = peers(context, &observed).await;
     observed.translated = refused_peer(context, Inputs { desired, observed: &observed }).await;
     Ok(observed)
@@ -240,14 +243,19 @@ async fn unheard(context: &Context, Inputs { desired, observed }: Inputs<'_>) ->
 }
 
 /// Finds members that would be replaced, but whose kubelet does not report any more.
-async fn out_of_sight(context: &Context, inputs: Inputs<'_>) -> Result<BTreeSet<String>, ObserveError> {
+async fn out_of_sight(
+    context: &Context,
+    inputs: Inputs<'_>,
+) -> Result<Option<BTreeSet<String>>, ObserveError> {
     let observed = inputs.observed;
-    let mut found = BTreeSet::new();
-    for (name, pod) in &observed.pods {
-        let is_at_stake = !observed.serves(name) && has_been_down_too_long(inputs, name);
-        if is_at_stake && (pod.has_fallen_silent() || is_silent(context, pod.node.as_deref()).await?) {
-            found.insert(name.clone());
-        }
+    let mut found = None;
+    for (name, pod) in observed
+        .pods
+        .iter()
+        .filter(|(name, _)| !observed.serves(name) && has_been_down_too_long(inputs, name))
+    {
+        let is_silent = pod.has_fallen_silent() || is_silent(context, pod.node.as_deref()).await?;
+        found.get_or_insert_with(BTreeSet::new).extend(is_silent.then(|| name.clone()));
     }
     Ok(found)
 }
@@ -394,17 +402,19 @@ fn labelled(wanted: &BTreeMap<String, String>) -> ListParams {
 
 /// Whether a member would be replaced because it finds no node, although the new member would not find one either: no
 /// node has the labels of `spec.placement`.
-async fn matches_no_node(context: &Context, inputs: Inputs<'_>) -> Result<bool, ObserveError> {
+async fn matches_no_node(context: &Context, inputs: Inputs<'_>) -> Result<Option<bool>, ObserveError> {
     let Inputs { desired, observed } = inputs;
     let is_at_stake = |(name, pod): (&String, &MemberPod)| {
         pod.unschedulable.is_some() && has_been_down_too_long(inputs, name)
     };
     let placement = &desired.spec.placement;
     let chooses = !placement.node_selector.is_empty() || affinity::chooses_nodes(placement.affinity.as_ref());
-    if !chooses || !observed.pods.iter().any(is_at_stake) {
-        return Ok(false);
+    if !observed.pods.iter().any(is_at_stake) {
+        return Ok(None);
     }
-    Ok(!has_node(context, &Api::all(context.client.clone()), desired, &BTreeMap::new()).await?)
+    Ok(Some(
+        chooses && !has_node(context, &Api::all(context.client.clone()), desired, &BTreeMap::new()).await?,
+    ))
 }
 
 /// Reads the Pods with names of members.
@@ -468,15 +478,15 @@ async fn nodes(
 
 /// Reads nodes that may have room for one of the members that share a node or zone. If the operator may not read nodes,
 /// the members stay where they are.
-async fn room(context: &Context, inputs: Inputs<'_>) -> BTreeMap<String, NodeState> {
+async fn room(context: &Context, inputs: Inputs<'_>) -> Option<BTreeMap<String, NodeState>> {
     let desired = inputs.desired;
     if !rebalance::is_wanted(inputs) || !context.memory.is_due(&desired.uid, Question::Room, ROOM_PAUSE) {
-        return BTreeMap::new();
+        return None;
     }
     let api: Api<Node> = Api::all(context.client.clone());
     let parameters = labelled(&desired.spec.placement.node_selector).limit(MOST_NODES);
     let nodes = read("Nodes", api.list(&parameters)).await.map(|nodes| nodes.items).unwrap_or_default();
-    nodes.iter().map(|node| (node.name_any(), NodeState::of(node))).collect()
+    Some(nodes.iter().map(|node| (node.name_any(), NodeState::of(node))).collect())
 }
 
 /// Properties of all nodes, as of the last read. If the operator may not read nodes, they count as unknown.

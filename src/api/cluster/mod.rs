@@ -1,0 +1,367 @@
+//! `EtcdCluster`: one etcd cluster with its members' volumes, certificates and Services.
+//!
+//! The doc comments on fields become the descriptions that users read with `kubectl explain`.
+
+#![expect(
+    unreachable_pub,
+    reason = "kube's KubeSchema derive repeats each struct, as pub, inside a function"
+)]
+
+mod maintenance;
+mod pods;
+mod security;
+mod status;
+mod storage;
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::ResourceRequirements;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+pub use self::maintenance::{
+    CompactionMode, CompactionSpec, Defragment, DisruptionSpec, MaintenanceSpec, RepairMode, RepairSpec,
+};
+pub use self::pods::{ImageSpec, PlacementSpec, PodTemplateSpec, PullPolicy, Spread, Zones};
+pub use self::security::{AuthSpec, JwtSpec, Plain, RotationSpec, TlsMode, TlsSecrets, TlsSpec};
+pub use self::status::{
+    AuthorityStatus, AwaitedBackup, BootstrapStatus, DefragmentationStatus, EtcdClusterStatus, MemberStatus,
+    RollOutStatus, VersionStatus,
+};
+pub use self::storage::{AccessMode, ExistingVolumes, OnDelete, StorageSpec, VolumeMetadata};
+use crate::access::AccessSpec;
+use crate::backup::StartFrom;
+use crate::crd::{
+    MOST_ENTRIES, bound_names, bound_resources, bound_values, change, drop_descriptions, take_bytes,
+};
+use crate::handover::HandoverSpec;
+use crate::{crd, rules};
+
+/// Settings of the etcd cluster. Every field has a default: an empty spec gives three members with TLS, volumes of 8Gi
+/// and a PodDisruptionBudget.
+#[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[kube(
+    group = "quorate.dev",
+    version = "v1alpha1",
+    kind = "EtcdCluster",
+    plural = "etcdclusters",
+    shortname = "ec",
+    category = "etcd",
+    namespaced,
+    doc = "An etcd cluster: its members, their volumes, certificates and Services. An empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget.",
+    status = "EtcdClusterStatus",
+    derive = "PartialEq",
+    annotation("kustomize.toolkit.fluxcd.io/substitute", "disabled"),
+    scale(
+        spec_replicas_path = ".spec.replicas",
+        status_replicas_path = ".status.replicas",
+        label_selector_path = ".status.selector"
+    ),
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = r#".status.conditions[?(@.type=="Ready")].status"#,
+        description = "Whether the cluster serves reads and writes with quorum"
+    ),
+    printcolumn(
+        name = "Members",
+        type_ = "string",
+        json_path = ".status.ready",
+        description = "Healthy members and the wanted number"
+    ),
+    printcolumn(
+        name = "Leader",
+        type_ = "string",
+        json_path = ".status.leader",
+        description = "Name of the leader"
+    ),
+    printcolumn(
+        name = "Version",
+        type_ = "string",
+        json_path = ".status.version.running",
+        description = "etcd version that the members run"
+    ),
+    printcolumn(
+        name = "DB",
+        type_ = "string",
+        json_path = ".status.db",
+        description = "Size of the largest database of a member, and the quota"
+    ),
+    printcolumn(
+        name = "Status",
+        type_ = "string",
+        json_path = ".status.reason",
+        description = "Healthy, or the reason why not, which kubectl quorate explain describes"
+    ),
+    printcolumn(
+        name = "Age",
+        type_ = "date",
+        json_path = ".metadata.creationTimestamp",
+        description = "Time since the EtcdCluster was created"
+    ),
+    printcolumn(
+        name = "Message",
+        type_ = "string",
+        json_path = ".status.summary",
+        priority = 1,
+        description = "State of the cluster in one sentence"
+    ),
+    printcolumn(
+        name = "Revision",
+        type_ = "integer",
+        json_path = ".status.revision",
+        priority = 1,
+        description = "Revision of the database, as last written to the status"
+    ),
+    printcolumn(
+        name = "Alarms",
+        type_ = "string",
+        json_path = ".status.alarms",
+        priority = 1,
+        description = "Alarms that etcd has raised"
+    ),
+    printcolumn(
+        name = "Updated",
+        type_ = "string",
+        json_path = r#".status.conditions[?(@.type=="UpToDate")].status"#,
+        priority = 1,
+        description = "Whether all members run the observed spec"
+    ),
+    printcolumn(
+        name = "Paused",
+        type_ = "boolean",
+        json_path = ".spec.paused",
+        priority = 1,
+        description = "Whether spec.paused keeps the operator from changing the cluster"
+    ),
+    printcolumn(
+        name = "Cluster ID",
+        type_ = "string",
+        json_path = ".status.clusterID",
+        priority = 1,
+        description = "etcd's cluster ID"
+    ),
+    validation = rules::name_leaves_room_for_children(),
+    validation = rules::name_is_not_anothers_service(),
+    validation = rules::version_skips_no_minor(),
+    validation = rules::version_waits_for_members(),
+    validation = rules::version_goes_down_by_one(),
+    validation = rules::tls_waits_for_the_operator(),
+    validation = rules::handover_stays_with_guests()
+)]
+#[x_kube(validation = rules::handover_needs_three())]
+#[x_kube(validation = rules::handover_keeps_running())]
+#[x_kube(validation = rules::auto_tls_needs_plain_peers())]
+#[x_kube(validation = rules::tokens_are_set_once())]
+#[x_kube(validation = rules::quota_fits_the_volume())]
+#[x_kube(validation = rules::quota_grows_upwards())]
+#[x_kube(validation = rules::auth_needs_certificates())]
+#[x_kube(validation = rules::names_are_of_the_operator())]
+#[x_kube(validation = rules::advertise_fits_the_certificates())]
+#[x_kube(validation = rules::version_stays_while_hibernated())]
+#[serde(rename_all = "camelCase")]
+pub struct EtcdClusterSpec {
+    /// The backup from which the cluster starts, with all keys, users and leases. Default: none, and the cluster starts empty. Without givesUp, only the bootstrap reads it. With givesUp, an edit replaces all data of a hibernated cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_from: Option<StartFrom>,
+    /// Number of voting members: 1, 3, 5 or 7, of which 0, 1, 2 or 3 may fail without an outage. Default: 3. An edit
+    /// takes effect at once. New members join as learners, copy the data and then vote, two at a time, so that the
+    /// number of voters is never even for long. Members leave in pairs, those that are down first and the leader last.
+    /// The operator makes no change that could cost quorum.
+    #[serde(default = "default_replicas")]
+    #[x_kube(validation = rules::replicas_are_not_none())]
+    #[x_kube(validation = rules::replicas_are_odd())]
+    pub replicas: i32,
+    /// etcd version: a minor version such as "3.6", which means its newest patch that the operator knows, or a patch
+    /// such as "3.6.16". Default: "3.6". The patch chosen for a minor version is kept in status.version.resolved; an
+    /// upgrade of the operator never changes it. An edit may go up or down by one minor version. It restarts the members
+    /// one at a time; before they go down, etcd stores their data in the older format.
+    #[serde(default = "default_version")]
+    #[schemars(length(max = 16))]
+    #[x_kube(validation = rules::version_is_known())]
+    #[x_kube(validation = rules::version_is_not_dangerous())]
+    pub version: String,
+    /// Image of etcd. Default: the image that is set for the installation. An edit restarts the members one
+    /// at a time, but pullPolicy and pullSecrets apply to new Pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<ImageSpec>,
+    /// The members' volumes. Each member has one volume, with the same name as the member.
+    #[serde(default)]
+    pub storage: StorageSpec,
+    /// Maximum size of the database, as a whole number with Ki, Mi, Gi or Ti, or as a number of bytes. At this size
+    /// etcd raises the alarm NOSPACE and refuses writes. It must be at least 16Mi and smaller than storage.size; a
+    /// quarter of storage.size leaves enough room for etcd's log and a copy of the database. etcd recommends at most 8Gi.
+    /// Default: 2Gi. An edit restarts the members one at a time; a lower quota waits until the database fits into it.
+    #[serde(default = "default_quota", deserialize_with = "crate::quantity::size")]
+    #[schemars(length(max = 16))]
+    #[x_kube(validation = rules::is_size("quotaBackend"))]
+    #[x_kube(validation = rules::quota_is_enough())]
+    pub quota_backend: String,
+    /// Automatic compaction, which removes old revisions so that the database does not grow without end. An edit
+    /// restarts the members one at a time.
+    #[serde(default)]
+    pub compaction: CompactionSpec,
+    /// Log level of etcd: Debug, Info, Warn or Error. Default: Info. An edit restarts the members one at a time.
+    #[serde(default)]
+    pub log_level: LogLevel,
+    /// CPU and memory of the etcd container, as in a Pod. etcd maps the whole database into memory, so give it more
+    /// memory than quotaBackend. Default: requests of 100m CPU and 256Mi memory, no limits. An edit takes
+    /// effect while the members run, where Kubernetes can do that; otherwise they restart one at a time.
+    #[serde(default = "default_resources")]
+    #[x_kube(validation = rules::resource_is_a_quantity("cpu"))]
+    #[x_kube(validation = rules::request_fits_limit("cpu"))]
+    #[x_kube(validation = rules::resource_is_a_quantity("memory"))]
+    #[x_kube(validation = rules::request_fits_limit("memory"))]
+    #[x_kube(validation = rules::resource_is_a_quantity("ephemeral-storage"))]
+    #[x_kube(validation = rules::request_fits_limit("ephemeral-storage"))]
+    pub resources: ResourceRequirements,
+    /// Rules for the nodes on which members run. An edit applies to new Pods. With disruption.surge, members whose node no
+    /// longer fits are replaced.
+    #[serde(default)]
+    pub placement: PlacementSpec,
+    /// Additional settings of the members' Pods. An edit restarts the members one at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<PodTemplateSpec>,
+    /// Time without progress after which the condition Stalled becomes True with the reason ProgressDeadlineExceeded,
+    /// as a duration of at least 1m, such as 15m or 1h30m. Default: 15m. The operator keeps trying after that. An edit
+    /// takes effect at once and restarts nothing.
+    #[serde(default = "default_progress_deadline")]
+    #[schemars(length(max = 16))]
+    #[x_kube(validation = rules::deadline_is_a_duration())]
+    pub progress_deadline: String,
+    /// Additional command-line flags of etcd: names without the leading dashes, and their values, such as
+    /// heartbeat-interval: "200". Flags that the operator sets itself are refused, with the field to use instead. etcd
+    /// does not start with a flag that its version does not know. Default: none. An edit restarts the members one at a
+    /// time.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[x_kube(validation = rules::flags_are_names())]
+    #[x_kube(validation = rules::flags_are_not_owned())]
+    pub extra_args: BTreeMap<String, String>,
+    /// Automatic replacement of members that are down or have bad data. Each repair is an EtcdMemberReplacement with
+    /// the label quorate.dev/created-by: repair. It starts only if the other healthy voters have quorum and no other
+    /// replacement runs. An edit takes effect at once.
+    #[serde(default)]
+    pub repair: RepairSpec,
+    /// How members are taken out of service: by the operator, by kubectl drain or by an upgrade of the nodes.
+    #[serde(default)]
+    pub disruption: DisruptionSpec,
+    /// Work on the database that the operator does by itself. An edit takes effect at once.
+    #[serde(default)]
+    pub maintenance: MaintenanceSpec,
+    /// Encryption and authentication of connections.
+    #[serde(default)]
+    pub tls: TlsSpec,
+    /// Access control by etcd's users and roles.
+    #[serde(default)]
+    pub auth: AuthSpec,
+    /// How clients outside the Kubernetes cluster reach the members. An edit takes effect at once and restarts nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<AccessSpec>,
+    /// A running etcd that the members join, or to which they leave the data. Default: none. While it is set no member can be
+    /// evicted, and while there are guests none is restarted or replaced. A deleted EtcdCluster acts as with goal Give first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handover: Option<HandoverSpec>,
+    /// Whether the members run: Running, or Hibernated (all of them stop, the leader last; volumes, certificates and
+    /// Services are kept). Default: Running. An edit takes effect at once; a cluster first finishes what its members are
+    /// doing.
+    #[serde(default)]
+    pub state: ClusterState,
+    /// Whether the operator leaves this cluster unchanged: while it is true, no Pod, volume or certificate is created,
+    /// renewed or deleted. The members keep running, and the status is still updated. Default: false. An edit takes
+    /// effect at once.
+    #[serde(default)]
+    pub paused: bool,
+
+    /// Whether Kubernetes refuses to delete this EtcdCluster, by the ValidatingAdmissionPolicy that is installed with the CRDs. It
+    /// does not protect the volumes from a deletion of the namespace. Default: false. An edit takes effect at once.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deletion_protection: bool,
+}
+
+/// etcd's log level.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum LogLevel {
+    /// All messages.
+    Debug,
+    /// Informational messages, warnings and errors.
+    #[default]
+    Info,
+    /// Warnings and errors.
+    Warn,
+    /// Errors only.
+    Error,
+}
+
+/// Whether the members run.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum ClusterState {
+    /// They run.
+    #[default]
+    Running,
+    /// They are stopped, and their volumes are kept.
+    Hibernated,
+}
+
+/// The CRD.
+pub(crate) fn definition() -> CustomResourceDefinition {
+    crd::definition::<EtcdCluster>(|root| {
+        change(root, &["spec", "resources"], bound_resources);
+        change(root, &["spec", "quotaBackend"], take_bytes);
+        change(root, &["spec", "maintenance", "growQuotaTo"], take_bytes);
+        change(root, &["spec", "storage", "size"], take_bytes);
+        change(root, &["spec", "extraArgs"], |arguments| {
+            arguments.max_properties = Some(MOST_ENTRIES);
+            bound_values(arguments);
+        });
+        change(root, &["spec", "podTemplate", "metadata", "labels"], bound_values);
+        change(root, &["spec", "podTemplate", "metadata", "annotations"], bound_values);
+        change(root, &["spec", "storage", "metadata", "labels"], bound_values);
+        change(root, &["spec", "storage", "metadata", "annotations"], bound_values);
+        for list in ["env", "sidecars", "volumes", "volumeMounts"] {
+            change(root, &["spec", "podTemplate", list], drop_descriptions);
+            change(root, &["spec", "podTemplate", list], bound_names);
+        }
+        change(root, &["spec", "placement", "affinity"], drop_descriptions);
+        change(root, &["spec", "placement", "topologySpreadConstraints"], drop_descriptions);
+    })
+}
+
+fn default_replicas() -> i32 {
+    3
+}
+
+fn default_version() -> String {
+    "3.6".into()
+}
+
+fn default_quota() -> String {
+    "2Gi".into()
+}
+
+fn default_progress_deadline() -> String {
+    "15m".into()
+}
+
+fn default_resources() -> ResourceRequirements {
+    use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+    let requests = BTreeMap::from([
+        ("cpu".to_owned(), Quantity("100m".into())),
+        ("memory".to_owned(), Quantity("256Mi".into())),
+    ]);
+    ResourceRequirements { requests: Some(requests), ..ResourceRequirements::default() }
+}
+
+impl EtcdCluster {
+    /// The mode by which clients reach every member. After an edit it is Disabled until all members have certificates.
+    pub fn served_tls(&self) -> TlsMode {
+        let port = self.status.as_ref().and_then(|status| status.plain_peer_port);
+        if port == Some(2380) { TlsMode::Disabled } else { self.spec.tls.mode }
+    }
+
+    /// etcd's ID of the cluster, once it is on record.
+    pub fn cluster_id(&self) -> Option<&str> {
+        self.status.as_ref()?.cluster_id.as_deref()
+    }
+}

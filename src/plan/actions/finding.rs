@@ -1,0 +1,67 @@
+//! Messages for users, from which the conditions and events are made.
+
+use std::fmt::Display;
+
+use quorate_api::reason::Reason;
+
+use crate::desired::Desired;
+use crate::kind::ObjectKind;
+use crate::names;
+use crate::ownership::Holder;
+
+/// A message for users.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Finding {
+    /// The reason, which never changes its name.
+    pub reason: Reason,
+    /// Name of the member that the message is about, if any.
+    pub member: Option<String>,
+    /// What is wrong, what the operator does, and what the user can do.
+    pub message: String,
+    /// Whether the operator cannot continue until a user acts.
+    pub stalled: bool,
+}
+
+impl Finding {
+    /// The apiserver has refused a write to the object `object`.
+    pub fn refused(desired: &Desired, object: &str, why: &str, remedy: &str) -> Self {
+        let message =
+            format!("Kubernetes refuses a write: {why}. {remedy} The operator tries again within 30 s.");
+        let member = object.strip_suffix("-tls").unwrap_or(object);
+        let member = names::serial(&desired.name, member).map(|_| member);
+        Self::waiting(Reason::ReconcileError, message).about(member)
+    }
+
+    /// The cluster needs the name of an object that belongs to another owner.
+    pub fn taken(desired: &Desired, kind: ObjectKind, object: &str, holder: &Holder) -> Self {
+        let cluster = &desired.name;
+        let member = names::serial(cluster, object).map(|_| object);
+        let whose = match holder {
+            Holder::Other(whose) => whose,
+            Holder::Earlier | Holder::Cluster => {
+                let message = format!(
+                    "The {kind} {object} belongs to the deleted EtcdCluster {cluster}. Kubernetes is deleting it, and the operator creates a new one after that."
+                );
+                return Self::waiting(Reason::NameTaken, message).about(member);
+            }
+        };
+        let message = format!(
+            "The {kind} {object} belongs to {whose}, so the operator leaves the object as it is. Delete or rename it, or use another name for the EtcdCluster."
+        );
+        Self::stalled(Reason::NameTaken, message).about(member)
+    }
+
+    /// The operator continues by itself.
+    pub(crate) fn waiting(reason: Reason, message: impl Display) -> Self {
+        Self { reason, member: None, message: message.to_string(), stalled: false }
+    }
+
+    /// The operator cannot continue until a user acts.
+    pub(crate) fn stalled(reason: Reason, message: impl Display) -> Self {
+        Self { stalled: true, ..Self::waiting(reason, message) }
+    }
+
+    pub(crate) fn about<'a>(self, member: impl Into<Option<&'a str>>) -> Self {
+        Self { member: member.into().map(str::to_owned), ..self }
+    }
+}

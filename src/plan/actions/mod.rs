@@ -1,0 +1,252 @@
+//! What a plan consists of.
+
+pub(crate) mod deletion;
+pub mod finding;
+pub(crate) mod retired;
+
+use std::fmt::Display;
+use std::ops::{Deref, DerefMut};
+
+use quorate_api::reason::Reason;
+use quorate_api::replacement::EtcdMemberReplacementStatus;
+use quorate_etcd::membership::Call;
+use quorate_etcd::survey::ListedMember;
+use quorate_etcd::{ClusterId, MemberId};
+use serde_json::Value;
+
+use self::finding::Finding;
+use crate::kind::ObjectKind;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::member_volume::Volume;
+use crate::observed::record::Record;
+use crate::tls::credentials::Leaf;
+use crate::tls::rotation;
+
+/// The operator's next actions, and its messages.
+#[derive(Debug, Default, PartialEq)]
+pub struct Plan {
+    /// A new record. It is stored before anything else, and then everything is observed again.
+    pub record: Option<Record>,
+    /// Objects to create or change, in this order. These actions can be repeated and delete nothing.
+    pub ensure: Vec<Ensure>,
+    /// The only action that may delete something or change the member list.
+    pub step: Option<Step>,
+    /// New status of EtcdMemberReplacements.
+    pub replacements: Vec<StatusUpdate>,
+    /// Finished repairs whose EtcdMemberReplacements are deleted.
+    pub forgotten: Vec<String>,
+    /// Messages for users, worst first.
+    pub findings: Vec<Finding>,
+}
+
+impl Plan {
+    pub(crate) fn report(&mut self, what: impl Into<Finding>) {
+        self.findings.push(what.into());
+    }
+
+    pub(crate) fn report_all(&mut self, all: impl IntoIterator<Item = impl Into<Finding>>) {
+        self.findings.extend(all.into_iter().map(Into::into));
+    }
+
+    /// Whether the plan has something else to do for the members, or a user has to solve a problem first.
+    pub(crate) fn is_busy(&self) -> bool {
+        let about_clients = |ensure: &Ensure| {
+            matches!(
+                ensure,
+                Ensure::Apply { kind: ObjectKind::Service | ObjectKind::ConfigMap | ObjectKind::Secret, .. }
+                    | Ensure::Grow { .. }
+                    | Ensure::EndTrial { .. }
+            )
+        };
+        let harmless = |finding: &Finding| {
+            // A member that serves can lack only the image of a sidecar.
+            matches!(
+                finding.reason,
+                Reason::NoSpaceAlarm
+                    | Reason::VolumeCannotGrow
+                    | Reason::DefragmentationFailed
+                    | Reason::ImagePullFailed
+            ) || !finding.stalled
+        };
+        self.step.is_some() || !self.ensure.iter().all(about_clients) || !self.findings.iter().all(harmless)
+    }
+}
+
+/// A plan while the rules make it.
+#[derive(Default)]
+pub(crate) struct Draft {
+    plan: Plan,
+    is_final: bool,
+}
+
+impl Draft {
+    /// Puts this plan, if there is one, in the place of all that earlier rules have planned. No further rule runs then.
+    pub(crate) fn replace(&mut self, plan: Option<Plan>) {
+        if let Some(plan) = plan {
+            *self = Self { plan, is_final: true };
+        }
+    }
+
+    pub(crate) fn is_final(&self) -> bool {
+        self.is_final
+    }
+
+    pub(crate) fn finish(mut self) -> Plan {
+        self.plan.findings.sort_by_key(|finding| !finding.stalled);
+        self.plan
+    }
+}
+
+impl Deref for Draft {
+    type Target = Plan;
+
+    fn deref(&self) -> &Plan {
+        &self.plan
+    }
+}
+
+impl DerefMut for Draft {
+    fn deref_mut(&mut self) -> &mut Plan {
+        &mut self.plan
+    }
+}
+
+/// The new status of an EtcdMemberReplacement. It is written only if the object still has this resourceVersion.
+#[derive(Debug, PartialEq)]
+pub struct StatusUpdate {
+    /// Name of the EtcdMemberReplacement.
+    pub name: String,
+    /// resourceVersion from which the status was made.
+    pub resource_version: String,
+    pub status: EtcdMemberReplacementStatus,
+    /// An event about the change.
+    pub note: Option<(Reason, String)>,
+}
+
+/// An object or a setting that should exist.
+#[derive(Debug, PartialEq)]
+pub enum Ensure {
+    /// The Secret with the certificate authorities. It is created, but never overwritten.
+    Authority,
+    /// A Secret with leaf certificates.
+    Leaf(Leaf),
+    /// The next stage in the replacement of the certificate authorities.
+    ChangeAuthority(rotation::RotationStep),
+    /// Sets an annotation of a Pod.
+    Annotate { pod: String, uid: String, annotation: &'static str, value: String },
+    /// Gives a running Pod the resources of the spec.
+    Resize {
+        pod: Precondition,
+        /// The value of [`crate::names::RESIZE_AFTER`] to set first, unless it marks an earlier change.
+        after: Option<i64>,
+        /// Resources of its etcd container.
+        resources: Value,
+        /// Annotations of the Pod after that.
+        annotations: Value,
+    },
+    /// Creates the Pod that tries the edited spec.
+    Try { manifest: Value },
+    /// Deletes this Pod.
+    EndTrial {
+        /// UID of the Pod.
+        uid: String,
+    },
+    /// Deletes the EndpointSlice of an alias that was removed.
+    EndAlias { name: String, uid: String },
+    /// Turns etcd's auth on or off.
+    Auth(bool),
+    /// Server-side apply to an object of this cluster; a merge patch if the manifest names no kind.
+    Apply {
+        kind: ObjectKind,
+        /// The fields to set.
+        manifest: Value,
+    },
+    /// Server-side apply of a volume's record that only requests more space, because a quota may refuse that.
+    Grow {
+        /// The record.
+        manifest: Value,
+    },
+    /// Creates the EtcdMemberReplacement of a member that moves for an edit of the spec, as soon as it is this cluster's turn.
+    Move { manifest: Value },
+    /// Creates an object. An existing object of that name is not changed.
+    Create { kind: ObjectKind, manifest: Value },
+}
+
+/// An action that deletes something or changes the member list, with the observation for which it is right.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Step {
+    DeletePod(Precondition),
+    /// Deletes the Pod of a healthy member, which is recreated on its volume.
+    Restart(Precondition),
+    /// Stops a healthy voter that is removed next, so that its clients' connections end in order. If the PodDisruptionBudget
+    /// `permits_evictions`, it decides between this and the drain of a node.
+    Drain {
+        pod: Precondition,
+        permits_evictions: bool,
+    },
+    /// Asks the member with this name to defragment its database.
+    Defragment(String),
+    /// Deletes the Pod of a cluster that hibernates.
+    Stop(Precondition),
+    /// Deletes a volume that has never contained a member's data, or whose member is proven to have left.
+    DeleteVolume(Precondition, Option<Unlisted>),
+    /// Changes etcd's member list, or moves the leadership.
+    Change(MemberChange),
+}
+
+/// The proof that a volume's member has left. It is checked again before the volume is deleted.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Unlisted {
+    /// The member that is asked for the member list.
+    pub via: String,
+    /// The peer URL that must not be in the list.
+    pub peer_url: String,
+    /// The member ID that must not be in the list.
+    pub id: Option<MemberId>,
+}
+
+/// Calls to etcd, with the member list and the leader for which they are right. They are made directly after each
+/// other, because between two promotions or two removals the number of voters is even.
+#[derive(Clone, Debug, PartialEq)]
+pub struct MemberChange {
+    /// The name of the member or the ID of the guest that is asked: the leader, if it is known.
+    pub via: String,
+    pub calls: Vec<Call>,
+    pub cluster_id: ClusterId,
+    /// The observed member list.
+    pub members: Vec<ListedMember>,
+    /// The observed leader.
+    pub leader: Option<MemberId>,
+    /// The reason, for the event.
+    pub why: String,
+}
+
+/// The object that a step deletes, as it was observed.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Precondition {
+    pub name: String,
+    pub uid: String,
+    pub resource_version: String,
+    /// The reason, for the event.
+    pub why: String,
+}
+
+impl MemberPod {
+    /// This Pod in its observed version.
+    pub(crate) fn precondition(&self, name: &str, why: impl Display) -> Precondition {
+        let (uid, resource_version) = (self.uid.clone(), self.resource_version.clone());
+        Precondition { name: name.to_owned(), uid, resource_version, why: why.to_string() }
+    }
+}
+
+impl Volume {
+    /// This volume in its observed version.
+    pub(crate) fn precondition(&self, name: &str, why: impl Display) -> Precondition {
+        let (uid, resource_version) = (self.uid.clone(), self.resource_version.clone());
+        Precondition { name: name.to_owned(), uid, resource_version, why: why.to_string() }
+    }
+}
+
+pub(crate) fn store(record: Record) -> Plan {
+    Plan { record: Some(record), ..Plan::default() }
+}

@@ -1,0 +1,156 @@
+//! A cluster as rules and status see it: the inputs, and what is derived from them once.
+
+use quorate_api::reason::Reason;
+
+use crate::actions::finding::Finding;
+use crate::facts::defragmentation::is_requested;
+use crate::facts::hibernation::unfinished;
+use crate::facts::restart_cause::cause;
+use crate::facts::roster::Roster;
+use crate::facts::{handover, refusal, restore};
+use crate::mode::{Mode, Permit, Work};
+use crate::observed::Inputs;
+use crate::tls::credentials::{Auth, SecretState};
+
+pub(crate) struct Cluster<'a> {
+    pub(crate) inputs: Inputs<'a>,
+    pub(crate) mode: Mode,
+    /// `None` if no member has answered a linearizable read.
+    pub(crate) roster: Option<Roster<'a>>,
+}
+
+impl<'a> Cluster<'a> {
+    pub(crate) fn of(inputs: Inputs<'a>) -> Self {
+        Self { inputs, mode: Mode::of(inputs), roster: Roster::of(inputs) }
+    }
+
+    /// The member list, if members may be added, removed or restarted: it has quorum and no unknown member, and nothing stands against
+    /// a handover. Otherwise the rules `health` and `handover` report why.
+    pub(crate) fn settled(&self) -> Option<&Roster<'a>> {
+        let roster = self.roster.as_ref()?;
+        let is_refused = self.mode == Mode::Handover
+            && (refusal::of_recorded(self.inputs).is_some() || handover::removed_by_others(roster).is_some());
+        (roster.unknown_ids.is_empty() && roster.has_quorum() && !is_refused).then_some(roster)
+    }
+
+    pub(crate) fn permits(&self, work: Work) -> bool {
+        self.mode.permits(work) == Permit::Runs
+    }
+
+    /// If the mode defers this work: until when, as the end of a sentence.
+    pub(crate) fn defers(&self, work: Work) -> Option<&'static str> {
+        (self.mode.permits(work) == Permit::Waits).then_some(())?;
+        match self.mode {
+            Mode::Bootstrap => Some("the bootstrap has finished"),
+            Mode::Serving => unfinished(self.inputs),
+            Mode::HandoverCheck | Mode::Handover => Some("the handover has no guest left"),
+            Mode::Stopping | Mode::Hibernated => Some("spec.state of the EtcdCluster is Running"),
+            Mode::RestoreStop | Mode::RestoreTest => Some("the restore has ended"),
+            Mode::Paused => Some("spec.paused of the EtcdCluster is false"),
+            Mode::Deleting => None,
+        }
+    }
+
+    /// A sentence for each request of a user that the mode defers. An edit of the spec has the reason for UpToDate, too.
+    pub(crate) fn deferred(&self) -> impl Iterator<Item = (Option<Reason>, String)> {
+        Work::ALL.into_iter().filter_map(|work| {
+            let until = self.defers(work)?;
+            let (reason, what) = self.requested(work)?;
+            Some((reason, format!("{what} waits until {until}.")))
+        })
+    }
+
+    fn requested(&self, work: Work) -> Option<(Option<Reason>, &'static str)> {
+        let Inputs { desired, observed } = self.inputs;
+        let (record, credentials) = (&observed.record, &observed.credentials);
+        let mut members = record.members.keys();
+        match work {
+            Work::Scaling => (record.cluster_id.is_some()
+                && record.voters(&desired.name) != desired.replicas)
+                .then_some((Some(Reason::Scaling), "The change of spec.replicas")),
+            Work::RollOut => members
+                .any(|name| {
+                    observed.pods.get(name).is_some_and(|pod| cause(self.inputs, name, pod).is_some())
+                })
+                .then_some((Some(Reason::RollOutPending), "The roll-out")),
+            Work::Auth => credentials
+                .auth
+                .is_some_and(|auth| desired.tls() && (auth != Auth::Off) != desired.spec.auth.enabled)
+                .then_some((Some(Reason::AuthPending), "The change of spec.auth.enabled")),
+            Work::Defragmentation => members
+                .any(|name| is_requested(self.inputs, name))
+                .then_some((None, "The requested defragmentation")),
+            Work::CaRotation => {
+                let SecretState::Usable(ca) = &credentials.authority else { return None };
+                (desired.rotation_request.is_some() && desired.rotation_request != ca.handled_request)
+                    .then_some((None, "The requested rotation of the CAs"))
+            }
+            // The rules of the first three report that they wait. No user asks for the others.
+            Work::Stop
+            | Work::Replacement
+            | Work::Repair
+            | Work::Bootstrap
+            | Work::Records
+            | Work::Objects
+            | Work::Handover
+            | Work::Restore
+            | Work::Pods
+            | Work::Alarms
+            | Work::Cleanup
+            | Work::Health
+            | Work::Status => None,
+        }
+    }
+
+    /// Why the members are stopped on purpose, or are being stopped.
+    pub(crate) fn stopped(&self) -> Option<Stopped<'a>> {
+        let Inputs { desired, observed } = self.inputs;
+        let ordered = restore::ordered_by(desired).map(Stopped::ForRestore);
+        let otherwise = match self.mode {
+            Mode::Stopping | Mode::Hibernated | Mode::RestoreStop => Stopped::Hibernated,
+            Mode::RestoreTest if restore::test_failure(self.inputs).is_some() => Stopped::DataKept,
+            Mode::RestoreTest => Stopped::Testing,
+            Mode::Paused
+                if desired.stops_members()
+                    && observed.record.cluster_id.is_some()
+                    && observed.pods.is_empty() =>
+            {
+                Stopped::Hibernated
+            }
+            // A delayed reconcile has created a Pod, which the EtcdRestore stops again.
+            Mode::Serving if restore::finds_members_running(self.inputs) => return ordered,
+            Mode::Bootstrap
+            | Mode::Serving
+            | Mode::HandoverCheck
+            | Mode::Handover
+            | Mode::Paused
+            | Mode::Deleting => return None,
+        };
+        Some(ordered.unwrap_or(otherwise))
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Stopped<'a> {
+    #[error(
+        "spec.state is Hibernated: no member runs, and the volumes are kept. To wake the cluster, set spec.state to Running."
+    )]
+    Hibernated,
+    #[error(
+        "The members are stopped for the EtcdRestore {0}. To restart the cluster with its current data, delete that EtcdRestore."
+    )]
+    ForRestore(&'a str),
+    #[error("No member runs, because spec.startFrom replaces the data. It is tested first.")]
+    Testing,
+    #[error(
+        "No member runs, because spec.startFrom replaces the data. It cannot be restored, so the current data are kept."
+    )]
+    DataKept,
+}
+
+impl From<Stopped<'_>> for Finding {
+    fn from(stopped: Stopped) -> Self {
+        // The reason is released for restores, too.
+        Self::waiting(Reason::Hibernated, stopped)
+    }
+}

@@ -1,0 +1,45 @@
+//! The numbers and the token of new members.
+
+use std::collections::BTreeMap;
+
+use quorate_api::cluster::BootstrapStatus;
+use quorate_etcd::MemberId;
+
+use crate::desired::Desired;
+use crate::names;
+use crate::observed::Inputs;
+use crate::observed::member_volume::Volume;
+
+pub(crate) fn start(inputs: Inputs, incarnation: i32, replicas: i32) -> BootstrapStatus {
+    let Inputs { desired, observed } = inputs;
+    let used = observed.volumes.keys().chain(observed.pods.keys());
+    let first =
+        used.filter_map(|name| names::serial(&desired.name, name)).max().map_or(0, |highest| highest + 1);
+    let first = first.max(observed.record.next_serial);
+    let of_earlier = |volume: &Volume| {
+        volume.identity.is_some() && volume.cluster_uid.as_deref().is_some_and(|uid| uid != desired.uid)
+    };
+    let beside = observed.volumes.iter().filter(|(_, volume)| of_earlier(volume));
+    BootstrapStatus {
+        incarnation,
+        serials: (first..first + replicas).collect(),
+        token: token(desired, incarnation),
+        beside: beside.map(|(name, _)| name.clone()).collect(),
+        adopted: observed.record.bootstrap.as_ref().and_then(|bootstrap| bootstrap.adopted.clone()),
+    }
+}
+
+/// The token of a first start. etcd computes the IDs of cluster and members from peer URLs and token, without a time.
+/// So each attempt needs another token to become another cluster (I-5).
+pub(crate) fn token(desired: &Desired, incarnation: i32) -> String {
+    let token = format!("{}/{}/{}", desired.namespace, desired.name, desired.uid);
+    if incarnation == 0 { token } else { format!("{token}/{incarnation}") }
+}
+
+/// The number of the next new member, above all numbers that are known to be used.
+pub(crate) fn next_serial(inputs: Inputs, members: &BTreeMap<String, MemberId>) -> i32 {
+    let Inputs { desired, observed } = inputs;
+    let used = observed.volumes.keys().chain(observed.pods.keys()).chain(members.keys());
+    let highest = used.filter_map(|name| names::serial(&desired.name, name)).max();
+    observed.record.next_serial.max(highest.map_or(0, |highest| highest + 1))
+}

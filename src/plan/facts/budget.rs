@@ -1,0 +1,117 @@
+//! The PodDisruptionBudget. **It counts every voter in etcd's member list until the voter has left that list.**
+//!
+//! A Pod gets the label `quorate.dev/in-budget` before its member votes, and keeps it until the Pod is gone. So there
+//! is no moment between two labels at which a voter may be evicted. Some labelled Pods do not vote yet, or no longer;
+//! as many additional Pods must stay. With C labelled Pods and M members that may be missing, `minAvailable` is C - M.
+//! M is the lower value of two: that of the current voters, and that of the voters after the next step. So the budget
+//! is raised before a step, and lowered after it.
+
+use std::collections::BTreeSet;
+
+use quorate_etcd::quorum::margin;
+
+use super::owned::owns;
+use super::replacement::wanted as wanted_voters;
+use super::roster::{Member, Roster};
+use super::scaling::{is_promotion_next, leaving, next_size};
+use crate::kind::ObjectKind;
+use crate::manifests::network::Budget;
+use crate::names;
+use crate::observed::Inputs;
+
+/// The budget that the cluster needs now.
+pub(crate) fn wanted(inputs: Inputs, roster: Option<&Roster>) -> Budget {
+    let Inputs { desired, observed } = inputs;
+    let mut counted = counted(inputs);
+    let may_be_missing = match roster {
+        None => {
+            counted.extend(recorded_voters(inputs));
+            let voters = observed.record.voters(&desired.name);
+            spare(voters).max(lone(&counted, voters, voters))
+        }
+        Some(roster) => {
+            let joins = roster.learners.iter().filter(|member| is_about_to_vote(roster, member));
+            counted.extend(roster.voters.iter().chain(joins).map(|member| member.name.clone()));
+            let now = roster.voters.len();
+            let next = if is_promotion_next(roster) {
+                next_size(now, wanted_voters(roster))
+            } else {
+                now - leaving(roster).len()
+            };
+            spare(now).min(spare(next)).max(lone(&counted, now, next))
+        }
+    };
+    let may_be_missing = if desired.forbids_evictions() { 0 } else { may_be_missing };
+    let hibernated = desired.stops_members() && observed.pods.is_empty();
+    Budget {
+        min_available: if hibernated { 0 } else { counted.len().saturating_sub(may_be_missing) },
+        labelled: is_labelled(inputs, roster),
+    }
+}
+
+/// Whether the existing PodDisruptionBudget already protects enough Pods for the next step. If it does not exist, the
+/// answer is true, because it is created in the same pass; and if that is impossible, since its name is taken or the
+/// apiserver refuses it, a new voter is worth more than a budget. The same holds while the number of voters is even,
+/// because then one is missing.
+pub(crate) fn is_in_force(roster: &Roster) -> bool {
+    let Inputs { desired, observed } = roster.inputs;
+    let wanted = wanted(roster.inputs, Some(roster));
+    let one_is_missing = observed.record.voters(&desired.name).is_multiple_of(2);
+    let Some(budget) = observed.children.get(&(ObjectKind::PodDisruptionBudget, desired.name.clone())) else {
+        return true;
+    };
+    let kept = budget.pointer("/spec/minAvailable").and_then(serde_json::Value::as_u64);
+    let selector = budget.pointer("/spec/selector/matchLabels").and_then(serde_json::Value::as_object);
+    let counts = selector.is_some_and(|labels| labels.contains_key(names::IN_BUDGET));
+    one_is_missing
+        || counts
+            && kept.is_some_and(|kept| usize::try_from(kept).is_ok_and(|kept| kept >= wanted.min_available))
+}
+
+/// Whether the budget that the cluster needs lets any member be evicted.
+pub(crate) fn permits_evictions(roster: &Roster) -> bool {
+    wanted(roster.inputs, Some(roster)).min_available < counted(roster.inputs).len()
+}
+
+/// Whether a learner can be promoted next.
+pub(crate) fn is_about_to_vote(roster: &Roster, learner: &Member) -> bool {
+    let own = Some((roster.cluster_id, learner.id));
+    let known = learner.volume.is_some_and(|volume| volume.identity == own);
+    known && roster.has_caught_up(learner)
+}
+
+/// The only member of a cluster may be missing while its node is drained, because the drain would never end otherwise.
+fn lone(counted: &BTreeSet<String>, now: usize, next: usize) -> usize {
+    usize::from((counted.len(), now, next) == (1, 1, 1))
+}
+
+/// How many of these voters may be missing without losing quorum.
+fn spare(voters: usize) -> usize {
+    margin(voters, voters).unwrap_or_default()
+}
+
+/// The labelled Pods. Pods that are being deleted are left out.
+fn counted(inputs: Inputs) -> BTreeSet<String> {
+    let Inputs { desired, observed } = inputs;
+    let counts = observed.pods.iter().filter(|(_, pod)| pod.in_budget && !pod.deleting && owns(desired, pod));
+    counts.map(|(name, _)| name.clone()).collect()
+}
+
+fn recorded_voters(inputs: Inputs<'_>) -> impl Iterator<Item = String> {
+    let Inputs { desired, observed } = inputs;
+    let names = observed.record.member_names(&desired.name);
+    names.into_iter().filter(|name| !observed.record.joining.contains(name))
+}
+
+/// Whether the budget can select Pods by the label: if it already does, or if the Pods of all voters have it.
+fn is_labelled(inputs: Inputs, roster: Option<&Roster>) -> bool {
+    let Inputs { desired, observed } = inputs;
+    let budget = observed.children.get(&(ObjectKind::PodDisruptionBudget, desired.name.clone()));
+    let selector = budget.and_then(|budget| budget.pointer("/spec/selector/matchLabels/quorate.dev~1role"));
+    let voters: Vec<String> = match roster {
+        Some(roster) => roster.voters.iter().map(|member| member.name.clone()).collect(),
+        None => recorded_voters(inputs).collect(),
+    };
+    let lacks_it = |name: &String| observed.pods.get(name).is_some_and(|pod| !pod.in_budget && !pod.deleting);
+    selector.is_none() || !voters.iter().any(lacks_it)
+}

@@ -1,0 +1,190 @@
+//! Why a member should be replaced. The rule `repair` decides whether it is.
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::repair::RepairCause;
+use quorate_api::replacement::ReplacementVolume;
+use quorate_etcd::MemberId;
+
+use super::defragmentation::may_be_working;
+use super::owned::{is_ours, is_usable};
+use super::rebalance::Crowded;
+use super::roster::{Member, Roster};
+use super::unfit_node::UnfitNode;
+use super::{rebalance, unfit_node};
+use crate::desired::duration_or;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::replacement::{Replacement, ReplacementCause};
+use crate::observed::{Inputs, Observed};
+
+/// Used if `spec.repair.unhealthyAfter` is invalid.
+const UNHEALTHY_AFTER: SignedDuration = SignedDuration::from_mins(10);
+/// Time for which `maxPerHour` counts the repairs of members that were only down.
+const COUNTED: SignedDuration = SignedDuration::from_hours(1);
+
+/// A member to replace, how, and why.
+pub(crate) struct Diagnosis<'a> {
+    pub(crate) member: &'a Member<'a>,
+    pub(crate) cause: ReplacementCause,
+    pub(crate) volume: ReplacementVolume,
+    pub(crate) why: Symptom<'a>,
+}
+
+/// Whether a repair replaces a member that is not healthy, or one whose data are discarded. That can leave only while all are healthy.
+pub(crate) fn is_urgent(roster: &Roster, replacement: &Replacement) -> bool {
+    let id: Option<MemberId> = replacement.spec.member_id.as_ref().and_then(|id| id.parse().ok());
+    let can_wait = |member: &Member| member.healthy && !(member.discarded && roster.all_healthy());
+    let well = roster.voters.iter().any(|member| Some(member.id) == id && can_wait(member));
+    matches!(replacement.cause, ReplacementCause::BadData | ReplacementCause::Down) && !well
+}
+
+/// Whether a repair counts for `maxPerHour`.
+pub(crate) fn counts(observed: &Observed, replacement: &Replacement) -> bool {
+    replacement.cause == ReplacementCause::Down && observed.now.duration_since(replacement.created) < COUNTED
+}
+
+/// Whether a member has been down for longer than the spec allows.
+pub fn has_been_down_too_long(inputs: Inputs, name: &str) -> bool {
+    let observed = inputs.observed;
+    down_too_long_since(inputs, name, observed.pods.get(name)).is_some()
+}
+
+/// Whether a member still needs the requested repair. If the new member was to join first, the old one may have failed
+/// meanwhile.
+pub(crate) fn is_needed(inputs: Inputs, member: &Member, replacement: &Replacement) -> bool {
+    if replacement.cause == ReplacementCause::SharesPlace {
+        return rebalance::is_needed(inputs, member);
+    }
+    diagnose(inputs, member).is_some_and(|found| found.cause.strategy() == replacement.spec.strategy)
+}
+
+/// Whether a repair was made for a healthy member that needs an urgent one by now.
+pub(crate) fn is_superseded(inputs: Inputs, member: &Member, replacement: &Replacement) -> bool {
+    let leaves_first =
+        |found: Diagnosis| matches!(found.cause, ReplacementCause::BadData | ReplacementCause::Down);
+    matches!(
+        replacement.cause,
+        ReplacementCause::Moves | ReplacementCause::StorageEdited | ReplacementCause::SharesPlace
+    ) && (!member.healthy || member.discarded)
+        && diagnose(inputs, member).is_some_and(leaves_first)
+}
+
+pub(crate) fn diagnose<'a>(inputs: Inputs, member: &'a Member<'a>) -> Option<Diagnosis<'a>> {
+    let Inputs { desired, observed } = inputs;
+    let of = |cause, volume, why| Some(Diagnosis { member, cause, volume, why });
+    let name = &member.name;
+    let volume = observed.volumes.get(name);
+    let usable = volume.is_some_and(|volume| is_usable(desired, volume));
+    let kept = |wanted| if usable { wanted } else { ReplacementVolume::New };
+    if let Some(why) = differs(observed, member) {
+        return of(ReplacementCause::BadData, kept(ReplacementVolume::Keep), why);
+    }
+    if member.healthy {
+        let goes = volume.is_some_and(|volume| volume.deleting);
+        let why = goes.then_some(Symptom::VolumeDeleting(name));
+        let node = || unfit_node::must_move(inputs, member).map(Symptom::Node);
+        if let Some(why) = why.or_else(node) {
+            return of(ReplacementCause::Moves, ReplacementVolume::New, why);
+        }
+        let class = desired.spec.storage.storage_class_name.as_ref();
+        let is_there = class.is_none_or(|class| !observed.missing_classes.contains(class));
+        let outdated = is_there && volume.is_some_and(|volume| volume.is_outdated(desired));
+        let why = Symptom::StorageEdited(name);
+        return of(ReplacementCause::StorageEdited, ReplacementVolume::New, why).filter(|_| outdated);
+    }
+    // While its Pod is running, the member may answer again.
+    let stopped = member.pod.is_none_or(|pod| !pod.running);
+    match volume {
+        None if stopped => {
+            return of(ReplacementCause::BadData, ReplacementVolume::New, Symptom::VolumeGone(name));
+        }
+        Some(volume) if stopped && !is_ours(desired, volume) => {
+            let why = Symptom::VolumeForeign(name);
+            return of(ReplacementCause::BadData, ReplacementVolume::New, why);
+        }
+        // Both the volume and the Pod are being deleted for good, so there is no reason to wait for the end of the Pod.
+        Some(volume) if volume.deleting && (stopped || member.pod.is_some_and(|pod| pod.deleting)) => {
+            return of(ReplacementCause::BadData, ReplacementVolume::New, Symptom::VolumeDeleting(name));
+        }
+        None | Some(_) => {}
+    }
+    if let Some((volume, why)) = member.replaceable_failure() {
+        return of(ReplacementCause::BadData, kept(volume), Symptom::Failed(why));
+    }
+    let since = down_too_long_since(inputs, name, member.pod)?;
+    (member.is_down() && is_merely_down(observed, member)).then_some(())?;
+    of(ReplacementCause::Down, ReplacementVolume::New, Symptom::DownSince(since))
+}
+
+/// Since when a member has been down, if that is longer than the spec allows.
+fn down_too_long_since(inputs: Inputs, name: &str, pod: Option<&MemberPod>) -> Option<Timestamp> {
+    let Inputs { desired, observed } = inputs;
+    let since = *observed.record.unhealthy_since.get(name)?;
+    // The time starts again with a recreated Pod, because it is not known yet whether that fails, too.
+    let made = pod.filter(|pod| !pod.deleting).and_then(|pod| pod.created);
+    let since = made.map_or(since, |made| since.max(made));
+    let limit = duration_or(&desired.spec.repair.unhealthy_after, UNHEALTHY_AFTER);
+    (observed.now.duration_since(since) >= limit).then_some(since)
+}
+
+/// The reason to replace a member whose data are discarded.
+fn differs(observed: &Observed, member: &Member) -> Option<Symptom<'static>> {
+    let dispute = observed.record.dispute.as_ref().filter(|_| member.discarded)?;
+    let compared = || dispute.members.iter().filter(|member| member.group.is_some());
+    Some(Symptom::DataDiffer {
+        others: compared().filter(|member| !member.discarded).count(),
+        all: compared().count(),
+    })
+}
+
+/// Whether the member is down for no other known reason. Errors of etcd or the guard, an invalid spec, and temporary
+/// problems are no reason to give up a volume; nor is a Pod that is being recreated.
+fn is_merely_down(observed: &Observed, member: &Member) -> bool {
+    let Some(pod) = member.pod else { return false };
+    if pod.deleting {
+        // The kubelet has not ended the Pod in time, so it does not run either.
+        return pod.is_overdue(observed.now);
+    }
+    let has_reported_error = pod.failure().is_some() && pod.ended_recently;
+    !has_reported_error
+        && !may_be_working(observed, &member.name, pod)
+        && pod.waiting.as_deref().is_none_or(|waiting| !waiting.contains("Image"))
+}
+
+/// Why a member should be replaced. Names are those of its volume.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Symptom<'a> {
+    #[error("its data differ from those of {others} of {all} members, which are equal")]
+    DataDiffer { others: usize, all: usize },
+    /// What the guard or etcd has reported.
+    #[error("{0}")]
+    Failed(String),
+    #[error("its volume {0} is gone")]
+    VolumeGone(&'a str),
+    #[error("the volume {0} belongs to another owner")]
+    VolumeForeign(&'a str),
+    #[error("its volume {0} is being deleted")]
+    VolumeDeleting(&'a str),
+    #[error("spec.storage asks for another storage class or access mode than {0} has")]
+    StorageEdited(&'a str),
+    #[error("{0}")]
+    Node(UnfitNode),
+    #[error("{0}")]
+    SharesPlace(Crowded),
+    #[error("it has been down since {0}")]
+    DownSince(Timestamp),
+}
+
+impl Diagnosis<'_> {
+    /// How the member has failed; `None` if it only moves.
+    pub(crate) fn failure(&self) -> Option<RepairCause> {
+        match self.why {
+            Symptom::DataDiffer { .. } => Some(RepairCause::DataDiffer),
+            Symptom::Failed(_) => Some(RepairCause::DataUnusable),
+            Symptom::VolumeGone(_) | Symptom::VolumeForeign(_) | Symptom::VolumeDeleting(_) => {
+                (!self.member.healthy).then_some(RepairCause::VolumeLost)
+            }
+            Symptom::DownSince(_) => Some(RepairCause::MemberDown),
+            Symptom::StorageEdited(_) | Symptom::Node(_) | Symptom::SharesPlace(_) => None,
+        }
+    }
+}

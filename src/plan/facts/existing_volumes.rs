@@ -1,0 +1,101 @@
+//! What a new EtcdCluster does beside the volumes and Pods of an earlier one of its name: after a deletion, or when a tool such as
+//! Velero has restored the namespace.
+//!
+//! **Invariant:** no empty cluster is served beside an earlier one's data before the user has chosen that, and none beside its
+//! running Pods. Until then nothing is created or changed, so such Pods go on serving.
+
+use std::collections::BTreeSet;
+
+use quorate_api::cluster::ExistingVolumes;
+use quorate_api::reason::Reason;
+use quorate_etcd::ClusterId;
+
+use crate::actions::finding::Finding;
+use crate::desired::Desired;
+use crate::observed::Inputs;
+use crate::observed::member_volume::{Volume, VolumeState};
+
+/// The volumes with data of other EtcdClusters.
+fn earlier(Inputs { desired, observed }: Inputs<'_>) -> impl Iterator<Item = (&String, &Volume)> + Clone {
+    let is_earlier = |volume: &Volume| {
+        volume.identity.is_some() && volume.cluster_uid.as_ref().is_some_and(|uid| *uid != desired.uid)
+    };
+    observed.volumes.iter().filter(move |(_, volume)| is_earlier(volume))
+}
+
+/// Whether Kubernetes deletes a volume of an earlier EtcdCluster by itself.
+fn is_going(volume: &Volume) -> bool {
+    volume.deleting || volume.owned
+}
+
+/// The UIDs of the earlier EtcdClusters whose members have left volumes.
+fn candidates(inputs: Inputs<'_>) -> BTreeSet<&String> {
+    let members =
+        earlier(inputs).filter(|(_, volume)| volume.state == VolumeState::Member && !is_going(volume));
+    members.filter_map(|(_, volume)| volume.cluster_uid.as_ref()).collect()
+}
+
+/// The UID that `Adopt` means, if there is only one.
+pub(crate) fn chosen(inputs: Inputs<'_>) -> Option<&String> {
+    let mut uids = candidates(inputs);
+    let adopts = inputs.desired.spec.storage.existing_volumes == ExistingVolumes::Adopt
+        && !inputs.desired.begins_empty;
+    uids.pop_first().filter(|_| adopts && uids.is_empty())
+}
+
+/// Why the bootstrap does not begin, if nothing is adopted.
+pub(crate) fn question(inputs: Inputs) -> Option<Finding> {
+    let Inputs { desired, observed } = inputs;
+    let given_up =
+        desired.spec.start_from.as_ref().and_then(|from| from.gives_up.as_ref()?.parse::<ClusterId>().ok());
+    let is_given_up =
+        earlier(inputs).any(|(_, volume)| volume.identity.map(|(cluster, _)| cluster) == given_up);
+    let kept: Vec<&str> =
+        earlier(inputs).filter(|(_, volume)| !is_going(volume)).map(|(name, _)| name.as_str()).collect();
+    if !kept.is_empty() && !desired.begins_empty && !is_given_up {
+        let uids: Vec<&str> = candidates(inputs).into_iter().map(String::as_str).collect();
+        let (name, volumes) = (&desired.name, kept.join(", "));
+        return Some(Finding::from(match uids.len() {
+            0 => Question::OldVolumes { name, volumes },
+            1 => Question::Volumes { name, volumes },
+            _ => Question::VolumesOfSeveral { name, volumes, uids },
+        }));
+    }
+    let orphans = observed.pods.iter().filter(|(_, pod)| {
+        pod.owner_uid.is_none()
+            && !pod.deleting
+            && pod.cluster_uid.as_ref().is_some_and(|uid| *uid != desired.uid)
+    });
+    let pods: Vec<&str> = orphans.map(|(name, _)| name.as_str()).collect();
+    (!pods.is_empty()).then(|| Question::Pods { desired, pods }.into())
+}
+
+const CHOOSE: &str =
+    "set spec.storage.existingVolumes to Adopt to use their data, or to Ignore to start without them";
+const IGNORE: &str = "set spec.storage.existingVolumes to Ignore to start without them";
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Question<'a> {
+    #[error(
+        "The volumes {volumes} have old data of members that had left an earlier EtcdCluster {name}: delete them, or {IGNORE}."
+    )]
+    OldVolumes { name: &'a str, volumes: String },
+    #[error("The volumes {volumes} have the data of an earlier EtcdCluster {name}: {CHOOSE}.")]
+    Volumes { name: &'a str, volumes: String },
+    #[error("The volumes {volumes} have the data of several earlier EtcdClusters {name}: set the annotation quorate.dev/adopt to one of {}, or {IGNORE}.", .uids.join(", "))]
+    VolumesOfSeveral { name: &'a str, volumes: String, uids: Vec<&'a str> },
+    #[error("Pods of an earlier EtcdCluster {} still exist, and clients must not reach two clusters: kubectl -n {} delete pod {}.", .desired.name, .desired.namespace, .pods.join(" "))]
+    Pods { desired: &'a Desired, pods: Vec<&'a str> },
+    #[error("The claims {0} are bound to volumes with the data of an earlier EtcdCluster: {CHOOSE}.")]
+    PreBound(String),
+    #[error(
+        "The claims {0} are bound to volumes with the data of an earlier EtcdCluster, but not every member has found its own: restore the earlier claims with their labels and annotations before you create this EtcdCluster, or {IGNORE}."
+    )]
+    PreBoundToOthers(String),
+}
+
+impl From<Question<'_>> for Finding {
+    fn from(question: Question) -> Self {
+        Self::stalled(Reason::ForeignVolume, format!("{question} No new member serves until then."))
+    }
+}

@@ -1,0 +1,74 @@
+//! Which members join and leave beside guests. The states and invariants are in the rule `handover`.
+
+use quorate_api::handover::Goal;
+use quorate_etcd::MemberId;
+use quorate_etcd::failure::Failure;
+
+use super::roster::{Member, Roster};
+use super::safety;
+use super::safety::Disruption;
+use crate::observed::Inputs;
+
+/// Whether the cluster is to begin by joining guests.
+pub fn has_not_begun(Inputs { desired, observed }: Inputs) -> bool {
+    desired.spec.handover.is_some() && observed.record.bootstrap.is_none()
+}
+
+/// Whether one more member should join.
+pub(crate) fn wants_another(roster: &Roster) -> bool {
+    let (desired, own) = (roster.inputs.desired, roster.voters.len());
+    match desired.goal() {
+        Some(Goal::Take) => own < desired.replicas,
+        Some(Goal::Try) => own == 0 || own < desired.replicas && guests_keep_quorum(roster),
+        Some(Goal::Give) | None => false,
+    }
+}
+
+/// Whether the guests alone have quorum after one more promotion.
+pub(crate) fn guests_keep_quorum(roster: &Roster) -> bool {
+    roster.healthy_guests() > roster.voters.len() + 1
+}
+
+/// The voter that leaves next: one that has lost its data, or with Give any.
+pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Option<&'a Member<'a>> {
+    let Inputs { desired, observed } = roster.inputs;
+    let handover = desired.spec.handover.as_ref()?;
+    let gives = desired.goal() == Some(Goal::Give) && roster.healthy_guests() >= usize::from(handover.voters);
+    let leaves = |member: &&Member| {
+        // The guard's report of a defect goes with the Pod, which is deleted before the removal.
+        let is_stopped =
+            observed.record.leaving == Some(member.id) && member.pod.is_none_or(|pod| pod.deleting);
+        let is_lost = member.is_down() && (is_stopped || member.defect().is_some());
+        // A healthy member that is needed for quorum runs until it is removed, as beside a single guest.
+        let list = roster.size().saturating_sub(usize::from(member.healthy));
+        (gives || is_lost) && safety::allows(roster, Disruption::Leave { member, list }).is_ok()
+    };
+    let order = |member: &&Member| {
+        (member.healthy, Some(member.id) != observed.record.leaving, Some(member.id) == roster.leader)
+    };
+    roster.voters.iter().rev().filter(leaves).min_by_key(order)
+}
+
+/// A recorded member that has left the list although the operator has not decided that, and whose volume the user has not given up.
+pub(crate) fn removed_by_others<'a>(roster: &Roster<'a>) -> Option<&'a str> {
+    let Inputs { desired, observed } = roster.inputs;
+    let record = &observed.record;
+    let is_removed = |(name, id): &(&String, &MemberId)| {
+        let is_kept = observed.volumes.get(*name).is_some_and(|volume| !volume.deleting);
+        let is_welcome = desired.goal() == Some(Goal::Give)
+            && (is_told(roster.inputs, name) || record.joining.contains(*name));
+        !roster.lists(**id) && record.leaving != Some(**id) && is_kept && !is_welcome
+    };
+    record
+        .members
+        .iter()
+        .find(is_removed)
+        .filter(|_| !record.guests.is_empty())
+        .map(|(name, _)| name.as_str())
+}
+
+/// Whether etcd has told a member of its removal. Guests that have lost their data do not know the member at all.
+pub(crate) fn is_told(inputs: Inputs, name: &str) -> bool {
+    inputs.observed.pods.get(name).and_then(crate::observed::member_pod::MemberPod::failure)
+        == Some(Failure::MemberRemoved)
+}

@@ -1,0 +1,39 @@
+//! What a cluster finishes before it hibernates.
+//!
+//! **Invariant:** members stop only when none joins, leaves, is replaced or waits for an edit. So the cluster wakes with the members and
+//! the etcd version that it had. A restore waits for none of this, because without quorum it would never end.
+
+use quorate_api::replacement::Phase;
+
+use super::owned::{is_usable, owns};
+use super::restart_cause;
+use super::restart_cause::RestartCause;
+use crate::observed::Inputs;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::member_volume::{Volume, VolumeState};
+
+/// What must have happened before the members stop, as the end of a sentence.
+pub(crate) fn unfinished(inputs: Inputs) -> Option<&'static str> {
+    let Inputs { desired, observed } = inputs;
+    let pods: Vec<_> = observed.pods.iter().filter(|(_, pod)| owns(desired, pod)).collect();
+    let record = &observed.record;
+    let edited = |(name, pod): &(&String, &MemberPod)| {
+        !pod.deleting && restart_cause::cause(inputs, name, pod) == Some(RestartCause::Edited)
+    };
+    // Without the member list, as in an election, only its volume shows a learner that was just added. That matters until the
+    // members have left the Service.
+    let is_new = |volume: &Volume| volume.state == VolumeState::Joining && is_usable(desired, volume);
+    let may_join = observed.listed().is_none()
+        && pods.iter().any(|(_, pod)| pod.voter_label)
+        && observed.volumes.values().any(is_new);
+    let joins = may_join || !record.joining.is_empty();
+    if observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running) {
+        Some("the running replacement has ended")
+    } else if joins || record.voters(&desired.name) != desired.replicas {
+        Some("the cluster has spec.replicas members")
+    } else if observed.trial.is_some() || desired.release.next.is_some() || pods.iter().any(edited) {
+        Some("all members run this spec")
+    } else {
+        None
+    }
+}

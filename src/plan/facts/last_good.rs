@@ -1,0 +1,99 @@
+//! The settings that new Pods get while the spec has failed its trial, so that a drain or a repair costs no member then.
+//!
+//! A spec that was not tried yet does reach new Pods: a trial needs healthy members, and the edit may be the cure for one that
+//! is down.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+use k8s_openapi::api::core::v1::ResourceRequirements;
+use quorate_api::cluster::{EtcdClusterSpec, ImageSpec, PodTemplateSpec};
+use quorate_etcd::version::Version;
+use serde::{Deserialize, Serialize};
+
+use super::canary::{failure, runs_spec, tries_spec};
+use super::upgrade_backup::holds_back;
+use crate::desired::{Desired, image, settings};
+use crate::manifests::pod::template_hash;
+use crate::observed::Inputs;
+use crate::versions::can_open;
+
+/// The settings that can keep etcd from starting. Placement is not among them, because the former nodes may be gone.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct LastGood {
+    version: String,
+    image: Option<ImageSpec>,
+    extra_args: BTreeMap<String, String>,
+    resources: ResourceRequirements,
+    pod_template: Option<PodTemplateSpec>,
+}
+
+/// Whether a member serves with the current spec.
+fn is_served(inputs: Inputs) -> bool {
+    inputs.observed.pods.keys().any(|name| inputs.observed.serves(name) && runs_spec(inputs, name))
+}
+
+/// The proven settings for the status.
+pub(crate) fn recorded(inputs: Inputs) -> Option<String> {
+    let Inputs { desired, observed } = inputs;
+    if !is_served(inputs) {
+        return observed.record.proven_settings.clone();
+    }
+    let last_good = LastGood {
+        version: desired.version.to_string(),
+        image: desired.spec.image.clone(),
+        extra_args: desired.spec.extra_args.clone(),
+        resources: desired.spec.resources.clone(),
+        pod_template: desired.spec.pod_template.clone(),
+    };
+    serde_json::to_string(&last_good).ok()
+}
+
+/// Hash of the current template, if it has failed in the canary Pod. The status keeps it, because a drain deletes the trial Pod, too.
+pub(crate) fn failed(inputs: Inputs) -> Option<String> {
+    let Inputs { desired, observed } = inputs;
+    let roll_out = observed.roll_out.as_ref()?;
+    let template = template_hash(desired);
+    let trial = observed
+        .trial
+        .as_ref()
+        .filter(|pod| !pod.deleting && pod.starts_from.is_none() && tries_spec(desired, pod));
+    if trial.is_some_and(|pod| pod.ready) || is_served(inputs) {
+        return None;
+    }
+    let before = roll_out.target == settings::hash(desired) && roll_out.failed.as_ref() == Some(&template);
+    (before || trial.and_then(failure).is_some()).then_some(template)
+}
+
+/// The spec with the proven settings, if it has failed its trial or waits for a backup.
+pub(crate) fn instead(inputs: Inputs) -> Option<Desired> {
+    let Inputs { desired, observed } = inputs;
+    let record = &observed.record;
+    let has_failed = failed(inputs).is_some();
+    if record.cluster_id.is_none() || !(has_failed || holds_back(inputs)) {
+        return None;
+    }
+    let last_good: LastGood = serde_json::from_str(record.proven_settings.as_deref()?).ok()?;
+    let version: Version = last_good.version.parse().ok()?;
+    // I-13: another minor version than that of the spec only while no member has left it.
+    let is_present =
+        record.versions.values().all(|ran| ran.minor == version.minor) && can_open(observed, version.minor);
+    if version.minor != desired.version.minor && !is_present {
+        return None;
+    }
+    let mut spec =
+        EtcdClusterSpec { image: last_good.image, extra_args: last_good.extra_args, ..desired.spec.clone() };
+    if has_failed {
+        (spec.resources, spec.pod_template) = (last_good.resources, last_good.pod_template);
+    }
+    let image = image(&spec, &desired.installation, version);
+    Some(Desired {
+        spec,
+        version,
+        image,
+        template: OnceLock::new(),
+        settings: OnceLock::new(),
+        ..desired.clone()
+    })
+}

@@ -1,0 +1,38 @@
+//! Raises the quota of a database that needs more space than it has, up to `spec.maintenance.growQuotaTo`.
+//!
+//! Only space that is used counts: free pages are given back by restarts (`restart`). First the volumes grow, if they are
+//! too small for the next quota; then the quota is recorded, and the members take it over like an edit of the spec.
+
+use quorate_api::quantity::parse_bytes;
+
+use crate::desired::volume_for;
+use crate::observed::Inputs;
+
+/// The quota that the database needs next, as far as it may grow: by a half each time, until a fifth of it is free.
+pub(crate) fn next(inputs: Inputs) -> Option<u64> {
+    let Inputs { desired, observed } = inputs;
+    let most = parse_bytes(desired.spec.maintenance.grow_quota_to.as_ref()?).ok()?;
+    let used = observed.known_answers().map(|(_, answer)| answer.db_used_bytes).max()?;
+    let (used, mut quota) = (u64::try_from(used).unwrap_or_default(), desired.quota_bytes);
+    while quota < most && used >= quota / 10 * 8 {
+        quota = (quota / 2 * 3).clamp(quota + 1, most);
+    }
+    (quota > desired.quota_bytes).then_some(quota)
+}
+
+/// The grown quota to record: the next one as soon as every volume is large enough for it. One that the spec has reached
+/// is forgotten.
+pub(crate) fn recorded(inputs: Inputs) -> Option<u64> {
+    let Inputs { desired, observed } = inputs;
+    let fits = |quota: &u64| {
+        let mut volumes = observed.record.members.keys().filter_map(|name| observed.volumes.get(name));
+        volumes.all(|volume| volume.bytes().is_some_and(|bytes| bytes >= volume_for(*quota)))
+    };
+    let before = observed.record.grown_quota.filter(|_| desired.grown_quota().is_some());
+    next(inputs).filter(fits).or(before)
+}
+
+/// The size in bytes that every volume needs for the quota, if that has grown or is to grow.
+pub(crate) fn needed(inputs: Inputs) -> Option<u64> {
+    next(inputs).or(inputs.desired.grown_quota()).map(volume_for)
+}

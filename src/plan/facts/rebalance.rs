@@ -1,0 +1,120 @@
+//! Members that share a node or zone whose failure would stop writes: one of them is replaced, if another place has
+//! room.
+//!
+//! Such a replacement is one of the operator's repairs (`repair`): one at a time, the new member joins first, and only
+//! while all voters are healthy. When its Pod is scheduled for the first time, it avoids the places that would be no
+//! better ([`full`]). Later Pods of the member avoid none, so that a drain may move it anywhere.
+//!
+//! **Invariant:** these replacements come to an end. Each one leaves fewer members in the shared place, it starts only
+//! if a node exists that can take the new member or `minZones` promises one, and after a failure the next one comes a day later.
+
+use std::collections::BTreeMap;
+
+use jiff::SignedDuration;
+use quorate_api::cluster::{RepairMode, Spread};
+use quorate_api::replacement::Phase;
+
+use super::maintenance;
+use super::replacement::Running;
+use super::roster::{Member, Roster};
+use super::unfit_node::unfit;
+use crate::desired::Desired;
+use crate::observed::member_volume::Volume;
+use crate::observed::replacement::{Replacement, ReplacementCause};
+use crate::observed::topology::{Places, full, shared_by_all};
+use crate::observed::{Inputs, Inquiry, NodeState, Observed};
+
+/// Pause after a failure, because free room seldom appears sooner.
+const PAUSE: SignedDuration = SignedDuration::from_hours(24);
+
+/// Whether one of the members may be replaced now. Only then are nodes searched.
+pub fn is_wanted(inputs: Inputs) -> bool {
+    let Inputs { desired, observed } = inputs;
+    let settled =
+        observed.record.voters(&desired.name) == desired.replicas && observed.record.joining.is_empty();
+    let busy =
+        |replacement: &Replacement| was_in_vain(observed, replacement) || !replacement.phase().is_over();
+    let names = observed.record.member_names(&desired.name);
+    is_automatic(desired)
+        && names.iter().all(|name| observed.serves(name))
+        && settled
+        && !maintenance::is_closed(inputs)
+        && !observed.replacements.iter().any(busy)
+        && shared_by_all(inputs).is_some()
+}
+
+fn is_automatic(desired: &Desired) -> bool {
+    desired.spec.repair.mode != RepairMode::Manual && desired.spec.placement.spread != Spread::None
+}
+
+fn was_in_vain(observed: &Observed, replacement: &Replacement) -> bool {
+    replacement.cause == ReplacementCause::SharesPlace
+        && observed.now.duration_since(replacement.created) < PAUSE
+        && matches!(replacement.phase(), Phase::Failed | Phase::Rejected)
+}
+
+/// What happens to members that share a node or zone (`what`), as a sentence. `member` is one of them.
+pub(crate) fn outlook(inputs: Inputs, what: &str, member: &str) -> String {
+    let Inputs { desired, observed } = inputs;
+    let command = format!("kubectl quorate replace {} {member}", desired.name);
+    if !is_automatic(desired) {
+        return format!("When another {what} has capacity, replace one of them: {command}.");
+    }
+    let when = match observed.replacements.iter().rfind(|one| was_in_vain(observed, one)) {
+        Some(last) => format!("a day after the unsuccessful EtcdMemberReplacement {}", last.name),
+        None if maintenance::is_closed(inputs) => "when spec.maintenance.window opens".to_owned(),
+        None => return format!("One of them is replaced when another {what} has capacity."),
+    };
+    format!("One of them is replaced {when}, if another {what} has capacity. To do it now: {command}.")
+}
+
+/// The healthy member to replace, if another place has room, and the reason.
+pub(crate) fn leaver<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Crowded)> {
+    let Inputs { desired, observed } = roster.inputs;
+    if !observed.has_asked(Inquiry::Capacity) || observed.room.is_empty() || !is_wanted(roster.inputs) {
+        return None;
+    }
+    let shared = shared_by_all(roster.inputs)?;
+    let mut members = shared.members.iter().rev().filter_map(|name| roster.member(name));
+    let leaver = members.find(|member| Some(member.id) != roster.leader)?;
+    // A user has chosen the size of the volume or the node, so the member stays.
+    let own_place = |volume: &Volume| volume.own_size || !volume.node_selector.is_empty();
+    let full = full(roster.inputs, &leaver.name);
+    let takes =
+        |(name, node): (&String, &NodeState)| !full.nodes.contains(name) && fits(desired, &full, name, node);
+    // An autoscaler adds a node to an empty zone only for a Pod that waits.
+    let zones = desired.spec.placement.min_zones.and_then(|zones| usize::try_from(zones).ok());
+    let has_free_zone = zones.is_some_and(|zones| (1..zones).contains(&full.zones.len()));
+    if leaver.volume.is_none_or(own_place) || !(has_free_zone || observed.room.iter().any(takes)) {
+        return None;
+    }
+    let others = shared.members.iter().copied().filter(|name| *name != leaver.name);
+    Some((leaver, Crowded { place: shared.words(), others: others.map(str::to_owned).collect() }))
+}
+
+fn fits(desired: &Desired, full: &Places, name: &str, node: &NodeState) -> bool {
+    let placement = &desired.spec.placement;
+    let is_full = node.zone().is_some_and(|zone| full.zones.contains(zone));
+    let unfit = unfit(name, node, placement, BTreeMap::new(), &placement.tolerations);
+    !is_full && !node.cordoned && !node.unreachable && unfit.is_none()
+}
+
+/// Whether the members still share a node or zone, and this one is among them.
+pub(crate) fn is_needed(inputs: Inputs, member: &Member) -> bool {
+    shared_by_all(inputs).is_some_and(|shared| shared.members.contains(&member.name.as_str()))
+}
+
+/// Nodes and zones that the Pod must avoid, if its volume was created for such a replacement.
+pub(crate) fn avoided(inputs: Inputs, volume: &Volume) -> Places {
+    let leaver = Running::waiting_for(inputs.observed, volume)
+        .filter(|replacement| replacement.object.cause == ReplacementCause::SharesPlace);
+    leaver.map(|replacement| full(inputs, replacement.name)).unwrap_or_default()
+}
+
+/// A member shares a node or zone with these others.
+#[derive(Debug, thiserror::Error)]
+#[error("it runs {place} with {}, and a failure there would stop writes", .others.join(", "))]
+pub(crate) struct Crowded {
+    place: String,
+    others: Vec<String>,
+}

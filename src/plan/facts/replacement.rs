@@ -1,0 +1,284 @@
+//! The running replacement of a member, if there is one: which member is replaced, and how.
+//!
+//! # States
+//!
+//! An accepted EtcdMemberReplacement (`replacement_status`) has the ID of the member to replace. The next step follows from
+//! the member list and the volumes alone. So a replacement continues correctly after a crash between any two steps, or
+//! with a second operator:
+//!
+//! | how | while the old member is in the list | after its removal |
+//! |---|---|---|
+//! | `SameVolume` | record the plan on its volume; remove its labels; move the leadership; stop its Pod; remove the member | the volume gets its next incarnation, and a new member joins on it |
+//! | `NewVolume` | remove its labels; move the leadership; delete its Pod, without waiting for its end; remove the member | one voter is missing, so a new member joins with a new volume (`membership`); the old volume is retired |
+//! | `AddFirst` | a new member joins; when it votes, the old one leaves as in a reduction of `spec.replicas` | nothing is left to do |
+//!
+//! # Invariants (numbers as in `docs/architecture.md`)
+//!
+//! - I-1: a member is replaced only if the other healthy voters have quorum in the list that still includes it.
+//! - I-2: only one member is replaced at a time.
+//! - I-4: data are put aside only after the member's ID has left the list. Until then deleting the
+//!   EtcdMemberReplacement cancels the replacement, and the volume stays as it was. The guard wipes a volume only for a
+//!   new member ID *and* a higher incarnation, and puts the old data aside.
+
+use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
+use quorate_etcd::MemberId;
+use quorate_etcd::failure::Failure;
+
+use super::owned::is_usable;
+use super::roster::{Member, Roster};
+use super::safety::Disruption;
+use super::{safety, witnesses};
+use crate::observed::member_volume::{Intent, Volume};
+use crate::observed::replacement::{Replacement, ReplacementCause};
+use crate::observed::{Inputs, Observed};
+
+/// An accepted EtcdMemberReplacement that is not finished.
+pub(crate) struct Running<'a> {
+    pub(crate) object: &'a Replacement,
+    /// Name of the member to replace.
+    pub(crate) name: &'a str,
+    /// ID of the member to replace.
+    pub(crate) id: MemberId,
+    pub(crate) how: How,
+}
+
+/// How a member is replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum How {
+    /// It leaves first. Its data are put aside, and the new member uses its volume and name.
+    SameVolume,
+    /// It leaves first. Then another member joins with a new volume.
+    NewVolume,
+    /// Another member joins with a new volume, and then it leaves.
+    AddFirst,
+}
+
+impl<'a> Running<'a> {
+    pub(crate) fn of(observed: &'a Observed) -> Option<Self> {
+        observed.replacements.iter().find_map(Self::accepted)
+    }
+
+    /// The running replacement, if this volume was created for it and etcd has not run on it yet.
+    pub(crate) fn waiting_for(observed: &'a Observed, volume: &Volume) -> Option<Self> {
+        Self::of(observed).filter(|replacement| volume.replaces == Some(replacement.id) && !volume.started)
+    }
+
+    fn accepted(object: &'a Replacement) -> Option<Self> {
+        if object.phase() != Phase::Running || object.deleting {
+            return None;
+        }
+        let status = &object.status;
+        let how = match (status.strategy?, status.volume?) {
+            (ReplacementStrategy::AddFirst, _) => How::AddFirst,
+            (_, ReplacementVolume::Keep) => How::SameVolume,
+            _ => How::NewVolume,
+        };
+        Some(Self {
+            object,
+            name: status.member.as_deref()?,
+            id: status.member_id.as_deref()?.parse().ok()?,
+            how,
+        })
+    }
+
+    /// The member to replace, while it is in the list.
+    pub(crate) fn member<'r>(&self, roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
+        roster.voters.iter().find(|member| member.id == self.id)
+    }
+
+    /// The planned change that is recorded on its volume, so that the replacement continues without the
+    /// EtcdMemberReplacement if it must.
+    pub(crate) fn intent(&self) -> Option<Intent> {
+        match self.how {
+            How::SameVolume => Some(Intent::Wipe(self.id)),
+            How::AddFirst => Some(Intent::Leave(self.id)),
+            How::NewVolume => None,
+        }
+    }
+
+    /// Whether the new member has a volume.
+    pub(crate) fn has_volume(&self, observed: &Observed) -> bool {
+        observed.volumes.values().any(|volume| self.uses(observed, volume) && !volume.deleting)
+    }
+
+    /// Whether a volume was created for the new member. One whose learner was removed cannot be used again.
+    fn uses(&self, observed: &Observed, volume: &Volume) -> bool {
+        let was_removed =
+            |(cluster, id)| Some(cluster) == observed.record.cluster_id && !observed.record.has(id);
+        volume.replaces == Some(self.id) && !volume.identity.is_some_and(was_removed)
+    }
+}
+
+/// The number of voters that should exist now. It is one more than in the spec while a new member must vote before the
+/// old one leaves.
+pub(crate) fn wanted(roster: &Roster) -> usize {
+    let Inputs { desired, observed } = roster.inputs;
+    let adds = Running::of(observed)
+        .is_some_and(|replacement| replacement.how == How::AddFirst && replacement.member(roster).is_some());
+    let voters = roster.voters.len();
+    if adds && voters == desired.replicas { voters + 1 } else { desired.replicas }
+}
+
+/// The replaced voter, if it can leave now.
+pub(crate) fn replaced_now<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
+    let Inputs { desired, observed } = roster.inputs;
+    let voters = roster.voters.len();
+    let asked =
+        Running::of(observed).and_then(|replacement| Some((replacement.how, replacement.member(roster)?)));
+    if let Some((How::SameVolume | How::NewVolume, member)) = asked {
+        let waits = is_one_of_several(roster);
+        let leave = Disruption::Leave { member, list: voters };
+        return (!waits && safety::allows(roster, leave).is_ok()).then_some(member);
+    }
+    let marked = || roster.voters.iter().find(|member| member.intent() == Some(Intent::Leave(member.id)));
+    let replaced = asked.map(|(_, member)| member).or_else(marked)?;
+    let leave = Disruption::Leave { member: replaced, list: voters - 1 };
+    (voters > desired.replicas && safety::allows(roster, leave).is_ok()).then_some(replaced)
+}
+
+/// Whether the running replacement is a repair of bad data that must stop, because another member has bad data, too.
+/// The cause may be a common one, which only a user can find (`repair`). It stops only as long as the member has not
+/// been removed.
+pub(crate) fn is_one_of_several(roster: &Roster) -> bool {
+    let observed = roster.inputs.observed;
+    let Some(replacement) = Running::of(observed) else { return false };
+    // A healthy member that had to move may have lost its data meanwhile. Then it leaves first, too.
+    let has_bad_data = match replacement.object.cause {
+        ReplacementCause::BadData
+        | ReplacementCause::Moves
+        | ReplacementCause::StorageEdited
+        | ReplacementCause::SharesPlace => replacement.how != How::AddFirst,
+        ReplacementCause::Requested | ReplacementCause::Down => false,
+    };
+    has_bad_data && replacement.member(roster).is_some_and(|old| is_another_bad(roster, old))
+}
+
+/// Whether another voter has bad data.
+pub(crate) fn is_another_bad(roster: &Roster, one: &Member) -> bool {
+    roster.voters.iter().any(|member| member.id != one.id && member.has_bad_data())
+}
+
+/// The planned change to record on a member's volume. It comes from the running replacement. If that was cancelled too
+/// late, the recorded change stays.
+pub(crate) fn intent(roster: &Roster, name: &str, volume: &Volume) -> Option<Intent> {
+    let Inputs { desired, observed } = roster.inputs;
+    let replacement = Running::of(observed).and_then(|replacement| replacement.intent());
+    let of_it = |intent: &Intent| match intent {
+        Intent::Wipe(id) | Intent::Leave(id) | Intent::Compare(id) => {
+            volume.identity.is_some_and(|(_, own)| own == *id)
+        }
+    };
+    let stays = |intent: &Intent| match intent {
+        Intent::Wipe(_) => false,
+        Intent::Leave(_) => roster.voters.len() > desired.replicas,
+        Intent::Compare(id) => !is_compared(roster, *id),
+    };
+    let kept = || volume.intent.filter(of_it).filter(stays);
+    let discarded = || wipe_of_discarded(roster).filter(of_it);
+    replacement.filter(of_it).or_else(discarded).or_else(kept).or_else(|| to_be_compared(roster, name))
+}
+
+/// The planned change of a voter that leaves because its data are discarded: a new member uses its volume, if that is known to work.
+pub(crate) fn wipe_of_discarded(roster: &Roster) -> Option<Intent> {
+    let Inputs { desired, observed } = roster.inputs;
+    let member = witnesses::leaver(roster).filter(|_| roster.voters.len() <= desired.replicas)?;
+    let wipe = Intent::Wipe(member.id);
+    let works = member.volume.is_some_and(|volume| is_usable(desired, volume))
+        && (member.healthy || member.has_bad_data() || member.intent() == Some(wipe));
+    (works && Running::of(observed).is_none_or(|replacement| replacement.id != member.id)).then_some(wipe)
+}
+
+/// Whether a voter's data were compared, with any result.
+fn is_compared(roster: &Roster, id: MemberId) -> bool {
+    let dispute = roster.inputs.observed.record.dispute.as_ref();
+    let is_disputed = dispute.and_then(|dispute| dispute.member(&id.to_string())?.group).is_some();
+    roster.voters.iter().any(|voter| voter.id == id)
+        && (is_disputed || roster.all_healthy() && roster.has_equal_voters())
+}
+
+/// Marks a member for a comparison if etcd has ended because some member's data differ. Only hashes show which
+/// member's, and to compute them etcd must run. Only one member is marked at a time, because nothing is known about the
+/// data of the stopped ones.
+fn to_be_compared(roster: &Roster, name: &str) -> Option<Intent> {
+    let member = roster.member(name)?;
+    let stopped = member.pod?.failure() == Some(Failure::PeersDiffer);
+    let compares = |member: &Member| matches!(member.intent(), Some(Intent::Compare(_)));
+    let alone =
+        safety::allows(roster, Disruption::Absence(member)).is_ok() && !roster.voters.iter().any(compares);
+    (stopped && alone).then_some(Intent::Compare(member.id))
+}
+
+/// Whether a volume waits for its next incarnation: its member has left the list, and no new volume was created
+/// instead.
+pub(crate) fn is_given_up(roster: &Roster, volume: &Volume) -> bool {
+    let Inputs { desired, observed } = roster.inputs;
+    let Some(Intent::Wipe(id)) = volume.intent else { return false };
+    let replaced = observed.volumes.values().any(|other| other.replaces == Some(id));
+    !roster.lists(id) && !replaced && is_usable(desired, volume)
+}
+
+/// Whether a volume has settings of a replacement that is over, and etcd has never run on it. Then it is no longer
+/// needed. One that was wiped has had a member, and the next one keeps its settings.
+pub(crate) fn is_left_over(observed: &Observed, volume: &Volume) -> bool {
+    let special = volume.own_size || !volume.node_selector.is_empty() || volume.replaces.is_some();
+    special && !volume.started && volume.incarnation == 0 && !is_asked_for(observed, volume)
+}
+
+/// Whether a volume was created for the running replacement.
+pub(crate) fn is_asked_for(observed: &Observed, volume: &Volume) -> bool {
+    let replacement = Running::of(observed);
+    replacement.is_some_and(|replacement| replacement.uses(observed, volume))
+}
+
+/// Whether the volume of the replaced member already shows that it leaves when the new member votes.
+pub(crate) fn is_marked(roster: &Roster) -> bool {
+    let observed = roster.inputs.observed;
+    let replacement = Running::of(observed).filter(|replacement| replacement.how == How::AddFirst);
+    let Some(member) = replacement.as_ref().and_then(|replacement| replacement.member(roster)) else {
+        return true;
+    };
+    member.volume.is_none_or(|volume| volume.intent == Some(Intent::Leave(member.id)))
+}
+
+/// Finds the member that the replacement names.
+pub(crate) fn named<'r>(
+    roster: &'r Roster<'r>,
+    replacement: &Replacement,
+) -> Result<&'r Member<'r>, NotNamed> {
+    let spec = &replacement.spec;
+    let found: Vec<&Member> = match (replacement.member_id(), &spec.member, &spec.node) {
+        (Some(id), _, _) => roster.members().filter(|member| id.parse() == Ok(member.id)).collect(),
+        (_, Some(name), _) => roster.members().filter(|member| member.name == *name).collect(),
+        (_, _, Some(node)) => {
+            let on_it = |member: &&Member| member.pod.and_then(|pod| pod.node.as_ref()) == Some(node);
+            roster.members().filter(on_it).collect()
+        }
+        (None, None, None) => Vec::new(),
+    };
+    let what =
+        [&spec.member, &spec.member_id, &spec.node].into_iter().flatten().next().cloned().unwrap_or_default();
+    match found.as_slice() {
+        [member] if roster.learners.iter().any(|learner| learner.id == member.id) => {
+            Err(NotNamed::Learner(member.name.clone()))
+        }
+        [member] => Ok(member),
+        [] => Err(NotNamed::NotAMember {
+            what,
+            members: roster.members().map(|member| member.name.clone()).collect(),
+        }),
+        several => Err(NotNamed::Ambiguous {
+            what,
+            members: several.iter().map(|member| member.name.clone()).collect(),
+        }),
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotNamed {
+    #[error("{0} is still joining and does not vote yet.")]
+    Learner(String),
+    #[error("{what} is not a member of this cluster, nor a node that runs one. The members are {}.", .members.join(", "))]
+    NotAMember { what: String, members: Vec<String> },
+    #[error("{what} runs more than one member: {}. Name one of them.", .members.join(", "))]
+    Ambiguous { what: String, members: Vec<String> },
+}

@@ -1,0 +1,71 @@
+//! Why a member must be restarted. When it is restarted is in the rule `restart`.
+
+use jiff::SignedDuration;
+
+use super::defragmentation::must_restart;
+use crate::observed::Inputs;
+use crate::observed::drift::Drift;
+use crate::observed::member_pod::MemberPod;
+use crate::tls::credentials::{RotationStage, SecretState};
+
+/// Why a member must be restarted. The message is for the event about its Pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RestartCause {
+    #[error("a user has requested the restart of its member")]
+    Requested,
+    #[error("the spec was edited; the Pod is recreated on its volume")]
+    Edited,
+    /// Only `spec.resources` was edited. The member gets them without a restart, if Kubernetes permits that.
+    #[error("{}", Self::Edited)]
+    Resources,
+    #[error(
+        "etcd trusts the old certificate authorities until it is restarted; the Pod is recreated on its volume"
+    )]
+    Authorities,
+    #[error("its clients move to other members before it is defragmented")]
+    Defragmentation,
+    #[error("its file system is enlarged only when a Pod starts")]
+    Expansion,
+}
+
+/// Why the member with this name and Pod must be restarted, if it must.
+pub(crate) fn cause(inputs: Inputs, name: &str, pod: &MemberPod) -> Option<RestartCause> {
+    let Inputs { desired, observed } = inputs;
+    let difference = Drift::of(desired, pod);
+    // With a lower version the members wait until their data are ready for it (`downgrade`).
+    let waits = desired.release.next.is_some() && !desired.release.must_be_updated(observed, name);
+    match difference {
+        Some(Drift::Requested) => return Some(RestartCause::Requested),
+        Some(Drift::Edited) if !waits => return Some(RestartCause::Edited),
+        Some(Drift::Edited | Drift::Resources | Drift::EditedBefore | Drift::AtNextRestart) | None => {}
+    }
+    let free = || must_restart(observed, name, pod).then_some(RestartCause::Defragmentation);
+    let expansion = || awaits_expansion(inputs, name, pod).then_some(RestartCause::Expansion);
+    let resources = || (difference == Some(Drift::Resources) && !waits).then_some(RestartCause::Resources);
+    trusts_old_authorities(inputs, name)
+        .then_some(RestartCause::Authorities)
+        .or_else(free)
+        .or_else(expansion)
+        .or_else(resources)
+}
+
+/// A kubelet enlarges a mounted file system within this time, if the storage driver can do that.
+const ONLINE_EXPANSION: SignedDuration = SignedDuration::from_mins(5);
+
+/// Pods of earlier releases are left out, because an upgrade of Quorate restarts no member.
+fn awaits_expansion(Inputs { observed, .. }: Inputs, name: &str, pod: &MemberPod) -> bool {
+    let since = observed.volumes.get(name).and_then(|volume| volume.resize_pending);
+    pod.drains
+        && since.is_some_and(|since| {
+            pod.created < Some(since) && observed.now.duration_since(since) >= ONLINE_EXPANSION
+        })
+}
+
+/// The member serves the certificate that is in its Secret, so the kubelet has updated the trusted authorities, too,
+/// and the next start will read them.
+fn trusts_old_authorities(inputs: Inputs, name: &str) -> bool {
+    let credentials = &inputs.observed.credentials;
+    let retiring = matches!(&credentials.authority, SecretState::Usable(authority) if authority.stage == RotationStage::Retiring);
+    let seen = credentials.presented.get(name);
+    retiring && seen.is_some_and(|seen| seen.current && seen.accepts_old == Some(true))
+}

@@ -1,0 +1,214 @@
+//! Whether the cluster can do without a member: the answer for every rule that stops a voter or removes it.
+//!
+//! - A healthy voter leaves or is restarted only while all others are healthy.
+//! - A voter that is down leaves while the healthy ones have quorum.
+//! - A voter that only the operator cannot reach stays, because it may still vote.
+//! - A voter that may have the right data stays while data may differ (W-3).
+//!
+//! Rules ask [`allows`]. Directly before the step `apply` looks once more, and asks here whether the answer still holds.
+//! The numbers are compared in `etcd/quorum.rs`, which the command line uses, too.
+
+use std::collections::BTreeMap;
+
+use quorate_etcd::quorum::{Needed, can_do_without, others_have_quorum};
+use quorate_etcd::survey::{Alarm, Answer, Survey};
+
+use super::owned::owns;
+use super::roster::{Member, Roster};
+use crate::desired::Desired;
+use crate::observed::drift::Drift;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::{Inputs, Observed};
+
+/// What a rule wants to do to voters.
+#[derive(Clone, Copy)]
+pub(crate) enum Disruption<'a> {
+    /// A replaced voter begins to leave. The others must have quorum in a list of `list` voters.
+    Leave { member: &'a Member<'a>, list: usize },
+    /// A voter does not vote, and is still in the list.
+    Absence(&'a Member<'a>),
+    /// Any one of the healthy voters is chosen to leave.
+    Choice,
+    /// A voter is removed on weaker evidence: it is only down, or its Pod has not gone yet. It must be the only one that
+    /// is not healthy.
+    OnlyFailure(&'a Member<'a>),
+    /// Voters are removed from the list together.
+    Removal(&'a [&'a Member<'a>]),
+    /// Any one of the healthy members restarts.
+    Restart,
+    /// A healthy voter that clients do not reach stops answering.
+    Defragmentation(&'a Member<'a>),
+}
+
+/// Why a member stays for now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Stays {
+    #[error("its Pod is ready, although the operator does not reach it")]
+    MayVote,
+    #[error("{0}")]
+    Needed(Needed),
+    #[error("a voter that is to remain does not answer")]
+    OtherSilent,
+    #[error("members are joining or leaving, or a Pod is missing")]
+    Unsettled,
+    #[error("the voters do not agree on a leader")]
+    NoLeader,
+    #[error("not every member is healthy and serves clients")]
+    NotServing,
+    #[error("the members' data differ")]
+    DataDiffer,
+    #[error("the members' data are compared first")]
+    NotCompared,
+    #[error("the members' Pods could not be read again")]
+    PodsUnknown,
+    #[error("a member's Pod was deleted meanwhile")]
+    PodDeleted,
+    #[error("the members' answers have changed meanwhile")]
+    AnswerChanged,
+    #[error("the member that was down serves again")]
+    ServesAgain,
+    #[error("the EtcdCluster has changed meanwhile, or could not be read again")]
+    RecordChanged,
+}
+
+/// Checks whether the cluster can bear a disruption now.
+pub(crate) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stays> {
+    let voters = roster.size();
+    match disruption {
+        Disruption::Leave { member, list } => {
+            require(member.healthy || member.is_down(), Stays::MayVote)?;
+            can_do_without(member.healthy, roster.healthy(), voters, list).map_err(Stays::Needed)?;
+            spares_data(roster, member)
+        }
+        Disruption::Absence(member) => {
+            others_have_quorum(roster.healthy_beside(member), voters).map_err(Stays::Needed)
+        }
+        Disruption::Choice => require(roster.all_healthy(), Stays::NotServing),
+        Disruption::OnlyFailure(member) => {
+            require(roster.healthy_beside(member) + 1 == voters, Stays::OtherSilent)
+        }
+        Disruption::Removal(leaving) => removal(roster, leaving),
+        Disruption::Restart => restart(roster, None),
+        Disruption::Defragmentation(member) => restart(roster, Some(member)),
+    }
+}
+
+/// Checks whether the cluster can do without a voter's data.
+pub(crate) fn spares_data(roster: &Roster, member: &Member) -> Result<(), Stays> {
+    let record = &roster.inputs.observed.record;
+    let has_lost_them =
+        member.has_bad_data() || !member.healthy && member.volume.is_none_or(|volume| volume.deleting);
+    // It must always be possible to call a handover off.
+    if member.discarded || has_lost_them || !roster.guests.is_empty() {
+        return Ok(());
+    }
+    if !member.healthy {
+        return require(!record.is_tie(), Stays::DataDiffer);
+    }
+    require(record.dispute.is_none(), Stays::DataDiffer)?;
+    require(record.is_removal_checked(), Stays::NotCompared)
+}
+
+/// A member that answers also votes, whatever Kubernetes reports about its Pod. So it stays while a voter that is to
+/// remain does not answer.
+fn removal(roster: &Roster, leaving: &[&Member]) -> Result<(), Stays> {
+    let votes = |member: &Member| member.answer.is_some_and(|answer| answer.quorum.is_some());
+    let stays = |member: &&Member| !leaving.iter().any(|left| left.id == member.id);
+    let costs_a_vote = leaving.iter().any(|member| votes(member));
+    let guests_vote = roster.guests.iter().all(|guest| guest.healthy || guest.listed.learner);
+    require(!costs_a_vote || guests_vote && roster.voters.iter().filter(stays).all(votes), Stays::OtherSilent)
+}
+
+/// Whether every member but `except` has been ready for `spec.disruption.minReadySeconds`. One that returns from a defragmentation
+/// was ready before it was in the Service.
+pub(crate) fn have_settled(roster: &Roster, except: Option<&Member>) -> bool {
+    let Inputs { desired, observed } = roster.inputs;
+    let Some(seconds) = desired.spec.disruption.min_ready_seconds else { return true };
+    let mut others = roster.voters.iter().filter(|member| except.is_none_or(|except| except.id != member.id));
+    others.all(|member| {
+        let since = member
+            .pod
+            .and_then(|pod| pod.ready_changed)
+            .max(observed.record.defragmented.get(&member.name).copied());
+        since.is_some_and(|since| observed.now.duration_since(since).as_secs() >= i64::from(seconds))
+    })
+}
+
+/// Whether only a sidecar keeps a Pod from being ready, and an edit may cure that. Such Pods restart first.
+pub(crate) fn awaits_edit(desired: &Desired, pod: &MemberPod) -> bool {
+    pod.awaits_sidecar && Drift::of(desired, pod) == Some(Drift::Edited)
+}
+
+fn restart(roster: &Roster, withdrawn: Option<&Member>) -> Result<(), Stays> {
+    let Inputs { desired, observed } = roster.inputs;
+    let voters = &roster.voters;
+    let settled = roster.learners.is_empty()
+        && roster.unknown_ids.is_empty()
+        && roster.guests.is_empty()
+        && voters.len() == observed.record.members.len()
+        && voters.len() == observed.pods.len()
+        && voters.iter().all(|member| member.recorded);
+    require(settled, Stays::Unsettled)?;
+    let is_withdrawn = |member: &Member| withdrawn.is_some_and(|withdrawn| withdrawn.id == member.id);
+    let serves = |member: &Member| {
+        member.pod.is_some_and(|pod| {
+            owns(desired, pod)
+                && (pod.ready || awaits_edit(desired, pod))
+                && (pod.voter_label || is_withdrawn(member))
+        })
+    };
+    require(roster.all_healthy() && voters.iter().all(serves), Stays::NotServing)?;
+    require(have_settled(roster, withdrawn), Stays::NotServing)?;
+    require(roster.leader.is_some(), Stays::NoLeader)?;
+    // etcd compares the data when it starts, and may end on a member whose data are right. The alarm of a full database
+    // does not count: it needs a restart to get a larger quota.
+    let differ = observed.record.dispute.is_some();
+    let corrupt = observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
+    require(!differ && !corrupt, Stays::DataDiffer)?;
+    // One after another, all could copy a damaged leader. Nothing is compared during a defragmentation.
+    let cannot_wait = observed.is_not_compared || observed.record.defragmentation.is_some();
+    require(observed.record.unverified.is_empty() || cannot_wait, Stays::NotCompared)
+}
+
+/// Whether a running voter that has never served may be stopped: the others have quorum without it, or none of them serves.
+pub(crate) fn may_stop_starting(Inputs { desired, observed }: Inputs, name: &str) -> bool {
+    let record = &observed.record;
+    let others = record.members.keys().filter(|other| *other != name && !record.joining.contains(*other));
+    let serving = others
+        .filter(|other| observed.serves(other) || observed.pods.get(*other).is_some_and(|pod| pod.ready))
+        .count();
+    serving == 0
+        || record.joining.contains(name)
+        || others_have_quorum(serving, record.voters(&desired.name)).is_ok()
+}
+
+/// Checks that no Pod was deleted since the observation. Answers do not show that: an etcd whose Pod was just deleted
+/// answers for up to a second.
+pub fn same_pods(observed: &Observed, now: &BTreeMap<String, MemberPod>) -> Result<(), Stays> {
+    let stays = |(name, pod): (&String, &MemberPod)| {
+        now.get(name).is_some_and(|now| now.uid == pod.uid && !now.deleting)
+    };
+    require(observed.pods.iter().filter(|(_, pod)| !pod.deleting).all(stays), Stays::PodDeleted)
+}
+
+/// Checks that members answer as in the observation, learners included: a change of the member list depends on each. Those
+/// with quorum must name the same leader, or else the step may hit the new one (I-8).
+pub fn same_answers(observed: &Observed, now: &Survey) -> Result<(), Stays> {
+    let what = |answer: &Answer| (answer.member_id, answer.quorum.is_some().then_some(answer.leader));
+    let same = now.iter().all(|(name, answer)| {
+        let of_guest = || Some(&observed.guests.asked.get(&name.parse().ok()?)?.answer);
+        let before = observed.survey.get(name).or_else(of_guest).and_then(|answer| answer.as_ref().ok());
+        before.map(what) == answer.as_ref().ok().map(what)
+    });
+    require(same, Stays::AnswerChanged)
+}
+
+/// Checks that a member has answered no linearizable read, so that the cluster loses nothing with its Pod.
+pub fn silent(survey: &Survey, member: &str) -> Result<(), Stays> {
+    let answer = survey.get(member).and_then(|answer| answer.as_ref().ok());
+    require(answer.is_none_or(|answer| answer.quorum.is_none()), Stays::ServesAgain)
+}
+
+fn require(holds: bool, otherwise: Stays) -> Result<(), Stays> {
+    if holds { Ok(()) } else { Err(otherwise) }
+}

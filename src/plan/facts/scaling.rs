@@ -1,0 +1,236 @@
+//! Which members join and which leave next. How they do so step by step is in [`super::membership`].
+
+use quorate_etcd::MemberId;
+use quorate_etcd::survey::Answer;
+use quorate_etcd::version::Minor;
+
+use super::owned::is_ours;
+use super::replacement::{
+    How, Running, is_asked_for, is_given_up, is_left_over, named, replaced_now, wanted,
+};
+use super::roster::{Member, Roster, Unwanted};
+use super::safety::Disruption;
+use super::witnesses::removal::Removal;
+use super::{handover, safety, witnesses};
+use crate::names;
+use crate::observed::member_volume::{Volume, VolumeState};
+use crate::observed::topology::shared;
+use crate::observed::{Inputs, Observed};
+
+/// The next number of voters on the way from `voters` to `wanted`. It is odd, and differs by at most two. It is even
+/// only if one more voter is needed so that another one can leave.
+pub(crate) fn next_size(voters: usize, wanted: usize) -> usize {
+    let odd = voters % 2 == 1;
+    match voters.cmp(&wanted) {
+        std::cmp::Ordering::Equal => voters,
+        std::cmp::Ordering::Less => wanted.min(voters + if odd { 2 } else { 1 }),
+        std::cmp::Ordering::Greater => voters - if odd { 2 } else { 1 },
+    }
+}
+
+/// The members that join: learners in the list first, then volumes that wait for a member.
+pub(crate) struct Joiners<'a> {
+    /// Their names, by number, as far as they exist.
+    pub(crate) names: Vec<String>,
+    /// How many more members must be created.
+    pub(crate) lacking: usize,
+    /// Learners that are not needed, with the reason.
+    pub(crate) unwanted: Vec<(&'a Member<'a>, Unwanted)>,
+}
+
+impl<'a> Joiners<'a> {
+    pub(crate) fn of(roster: &'a Roster<'a>) -> Self {
+        let Inputs { desired, observed } = roster.inputs;
+        let voters = roster.voters.len();
+        let room = if roster.guests.is_empty() {
+            next_size(voters, wanted(roster)).saturating_sub(voters)
+        } else {
+            usize::from(handover::wants_another(roster))
+        };
+        let given_up = given_up(observed);
+        let is_given_up = |name: &str| given_up == Some(name);
+        let (mut names, mut unwanted) = (Vec::new(), Vec::new());
+        for learner in &roster.learners {
+            match learner.defect() {
+                Some(why) => unwanted.push((learner, why)),
+                None if is_given_up(&learner.name) => {
+                    unwanted.push((learner, Unwanted::TooSlow));
+                }
+                None if learner.volume.is_some_and(|volume| is_left_over(observed, volume)) => {
+                    unwanted.push((learner, Unwanted::ReplacementOver));
+                }
+                None if names.len() < room => names.push(learner.name.clone()),
+                // The member that it replaces has failed meanwhile, and leaves first.
+                None if learner.volume.is_some_and(|volume| is_asked_for(observed, volume)) => {}
+                None => unwanted.push((learner, Unwanted::NotNeeded)),
+            }
+        }
+        let mut waiting: Vec<(i32, &String)> = observed
+            .volumes
+            .iter()
+            .filter(|(name, volume)| {
+                roster.member(name).is_none() && waits_for_a_member(roster, name, volume)
+            })
+            .filter(|(name, _)| !is_given_up(name))
+            .filter_map(|(name, _)| Some((names::serial(&desired.name, name)?, name)))
+            .collect();
+        waiting.sort_unstable();
+        names.extend(waiting.into_iter().take(room - names.len()).map(|(_, name)| name.clone()));
+        Self { lacking: room - names.len(), names, unwanted }
+    }
+}
+
+/// The member that leaves for good. No other member starts on its volume.
+fn given_up(observed: &Observed) -> Option<&str> {
+    let replacement = Running::of(observed).filter(|replacement| replacement.how == How::NewVolume);
+    replacement.map(|replacement| replacement.name)
+}
+
+fn waits_for_a_member(roster: &Roster, name: &str, volume: &Volume) -> bool {
+    let Inputs { desired, observed } = roster.inputs;
+    let fresh = is_ours(desired, volume)
+        && volume.state == VolumeState::Joining
+        && volume.identity.is_none()
+        && !volume.deleting
+        && !is_left_over(observed, volume);
+    // The volume can be used when the Pod of its old member is gone. On a lost node that may never happen.
+    let held = observed.pods.get(name).is_some_and(|pod| pod.is_overdue(observed.now));
+    fresh || (!held && is_given_up(roster, volume))
+}
+
+/// How many learners etcd allows at the same time: two since 3.6, if all members run it.
+pub(crate) fn learners_at_once(roster: &Roster) -> usize {
+    let desired = roster.inputs.desired;
+    let old =
+        roster.members().filter_map(|member| member.answer).any(|answer| answer.version.starts_with("3.5."));
+    if old || !roster.guests.is_empty() || desired.release.lowest() == Minor::V3_5 { 1 } else { 2 }
+}
+
+/// Whether another learner gets its snapshot before this one. Two large snapshots at once share the leader's disk and network, so
+/// each learner must keep the writes of twice the time in memory.
+pub(crate) fn waits_for_its_turn(roster: &Roster, name: &str) -> bool {
+    let is_large = roster.voters.iter().any(|voter| voter.answer.is_some_and(Answer::is_large));
+    let Some(learner) = roster.learners.iter().find(|learner| learner.name == name) else { return false };
+    is_large
+        && learner.volume.is_some_and(|volume| !volume.started)
+        && roster.learners.iter().any(|other| other.serial < learner.serial && !roster.has_caught_up(other))
+}
+
+/// Whether learners are promoted next, so that the PodDisruptionBudget must already count them.
+pub(crate) fn is_promotion_next(roster: &Roster) -> bool {
+    let joiners = Joiners::of(roster);
+    !ready_to_vote(roster, &joiners).is_empty()
+}
+
+/// etcd adds the next member only when all voters have been connected for five seconds (`HealthInterval`). If a learner
+/// has been connected for this time when it is promoted, the next member does not have to wait.
+const CONNECTED: jiff::SignedDuration = jiff::SignedDuration::from_secs(6);
+
+/// The learners that are promoted next: all joining members. If etcd allows one learner at a time, it is the first one,
+/// as soon as the second one's Pod has a node and a bound volume, and etcd would add the second one at once.
+pub(crate) fn ready_to_vote(roster: &Roster, joiners: &Joiners) -> Vec<MemberId> {
+    let observed = roster.inputs.observed;
+    if adds_first(roster) && !observed.record.is_removal_checked() {
+        return Vec::new();
+    }
+    let level = |name: &String| {
+        let learner = roster.learners.iter().find(|member| member.name == *name)?;
+        roster.is_level(learner).then_some(learner.id)
+    };
+    let settled = |name: &String| {
+        let on_a_node = observed.pods.get(name).is_some_and(|pod| pod.node.is_some() && !pod.deleting);
+        let volume = observed.volumes.get(name);
+        // A wiped volume is bound already, and its Pod needs the new member's ID, so it is created later.
+        volume.is_some_and(|volume| volume.bound && (on_a_node || volume.incarnation > 0))
+    };
+    let connected = |name: &String| {
+        let since = observed.pods.get(name).and_then(|pod| pod.running_since);
+        since.is_some_and(|since| since + CONNECTED <= observed.now)
+    };
+    let one_at_a_time = learners_at_once(roster) == 1;
+    let ready: Option<Vec<MemberId>> = match joiners.names.as_slice() {
+        _ if joiners.lacking > 0 => None,
+        [first, second] if one_at_a_time && settled(second) && connected(first) => {
+            level(first).map(|id| vec![id])
+        }
+        [_, _] if one_at_a_time => None,
+        names => names.iter().map(level).collect(),
+    };
+    ready.unwrap_or_default()
+}
+
+/// Whether a voter leaves as soon as the next learner votes.
+pub(crate) fn adds_first(roster: &Roster) -> bool {
+    roster.guests.is_empty() && wanted(roster) > roster.inputs.desired.replicas
+}
+
+/// Whether a voter is to leave, and how soon.
+pub(crate) fn removal(roster: &Roster) -> Option<Removal> {
+    let Inputs { desired, observed } = roster.inputs;
+    let leaves_first =
+        Running::of(observed).is_some_and(|it| it.how != How::AddFirst && it.member(roster).is_some());
+    let (removal, is_next) = if leaves_first || roster.voters.len() > desired.replicas {
+        (Removal::Next, true)
+    } else {
+        let learner = roster.learners.first().filter(|_| adds_first(roster))?;
+        (Removal::AfterPromotion, roster.has_caught_up(learner))
+    };
+    Some(if is_next && roster.all_healthy() { removal } else { Removal::Planned })
+}
+
+/// The voters that leave next. Voters that are down leave first, one at a time. Otherwise as many leave as are needed
+/// for an odd number, the newest first, and the leader only if no other can.
+pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<'a>> {
+    let Inputs { desired, observed } = roster.inputs;
+    if !roster.guests.is_empty() {
+        return handover::leaving(roster).into_iter().collect();
+    }
+    if let Some(member) = replaced_now(roster).or_else(|| witnesses::leaver(roster)) {
+        return vec![member];
+    }
+    let voters = roster.voters.len();
+    let count = voters.saturating_sub(next_size(voters, desired.replicas));
+    if voters <= desired.replicas {
+        return Vec::new();
+    }
+    let newest_first = || roster.voters.iter().rev();
+    if let Some(down) = newest_first().find(|member| member.is_down()) {
+        return Vec::from_iter(safety::spares_data(roster, down).is_ok().then_some(down));
+    }
+    if safety::allows(roster, Disruption::Choice).is_err() || !observed.record.is_removal_checked() {
+        return Vec::new();
+    }
+    // A member that is replaced, or that the operator is about to replace, leaves before those that stay otherwise, and the
+    // leader last.
+    let replaced = Running::of(observed).map(|replacement| replacement.id);
+    let repaired = observed.replacements.iter().filter(|replacement| {
+        replacement.cause.is_repair() && !replacement.deleting && !replacement.phase().is_over()
+    });
+    let repaired: Vec<MemberId> =
+        repaired.filter_map(|replacement| Some(named(roster, replacement).ok()?.id)).collect();
+    let mut order: Vec<&Member> = newest_first().collect();
+    order.sort_by_key(|member| {
+        let stays = Some(member.id) != replaced && !repaired.contains(&member.id);
+        (stays, Some(member.id) == roster.leader)
+    });
+    let is_free = replaced.is_none() && repaired.is_empty();
+    let spread = keeping_the_spread(observed, &order, count).filter(|_| is_free);
+    spread.unwrap_or_else(|| order.into_iter().take(count).collect())
+}
+
+/// The first one or two voters without which no node or zone has a quorum. The last in the order is among them only if it must be.
+fn keeping_the_spread<'a>(
+    observed: &Observed,
+    order: &[&'a Member<'a>],
+    count: usize,
+) -> Option<Vec<&'a Member<'a>>> {
+    let mut choices = order.iter().enumerate().flat_map(|(index, last)| match count {
+        1 => vec![vec![*last]],
+        _ => order.iter().take(index).map(|first| vec![*first, *last]).collect(),
+    });
+    choices.find(|leaving| {
+        let stay = order.iter().filter(|member| leaving.iter().all(|left| left.id != member.id));
+        let stay: Vec<&str> = stay.map(|member| member.name.as_str()).collect();
+        shared(observed, &stay, stay.len()).is_none()
+    })
+}

@@ -1,0 +1,97 @@
+//! Members that must be replaced because of their node: it is being drained, or it no longer matches `spec.placement`.
+//!
+//! This needs `spec.disruption.surge`. The PodDisruptionBudget then allows no eviction, so `kubectl drain` waits until
+//! the operator has replaced the member; the new member joins first. Such a replacement is one of the operator's
+//! repairs (`repair`): one at a time, and only while all voters are healthy.
+//!
+//! **Invariant:** a replacement never leads to the next one. Every reason to leave a node also keeps the scheduler from
+//! choosing that node.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{Taint, Toleration};
+use quorate_api::cluster::PlacementSpec;
+
+use super::roster::Member;
+use crate::manifests::affinity;
+use crate::observed::{Inputs, NodeState};
+
+/// Prefix of taints that Kubernetes sets and removes by itself, such as `not-ready` and `disk-pressure`. They are
+/// temporary.
+const OF_KUBERNETES: &str = "node.kubernetes.io/";
+
+/// The reason to replace a healthy member by one on another node.
+pub(crate) fn must_move(inputs: Inputs, member: &Member) -> Option<UnfitNode> {
+    let Inputs { desired, observed } = inputs;
+    if !desired.spec.disruption.surge {
+        return None;
+    }
+    let pod = member.pod?;
+    let name = pod.node.as_ref()?;
+    let node = observed.nodes.as_ref().ok()?.get(name)?;
+    if node.cordoned {
+        return Some(UnfitNode { name: name.clone(), why: Unfit::Cordoned });
+    }
+    let own = member.volume.map(|volume| volume.node_selector.clone()).unwrap_or_default();
+    // Admission may add tolerations, so that the new Pod could be scheduled to the same node again.
+    let tolerations = [desired.spec.placement.tolerations.as_slice(), &pod.tolerations].concat();
+    let why = unfit(name, node, &desired.spec.placement, own, &tolerations)?;
+    Some(UnfitNode { name: name.clone(), why })
+}
+
+/// The reason why the scheduler would not choose this node for the member now.
+pub(crate) fn unfit(
+    name: &str,
+    node: &NodeState,
+    placement: &PlacementSpec,
+    own: BTreeMap<String, String>,
+    tolerations: &[Toleration],
+) -> Option<Unfit> {
+    let mut wanted = placement.node_selector.clone();
+    wanted.extend(own);
+    if !affinity::admits(placement.affinity.as_ref(), name, &node.labels) {
+        return Some(Unfit::Affinity);
+    }
+    if let Some((key, value)) = wanted.iter().find(|(key, value)| node.labels.get(*key) != Some(value)) {
+        return Some(Unfit::Label { key: key.clone(), value: value.clone() });
+    }
+    let repels = |taint: &&Taint| {
+        let lasts = !taint.key.starts_with(OF_KUBERNETES);
+        let forbids = taint.effect == "NoSchedule" || taint.effect == "NoExecute";
+        lasts && forbids && !tolerations.iter().any(|toleration| tolerates(toleration, taint))
+    };
+    let taint = node.taints.iter().find(repels)?;
+    Some(Unfit::Taint { key: taint.key.clone(), effect: taint.effect.clone() })
+}
+
+/// Whether a toleration matches a taint, by the scheduler's rules (k8s.io/api/core/v1/toleration.go, `ToleratesTaint`).
+fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    let is = |wanted: &Option<String>, found: &str| {
+        wanted.as_deref().is_none_or(|wanted| wanted.is_empty() || wanted == found)
+    };
+    let value = match toleration.operator.as_deref() {
+        Some("Exists") => true,
+        _ => toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default(),
+    };
+    is(&toleration.effect, &taint.effect) && is(&toleration.key, &taint.key) && value
+}
+
+/// A node that its member must leave.
+#[derive(Debug, thiserror::Error)]
+#[error("its node {name} {why}")]
+pub(crate) struct UnfitNode {
+    name: String,
+    why: Unfit,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unfit {
+    #[error("is cordoned")]
+    Cordoned,
+    #[error("does not match spec.placement.affinity")]
+    Affinity,
+    #[error("does not have the label {key}={value}")]
+    Label { key: String, value: String },
+    #[error("has the taint {key}:{effect}, which is not tolerated")]
+    Taint { key: String, effect: String },
+}

@@ -1,0 +1,39 @@
+//! A minor upgrade waits for a backup, if the cluster has a schedule that is not paused. The roll-out's status asks for it, and the
+//! schedule's reconcile makes it.
+
+use quorate_api::cluster::AwaitedBackup;
+use quorate_etcd::version::Minor;
+
+use super::maintenance;
+use crate::desired::{Desired, settings};
+use crate::observed::record::Record;
+use crate::observed::{Inputs, Inquiry};
+
+/// Whether the spec has a higher minor version than every member.
+pub fn is_pending(desired: &Desired, record: &Record) -> bool {
+    let minors = record.versions.values().map(|version| version.minor);
+    minors.max().is_some_and(|highest: Minor| highest < desired.version.minor)
+}
+
+/// The backup that the upgrade needs. It has all that was written before the upgrade was asked for.
+pub(crate) fn awaited_backup(inputs: Inputs) -> Option<AwaitedBackup> {
+    let Inputs { desired, observed } = inputs;
+    // It would be days old when the window opens.
+    if maintenance::delays_roll_outs(inputs) {
+        return None;
+    }
+    let begun = observed.roll_out.as_ref().filter(|before| before.target == settings::hash(desired));
+    let asked = begun.and_then(|begun| Some(begun.backup.as_ref()?.revision));
+    let revision = asked.or_else(|| observed.known_answers().map(|(_, answer)| answer.revision).max())?;
+    let (schedule, last) = observed.schedules.iter().max_by_key(|(_, last)| **last)?;
+    Some(AwaitedBackup { schedule: schedule.clone(), revision, done: *last >= Some(revision) })
+}
+
+/// Whether new Pods must keep the present version: after a drain, a repair or hibernation one would begin the upgrade.
+pub(crate) fn holds_back(inputs: Inputs) -> bool {
+    let Inputs { desired, observed } = inputs;
+    if !observed.has_asked(Inquiry::Schedules) {
+        return is_pending(desired, &observed.record);
+    }
+    !observed.schedules.is_empty() && !awaited_backup(inputs).is_some_and(|backup| backup.done)
+}

@@ -1,0 +1,82 @@
+//! Which members decide whose data are right, and what waits while data may differ.
+//!
+//! A member that joins, or has been away for long, gets the leader's database. So it is no evidence for the leader, and a majority
+//! that counts it can be wrong. A member whose data are lost is rebuilt without delay; the steps that destroy a copy wait instead.
+//!
+//! - **W-1:** a member that may have copied the leader is `unverified` until all voters are found equal. The others are witnesses.
+//! - **W-2:** data are discarded only by a strict majority of two or more witnesses, or by a user ([`dispute`]).
+//! - **W-3:** a healthy voter leaves only after a new comparison has found all members equal ([`removal`]). No old data expire,
+//!   and no member restarts, while data may differ.
+//! - **W-4:** a member whose data are discarded leaves the Service and the leadership, and leaves the list before any member joins.
+//! - **W-5:** a comparison that has failed is reported, and never counts as equal (`consistency_status.rs`).
+
+mod dispute;
+pub(crate) mod messages;
+pub(crate) mod removal;
+
+use quorate_api::cluster::RepairMode;
+use quorate_api::replacement::Phase;
+use quorate_etcd::flags::catch_up_entries;
+
+use self::removal::Removal;
+use super::roster::{Member, Roster};
+use super::safety;
+use super::safety::Disruption;
+use crate::observed::Inputs;
+use crate::observed::record::Record;
+use crate::observed::replacement::Replacement;
+
+/// Brings a record that has the current members up to date with the last comparison.
+pub(crate) fn record(roster: &Roster, removal: Option<Removal>, new: &mut Record) {
+    let observed = roster.inputs.observed;
+    let old = &observed.record;
+    new.unverified.retain(|id| roster.lists(*id));
+    // Beside guests no member votes before its keys were compared (H-4).
+    if !old.guests.is_empty() || !roster.guests.is_empty() {
+        new.removal_check = None;
+        return;
+    }
+    let joined: Vec<_> = new.members.values().filter(|id| !old.has(**id)).copied().collect();
+    new.dispute = dispute::next(roster);
+    if old.dispute.is_none() && new.dispute.is_none() && roster.has_equal_voters() {
+        new.unverified.retain(|id| roster.learners.iter().any(|learner| learner.id == *id));
+    }
+    new.unverified
+        .extend(roster.voters.iter().filter(|voter| will_copy(roster, voter)).map(|voter| voter.id));
+    new.unverified.extend(&joined);
+    new.removal_check = removal::next(roster, removal).filter(|_| joined.is_empty() && new.dispute.is_none());
+}
+
+/// Whether a voter lacks so many entries that it may get the leader's database. Half of etcd's limit allows for the writes after the
+/// last observation before it returns.
+fn will_copy(roster: &Roster, voter: &Member) -> bool {
+    let Inputs { desired, observed } = roster.inputs;
+    let Some((_, reached)) = observed.record.high_water.get(&voter.name) else { return false };
+    let newest = observed.serving().map(|answer| answer.applied_index).max().unwrap_or_default();
+    !observed.serves(&voter.name)
+        && newest.saturating_sub(*reached) > catch_up_entries(&desired.spec.extra_args) / 2
+}
+
+/// The discarded voter that leaves now without an EtcdMemberReplacement: by a user's choice, as one too many, or because a voter
+/// is missing, and none may join before (W-4).
+pub(crate) fn leaver<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
+    let Inputs { desired, observed } = roster.inputs;
+    let voters = roster.voters.len();
+    let lacks_its_member = |replacement: &Replacement| {
+        let id = replacement.status.member_id.as_ref().and_then(|id| id.parse().ok());
+        replacement.phase() == Phase::Running && id.is_some_and(|id| !roster.lists(id))
+    };
+    let cannot_be_replaced =
+        voters == 2 || voters.is_multiple_of(2) && observed.replacements.iter().any(lacks_its_member);
+    let blocks_a_repair = cannot_be_replaced && desired.spec.repair.mode == RepairMode::Auto;
+    let is_due =
+        observed.record.dispute.as_ref()?.chosen.is_some() || voters > desired.replicas || blocks_a_repair;
+    if !is_due || !roster.voters.iter().any(|voter| voter.healthy && !voter.discarded) {
+        return None;
+    }
+    let member =
+        roster.voters.iter().rev().filter(|voter| voter.discarded).min_by_key(|voter| voter.healthy)?;
+    // One of two runs until it is removed.
+    let list = voters - usize::from(member.healthy);
+    safety::allows(roster, Disruption::Leave { member, list }).is_ok().then_some(member)
+}

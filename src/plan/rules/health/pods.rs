@@ -1,0 +1,269 @@
+//! Why a member does not serve.
+
+use quorate_api::reason::Reason;
+use quorate_etcd::failure::Failure;
+use quorate_etcd::survey::Answer;
+use quorate_etcd::{ClusterId, MemberId};
+
+use crate::actions::finding::Finding;
+use crate::facts::defragmentation;
+use crate::observed::Observed;
+use crate::observed::guard_report::GuardReport;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::nat::Translated;
+
+/// Time within which the members of a first start find each other.
+const FORMING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+/// Time within which a provisioner creates a volume for the node that the scheduler has chosen.
+const PROVISIONING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+
+pub(crate) fn pod_problem<'a>(
+    observed: &'a Observed,
+    name: &'a str,
+    pod: &'a MemberPod,
+    repairs_wait: Option<&str>,
+) -> Option<MemberProblem<'a>> {
+    if pod.ready || pod.deleting {
+        return None;
+    }
+    if let Some(report) = pod.refusal().filter(|_| pod.failure() != Some(Failure::DiskFull)) {
+        return Some(MemberProblem::GuardRefused { name, report });
+    }
+    // Also while the container runs again for a moment.
+    if let Some(report) =
+        pod.standing_exit().filter(|_| pod.ended_recently && pod.failure() == Some(Failure::DiskFull))
+    {
+        return Some(MemberProblem::DiskFull { name, report });
+    }
+    if let Some(why) = &pod.lacks_backup {
+        return Some(MemberProblem::BackupMissing {
+            name,
+            why,
+            has_former_data: observed.record.gives_data_up(),
+        });
+    }
+    if let Some(why) = &pod.unschedulable {
+        let awaits_class = why.contains("unbound immediate PersistentVolumeClaims");
+        return Some(
+            unbound(observed, name, awaits_class).unwrap_or(MemberProblem::Unschedulable { name, why }),
+        );
+    }
+    // With WaitForFirstConsumer the scheduler waits ten minutes for the provisioner before it sets a condition.
+    if pod.node.is_none()
+        && pod.created.is_some_and(|created| observed.now.duration_since(created) >= PROVISIONING)
+        && let Some(problem) = unbound(observed, name, true)
+    {
+        return Some(problem);
+    }
+    if let Some(waiting) = pod.waiting.as_deref().filter(|waiting| is_image_trouble(waiting)) {
+        return Some(MemberProblem::ImagePull { name, waiting, field: image_field(pod, waiting) });
+    }
+    if let Some(why) = &pod.stuck {
+        return Some(MemberProblem::Stuck { name, why });
+    }
+    // A member that is defragmented is restarted and silent on purpose.
+    if defragmentation::may_be_working(observed, name, pod) && pod.last_exit.is_none() {
+        return None;
+    }
+    let first_start = observed.record.cluster_id.is_none() || observed.record.joining.contains(name);
+    // A member that joins or restores a backup needs as long as its data take.
+    let is_late = observed.record.cluster_id.is_none()
+        && observed.pods.len() > 1
+        && pod.running_since.is_some_and(|since| observed.now.duration_since(since) >= FORMING);
+    if first_start && pod.last_exit.is_none() && !is_late {
+        return None; // It is starting for the first time, so nothing is wrong yet.
+    }
+    if let Some(report) = pod.standing_exit().filter(|_| pod.failure() == Some(Failure::BadFlags)) {
+        return Some(MemberProblem::Exited { name, report, exit: Exit::BadFlags });
+    }
+    silent(observed, name, pod, repairs_wait)
+}
+
+/// Reports a member that does not answer.
+fn silent<'a>(
+    observed: &'a Observed,
+    name: &'a str,
+    pod: &'a MemberPod,
+    repairs_wait: Option<&str>,
+) -> Option<MemberProblem<'a>> {
+    // A member whose container does not run is not asked. How it ended is known all the same.
+    let error = match observed.survey.get(name) {
+        Some(Err(error)) => error.as_str(),
+        None if pod.last_exit.is_some() => "its container does not run",
+        Some(Ok(_)) | None => return None,
+    };
+    Some(match pod.standing_exit() {
+        // In a restart loop the container is running most of the time, and the message must not change each time.
+        Some(report) if pod.ended_recently || !pod.running => {
+            if pod.failure() == Some(Failure::DiskFull) {
+                return Some(MemberProblem::DiskFull { name, report });
+            }
+            MemberProblem::Exited {
+                name,
+                report,
+                exit: if pod.out_of_memory { Exit::OutOfMemory } else { Exit::Other },
+            }
+        }
+        Some(_) | None if pod.has_fallen_silent() => {
+            let remedy = match repairs_wait {
+                Some(until) => format!(
+                    "The member is not replaced until {until}, unless you delete its Pod and its PersistentVolumeClaim."
+                ),
+                None => {
+                    "The member is replaced as spec.repair says, unless another member is connected with it."
+                        .to_owned()
+                }
+            };
+            MemberProblem::NodeSilent { name, error, node: pod.node.as_deref().unwrap_or_default(), remedy }
+        }
+        Some(_) | None => MemberProblem::Silent { name, error },
+    })
+}
+
+/// Reports a volume for which a Pod finds no node, with the scheduler's words in `why`. If there were a default class, Kubernetes
+/// would have set it on the claim. The scheduler does not tell a missing class from a slow one, and the operator may lack the right to.
+fn unbound<'a>(observed: &'a Observed, name: &'a str, awaits_class: bool) -> Option<MemberProblem<'a>> {
+    let volume = observed.volumes.get(name).filter(|volume| !volume.bound)?;
+    match volume.storage_class.as_deref() {
+        None => Some(MemberProblem::NoDefaultClass { name }),
+        Some("") => Some(MemberProblem::EmptyClass { name }),
+        Some(class) => awaits_class.then_some(MemberProblem::Unbound { name, class }),
+    }
+}
+
+/// Where users set the image that the kubelet cannot pull.
+pub(crate) fn image_field(pod: &MemberPod, waiting: &str) -> ImageField {
+    if pod.guard_image.as_deref().is_some_and(|guard| waiting.contains(guard)) {
+        ImageField::Guard
+    } else {
+        ImageField::Etcd
+    }
+}
+
+pub(crate) fn is_image_trouble(waiting: &str) -> bool {
+    ["ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull", "ImageInspectError"]
+        .iter()
+        .any(|reason| waiting.starts_with(reason))
+}
+
+/// Reports a recorded member that answers with another cluster ID or member ID.
+pub(crate) fn other_identity<'a>(observed: &'a Observed, name: &'a str) -> Option<MemberProblem<'a>> {
+    let answer = observed.survey.get(name)?.as_ref().ok()?;
+    let cluster = observed.record.cluster_id?;
+    let member = *observed.record.members.get(name)?;
+    ((answer.cluster_id, answer.member_id) != (cluster, member)).then_some(MemberProblem::OtherIdentity {
+        name,
+        answer,
+        cluster,
+        member,
+    })
+}
+
+/// Why a member does not serve. An `error` is that of the request to it.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MemberProblem<'a> {
+    #[error("The guard does not start etcd of {name}: {}. See `kubectl quorate explain {reason}`.", .report.sentence().trim_end_matches('.'), reason = guard_reason(.report))]
+    GuardRefused { name: &'a str, report: &'a GuardReport },
+    #[error("{name} cannot fetch the backup of spec.startFrom: {why}. The kubelet keeps trying. Correct spec.startFrom or its Secret{or_back}.", or_back = if *.has_former_data { ", or remove it to keep the former data" } else { "" })]
+    BackupMissing { name: &'a str, why: &'a str, has_former_data: bool },
+    #[error(
+        "{name} finds no node: {why}. It waits for one. Free or add a node, or change spec.placement or spec.resources."
+    )]
+    Unschedulable { name: &'a str, why: &'a str },
+    #[error(
+        "The volume {name} has no storage class, and this Kubernetes has no default one. Set spec.storage.storageClassName to one of `kubectl get storageclasses`, or make one of them the default."
+    )]
+    NoDefaultClass { name: &'a str },
+    #[error(
+        "The volume {name} waits for a PersistentVolume without a storage class, because spec.storage.storageClassName is empty. Create one, or remove storageClassName for the default class."
+    )]
+    EmptyClass { name: &'a str },
+    #[error(
+        "The volume {name} is not bound: its storage class {class} is missing or has made no volume yet. `kubectl describe pvc {name}` says which. Correct the class, or spec.storage.storageClassName."
+    )]
+    Unbound { name: &'a str, class: &'a str },
+    #[error(
+        "The image of {name} cannot be pulled ({waiting}). The kubelet keeps retrying. Correct {field}, let the node reach the registry, or load the image into it."
+    )]
+    ImagePull { name: &'a str, waiting: &'a str, field: ImageField },
+    #[error("{name} does not start: {why}.")]
+    Stuck { name: &'a str, why: &'a str },
+    #[error("The volume {name} is full: raise spec.storage.size. The kubelet keeps restarting etcd until there is space. {}.", .report.sentence().trim_end_matches('.'))]
+    DiskFull { name: &'a str, report: &'a GuardReport },
+    #[error("{name}: {}. {exit}.", .report.sentence().trim_end_matches('.'))]
+    Exited { name: &'a str, report: &'a GuardReport, exit: Exit },
+    #[error(
+        "{name} does not answer: {error}, and its node {node} no longer reports its state. {remedy} Check the node."
+    )]
+    NodeSilent { name: &'a str, error: &'a str, node: &'a str, remedy: String },
+    #[error("{name} does not answer: {silence}. After a start etcd answers only when a majority of the members runs. If the others run, check its log, its node, and that NetworkPolicies let the members reach each other on port 2380.", silence = .error)]
+    Silent { name: &'a str, error: &'a str },
+    /// It answers with other IDs than these recorded ones.
+    #[error("{name} answers as member {} of cluster {}, but its recorded ID is {member} of {cluster}. The operator keeps clients away from it and changes nothing else. Find out which of them has the right data.", .answer.member_id, .answer.cluster_id)]
+    OtherIdentity { name: &'a str, answer: &'a Answer, cluster: ClusterId, member: MemberId },
+    #[error("{by} refuses {peer}: its connection comes from the address {seen}, but its Pod has {is}. Something on the way translates addresses, such as a mesh's proxy or a masquerading rule. Exclude port 2380 of the members from it.", by = .0.by, peer = .0.peer, seen = .0.seen, is = .0.is)]
+    RefusesPeer(&'a Translated),
+}
+
+impl MemberProblem<'_> {
+    pub(super) fn about(self, member: &str) -> Finding {
+        let finding = match self {
+            Self::GuardRefused { report, .. } => match guard_reason(report) {
+                // These need no user: the other process ends, or DNS answers.
+                reason if [Reason::VolumeInUse, Reason::NameUnresolved].contains(&reason) => {
+                    Finding::waiting(reason, self)
+                }
+                reason => Finding::stalled(reason, self),
+            },
+            Self::BackupMissing { .. } => Finding::stalled(Reason::RestoreFailed, self),
+            Self::Unschedulable { .. } => Finding::stalled(Reason::Unschedulable, self),
+            Self::NoDefaultClass { .. } => Finding::stalled(Reason::StorageClassMissing, self),
+            Self::EmptyClass { .. } | Self::Unbound { .. } => Finding::stalled(Reason::VolumeUnbound, self),
+            Self::ImagePull { .. } => Finding::stalled(Reason::ImagePullFailed, self),
+            Self::DiskFull { .. } => Finding::stalled(Reason::VolumeFull, self),
+            Self::Exited { exit: Exit::BadFlags, .. } => Finding::stalled(Reason::EtcdFailed, self),
+            Self::Exited { .. } => Finding::waiting(Reason::EtcdFailed, self),
+            Self::Stuck { .. } | Self::NodeSilent { .. } | Self::Silent { .. } => {
+                Finding::waiting(Reason::MemberDown, self)
+            }
+            Self::OtherIdentity { .. } => Finding::stalled(Reason::ClusterIDMismatch, self),
+            Self::RefusesPeer(_) => Finding::stalled(Reason::AddressTranslated, self),
+        };
+        finding.about(member)
+    }
+}
+
+/// Why etcd has ended.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Exit {
+    #[error("Correct spec.extraArgs; then its Pod is recreated")]
+    BadFlags,
+    #[error("It has run out of memory: raise the memory in spec.resources. The kubelet keeps restarting it")]
+    OutOfMemory,
+    #[error("The kubelet restarts it. See `kubectl quorate explain EtcdFailed`")]
+    Other,
+}
+
+/// Where users set an image.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ImageField {
+    #[error("the value `image` of Quorate's chart, from which the guard comes")]
+    Guard,
+    #[error("spec.version or spec.image")]
+    Etcd,
+}
+
+/// The guard's causes have the names of reasons; an unknown cause is reported as BadConfiguration.
+fn guard_reason(report: &GuardReport) -> Reason {
+    match report.cause.as_deref().unwrap_or_default() {
+        "VolumeInUse" => Reason::VolumeInUse,
+        "ForeignVolume" => Reason::ForeignVolume,
+        "DataLost" => Reason::DataLost,
+        "RolledBack" => Reason::RolledBack,
+        "WalDamaged" => Reason::WalDamaged,
+        "NameUnresolved" => Reason::NameUnresolved,
+        "VolumeUnwritable" => Reason::VolumeUnwritable,
+        "RestoreFailed" => Reason::RestoreFailed,
+        _ => Reason::BadConfiguration,
+    }
+}

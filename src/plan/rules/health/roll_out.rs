@@ -1,0 +1,229 @@
+//! What is left to do until all members run the spec.
+
+use quorate_api::cluster::RepairMode;
+use quorate_api::reason::Reason;
+use quorate_etcd::failure::Failure;
+use quorate_etcd::version::Version;
+
+use super::pods::{ImageField, image_field, is_image_trouble};
+use crate::actions::finding::Finding;
+use crate::desired::Desired;
+use crate::desired::window::opens_next;
+use crate::facts::restart_cause::RestartCause;
+use crate::facts::{canary, maintenance, restart_cause};
+use crate::names;
+use crate::observed::Inputs;
+use crate::observed::drift::Drift;
+use crate::observed::member_pod::MemberPod;
+use crate::versions::can_go_down;
+
+/// What users can do about a failed canary Pod.
+fn canary_remedy(pod: &MemberPod) -> CanaryRemedy {
+    match pod.waiting.as_deref() {
+        _ if pod.finds_no_room() => CanaryRemedy::Capacity,
+        Some(waiting) if is_image_trouble(waiting) => CanaryRemedy::Image(image_field(pod, waiting)),
+        _ if pod.unschedulable.is_some() => CanaryRemedy::Placement,
+        _ if pod.stuck.is_some() => CanaryRemedy::Events,
+        _ if pod.out_of_memory => CanaryRemedy::Memory,
+        _ if pod.failure() == Some(Failure::BadFlags) => CanaryRemedy::Flags,
+        _ => CanaryRemedy::Unknown,
+    }
+}
+
+/// Reports members that are restarted, and those that run an older spec until a user requests their restart.
+pub(crate) fn roll_out(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
+    let Inputs { desired, observed } = inputs;
+    let recorded = observed.record.members.keys();
+    let pods = recorded.clone().filter_map(|name| Some((name.as_str(), observed.pods.get(name)?)));
+    let (ending, pods): (Vec<_>, Vec<_>) = pods.partition(|(_, pod)| pod.deleting);
+    // Until its kubelet acts, such a member answers and is ready.
+    let last = ending
+        .iter()
+        .find(|(_, pod)| matches!(Drift::of(desired, pod), Some(Drift::Edited | Drift::Requested)));
+    let due: Vec<(&str, RestartCause)> = pods
+        .iter()
+        .filter_map(|(name, pod)| Some((*name, restart_cause::cause(inputs, name, pod)?)))
+        .collect();
+    let cluster = desired.name.as_str();
+    if let Some(pod) = observed.trial.as_ref().filter(|_| !due.is_empty())
+        && let Some(why) = canary::failure(pod)
+    {
+        return Some(match canary::awaited_node(pod, observed.now) {
+            Some(why) => RollOut::CanaryAwaitsNode { cluster, why },
+            None => RollOut::CanaryFailed { cluster, why, remedy: canary_remedy(pod) },
+        });
+    }
+    let is_requested = due.iter().any(|(_, cause)| *cause == RestartCause::Requested);
+    let is_edited = due.iter().any(|(_, cause)| *cause == RestartCause::Edited)
+        || desired.release.next.is_some()
+        || other_volumes(inputs).is_some();
+    if is_edited && !is_requested && maintenance::delays_roll_outs(inputs) {
+        let opens =
+            desired.spec.maintenance.window.as_ref().and_then(|window| opens_next(window, observed.now));
+        return Some(
+            opens.map_or(RollOut::UnknownTimeZone, |opens| RollOut::AwaitsWindow { cluster, opens }),
+        );
+    }
+    if let Some(waits) = downgrade(inputs) {
+        return Some(waits);
+    }
+    let restarts =
+        due.iter().any(|(_, cause)| matches!(cause, RestartCause::Edited | RestartCause::Requested));
+    let waits = pods.iter().find_map(|(name, pod)| Some((*name, pod.resizing.as_ref()?)));
+    if let Some((name, why)) = waits.filter(|_| !restarts) {
+        return Some(RollOut::ResizePending { cluster, name, why });
+    }
+    let edited = due
+        .iter()
+        .filter(|(_, cause)| matches!(cause, RestartCause::Edited | RestartCause::Resources))
+        .count();
+    let larger: Vec<&str> =
+        due.iter().filter(|(_, cause)| *cause == RestartCause::Resources).map(|(name, _)| *name).collect();
+    let asked: Vec<&str> = due
+        .iter()
+        .filter(|(_, cause)| matches!(cause, RestartCause::Edited | RestartCause::Requested))
+        .map(|(name, _)| *name)
+        .collect();
+    let members = recorded.len();
+    if !asked.is_empty() {
+        let why = match edited {
+            0 => "A user has requested a restart".to_owned(),
+            _ => format!("The roll-out has reached {} of {members} members", members - edited),
+        };
+        Some(RollOut::Restarts { why, names: asked })
+    } else if !larger.is_empty() {
+        Some(RollOut::Resizes { done: members - edited, members, names: larger })
+    } else if let Some((name, _)) = last {
+        Some(RollOut::LastRestart(name))
+    } else if let Some(moving) = other_volumes(inputs) {
+        Some(moving)
+    } else if observed.trial.is_none() {
+        edited_before(desired, &pods)
+    } else if due.is_empty() {
+        Some(RollOut::CanaryEnds { cluster })
+    } else {
+        Some(RollOut::CanaryRuns { cluster })
+    }
+}
+
+/// Members whose volumes are replaced because of an edit. With `spec.repair.mode: Manual` the rule for repairs says so.
+fn other_volumes(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
+    let Inputs { desired, observed } = inputs;
+    let outdated = |name: &&String| {
+        observed.volumes.get(*name).is_some_and(|volume| volume.is_outdated(desired) && !volume.deleting)
+    };
+    let outdated: Vec<&str> = observed.record.members.keys().filter(outdated).map(String::as_str).collect();
+    (!outdated.is_empty() && desired.spec.repair.mode != RepairMode::Manual)
+        .then_some(RollOut::NewVolumes(outdated))
+}
+
+fn edited_before<'a>(desired: &'a Desired, pods: &[(&'a str, &MemberPod)]) -> Option<RollOut<'a>> {
+    let is_older = |pod: &MemberPod| Drift::of(desired, pod) == Some(Drift::EditedBefore);
+    let older: Vec<&str> = pods.iter().filter(|(_, pod)| is_older(pod)).map(|(name, _)| *name).collect();
+    (!older.is_empty()).then_some(RollOut::EditedBefore { cluster: &desired.name, older })
+}
+
+/// Set while the data are not ready for the version that the spec asks for.
+fn downgrade(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
+    let Inputs { desired, observed } = inputs;
+    let (present, next) = (desired.version, desired.release.next.as_ref()?.version);
+    let first = if can_go_down(observed) {
+        format!(
+            "etcd stores their data in the format of {}, for which all members must be healthy",
+            next.minor.text()
+        )
+    } else {
+        format!("all of them take {present}")
+    };
+    Some(if present.can_go_down() {
+        RollOut::Downgrade { present, next, first }
+    } else {
+        RollOut::UnsafeDowngrade { present, next }
+    })
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RollOut<'a> {
+    #[error("The Pod {canary} tries this spec, because members that are restarted take it over.", canary = names::trial(.cluster))]
+    CanaryRuns { cluster: &'a str },
+    #[error("etcd does not start with this spec: {}. It was tried in the Pod {canary}, and no member was restarted for it. {remedy}, or revert the edit.", .why.trim_end_matches('.'), canary = names::trial(.cluster))]
+    CanaryFailed { cluster: &'a str, why: String, remedy: CanaryRemedy },
+    #[error("All members run this spec. The Pod {canary} is deleted.", canary = names::trial(.cluster))]
+    CanaryEnds { cluster: &'a str },
+    #[error("The Pod {}, which tries this spec, finds no node yet: {}. No member is restarted before it has run.", names::trial(.cluster), .why.trim_end_matches('.'))]
+    CanaryAwaitsNode { cluster: &'a str, why: &'a str },
+    #[error(
+        "The edit waits for spec.maintenance.window, which opens at {opens}. To roll it out now, set rollOuts of the window to false, or restart the members: kubectl quorate restart {cluster}."
+    )]
+    AwaitsWindow { cluster: &'a str, opens: jiff::Timestamp },
+    #[error(
+        "The edit waits for spec.maintenance.window, whose time zone the operator does not know. Choose another one."
+    )]
+    UnknownTimeZone,
+    #[error(
+        "The members go down from {present} to {next}. First {first}; after that they restart one at a time."
+    )]
+    Downgrade { present: Version, next: Version, first: String },
+    #[error("The members cannot go down from {present} to {next}, because etcd {present} may prepare the data from an outdated snapshot. Set spec.version to {newest} first.", newest = .present.minor.newest())]
+    UnsafeDowngrade { present: Version, next: Version },
+    #[error("{name} does not have the resources of the spec yet{}. If its node lacks the capacity, request less, or let the member look for another node: kubectl quorate restart {cluster} {name}.", in_parentheses(.why))]
+    ResizePending { cluster: &'a str, name: &'a str, why: &'a str },
+    #[error("{why}. Still to restart, one at a time, the leader last, and only while all members are healthy: {asked}.", asked = .names.join(", "))]
+    Restarts { why: String, names: Vec<&'a str> },
+    #[error("{} of {members} members have the resources of the spec. The others get them one at a time, without a restart where Kubernetes can resize them: {}.", .done, .names.join(", "))]
+    Resizes { done: usize, members: usize, names: Vec<&'a str> },
+    #[error("{0} is the last member that restarts.")]
+    LastRestart(&'a str),
+    #[error("spec.storage asks for another storage class or access mode. Still to be replaced by members with new volumes, one at a time, and only while all members are healthy: {}.", .0.join(", "))]
+    NewVolumes(Vec<&'a str>),
+    #[error("{} run an older spec: it was edited before Quorate was upgraded, and an upgrade restarts no member. Restart them: kubectl quorate restart {cluster}.", .older.join(", "))]
+    EditedBefore { cluster: &'a str, older: Vec<&'a str> },
+}
+
+/// The kubelet's message, which may be empty.
+fn in_parentheses(why: &str) -> String {
+    if why.is_empty() { String::new() } else { format!(" ({})", why.trim_end_matches('.')) }
+}
+
+impl From<RollOut<'_>> for Finding {
+    fn from(state: RollOut) -> Self {
+        match state {
+            RollOut::CanaryFailed { .. } | RollOut::UnknownTimeZone | RollOut::UnsafeDowngrade { .. } => {
+                Self::stalled(Reason::RollOutStopped, state)
+            }
+            RollOut::EditedBefore { .. } | RollOut::AwaitsWindow { .. } => {
+                Self::waiting(Reason::RollOutPending, state)
+            }
+            RollOut::CanaryRuns { .. }
+            | RollOut::CanaryEnds { .. }
+            | RollOut::CanaryAwaitsNode { .. }
+            | RollOut::Downgrade { .. }
+            | RollOut::ResizePending { .. }
+            | RollOut::Restarts { .. }
+            | RollOut::Resizes { .. }
+            | RollOut::LastRestart(_)
+            | RollOut::NewVolumes(_) => Self::waiting(Reason::RollingOut, state),
+        }
+    }
+}
+
+/// What users can do about a canary Pod that has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CanaryRemedy {
+    #[error(
+        "That Pod needs capacity beside the members. Free a node, request less in spec.resources, edit spec.resources alone first (members get them while they run)"
+    )]
+    Capacity,
+    #[error("Correct {0}")]
+    Image(ImageField),
+    #[error("Correct spec.placement")]
+    Placement,
+    #[error("Correct what its events name")]
+    Events,
+    #[error("Correct the memory in spec.resources")]
+    Memory,
+    #[error("Correct spec.extraArgs")]
+    Flags,
+    #[error("Correct spec.image, spec.extraArgs or spec.podTemplate")]
+    Unknown,
+}

@@ -1,0 +1,215 @@
+//! The records of a new cluster: adopted volumes, the bootstrap and its repetition, and the IDs of the cluster that has formed.
+
+mod failed;
+mod pre_bound;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_api::cluster::BootstrapStatus;
+use quorate_api::reason::Reason;
+use quorate_etcd::{ClusterId, MemberId};
+
+use crate::actions::finding::Finding;
+use crate::actions::{Draft, Plan, store};
+use crate::cluster::Cluster;
+use crate::facts::bootstrap::{next_serial, start, token};
+use crate::facts::existing_volumes;
+use crate::facts::owned::is_ours;
+use crate::mode::Work;
+use crate::names;
+use crate::observed::Inputs;
+use crate::observed::guard_report::GuardReport;
+use crate::observed::member_volume::{Volume, VolumeState};
+use crate::observed::record::{INCARNATIONS, Record};
+use crate::steps::objects::taken_names;
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let inputs = cluster.inputs;
+    let Some(bootstrap) = &inputs.observed.record.bootstrap else {
+        let asked = || existing_volumes::question(inputs).map(stop);
+        // A cluster that joins guests is recorded by the rule `handover`.
+        let first = || (!cluster.permits(Work::Handover)).then(|| first_members(inputs));
+        return plan.replace(adopted(inputs).or_else(asked).or_else(first));
+    };
+    let clean_up = || {
+        let mut plan = failed::rule(inputs)?;
+        // Kubernetes may refuse the deletion for long, and the user has to solve both.
+        plan.findings.extend(taken_names(inputs));
+        Some(plan)
+    };
+    plan.replace(
+        cancelled_restore(inputs)
+            .or_else(|| pre_bound::pre_bound(inputs, bootstrap))
+            .or_else(|| repeated_bootstrap(inputs, bootstrap))
+            .or_else(|| formed(inputs))
+            .or_else(clean_up),
+    );
+}
+
+/// A user has taken the backup back before a member has started from it. So the cluster continues with its former data: an empty one
+/// in their place was never asked for. A Pod that can fetch the backup counts as a start: its kubelet restores it without the operator.
+fn cancelled_restore(inputs: Inputs) -> Option<Plan> {
+    let Inputs { desired, observed } = inputs;
+    let has_begun = |name: &String| {
+        let has_run = |volume: &Volume| volume.started || volume.identity.is_some();
+        observed.pods.contains_key(name) || observed.volumes.get(name).is_some_and(has_run)
+    };
+    let is_back = desired.spec.start_from.is_none()
+        && !observed.record.member_names(&desired.name).iter().any(has_begun);
+    let gone = || stop(Start::FormerDataGone);
+    // The Pod of a failed restore keeps its volume, which would be taken for a former member's.
+    let back = || failed::rule(inputs).or_else(|| adopted(inputs)).unwrap_or_else(gone);
+    (observed.record.gives_data_up() && is_back).then(back)
+}
+
+/// Plans the first start. The members' numbers are above all that were ever used, so that no volume, DNS name or
+/// certificate ever belongs to two members. A backup is restored by one member, and the others join it.
+fn first_members(inputs: Inputs) -> Plan {
+    let desired = inputs.desired;
+    let replicas = if desired.spec.start_from.is_some() { 1 } else { desired.replicas };
+    let replicas = i32::try_from(replicas).unwrap_or_default();
+    store(Record { bootstrap: Some(start(inputs, 0, replicas)), ..Record::default() })
+}
+
+fn stop(why: impl Into<Finding>) -> Plan {
+    Plan { findings: vec![why.into()], ..Plan::default() }
+}
+
+/// Adopts existing volumes if no first start is recorded: those that the user has chosen, or this cluster's
+/// own if the status was lost. Their members are the members of the cluster.
+fn adopted(inputs: Inputs) -> Option<Plan> {
+    let Inputs { desired, observed } = inputs;
+    // Members that have left the cluster, or have never voted in it, do not count.
+    let is_member = |volume: &Volume| match volume.state {
+        VolumeState::Member => true,
+        VolumeState::Joining => volume.identity.is_none(),
+        VolumeState::Retired => false,
+    };
+    let of = |uid: &str| -> BTreeMap<&String, &Volume> {
+        let of_uid = |volume: &Volume| volume.cluster_uid.as_deref() == Some(uid);
+        observed.volumes.iter().filter(|(_, volume)| of_uid(volume) && is_member(volume)).collect()
+    };
+    let own: BTreeMap<_, _> =
+        of(&desired.uid).into_iter().filter(|(_, volume)| volume.identity.is_some()).collect();
+    let (uid, volumes) = match desired
+        .adopt
+        .as_ref()
+        .or_else(|| existing_volumes::chosen(inputs).filter(|_| observed.record.bootstrap.is_none()))
+    {
+        _ if !own.is_empty() => (&desired.uid, own),
+        Some(adopt) => (adopt, of(adopt)),
+        None => return None,
+    };
+    if volumes.is_empty() {
+        return Some(stop(Start::NothingToAdopt { cluster: &desired.name, uid }));
+    }
+    let members: BTreeMap<String, MemberId> =
+        volumes.iter().filter_map(|(name, volume)| Some(((*name).clone(), volume.identity?.1))).collect();
+    let clusters: BTreeSet<ClusterId> =
+        volumes.values().filter_map(|volume| Some(volume.identity?.0)).collect();
+    let cluster_id = clusters.iter().next().copied();
+    if members.len() != volumes.len() || clusters.len() != 1 {
+        let volumes = volumes.keys().map(|name| name.as_str()).collect();
+        return Some(stop(Start::MixedVolumes { volumes, uid }));
+    }
+    let serials = members.keys().filter_map(|name| names::serial(&desired.name, name)).collect();
+    let record = &observed.record;
+    let incarnation = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation);
+    let token = token(desired, incarnation);
+    let adopted = Some(uid).filter(|uid| **uid != desired.uid).or(desired.adopt.as_ref()).cloned();
+    let bootstrap = BootstrapStatus { incarnation, serials, token, beside: Vec::new(), adopted };
+    let grown_quota = record.grown_quota;
+    Some(store(Record { bootstrap: Some(bootstrap), cluster_id, members, grown_quota, ..Record::default() }))
+}
+
+/// Repeats a bootstrap that has failed before the cluster was recorded. The new members are created beside the old
+/// ones. No write was acknowledged, because no Pod had the label by which clients reach it.
+fn repeated_bootstrap(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Plan> {
+    let Inputs { desired, observed } = inputs;
+    let names = observed.record.member_names(&desired.name);
+    let refusal = names.iter().find_map(|name| {
+        let pod = observed.pods.get(name)?;
+        let report = pod.fatal_failure().and(pod.last_exit.as_ref())?;
+        Some(BootstrapFailure::Member(name, report))
+    });
+    let clusters: BTreeSet<ClusterId> = names
+        .iter()
+        .filter_map(|name| {
+            Some(observed.volumes.get(name).filter(|volume| is_ours(desired, volume))?.identity?.0)
+        })
+        .collect();
+    let ends = || {
+        // A volume that was never bound had no member. `members` recreates it if the spec has another storage class.
+        let gone = |name: &&String| {
+            observed.volumes.get(*name).is_some_and(|volume| volume.deleting && volume.bound)
+        };
+        names.iter().find(gone).map(|name| BootstrapFailure::VolumeDeleting(name))
+    };
+    let why = refusal
+        .or_else(ends)
+        .or_else(|| (clusters.len() > 1).then_some(BootstrapFailure::ClusterIdsDiffer))?;
+    if (bootstrap.incarnation + 1) % INCARNATIONS == 0 {
+        return Some(stop(Start::FailedTooOften(why)));
+    }
+    let replicas = i32::try_from(bootstrap.serials.len()).unwrap_or_default();
+    let bootstrap = start(inputs, bootstrap.incarnation + 1, replicas);
+    let mut plan = store(Record { bootstrap: Some(bootstrap), ..Record::default() });
+    plan.report(Start::Repeated(why));
+    Some(plan)
+}
+
+/// Records the cluster when all volumes of the first start have the same cluster ID.
+fn formed(inputs: Inputs) -> Option<Plan> {
+    let Inputs { desired, observed } = inputs;
+    let mut members = BTreeMap::new();
+    let mut cluster_id = None;
+    for name in observed.record.member_names(&desired.name) {
+        let volume = observed.volumes.get(&name).filter(|volume| is_ours(desired, volume))?;
+        let (cluster, member) = volume.identity?;
+        cluster_id = Some(cluster);
+        members.insert(name, member);
+    }
+    cluster_id?;
+    let next_serial = next_serial(inputs, &members);
+    Some(store(Record { cluster_id, members, next_serial, ..observed.record.clone() }))
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Start<'a> {
+    #[error(
+        "spec.startFrom was removed, but the volumes with the former data are gone. Nothing is started empty. Name a backup in spec.startFrom again; for an empty cluster, delete and recreate the EtcdCluster."
+    )]
+    FormerDataGone,
+    #[error(
+        "No volume of {cluster} has the UID {uid} of the annotation quorate.dev/adopt. No member is started. Correct the annotation, or remove it to start an empty cluster."
+    )]
+    NothingToAdopt { cluster: &'a str, uid: &'a str },
+    #[error("The volumes {} with the UID {uid} do not all have the ID of the same etcd cluster. No member is started. Delete the volumes that do not belong to it.", .volumes.join(", "))]
+    MixedVolumes { volumes: Vec<&'a str>, uid: &'a str },
+    #[error("The bootstrap has failed ({why}). It is repeated with new members. No data are lost, because no client was served yet.", why = .0)]
+    Repeated(BootstrapFailure<'a>),
+    #[error("The bootstrap has failed {INCARNATIONS} times. The last cause: {why}. It is not repeated. Remove the cause, then delete and recreate the EtcdCluster.", why = .0)]
+    FailedTooOften(BootstrapFailure<'a>),
+}
+
+impl From<Start<'_>> for Finding {
+    fn from(start: Start) -> Self {
+        match start {
+            Start::FormerDataGone => Self::stalled(Reason::RestoreFailed, start),
+            Start::NothingToAdopt { .. } => Self::stalled(Reason::NothingToAdopt, start),
+            Start::MixedVolumes { .. } => Self::stalled(Reason::ForeignVolume, start),
+            Start::Repeated(_) => Self::waiting(Reason::BootstrapRestarted, start),
+            Start::FailedTooOften(_) => Self::stalled(Reason::BootstrapRestarted, start),
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum BootstrapFailure<'a> {
+    #[error("{0}: {report}", report = .1.sentence())]
+    Member(&'a str, &'a GuardReport),
+    #[error("the volume {0} is being deleted")]
+    VolumeDeleting(&'a str),
+    #[error("members report different cluster IDs")]
+    ClusterIdsDiffer,
+}

@@ -1,0 +1,332 @@
+//! A cluster that has guests: members of the same etcd that Quorate does not run. The state is the member list; for three guests and
+//! three members:
+//!
+//! | goal | guests + own voters | next |
+//! |---|---|---|
+//! | any | 3+0 | the cluster ID is recorded, if nothing is refused (`facts/refusal.rs`) |
+//! | Try | up to 3+2 | members join one at a time. Beside a single guest one stays a learner |
+//! | Take | up to 3+3 | the same |
+//! | Take | 3+3 to 1+3 | the user stops the named guest, and it is removed |
+//! | Give | too few healthy guests | the user brings them back |
+//! | Give | enough | the members leave one at a time, the leader last |
+//!
+//! # Invariants
+//!
+//! - H-1: no member bootstraps a cluster, and none is added under another cluster ID.
+//! - H-2: no guest is stopped. One is removed only with Take, when it is the named one, is silent, has no Pod, and does not answer the leader.
+//! - H-3: with Try, a member is promoted only if the guests alone keep quorum.
+//! - H-4: one learner at a time. It is promoted only after it has the guests' keys, and each guest has dialled it.
+//! - H-5: a guest is removed only after all that answer were found to have the same keys.
+//! - H-6: nothing else stops a member. If another client removes one, nothing changes until the user has acted.
+
+mod messages;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::SignedDuration;
+use quorate_api::handover::Goal;
+use quorate_etcd::MemberId;
+use quorate_etcd::membership::Call;
+
+use self::messages::{Stage, scale_down};
+use crate::actions::{Draft, Ensure, Plan, store};
+use crate::cluster::Cluster;
+use crate::facts::bootstrap::{next_serial, start};
+use crate::facts::handover::{guests_keep_quorum, is_told, leaving, removed_by_others, wants_another};
+use crate::facts::refusal::Refusal;
+use crate::facts::roster::{Guest, Member, Roster, Unwanted};
+use crate::facts::scaling::Joiners;
+use crate::facts::{budget, refusal};
+use crate::mode::Mode;
+use crate::observed::Inputs;
+use crate::observed::guests::client_url;
+use crate::observed::record::Record;
+use crate::steps::change::{ChangeCause, Departure, change};
+use crate::steps::{join, leave};
+
+/// After this time every guest should have dialled a learner that runs.
+const DIALLING: SignedDuration = SignedDuration::from_secs(20);
+/// How many entries a reconcile writes to move the guests' log on.
+const MOST_ENTRIES: u32 = 2_000;
+
+/// Reports a handover that has no guests, and a deletion that waits for them.
+pub(crate) fn report(cluster: &Cluster, plan: &mut Draft) {
+    let Inputs { desired, observed } = cluster.inputs;
+    let Some((handover, goal)) = desired.spec.handover.as_ref().zip(desired.goal()) else { return };
+    let refusal = refusal::of_recorded(cluster.inputs);
+    let is_waiting =
+        cluster.roster.as_ref().is_none_or(|roster| roster.healthy_guests() < usize::from(handover.voters));
+    if desired.is_held && (is_waiting || refusal.is_some()) {
+        plan.report(Stage::DeletionWaits(&desired.name));
+    }
+    match (refusal, goal) {
+        _ if !observed.record.guests.is_empty() => {}
+        (Some(refusal), _) => plan.report(refusal),
+        (None, Goal::Give) => plan.report(Stage::AwaitsGuests { healthy: 0, voters: handover.voters }),
+        (None, Goal::Try | Goal::Take) => {
+            plan.report(Stage::Taken { cluster: &desired.name, has_auth: desired.spec.auth.enabled });
+        }
+    }
+}
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let inputs = cluster.inputs;
+    let Some(goal) = inputs.desired.goal() else { return };
+    if cluster.mode == Mode::HandoverCheck {
+        return begin(inputs, plan);
+    }
+    if let Some(roster) = cluster.settled() {
+        return match decision(roster) {
+            Some(record) => plan.replace(Some(store(record))),
+            None => advance(roster, goal, plan),
+        };
+    }
+    match (refusal::of_recorded(inputs), cluster.roster.as_ref().and_then(removed_by_others)) {
+        (Some(refusal), _) => plan.report(refusal),
+        (None, Some(name)) => {
+            let stage =
+                if is_told(inputs, name) { Stage::Removed { name } } else { Stage::Unlisted { name } };
+            plan.findings.insert(0, stage.into());
+        }
+        (None, None) => plan.report(Stage::NoQuorum(refusal::first_silence(inputs))),
+    }
+}
+
+/// Records the guests' cluster, if nothing stands against it.
+fn begin(inputs: Inputs, plan: &mut Draft) {
+    let Inputs { desired, observed } = inputs;
+    let refusals = refusal::before_first_member(desired, &observed.guests);
+    let entry = observed.guests.entry.as_ref().and_then(|entry| entry.as_ref().ok());
+    let is_blocked = !refusals.is_empty() || plan.findings.iter().any(|finding| finding.stalled);
+    if let Some(entry) = entry.filter(|_| !is_blocked && observed.guests.keys.is_some()) {
+        let listed = entry.quorum.iter().flat_map(|quorum| &quorum.members);
+        plan.replace(Some(store(Record {
+            bootstrap: Some(start(inputs, 0, 0)),
+            cluster_id: Some(entry.cluster_id),
+            guests: listed.map(|member| (member.id, client_url(member))).collect(),
+            next_serial: next_serial(inputs, &BTreeMap::new()),
+            ..Record::default()
+        })));
+    } else if desired.goal() == Some(Goal::Give) {
+        plan.report(Stage::Given(&desired.name));
+    } else if refusals.is_empty() || plan.ensure.contains(&Ensure::Authority) {
+        plan.report(Stage::Comparing);
+    } else {
+        plan.report_all(refusals);
+    }
+}
+
+/// What must be recorded before the next step.
+fn decision(roster: &Roster) -> Option<Record> {
+    let record = &roster.inputs.observed.record;
+    let next = unwanted_learner(roster).map(|(learner, _)| learner).or_else(|| leaving(roster));
+    let differs = roster.learners.iter().find(|learner| has_other_data(roster, learner));
+    let replay = record.replay.or_else(|| Some((differs?.id, applied(roster))));
+    // One that is back in the Service stays, also when it loses its Pod later.
+    let serves = |member: &Member| member.healthy && member.pod.is_some_and(|pod| pod.voter_label);
+    let earlier =
+        record.leaving.filter(|id| !roster.voters.iter().any(|member| member.id == *id && serves(member)));
+    let new = Record { leaving: next.map(|member| member.id).or(earlier), replay, ..record.clone() };
+    (new != *record).then_some(new)
+}
+
+fn applied(roster: &Roster) -> u64 {
+    roster.inputs.observed.serving().map(|answer| answer.applied_index).min().unwrap_or_default()
+}
+
+fn unwanted_learner<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Unwanted)> {
+    let replayed = roster.learners.iter().find(|learner| entries_to_discard(roster, learner) == Some(0));
+    Joiners::of(roster).unwanted.into_iter().next().or_else(|| Some((replayed?, Unwanted::OtherData)))
+}
+
+/// For a learner that has made other data of the log: how many entries are still needed until the leader has discarded that part,
+/// so that the next learner gets a snapshot. That is etcd's default `--snapshot-count`, and the 5,000 entries that it keeps.
+fn entries_to_discard(roster: &Roster, learner: &Member) -> Option<u64> {
+    let Inputs { desired, observed } = roster.inputs;
+    let (_, found_at) = observed.record.replay.filter(|(id, _)| *id == learner.id)?;
+    let entries = if desired.version.minor == quorate_etcd::version::Minor::V3_5 { 105_001 } else { 15_001 };
+    Some((found_at + entries).saturating_sub(applied(roster)))
+}
+
+/// Whether the voters agree, and the learner has other keys.
+fn has_other_data(roster: &Roster, learner: &Member) -> bool {
+    let Some(keys) = &roster.inputs.observed.guests.keys else { return false };
+    let of_voters: BTreeSet<_> =
+        keys.iter().filter(|(id, _)| **id != learner.id).map(|(_, hash)| hash).collect();
+    of_voters.len() == 1 && keys.get(&learner.id).is_some_and(|hash| !of_voters.contains(hash))
+}
+
+/// Whether all that answer, and this member, have the same keys. If not, that is reported.
+fn are_equal(roster: &Roster, with: Option<MemberId>, plan: &mut Plan) -> bool {
+    let keys = roster.inputs.observed.guests.keys.as_ref();
+    let Some(keys) = keys.filter(|keys| with.is_none_or(|id| keys.contains_key(&id))) else {
+        plan.report(Stage::Comparing);
+        return false;
+    };
+    let differ = refusal::differing(keys);
+    let are_equal = differ.is_none();
+    plan.report_all(differ);
+    are_equal
+}
+
+fn advance(roster: &Roster, goal: Goal, plan: &mut Plan) {
+    let desired = roster.inputs.desired;
+    if let Some((learner, why)) = unwanted_learner(roster) {
+        plan.report(Stage::Leaves(&learner.name));
+        return change(
+            roster,
+            plan,
+            vec![Call::Remove(learner.id)],
+            ChangeCause::LearnerRemoved { name: &learner.name, why: &why },
+        );
+    }
+    if let Some(member) = leaving(roster) {
+        plan.report(Stage::Leaves(&member.name));
+        return leave::leave(roster, &[member], Departure::HandedOver(&member.name), plan);
+    }
+    let voters = desired.spec.handover.as_ref().map_or(0, |handover| handover.voters);
+    match goal {
+        Goal::Give if roster.voters.is_empty() => plan.report(Stage::Given(&desired.name)),
+        Goal::Give if roster.healthy_guests() >= usize::from(voters) => plan.report(unhealthy(roster)),
+        Goal::Give => plan.report(Stage::AwaitsGuests { healthy: roster.healthy_guests(), voters }),
+        Goal::Try | Goal::Take if wants_another(roster) => join(roster, goal, plan),
+        Goal::Try if roster.guests.len() <= roster.voters.len() => plan.report(Stage::Outvoted),
+        Goal::Try if roster.all_healthy() => plan.report(Stage::Trying(&desired.name)),
+        Goal::Try => plan.report(unhealthy(roster)),
+        Goal::Take => take(roster, plan),
+    }
+}
+
+fn unhealthy<'a>(roster: &'a Roster) -> Stage<'a> {
+    let guests = roster.guests.iter().filter(|guest| !guest.healthy).map(|guest| guest.name.as_str());
+    let own = roster.voters.iter().filter(|member| !member.healthy).map(|member| member.name.as_str());
+    let (names, why): (Vec<&str>, _) = (guests.chain(own).collect(), refusal::first_silence(roster.inputs));
+    if names.is_empty() { Stage::Election(why) } else { Stage::Unhealthy(names, why) }
+}
+
+fn join(roster: &Roster, goal: Goal, plan: &mut Plan) {
+    let Inputs { desired, observed } = roster.inputs;
+    if !roster.all_healthy() || roster.healthy_guests() < roster.guests.len() {
+        return plan.report(unhealthy(roster));
+    }
+    let refusals = refusal::of_guests(roster.inputs, roster.listed);
+    if !refusals.is_empty() {
+        return plan.report_all(refusals);
+    }
+    if let Some(learner) = roster.learners.first() {
+        return promote(roster, learner, goal, plan);
+    }
+    let joiners = Joiners::of(roster);
+    join::new_volumes(roster.inputs, &joiners, plan);
+    plan.report(Stage::Joins {
+        name: joiners.names.first().cloned(),
+        own: roster.voters.len(),
+        guests: roster.guests.len(),
+    });
+    if let Some(name) = joiners
+        .names
+        .first()
+        .filter(|name| observed.volumes.get(*name).is_some_and(|volume| volume.identity.is_none()))
+    {
+        let why = ChangeCause::Join { voters: roster.voters.len(), wanted: desired.replicas, names: &[name] };
+        change(roster, plan, vec![Call::AddLearner(desired.peer_url(name))], why);
+    }
+}
+
+fn promote(roster: &Roster, learner: &Member, goal: Goal, plan: &mut Plan) {
+    let Inputs { desired, observed } = roster.inputs;
+    let name = learner.name.as_str();
+    if let Some(entries) = entries_to_discard(roster, learner) {
+        plan.report(Stage::DiscardsLog(name));
+        return change(
+            roster,
+            plan,
+            vec![Call::Nudge(u32::try_from(entries).unwrap_or(MOST_ENTRIES).clamp(2, MOST_ENTRIES))],
+            "",
+        );
+    }
+    if has_other_data(roster, learner) {
+        return plan.report(Refusal::DiffersAgain(name.to_owned()));
+    }
+    let has_dialled = |guest: &&Guest| {
+        guest.asked.is_some_and(|asked| {
+            asked.metrics.as_ref().is_ok_and(|metrics| metrics.dialled.contains(&learner.id))
+        })
+    };
+    let undialled = roster.guests.iter().find(|guest| !has_dialled(guest));
+    if join::is_silent(observed, learner) {
+        change(roster, plan, vec![Call::Nudge(1)], ChangeCause::NudgeLearner(name));
+    }
+    let has_waited =
+        learner.pod.and_then(|pod| pod.running_since).is_some_and(|since| since + DIALLING <= observed.now);
+    if let Some(guest) = undialled.filter(|_| has_waited) {
+        return plan.report(Refusal::Undialled { guest: guest.name.clone(), url: desired.peer_url(name) });
+    }
+    let joins = || Stage::Joins {
+        name: Some(name.to_owned()),
+        own: roster.voters.len(),
+        guests: roster.guests.len(),
+    };
+    if undialled.is_some() || !roster.is_level(learner) {
+        return plan.report(joins());
+    }
+    if !are_equal(roster, Some(learner.id), plan) {
+        return;
+    }
+    if goal == Goal::Try && !guests_keep_quorum(roster) {
+        return plan.report(Stage::Trying(&desired.name));
+    }
+    plan.report(joins());
+    if join::is_counted(roster, &[learner.id]) && budget::is_in_force(roster) {
+        change(roster, plan, vec![Call::Promote(learner.id)], ChangeCause::Promote(&[name]));
+    }
+}
+
+/// All members vote: the guests go one at a time.
+fn take(roster: &Roster, plan: &mut Plan) {
+    let Inputs { desired, observed } = roster.inputs;
+    if roster.voters.iter().any(|member| !member.healthy) || roster.leader.is_none() {
+        return plan.report(unhealthy(roster));
+    }
+    if !are_equal(roster, None, plan) {
+        return;
+    }
+    let (Some(next), Some(successor)) = (roster.guests.last(), roster.voters.first()) else { return };
+    // Only the leader can tell that a guest is gone. Otherwise the leadership does not move sooner than it must, because the other
+    // side may be a cluster that wants it, too.
+    let must_yield = |guest: &&Guest| {
+        !next.healthy || guest.listed.id == next.listed.id || roster.voters.len() > roster.guests.len()
+    };
+    match roster.guests.iter().filter(must_yield).find(|guest| Some(guest.listed.id) == roster.leader) {
+        Some(guest) => {
+            plan.report(Stage::MovesLeader);
+            change(
+                roster,
+                plan,
+                vec![Call::MoveLeader(successor.id)],
+                ChangeCause::GuestLeads { successor: &successor.name, guest: &guest.name },
+            );
+        }
+        None if !next.healthy => {
+            plan.report(Stage::NotStopped(&next.name));
+            let is_silent = next.asked.is_some_and(|asked| asked.answer.is_err() && asked.pod.is_none());
+            if is_silent
+                && observed.guests.heard.as_ref().is_some_and(|heard| !heard.contains(&next.listed.id))
+            {
+                change(
+                    roster,
+                    plan,
+                    vec![Call::Remove(next.listed.id)],
+                    ChangeCause::GuestRemoved(&next.name),
+                );
+            }
+        }
+        // A guest that was not named may only restart.
+        None if roster.healthy_guests() < roster.guests.len() => plan.report(unhealthy(roster)),
+        None => plan.report(Stage::Stop {
+            guest: &next.name,
+            command: scale_down(next, &desired.namespace),
+            is_last: roster.guests.len() == 1,
+        }),
+    }
+}

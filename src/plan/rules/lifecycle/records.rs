@@ -1,0 +1,63 @@
+//! Brings the record in the status up to date, before anything is done about a change.
+
+use std::collections::BTreeSet;
+
+use quorate_api::handover::Goal;
+
+use crate::actions::{Draft, store};
+use crate::cluster::Cluster;
+use crate::facts::bootstrap::next_serial;
+use crate::facts::roster::Roster;
+use crate::facts::{handover, quota_growth, scaling, witnesses};
+use crate::kind::ObjectKind;
+use crate::names;
+use crate::observed::Inputs;
+use crate::observed::guests::client_url;
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
+    let observed = inputs.observed;
+    let record = &observed.record;
+    let mut new = record.clone();
+    if let Some(roster) =
+        roster.filter(|roster| roster.unknown_ids.is_empty() && handover::removed_by_others(roster).is_none())
+    {
+        new.guests = roster.guests.iter().map(|guest| (guest.listed.id, client_url(guest.listed))).collect();
+        new.plain_peer_port = plain_peer_port(roster);
+        new.members = roster.members().map(|member| (member.name.clone(), member.id)).collect();
+        new.joining = roster.learners.iter().map(|member| member.name.clone()).collect();
+        // A new member has no high-water mark yet, even if its name was used before.
+        new.high_water.retain(|name, _| new.members.get(name) == record.members.get(name));
+    }
+    if let Some(roster) = roster {
+        witnesses::record(roster, scaling::removal(roster), &mut new);
+    }
+    new.next_serial = next_serial(inputs, &new.members);
+    new.grown_quota = quota_growth::recorded(inputs);
+    new.aliases = aliases(inputs);
+    plan.replace((new != *record).then(|| store(new)));
+}
+
+/// The port at which members of a cluster with TLS must still listen without it (I-15).
+fn plain_peer_port(roster: &Roster) -> Option<u16> {
+    let Inputs { desired, observed } = roster.inputs;
+    if !desired.tls() {
+        return observed.record.plain_peer_port;
+    }
+    let own = roster.listed.iter().filter(|entry| desired.member_of(&entry.peer_urls).is_some());
+    let urls = own.flat_map(|entry| &entry.peer_urls).filter(|url| url.starts_with("http://"));
+    urls.filter_map(|url| url.rsplit_once(':')?.1.parse().ok()).min().or(desired.wanted_plain_port())
+}
+
+/// The Services for the status: a slice is created only after that, and remembered until it is gone.
+fn aliases(Inputs { desired, observed }: Inputs) -> BTreeSet<String> {
+    let may_remain = |service: &&String| {
+        observed.aliases.get(*service).is_none_or(Result::is_err)
+            || observed
+                .children
+                .contains_key(&(ObjectKind::EndpointSlice, names::slice(&desired.name, service)))
+    };
+    let own = (desired.goal() == Some(Goal::Give)).then(|| desired.name.clone());
+    let wanted = desired.aliases().iter().map(|alias| alias.service.clone()).chain(own);
+    wanted.chain(observed.record.aliases.iter().filter(may_remain).cloned()).collect()
+}

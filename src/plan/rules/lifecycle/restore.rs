@@ -1,0 +1,93 @@
+//! A stopped cluster restarts from a backup, if `spec.startFrom.givesUp` names the ID of its present data.
+//!
+//! | members' Pods | the backup, in a Pod of its own | next |
+//! |---|---|---|
+//! | some | not tried | a message: the cluster must hibernate first |
+//! | none | not tried | it is tried |
+//! | none | cannot be restored | a message; without `givesUp` the cluster wakes with its present data |
+//! | none | etcd serves it | a bootstrap is recorded, and that begins with the backup |
+//!
+//! **Invariants:**
+//! - Before etcd has served the backup, nothing of the present cluster changes.
+//! - The present data stay on their volumes, which no new member uses.
+//! - It happens once: the new cluster has another ID.
+
+use quorate_api::reason::Reason;
+
+use crate::actions::finding::Finding;
+use crate::actions::{Draft, Ensure, Plan, store};
+use crate::cluster::Cluster;
+use crate::facts::bootstrap::start;
+use crate::facts::canary::failure;
+use crate::facts::restore::{is_tested_by, ordered_by, test_failure, wanted};
+use crate::manifests::trial::trial;
+use crate::observed::record::{INCARNATIONS, Record};
+use crate::observed::{Inputs, Observed};
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let inputs = cluster.inputs;
+    let Inputs { desired, observed } = inputs;
+    match observed.trial.as_ref().filter(|pod| !pod.deleting) {
+        Some(pod) if !is_tested_by(inputs, pod) => {
+            plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
+        }
+        Some(pod) if pod.ready => plan.replace(Some(begin_again(inputs))),
+        Some(pod) => {
+            let Some(why) = test_failure(inputs) else { return };
+            plan.report(Restoring::Failed { why });
+            // An edit of a Secret or of the bucket shows only in another try.
+            if pod.ended() {
+                plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
+            }
+        }
+        None => {
+            let Some(member) = observed.record.members.keys().next() else { return };
+            plan.ensure.push(Ensure::Try { manifest: trial(desired, member, wanted(desired, observed)) });
+        }
+    }
+}
+
+/// Why the backup cannot be restored, if the plan has found that. The rules would try again and again, while no member serves.
+pub fn failed(observed: &Observed, plan: &Plan) -> Option<String> {
+    let former_members_run = observed.record.cluster_id.is_some() && !observed.pods.is_empty();
+    if former_members_run || !plan.findings.iter().any(|finding| finding.reason == Reason::RestoreFailed) {
+        return None;
+    }
+    observed.pods.values().chain(&observed.trial).find_map(failure)
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Restoring {
+    #[error(
+        "The backup of spec.startFrom cannot be restored: {why}. Nothing was changed. Correct spec.startFrom, or remove givesUp to restart the cluster with its current data."
+    )]
+    Failed { why: String },
+    #[error(
+        "The cluster restarts from the backup of {origin}. Its former data are kept on the volumes {volumes}."
+    )]
+    Begins { origin: String, volumes: String },
+}
+
+impl From<Restoring> for Finding {
+    fn from(state: Restoring) -> Self {
+        match state {
+            Restoring::Failed { .. } => Self::stalled(Reason::RestoreFailed, state),
+            Restoring::Begins { .. } => Self::waiting(Reason::VolumeRetired, state),
+        }
+    }
+}
+
+/// Plans a bootstrap from a backup in the place of the present data. Those stay on their volumes.
+fn begin_again(inputs: Inputs) -> Plan {
+    let record = &inputs.observed.record;
+    let starts = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation) / INCARNATIONS;
+    let bootstrap = start(inputs, (starts + 1) * INCARNATIONS, 1);
+    // The backup may need the grown quota, too.
+    let grown_quota = record.grown_quota;
+    let mut plan = store(Record { bootstrap: Some(bootstrap), grown_quota, ..Record::default() });
+    let origin = ordered_by(inputs.desired)
+        .map_or("spec.startFrom".to_owned(), |name| format!("the EtcdRestore {name}"));
+    let volumes = record.members.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+    plan.report(Restoring::Begins { origin, volumes });
+    plan
+}

@@ -1,0 +1,17 @@
+//! Disarms an alarm that is over.
+
+use quorate_etcd::membership::Call;
+
+use crate::actions::Draft;
+use crate::cluster::Cluster;
+use crate::facts::alarms::outlived_alarm;
+use crate::steps::change::{ChangeCause, change};
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let Some(roster) = cluster.settled() else { return };
+    let Some((id, alarm)) = outlived_alarm(roster) else { return };
+    let member = roster.members().find(|member| member.id == id).map(|member| &member.name);
+    let guest = roster.guests.iter().find(|guest| guest.listed.id == id).map(|guest| &guest.name);
+    let why = member.or(guest).map_or(ChangeCause::AlarmOfRemoved(id), |name| ChangeCause::SpaceFreed(name));
+    change(roster, plan, vec![Call::Disarm(id, alarm)], why);
+}

@@ -1,0 +1,25 @@
+//! Deletes the canary Pod. `restart` and `restore` create it.
+
+use crate::actions::{Draft, Ensure};
+use crate::cluster::Cluster;
+use crate::desired::settings;
+use crate::facts::canary::{failure, has_passed, runs_spec, tries_spec};
+use crate::facts::restart_cause::cause;
+use crate::observed::Inputs;
+
+/// Deletes the trial Pod when it is of no use any more: the spec was edited again, also in a way that only lets the Pod
+/// find a node; the Pod has ended without a result; or no member waits for it.
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let inputs = cluster.inputs;
+    let Inputs { desired, observed } = inputs;
+    let Some(pod) = observed.trial.as_ref().filter(|pod| !pod.deleting) else { return };
+    let current = Some(settings::hash(desired));
+    let waits =
+        observed.pods.iter().any(|(name, pod)| pod.settings != current || cause(inputs, name, pod).is_some());
+    let verified = has_passed(inputs) || observed.pods.keys().any(|name| runs_spec(inputs, name));
+    let in_vain = pod.ended() && failure(pod).is_none();
+    let of_backup = pod.starts_from.is_some();
+    if of_backup || !waits || verified || !tries_spec(desired, pod) || in_vain {
+        plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
+    }
+}

@@ -1,0 +1,226 @@
+//! Gives the free pages of a member's database back. The quota counts the whole file (etcd, server/storage/quota.go).
+//!
+//! A member that is being defragmented votes and stores the log, but answers no client, and connected clients would wait: only
+//! when etcd stops does it send them to another member (docs/decisions/0034).
+//!
+//! | `status.defragmentation` | the member | next |
+//! |---|---|---|
+//! | absent | is due, has room for a copy and follows | it is recorded; a leader hands over first |
+//! | names its Pod | has a large database | `restart` restarts it, and its new Pod stays out of the Service |
+//! | names it | is in the Service | its label is removed |
+//! | names it | is out of the Service, and all voters are healthy | the request |
+//! | names it | has answered, or has no free pages; another voter is down | the record ends, and the label returns |
+//!
+//! **Invariants:**
+//! - One member at a time: the status has one record, which is written before anything is done.
+//! - Neither the leader nor a member in the Service is asked, except the only one: on request, or while etcd refuses writes.
+//! - A failure costs nothing but the attempt, and a record ends within [`LONGEST`].
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::cluster::{Defragment, DefragmentationStatus};
+use quorate_api::reason::Reason;
+use quorate_etcd::flags::much_free_space;
+use quorate_etcd::membership::Call;
+use quorate_etcd::survey::Answer;
+
+use crate::actions::finding::Finding;
+use crate::actions::{Draft, Plan, Step};
+use crate::cluster::Cluster;
+use crate::desired::mebibytes;
+use crate::facts::defragmentation::{RARELY, is_requested, must_restart, recorded};
+use crate::facts::maintenance::{is_closed, is_full, nears_quota};
+use crate::facts::restart_cause::cause;
+use crate::facts::roster::{Member, Roster};
+use crate::facts::safety;
+use crate::facts::safety::Disruption;
+use crate::observed::record::Record;
+use crate::observed::{Inputs, Request};
+use crate::steps::change::{ChangeCause, change};
+
+/// The same while the database nears its quota.
+const SOMETIMES: SignedDuration = SignedDuration::from_hours(1);
+/// The same while etcd refuses writes.
+const OFTEN: SignedDuration = SignedDuration::from_mins(1);
+/// Time for a restart, a snapshot and the request.
+const LONGEST: SignedDuration = SignedDuration::from_hours(1);
+/// Room for etcd's log during a long copy: five segments that it keeps, the current and the next one. etcd ends if it cannot write one.
+const LOG: u64 = 7 * 64_000_000;
+
+/// The size of a database, and its free part.
+fn sizes(answer: &Answer) -> (u64, u64) {
+    let [size, used] =
+        [answer.db_size_bytes, answer.db_used_bytes].map(|bytes| u64::try_from(bytes).unwrap_or_default());
+    (size, size.saturating_sub(used))
+}
+
+/// Whether a member restarts first. While etcd refuses writes, the sooner it ends the better.
+fn needs_restart(roster: &Roster, member: &Member) -> bool {
+    member.answer.is_some_and(Answer::is_large) && roster.voters.len() > 1 && !is_full(roster.inputs.observed)
+}
+
+fn is_due(roster: &Roster, member: &Member) -> bool {
+    let Inputs { desired, observed } = roster.inputs;
+    let (Some(answer), Some(pod)) = (member.answer, member.pod) else { return false };
+    let (size, free) = sizes(answer);
+    // The first release restarted no member for free space, and an upgrade of Quorate must not either.
+    let may_restart = pod.drains || pod.defragments || !needs_restart(roster, member);
+    let (part, pause) = match () {
+        () if is_requested(roster.inputs, &member.name) => return true,
+        () if free < much_free_space(desired.quota_bytes) => return false,
+        () if desired.spec.maintenance.defragment == Defragment::Disabled || !may_restart => return false,
+        () if is_full(observed) => (size / 10, OFTEN),
+        () if roster.voters.len() == 1 => return false,
+        () if nears_quota(roster.inputs) => (size / 5, SOMETIMES),
+        () if is_closed(roster.inputs) => return false,
+        () => (size / 20 * 9, RARELY),
+    };
+    let last = observed.record.defragmented.get(&member.name).copied().max(pod.running_since);
+    free >= part && last.is_some_and(|last| observed.now.duration_since(last) >= pause)
+}
+
+/// The size that a member's volume needs, if it is smaller. etcd copies the pages in use into a new file.
+fn lacking_room(member: &Member) -> Option<u64> {
+    let (size, free) = sizes(member.answer?);
+    let needed =
+        size.saturating_add(size - free).saturating_add(if member.answer?.is_large() { LOG } else { 0 });
+    (member.volume?.bytes()? < needed).then_some(needed)
+}
+
+/// Records the next member, if the plan has nothing else to do.
+pub(crate) fn begin(cluster: &Cluster, plan: &mut Draft) {
+    let begun = cluster.settled().and_then(|roster| beginning(roster, plan));
+    plan.replace(begun);
+}
+
+fn beginning(roster: &Roster, plan: &mut Plan) -> Option<Plan> {
+    let Inputs { desired, observed } = roster.inputs;
+    if observed.record.defragmentation.is_some() {
+        return None;
+    }
+    let due = roster.voters.iter().filter(|member| is_due(roster, member));
+    let (cramped, due): (Vec<&Member>, Vec<&Member>) = due.partition(|member| lacking_room(member).is_some());
+    if let Some(needed) = cramped.iter().copied().filter_map(lacking_room).max() {
+        // Rounded, so that the message stays the same while the database grows.
+        plan.report(State::NoRoom {
+            size: mebibytes(needed.next_multiple_of(1 << 30)),
+            is_urgent: is_full(observed),
+        });
+    }
+    let next = due.into_iter().min_by_key(|member| Some(member.id) == roster.leader)?;
+    // A restart would bring a waiting edit to the member.
+    let waits =
+        |member: &Member| member.pod.is_some_and(|pod| cause(roster.inputs, &member.name, pod).is_some());
+    let restarts = needs_restart(roster, next);
+    let is_settled = desired.release.next.is_none() && !roster.voters.iter().any(waits);
+    if plan.is_busy()
+        || !plan.replacements.is_empty()
+        || safety::allows(roster, Disruption::Restart).is_err()
+        || restarts && !is_settled
+        || hands_over(roster, next, plan)
+    {
+        return None;
+    }
+    let restart_pod_uid = next.pod.filter(|_| restarts).map(|pod| pod.uid.clone());
+    let record =
+        DefragmentationStatus { member: next.name.clone(), since: observed.now.to_string(), restart_pod_uid };
+    let mut plan = Plan {
+        record: Some(Record { defragmentation: Some(record), ..observed.record.clone() }),
+        ..Plan::default()
+    };
+    plan.report(State::Begun(&next.name));
+    Some(plan)
+}
+
+/// Moves the leadership away from a member, if it leads and is not alone.
+fn hands_over(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
+    let successor =
+        roster.voters.iter().find(|other| other.id != member.id && Some(member.id) == roster.leader);
+    let Some(successor) = successor else { return false };
+    let why = ChangeCause::LeaderDefragments { successor: &successor.name, leader: &member.name };
+    change(roster, plan, vec![Call::MoveLeader(successor.id)], why);
+    true
+}
+
+/// Asks the recorded member, as soon as it has no clients.
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let observed = cluster.inputs.observed;
+    plan.report_all(observed.record.defragmentation.as_ref().map(|record| State::Begun(&record.member)));
+    let Some(roster) = cluster.settled() else { return };
+    let Some(member) = roster.voters.iter().find(|member| recorded(observed, &member.name).is_some()) else {
+        return;
+    };
+    let is_drained = roster.voters.len() == 1
+        || member.pod.is_some_and(|pod| !pod.voter_label && !must_restart(observed, &member.name, pod));
+    let is_safe = safety::allows(roster, Disruption::Defragmentation(member)).is_ok();
+    if is_drained && is_safe && observed.defragmentation.is_none() && !hands_over(roster, member, plan) {
+        plan.step.get_or_insert(Step::Defragment(member.name.clone()));
+    }
+}
+
+/// Ends the record.
+pub(crate) fn end(cluster: &Cluster, plan: &mut Draft) {
+    plan.replace(ending(cluster.inputs, cluster.roster.as_ref()));
+}
+
+fn ending(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
+    let Inputs { desired, observed } = inputs;
+    let DefragmentationStatus { member: name, since, .. } = observed.record.defragmentation.as_ref()?;
+    let is_late =
+        since.parse().ok().is_none_or(|since: Timestamp| observed.now.duration_since(since).abs() >= LONGEST);
+    let is_voter = observed.record.members.contains_key(name) && !observed.record.joining.contains(name);
+    let idle = roster.and_then(|roster| Some((roster, roster.member(name).filter(|member| member.healthy)?)));
+    let outcome = match (&observed.defragmentation, idle) {
+        _ if !is_voter || desired.stops_members() => None,
+        (Some(Request::Done), _) => Some(State::Done(name)),
+        (Some(Request::Failed(why)), _) => Some(State::Failed { name, why }),
+        _ if is_late => Some(State::Failed { name, why: "it has not finished within an hour" }),
+        (None, Some((_, member)))
+            if !is_requested(inputs, name)
+                && member
+                    .answer
+                    .is_some_and(|answer| sizes(answer).1 < much_free_space(desired.quota_bytes)) =>
+        {
+            Some(State::Done(name))
+        }
+        (None, Some((roster, _)))
+            if desired.spec.maintenance.defragment == Defragment::Disabled && !is_requested(inputs, name)
+                || !roster.learners.is_empty()
+                || roster.voters.iter().any(Member::is_down) =>
+        {
+            None
+        }
+        (Some(Request::Running) | None, _) => return None,
+    };
+    let mut record = Record { defragmentation: None, ..observed.record.clone() };
+    record.defragmented.extend(outcome.is_some().then(|| (name.clone(), observed.now)));
+    let mut plan = Plan { record: Some(record), ..Plan::default() };
+    plan.report_all(outcome);
+    Some(plan)
+}
+
+#[derive(Debug, thiserror::Error)]
+enum State<'a> {
+    #[error("{0} is being defragmented, and serves no client meanwhile.")]
+    Begun(&'a str),
+    #[error("{0} is defragmented.")]
+    Done(&'a str),
+    #[error("{name} was not defragmented: {why}. Its data are unchanged, and the operator retries later.")]
+    Failed { name: &'a str, why: &'a str },
+    #[error(
+        "The volumes lack the space for the copy that a defragmentation makes: raise spec.storage.size to {size}."
+    )]
+    NoRoom { size: String, is_urgent: bool },
+}
+
+impl From<State<'_>> for Finding {
+    fn from(state: State) -> Self {
+        match state {
+            State::Begun(name) => Self::waiting(Reason::Defragmenting, state).about(name),
+            State::Done(_) => Self::waiting(Reason::Defragmented, state),
+            State::NoRoom { is_urgent: true, .. } => Self::stalled(Reason::DefragmentationFailed, state),
+            State::Failed { .. } | State::NoRoom { .. } => {
+                Self::waiting(Reason::DefragmentationFailed, state)
+            }
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Makes etcd store the data in the format of a lower minor version, before members restart with it. The states are in
+//! [`crate::versions`].
+
+use quorate_etcd::membership::Call;
+
+use crate::actions::Draft;
+use crate::cluster::Cluster;
+use crate::facts::safety::Disruption;
+use crate::facts::{maintenance, safety};
+use crate::observed::Inputs;
+use crate::steps::change::{ChangeCause, change};
+use crate::versions::{can_go_down, going_down};
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let Some(roster) = cluster.settled() else { return };
+    let Inputs { desired, observed } = roster.inputs;
+    let release = &desired.release;
+    let wanted = release.next.as_ref().map(|next| next.version.minor);
+    let (call, why) = match (going_down(observed), wanted) {
+        // The status names the version before etcd is asked.
+        (Some(None), Some(minor)) if release.downgrade == wanted && can_go_down(observed) => {
+            (Call::Downgrade(wanted), ChangeCause::Downgrade(minor))
+        }
+        // On the way down etcd goes on until all members run the version of the spec.
+        (Some(Some(other)), _) if wanted != Some(other) && other < release.now.version.minor => {
+            (Call::Downgrade(None), ChangeCause::DowngradeCancelled(other))
+        }
+        (_, _) => return,
+    };
+    if plan.step.is_none()
+        && !maintenance::delays_roll_outs(roster.inputs)
+        && !observed.reads_keys
+        && safety::allows(roster, Disruption::Restart).is_ok()
+    {
+        change(roster, plan, vec![call], why);
+    }
+}

@@ -1,0 +1,62 @@
+//! How far a change of the member list has come.
+
+use quorate_api::reason::Reason;
+
+use crate::actions::finding::Finding;
+use crate::facts::safety::Stays;
+use crate::steps::change::Departure;
+
+/// How far a change of the number of voters has come.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Scaling<'a> {
+    #[error(
+        "{voters} of {wanted} voters: no member joins, because only {healthy} of the {voters} voters are healthy. The operator continues when all are."
+    )]
+    CannotGrow { voters: usize, wanted: usize, healthy: usize },
+    #[error("{voters} of {wanted} voters: {}.", .states.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
+    Growing { voters: usize, wanted: usize, states: Vec<JoinerState<'a>> },
+    #[error(
+        "{voters} voters instead of {wanted}: no member leaves, because only {healthy} of them answer, although all their Pods are ready. The operator continues when all answer."
+    )]
+    CannotShrink { voters: usize, wanted: usize, healthy: usize },
+    #[error("{voters} voters instead of {wanted}: the change waits, because {why}.")]
+    Held { voters: usize, wanted: usize, why: Stays },
+    #[error("{voters} voters instead of {wanted}: {} leave next.", .names.join(" and "))]
+    Shrinking { voters: usize, wanted: usize, names: &'a [&'a str] },
+    #[error("{0}: it leaves next.")]
+    ReplacedLeaves(Departure<'a>),
+    #[error("The members get the peer URLs of spec.tls one at a time, once all listen there.")]
+    PeerUrls,
+}
+
+impl From<Scaling<'_>> for Finding {
+    fn from(state: Scaling) -> Self {
+        match state {
+            Scaling::ReplacedLeaves(_) => Self::waiting(Reason::Replacing, state),
+            Scaling::PeerUrls => Self::waiting(Reason::RollingOut, state),
+            Scaling::CannotGrow { .. }
+            | Scaling::Growing { .. }
+            | Scaling::CannotShrink { .. }
+            | Scaling::Held { .. }
+            | Scaling::Shrinking { .. } => Self::waiting(Reason::Scaling, state),
+        }
+    }
+}
+
+/// How far a member that joins has come.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum JoinerState<'a> {
+    #[error("a new volume is being created")]
+    NoVolume,
+    #[error("{0} joins next")]
+    Next(&'a str),
+    #[error("{0} is a learner, and its Pod is being created")]
+    NoPod(&'a str),
+    #[error("{0} is a learner and is starting")]
+    Starting(&'a str),
+    #[error("{0} is a learner, and its data are compared with the others'")]
+    Compared(&'a str),
+    /// It lacks so many log entries.
+    #[error("{0} is a learner and lacks {1} entries")]
+    Lags(&'a str, u64),
+}

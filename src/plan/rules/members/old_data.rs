@@ -1,0 +1,39 @@
+//! Reports what waits while data may differ, and tells the guards whether the data that they have put aside may expire.
+
+use quorate_api::consistency::RemovalCheckState;
+
+use crate::actions::{Draft, Ensure};
+use crate::cluster::Cluster;
+use crate::facts::owned::owns;
+use crate::facts::roster::Roster;
+use crate::facts::witnesses::messages::{Disputed, removal_waits};
+use crate::names;
+use crate::observed::Inputs;
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let (inputs, roster) = (cluster.inputs, cluster.settled());
+    let Inputs { desired, observed } = inputs;
+    let record = &observed.record;
+    // Without quorum no choice could be carried out.
+    if let Some(dispute) = record.dispute.as_ref().filter(|_| roster.is_some()) {
+        plan.findings.insert(0, Disputed { inputs, dispute }.into());
+    }
+    if record.removal_state() == Some(RemovalCheckState::Waiting) {
+        plan.report(removal_waits());
+    }
+    let cannot_verify = !record.unverified_voters().is_empty() && !roster.is_some_and(Roster::all_healthy);
+    let holds = record.dispute.is_some() || observed.is_not_compared || cannot_verify;
+    // A new operator has not compared yet.
+    let releases = !holds && roster.is_some_and(Roster::has_equal_voters);
+    for (name, pod) in observed.pods.iter().filter(|(_, pod)| owns(desired, pod) && !pod.deleting) {
+        let was_wiped = observed.volumes.get(name).is_some_and(|volume| volume.incarnation > 0);
+        if was_wiped && if pod.holds_old_data { releases } else { holds } {
+            plan.ensure.push(Ensure::Annotate {
+                pod: name.clone(),
+                uid: pod.uid.clone(),
+                annotation: names::HOLD_OLD_DATA,
+                value: holds.to_string(),
+            });
+        }
+    }
+}

@@ -1,0 +1,310 @@
+//! The volume and the Pod of each member.
+
+mod instance;
+mod messages;
+mod volume;
+
+use std::collections::BTreeSet;
+
+use quorate_api::backup::StartFrom;
+use quorate_etcd::failure::Failure;
+use quorate_etcd::flags::InitialState;
+
+use self::instance::Instance;
+use self::messages::MemberState;
+use self::volume::{record, usable_volume};
+use crate::actions::deletion::{PodDeletion, VolumeDeletion};
+use crate::actions::{Draft, Ensure, Plan, Step};
+use crate::cluster::Cluster;
+use crate::facts::owned::{is_ours, owns};
+use crate::facts::replacement::Running;
+use crate::facts::roster::Roster;
+use crate::facts::scaling::{Joiners, learners_at_once, leaving, waits_for_its_turn};
+use crate::facts::{rebalance, replacement, safety};
+use crate::kind::ObjectKind;
+use crate::manifests::backup_store::mark as mark_of_backup;
+use crate::manifests::network::would_select;
+use crate::manifests::pod as pods;
+use crate::names;
+use crate::observed::drift::mark;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::member_volume::{Intent, Volume};
+use crate::observed::{Inputs, Observed};
+use crate::tls::credentials::LeafState;
+
+/// Time within which a running etcd answers, if it has a majority of its peers. Without them it answers nothing.
+const COMING_UP: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
+    let Inputs { desired, observed } = inputs;
+    let names = observed.record.member_names(&desired.name);
+    let missing = names.iter().filter(|name| !observed.volumes.contains_key(*name)).count();
+    if observed.record.cluster_id.is_some() && observed.record.guests.is_empty() && missing == names.len() {
+        plan.report(MemberState::AllVolumesLost { cluster: &desired.name, missing });
+        return;
+    }
+    let leaving = roster.map(leaving).unwrap_or_default();
+    for name in &names {
+        member(&Instance::of(inputs, roster, &leaving, name), plan);
+    }
+    for name in roster.map(waiting_for_their_turn).unwrap_or_default() {
+        member(&Instance::of(inputs, roster, &leaving, &name), plan);
+    }
+}
+
+/// Requests larger volumes for members that are stopped. Some storage drivers enlarge only volumes that no Pod uses.
+pub(crate) fn grow_stopped_volumes(cluster: &Cluster, plan: &mut Draft) {
+    let Inputs { desired, observed } = cluster.inputs;
+    if observed.pods.values().any(|pod| owns(desired, pod)) {
+        return;
+    }
+    // The problems of a volume are reported when its member should run.
+    let mut unreported = Plan::default();
+    for name in observed.record.members.keys() {
+        let member = Instance::of(cluster.inputs, None, &[], name);
+        if let Some(volume) = usable_volume(&member, &mut unreported) {
+            record(&member, volume, &mut unreported);
+        }
+    }
+    plan.ensure.extend(unreported.ensure);
+}
+
+/// Members that will join, and whose Pods are created before they are in etcd's member list. Only where etcd allows one
+/// learner at a time, so that the second one is not slower for that.
+fn waiting_for_their_turn(roster: &Roster) -> Vec<String> {
+    if learners_at_once(roster) > 1 || !roster.all_healthy() || roster.learners.is_empty() {
+        return Vec::new();
+    }
+    // On a volume whose old data must be put aside, the guard needs the new member's ID, which does not exist yet.
+    let is_new = |name: &String| {
+        let volume = roster.inputs.observed.volumes.get(name);
+        volume.is_some_and(|volume| volume.incarnation == 0 && volume.identity.is_none())
+    };
+    let joiners = Joiners::of(roster);
+    joiners.names.into_iter().filter(|name| roster.member(name).is_none() && is_new(name)).collect()
+}
+
+fn member(member: &Instance, plan: &mut Plan) {
+    // If the volume cannot be used, an existing Pod stays: it may wait in vain, but does no harm.
+    let Some(volume) = usable_volume(member, plan) else { return ending(member, plan) };
+    record(member, volume, plan);
+    match member.pod {
+        // A member that is down and leaves next is not started again.
+        None if member.leaves => {}
+        None if member.roster.is_some_and(|roster| waits_for_its_turn(roster, member.name)) => {}
+        None => create(member, volume, plan),
+        Some(pod) => existing(member, pod, volume, plan),
+    }
+}
+
+/// A member whose volume is being deleted serves until it leaves.
+fn ending(member: &Instance, plan: &mut Plan) {
+    let volume = member.volume.filter(|volume| is_ours(member.inputs.desired, volume));
+    if let (Some(volume), Some(pod)) = (volume, member.pod)
+        && !adopt(member, pod, plan)
+        && owns(member.inputs.desired, pod)
+        && !pod.deleting
+    {
+        label(member, pod, volume, plan);
+    }
+}
+
+/// Sets the labels by which the client Service and the PodDisruptionBudget select the Pod.
+fn label(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
+    // A Pod that is deleted next is not changed before, because its kubelet would then need a second longer to end it.
+    if member.leaves && member.listed.is_some_and(|listed| !listed.healthy) {
+        return;
+    }
+    let starts_alone = member.has_quorum_alone() && member.serves_from_start(volume);
+    let serves = member.serves(volume).unwrap_or(pod.voter_label || starts_alone);
+    let counts = pod.in_budget || member.must_be_counted();
+    if (serves, counts) != (pod.voter_label, pod.in_budget) {
+        let manifest = pods::role_labels(member.inputs.desired, member.name, pod, serves, counts);
+        plan.ensure.push(Ensure::Apply { kind: ObjectKind::Pod, manifest });
+    }
+}
+
+/// Creates a Pod on the volume, as soon as its certificates exist.
+fn create(member: &Instance, volume: &Volume, plan: &mut Plan) {
+    let (Inputs { desired, observed }, name) = (member.inputs, member.name);
+    if desired.tls() && !certificates_exist(observed, name) {
+        return;
+    }
+    // It may have data even if its volume is not marked yet: etcd may have ended before the operator saw it run.
+    if !member.joins && desired.release.is_too_old(observed) {
+        return;
+    }
+    let (Some(bootstrap), Some(initial)) = (&observed.record.bootstrap, member.initial(volume)) else {
+        return;
+    };
+    let anyone_on_record = observed.record.cluster_id.is_some()
+        || initial
+            .iter()
+            .any(|(name, _)| observed.volumes.get(name).is_some_and(|volume| volume.identity.is_some()));
+    let manifest = pods::pod(
+        member.desired(),
+        &pods::PodIdentity {
+            name,
+            initial: &initial,
+            state: if anyone_on_record { InitialState::Existing } else { InitialState::New },
+            token: &bootstrap.token,
+            incarnation: volume.incarnation,
+            identity: volume.identity.or_else(|| member.listed_identity()),
+            has_data: volume.started,
+            high_water: observed.record.high_water.get(name).copied().filter(|_| volume.started),
+            checked: observed.record.dispute.is_none() && !matches!(volume.intent, Some(Intent::Compare(_))),
+            node_selector: &volume.node_selector,
+            avoids: &rebalance::avoided(member.inputs, volume),
+            replaces: Running::waiting_for(observed, volume).map(|running| running.name),
+            database_bytes: member.database_bytes().filter(|_| volume.incarnation > 0),
+            votes: !member.joins,
+            serves: member.serves_from_start(volume) && !member.has_quorum_alone(),
+            is_template: false,
+            volume_bytes: volume.bytes(),
+            placed: volume.bound,
+            starts_from: backup(member, volume),
+        },
+    );
+    plan.ensure.push(Ensure::Create { kind: ObjectKind::Pod, manifest });
+    if observed.record.cluster_id.is_some() && !member.joins {
+        plan.report(MemberState::PodRecreated { name });
+    }
+}
+
+/// The backup from which a member founds the cluster. Once etcd has run on its volume, it has its own data.
+fn backup<'a>(member: &Instance<'a>, volume: &Volume) -> Option<&'a StartFrom> {
+    let Inputs { desired, observed } = member.inputs;
+    let bootstrap = observed.record.bootstrap.as_ref()?;
+    // Several members could restore different backups.
+    let bootstraps = observed.record.cluster_id.is_none() && bootstrap.serials.len() == 1;
+    desired.spec.start_from.as_ref().filter(|_| bootstraps && !volume.started && volume.identity.is_none())
+}
+
+fn certificates_exist(observed: &Observed, member: &str) -> bool {
+    let leaf = observed.credentials.leafs.get(&names::member_certificate(member));
+    matches!(leaf, Some(LeafState::Good(_) | LeafState::Unjudged))
+}
+
+/// Adopts a Pod that has lost its owner. Returns whether it is such a one.
+fn adopt(member: &Instance, pod: &MemberPod, plan: &mut Plan) -> bool {
+    let desired = member.inputs.desired;
+    let was_ours = pod
+        .cluster_uid
+        .as_ref()
+        .is_some_and(|uid| *uid == desired.uid || Some(uid) == desired.adopt.as_ref());
+    let is_orphan = pod.owner_uid.is_none() && was_ours && !pod.deleting;
+    if is_orphan && would_select(member.inputs) {
+        let manifest = pods::adoption(desired, member.name, pod);
+        plan.ensure.push(Ensure::Apply { kind: ObjectKind::Pod, manifest });
+    }
+    is_orphan
+}
+
+fn existing(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
+    let (desired, name) = (member.inputs.desired, member.name);
+    if adopt(member, pod, plan) {
+        return;
+    }
+    if !owns(desired, pod) {
+        plan.report(MemberState::PodForeign { name });
+        return;
+    }
+    if pod.deleting {
+        plan.report(MemberState::PodDeleting { name });
+        return;
+    }
+    label(member, pod, volume, plan);
+    if pod.settings.is_none() {
+        plan.ensure.push(Ensure::Annotate {
+            pod: name.to_owned(),
+            uid: pod.uid.clone(),
+            annotation: names::SETTINGS,
+            value: mark(desired, pod),
+        });
+    }
+    if let Some(why) = replaceable(member, pod, volume) {
+        plan.step.get_or_insert(why);
+    }
+}
+
+/// Whether a volume was never bound, and has another storage class than the spec.
+fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
+    let Inputs { desired, observed } = inputs;
+    let wanted = desired.spec.storage.storage_class_name.as_ref();
+    let missing =
+        observed.missing_storage_class.is_some() && observed.missing_storage_class == volume.storage_class;
+    // An empty class is never the default one, so the spec had it before, and has it no longer.
+    let empty = volume.storage_class.as_deref() == Some("");
+    let differs = volume.storage_class.as_ref() != wanted && (wanted.is_some() || missing || empty);
+    let own = volume.cluster_uid.as_deref() == Some(desired.uid.as_str());
+    // A user has named another class for this member.
+    let special = match volume.asked.as_deref() {
+        Some(asked) => asked == names::OWN,
+        None => replacement::is_asked_for(observed, volume),
+    };
+    own && !volume.bound
+        && volume.is_known_to_be_ours()
+        && !volume.started
+        && (differs || volume.is_outdated(desired))
+        && !special
+}
+
+/// Plans to delete a Pod that does not serve, if a new one is better.
+fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<Step> {
+    let (Inputs { observed, .. }, name) = (member.inputs, member.name);
+    let delete = |why: PodDeletion| Some(Step::DeletePod(pod.precondition(name, why)));
+    if pod.ended() {
+        return delete(PodDeletion::Ended { phase: &pod.phase });
+    }
+    let answers = observed.survey.get(name).is_some_and(Result::is_ok);
+    if pod.ready || answers {
+        return None;
+    }
+    let not_restored = pod.lacks_backup.is_some() || pod.failure() == Some(Failure::RestoreFailed);
+    if not_restored && pod.starts_from != backup(member, volume).map(mark_of_backup) {
+        return delete(PodDeletion::BackupEdited);
+    }
+    if pod.lacks_guard {
+        return delete(PodDeletion::GuardNotMounted);
+    }
+    let is_known = observed.record.dispute.is_some() && pod.failure() == Some(Failure::PeersDiffer);
+    if pod.checked && (is_known || matches!(volume.intent, Some(Intent::Compare(_)))) {
+        return delete(PodDeletion::DataComparison);
+    }
+    if has_wrong_class(member.inputs, volume) {
+        return Some(Step::DeleteVolume(volume.precondition(name, VolumeDeletion::WrongClass), None));
+    }
+    // A learner without data can only join if its `--initial-cluster` is the current member list.
+    let behind = member.joins
+        && !volume.started
+        && member.initial(volume).is_some_and(|initial| {
+            initial.into_iter().map(|(_, url)| url).collect::<BTreeSet<_>>() != pod.initial
+        });
+    // A delayed reconcile may create the Pod of the former member on a volume that is to be wiped.
+    let is_of_former = pod.member_id.zip(member.listed).is_some_and(|(id, listed)| id != listed.id);
+    if behind || member.joins && is_of_former {
+        return delete(PodDeletion::MemberListChanged);
+    }
+    if pod.defragments && !pod.drains && pod.failure() == Some(Failure::DiskFull) {
+        return delete(PodDeletion::NoRoomToDefragment);
+    }
+    // A member also counts as unable to start if etcd runs, but has not served within a minute after its start, such as when its peers
+    // refuse it. Until then it may vote, even if only the operator cannot reach it, and also if etcd ended a moment ago: one that
+    // cannot start ends again, and is deleted then. A member that has served may be busy, or only its kubelet may be silent.
+    let may_come_up = pod.running_since.is_none_or(|since| observed.now.duration_since(since) < COMING_UP);
+    let may_vote = may_come_up
+        || pod.has_served()
+        || pod.has_fallen_silent()
+        || !safety::may_stop_starting(member.inputs, name);
+    let cannot_start = !pod.running || !may_vote;
+    let outdated = pod.template.as_deref() != Some(pods::template_hash(member.desired()).as_str());
+    // A new Pod would not free any space on the volume, and the report of the old one prevents that the member is
+    // replaced.
+    let lacks_room = pod.failure() == Some(Failure::DiskFull);
+    // Nor would it find lost data. The report of the old one is the proof for the member's replacement, and the guard's
+    // mark, by which it knows that data are missing, goes with the Pod.
+    let has_bad_data = pod.fatal_failure().is_some();
+    (outdated && cannot_start && !lacks_room && !has_bad_data)
+        .then(|| Step::DeletePod(pod.precondition(name, PodDeletion::CannotStart)))
+}

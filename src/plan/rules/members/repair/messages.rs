@@ -1,0 +1,87 @@
+//! Why a member that should be replaced is not.
+
+use jiff::SignedDuration;
+use quorate_api::reason::Reason;
+use quorate_etcd::quorum::quorum;
+
+use crate::actions::finding::Finding;
+use crate::facts::diagnosis::Diagnosis;
+use crate::observed::replacement::Replacement;
+
+/// Pause before a failed repair is repeated.
+pub(crate) const AGAIN: SignedDuration = SignedDuration::from_mins(10);
+
+pub(super) fn common_cause(found: &[Diagnosis]) -> Finding {
+    let each: Vec<String> = found.iter().map(|one| format!("{}: {}", one.member.name, one.why)).collect();
+    let message = format!(
+        "Several members have bad data at once, so there is a common cause: {}. None of them is replaced automatically. Check their storage, then replace one after the other: kubectl quorate replace.",
+        each.join("; ")
+    );
+    Finding::stalled(Reason::RepairRefused, message)
+}
+
+/// What keeps a member from being replaced. The message follows its name and its symptom; `command` replaces it.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Obstacle<'a> {
+    #[error(", but spec.repair.mode is Manual. To replace it: {command}.")]
+    Manual { command: String },
+    #[error(". The operator waits until all {voters} voters are healthy.")]
+    NotAllHealthy { voters: usize, is_edit: bool },
+    #[error(", but without it only {beside} of {voters} voters would be healthy, and quorum is {}. Bring the others back first.", quorum(*.voters))]
+    NoQuorum { beside: usize, voters: usize },
+    #[error(", but the last replacement {} has failed: {} The operator retries after {} minutes.", .0.name, .0.status.message.as_deref().unwrap_or_default(), AGAIN.as_mins())]
+    FailedLately(&'a Replacement),
+    #[error(
+        " and finds no node. A new member would find none either, because no node matches nodeSelector and affinity of spec.placement. Correct them, or label a node."
+    )]
+    NoMatchingNode,
+    #[error(
+        " and finds no node with capacity for spec.resources, which no healthy member has yet. A new member may find none either. Request less, add a node, or replace it yourself: {command}."
+    )]
+    RequestsTooMuch { command: String },
+    #[error(
+        ", but {doubt}. So it is not replaced: it may still vote. The connections to a dead node end within three minutes. Check its node and network. If the node is gone permanently: {command}."
+    )]
+    MayVote { doubt: Doubt<'a>, command: String },
+    #[error(
+        ", and so is another of the {voters} voters. A member that is only down is replaced while all others are healthy. Bring the others back first."
+    )]
+    AnotherDown { voters: usize },
+    #[error(
+        ", but {recent} members were replaced for that within an hour, and spec.repair.maxPerHour is {most}. Look for a common cause. Then wait, raise the limit, or replace it yourself: {command}."
+    )]
+    RateLimit { recent: usize, most: i32, command: String },
+}
+
+impl Obstacle<'_> {
+    pub(super) fn against(self, Diagnosis { member, why, .. }: &Diagnosis) -> Finding {
+        let state = match self {
+            Self::Manual { .. }
+            | Self::NotAllHealthy { .. }
+            | Self::NoQuorum { .. }
+            | Self::FailedLately(_) => "should be replaced",
+            Self::NoMatchingNode
+            | Self::RequestsTooMuch { .. }
+            | Self::AnotherDown { .. }
+            | Self::RateLimit { .. } => "is down",
+            Self::MayVote { .. } => "seems to be down",
+        };
+        let message = format!("{} {state} ({why}){self}", member.name);
+        // No user has to act for an edit that is on its way.
+        if matches!(self, Self::NotAllHealthy { is_edit: true, .. }) {
+            Finding::waiting(Reason::RollingOut, message)
+        } else {
+            Finding::stalled(Reason::RepairRefused, message)
+        }
+    }
+}
+
+/// Why a member whose kubelet does not report may still vote.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Doubt<'a> {
+    #[error("{0} is connected with it")]
+    ConnectedWith(&'a str),
+    /// With the error, if a member was asked.
+    #[error("the metrics of the other members, which show whether they are connected with it, cannot be read ({why})", why = .0.unwrap_or("no member was asked"))]
+    NoMetrics(Option<&'a str>),
+}

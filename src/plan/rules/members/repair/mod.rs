@@ -1,0 +1,232 @@
+//! Decides which member the operator replaces by itself.
+//!
+//! **Rules:**
+//! - A member whose data are proven to be lost, damaged or rolled back is replaced at once. Its volume works, so the
+//!   new member uses it. If the volume is gone or belongs to another owner, the new member gets a new volume.
+//! - A member that is only down is replaced after `spec.repair.unhealthyAfter`, with a new volume. Its Pod must be
+//!   down, too, all other voters must be healthy, and `maxPerHour` must allow it. It is not replaced if it is slow,
+//!   lacks memory or disk space, cannot run with the current spec, or if only the operator cannot reach it. If its
+//!   kubelet does not report either, no other member may be connected with it.
+//! - A healthy member is replaced if its volume is being deleted or the spec asks for another kind of volume, if it must
+//!   leave its node (`facts/unfit_node.rs`), or if it shares a node or zone whose failure would stop writes (`facts/rebalance.rs`). The new
+//!   member joins first.
+//! - If two members have bad data at once, none is replaced: they have a common cause, which only a user can find. A copy
+//!   of wrong data does not count. None is replaced in a tie either (`facts/witnesses`).
+//! - The other healthy voters must have quorum. Only one member is replaced at a time, and every unfinished
+//!   EtcdMemberReplacement counts.
+
+mod messages;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_api::cluster::RepairMode;
+use quorate_api::replacement::{ReplacementStrategy, ReplacementVolume};
+use quorate_etcd::MemberId;
+use serde_json::json;
+
+use self::messages::{AGAIN, Doubt, Obstacle, common_cause};
+use crate::actions::{Draft, Ensure, Plan};
+use crate::cluster::Cluster;
+use crate::facts::canary::has_less;
+use crate::facts::diagnosis::{Diagnosis, Symptom, counts, diagnose, is_urgent};
+use crate::facts::maintenance::delays_roll_outs;
+use crate::facts::roster::{Member, Roster};
+use crate::facts::safety::Disruption;
+use crate::facts::{rebalance, safety, witnesses};
+use crate::kind::ObjectKind;
+use crate::manifests::{labels, owner};
+use crate::names;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::replacement::{Replacement, ReplacementCause};
+use crate::observed::{Inputs, Inquiry, Observed};
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let Some(roster) = cluster.settled() else { return };
+    let Inputs { desired, observed } = roster.inputs;
+    if observed.record.is_tie() || witnesses::leaver(roster).is_some() {
+        return;
+    }
+    let mut found: Vec<Diagnosis> =
+        roster.voters.iter().filter_map(|member| diagnose(roster.inputs, member)).collect();
+    if let Some((member, crowded)) = rebalance::leaver(roster)
+        && !found.iter().any(|one| one.member.id == member.id)
+    {
+        let (volume, why) = (ReplacementVolume::New, Symptom::SharesPlace(crowded));
+        found.push(Diagnosis { member, cause: ReplacementCause::SharesPlace, volume, why });
+    }
+    found.retain(|one| one.cause != ReplacementCause::StorageEdited || !delays_roll_outs(roster.inputs));
+    let is_chosen = observed.record.dispute.as_ref().is_some_and(|dispute| dispute.chosen.is_some());
+    let is_explained =
+        |one: &Diagnosis| one.member.discarded && (is_chosen || !observed.record.is_witness(one.member.id));
+    // Members with bad data come first, then those that are only down, and healthy ones last.
+    found.sort_by_key(|one| (one.member.healthy, one.cause != ReplacementCause::BadData, is_explained(one)));
+    if found.iter().filter(|one| one.cause == ReplacementCause::BadData && !is_explained(one)).count() > 1 {
+        found.retain(|one| one.cause != ReplacementCause::Down);
+        // This message comes before those about each member.
+        plan.findings.insert(0, common_cause(&found));
+        return;
+    }
+    let Some(next) = found.first() else { return };
+    let of_it = |replacement: &Replacement| replacement.spec.member_id == Some(next.member.id.to_string());
+    let unfinished = observed
+        .replacements
+        .iter()
+        .filter(|replacement| replacement.cause.is_repair() && !replacement.phase().is_over());
+    // The replacement of a healthy member waits for those of unhealthy ones.
+    if unfinished.clone().any(|replacement| of_it(replacement) || is_urgent(roster, replacement)) {
+        if unfinished.clone().any(of_it) {
+            unstall(plan, next.member);
+        }
+        return;
+    }
+    let finds_no_node = next.member.pod.is_some_and(|pod| pod.unschedulable.is_some());
+    let is_examined = observed.has_asked(Inquiry::SilentNodes)
+        && (!finds_no_node || observed.has_asked(Inquiry::MatchingNode));
+    if next.cause == ReplacementCause::Down && !is_examined {
+        return;
+    }
+    if let Some(obstacle) = obstacle(roster, next) {
+        // With `spec.repair.mode: Manual` the message about the member itself comes first. Otherwise it is the reason
+        // why the operator does not replace it.
+        let place = if desired.spec.repair.mode == RepairMode::Manual { plan.findings.len() } else { 0 };
+        plan.findings.insert(place, obstacle.against(next));
+        return;
+    }
+    unstall(plan, next.member);
+    let manifest = manifest(roster.inputs, next);
+    // Many clusters may have the same edit.
+    plan.ensure.push(if next.cause == ReplacementCause::StorageEdited {
+        Ensure::Move { manifest }
+    } else {
+        Ensure::Create { kind: ObjectKind::EtcdMemberReplacement, manifest }
+    });
+}
+
+/// Members that are being replaced need no user.
+fn unstall(plan: &mut Plan, member: &Member) {
+    for finding in
+        plan.findings.iter_mut().filter(|finding| finding.member.as_deref() == Some(member.name.as_str()))
+    {
+        finding.stalled = false;
+    }
+}
+
+/// The reason why the member is not replaced now.
+fn obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<'a>> {
+    let Inputs { desired, observed } = roster.inputs;
+    let (member, voters) = (found.member, roster.voters.len());
+    let command = format!("kubectl quorate replace {} {}", desired.name, member.name);
+    if desired.spec.repair.mode == RepairMode::Manual {
+        return Some(Obstacle::Manual { command });
+    }
+    let joins_first = found.cause.strategy() == ReplacementStrategy::AddFirst;
+    if joins_first && safety::allows(roster, Disruption::Choice).is_err() {
+        let is_edit = member.volume.is_some_and(|volume| volume.is_outdated(desired));
+        return Some(Obstacle::NotAllHealthy { voters, is_edit });
+    }
+    if !joins_first && safety::allows(roster, Disruption::Absence(member)).is_err() {
+        return Some(Obstacle::NoQuorum { beside: roster.healthy_beside(member), voters });
+    }
+    if let Some(failed) = failed_lately(observed, member) {
+        return Some(Obstacle::FailedLately(failed));
+    }
+    if found.cause != ReplacementCause::Down {
+        return None;
+    }
+    if observed.homeless && member.pod.is_some_and(|pod| pod.unschedulable.is_some()) {
+        return Some(Obstacle::NoMatchingNode);
+    }
+    if member.pod.is_some_and(|pod| requests_too_much(roster, pod)) {
+        return Some(Obstacle::RequestsTooMuch { command });
+    }
+    if let Some(doubt) = doubt(observed, member) {
+        return Some(Obstacle::MayVote { doubt, command });
+    }
+    if safety::allows(roster, Disruption::OnlyFailure(member)).is_err() {
+        return Some(Obstacle::AnotherDown { voters });
+    }
+    let recent = observed.replacements.iter().filter(|replacement| counts(observed, replacement));
+    let (recent, most) = (recent.count(), desired.spec.repair.max_per_hour);
+    (i32::try_from(recent).unwrap_or(i32::MAX) >= most).then_some(Obstacle::RateLimit {
+        recent,
+        most,
+        command,
+    })
+}
+
+/// Whether a Pod finds no node because of raised resources. The scheduler's words alone do not tell: they name every full node,
+/// also if the node of the member's volume is dead.
+fn requests_too_much(roster: &Roster, pod: &MemberPod) -> bool {
+    let mut healthy = roster.voters.iter().filter(|member| member.healthy).filter_map(|member| member.pod);
+    pod.finds_no_room() && healthy.all(|other| has_less(other, &pod.requests))
+}
+
+/// A repair of this member that has just failed. Its cause has probably not changed yet.
+fn failed_lately<'a>(observed: &'a Observed, member: &Member) -> Option<&'a Replacement> {
+    let id = member.id.to_string();
+    observed.replacements.iter().rev().find(|replacement| {
+        let of_it = replacement.cause.is_repair() && replacement.spec.member_id.as_ref() == Some(&id);
+        let ended = replacement.status.finished_at.as_ref().and_then(|at| at.parse().ok());
+        let since = observed.now.duration_since(ended.unwrap_or(replacement.created));
+        replacement.has_failed_by_itself() && of_it && since < AGAIN
+    })
+}
+
+/// The reason why a member may still run and vote, although its kubelet does not report. The other members know: they
+/// have no connection with a member that has ended.
+fn doubt<'a>(observed: &'a Observed, member: &Member) -> Option<Doubt<'a>> {
+    observed.out_of_sight.contains(&member.name).then_some(())?;
+    let others = || observed.peers.iter().filter(|(name, _)| **name != member.name);
+    let reaches = |peers: &Result<BTreeSet<MemberId>, String>| {
+        peers.as_ref().is_ok_and(|peers| peers.contains(&member.id))
+    };
+    if let Some((other, _)) = others().find(|(_, peers)| reaches(peers)) {
+        return Some(Doubt::ConnectedWith(other));
+    }
+    if others().any(|(_, peers)| peers.is_ok()) {
+        return None;
+    }
+    Some(Doubt::NoMetrics(others().find_map(|(_, peers)| peers.as_ref().err()).map(String::as_str)))
+}
+
+fn manifest(inputs: Inputs, found: &Diagnosis) -> serde_json::Value {
+    let Inputs { desired, observed } = inputs;
+    let name = &found.member.name;
+    let incarnation = found.member.volume.map_or(0, |volume| volume.incarnation);
+    let taken = |number: &u32| {
+        let wanted = format!("{name}-r{number}");
+        observed.replacements.iter().any(|replacement| replacement.name == wanted)
+    };
+    let most = u32::try_from(observed.replacements.len()).unwrap_or_default();
+    let number = (incarnation + 1..=incarnation + 1 + most).find(|number| !taken(number)).unwrap_or_default();
+    let mut labels = labels(desired);
+    labels.insert(names::CREATED_BY.to_owned(), names::REPAIR.into());
+    labels.insert(names::MEMBER.to_owned(), name.as_str().into());
+    let mut annotations = BTreeMap::from([
+        (names::WHY, found.why.to_string()),
+        (names::COUNTED, (found.cause == ReplacementCause::Down).to_string()),
+        (names::APART, (found.cause == ReplacementCause::SharesPlace).to_string()),
+    ]);
+    if let Some(cause) = found.failure() {
+        annotations.insert(names::CAUSE, cause.to_string());
+        annotations.extend(found.member.pod.and_then(|pod| Some((names::NODE, pod.node.clone()?))));
+    }
+    json!({
+        "apiVersion": "quorate.dev/v1alpha1",
+        "kind": "EtcdMemberReplacement",
+        "metadata": {
+            "name": format!("{name}-r{number}"),
+            "namespace": desired.namespace,
+            "labels": labels,
+            "annotations": annotations,
+            "ownerReferences": owner(desired),
+        },
+        "spec": {
+            "clusterRef": {"name": desired.name},
+            // The ID belongs to this member only; its name may be used again.
+            "memberID": found.member.id.to_string(),
+            "strategy": found.cause.strategy(),
+            "volume": found.volume,
+        },
+    })
+}

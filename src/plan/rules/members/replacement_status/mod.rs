@@ -1,0 +1,142 @@
+//! Decides which EtcdMemberReplacement is carried out, and sets the status of each.
+//!
+//! Pending → Running → Complete or Failed. On the change to Running the resolved member, ID, order and volume are
+//! recorded. Or Pending → Rejected, with the calculation of quorum, and nothing was changed. A running one may have to wait
+//! again; then it is never Rejected, but Failed. A pending one stays with the member that it has meant first, and is Complete when
+//! that member has left.
+//!
+//! At most one replacement runs. The operator's own repairs come before the users' replacements, and before changes of
+//! the number of members. The steps of a running replacement are in `replacement`.
+
+mod assessment;
+mod messages;
+mod preflight;
+mod progress;
+
+use jiff::Timestamp;
+use quorate_api::reason::Reason;
+use quorate_api::replacement::{EtcdMemberReplacementStatus, Phase, ReplacementVolume};
+
+use self::assessment::{Assessment, new_status};
+use self::messages::{Outcome, Rejection, Wait};
+use self::preflight::{consider, is_left_to_a_user};
+use self::progress::{new_member, progress, votes};
+use crate::actions::finding::Finding;
+use crate::actions::{Draft, Plan, StatusUpdate};
+use crate::cluster::Cluster;
+use crate::facts::diagnosis::{counts, is_urgent};
+use crate::facts::replacement::{How, Running, is_one_of_several, named};
+use crate::facts::roster::Roster;
+use crate::mode::Work;
+use crate::observed::replacement::Replacement;
+use crate::observed::{Inputs, Observed};
+
+/// Number of finished repairs that are kept.
+const KEPT: usize = 10;
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let inputs = cluster.inputs;
+    // Beside guests a replacement neither starts nor advances.
+    let roster = cluster.roster.as_ref().filter(|_| !cluster.permits(Work::Handover));
+    let deferred = cluster.defers(Work::Replacement);
+    let Inputs { desired, observed } = inputs;
+    let mut busy = observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running);
+    let mut replacements: Vec<&Replacement> =
+        observed.replacements.iter().filter(|replacement| !replacement.deleting).collect();
+    let urgent = |replacement: &Replacement| roster.is_some_and(|roster| is_urgent(roster, replacement));
+    replacements.sort_by_key(|replacement| (!urgent(replacement), !replacement.cause.is_repair()));
+    for replacement in replacements {
+        let assessment = match replacement.phase() {
+            Phase::Running if desired.deleting => {
+                Assessment::new(Phase::Failed, "Done", Rejection::ClusterDeleting(desired.name.clone()))
+            }
+            Phase::Running if waits_again(inputs, roster, replacement) => {
+                Assessment::pending(Wait::UrgentRepair)
+            }
+            Phase::Running if roster.is_some_and(|roster| is_one_of_several(roster)) => {
+                Assessment::pending(Wait::CommonCause)
+            }
+            Phase::Running => progress(inputs, roster, replacement, deferred),
+            Phase::Pending => Assessment {
+                member: roster
+                    .and_then(|roster| named(roster, replacement).ok())
+                    .map(|member| (member.name.clone(), member.id)),
+                ..consider(inputs, roster, replacement, busy, deferred)
+                    .unwrap_or_else(|why| Assessment::refused(replacement, &why))
+            },
+            Phase::Complete | Phase::Rejected | Phase::Failed => continue,
+        };
+        busy |= assessment.phase == Phase::Running;
+        let status = new_status(replacement, &assessment, observed.now);
+        if status != replacement.status {
+            plan.replacements.push(StatusUpdate {
+                name: replacement.name.clone(),
+                resource_version: replacement.resource_version.clone(),
+                status,
+                note: assessment.note(replacement),
+            });
+        }
+    }
+    forget(observed, plan);
+    if let Some(Running { name, object, .. }) =
+        Running::of(observed).filter(|_| cluster.permits(Work::Health))
+    {
+        let progress = object.status.message.as_deref().unwrap_or_default();
+        let message = format!("EtcdMemberReplacement {} for {name}: {progress}", object.name);
+        plan.report(Finding::waiting(Reason::Replacing, message));
+    }
+}
+
+/// Deletes finished repairs. The newest are kept for users, and all that count for `maxPerHour`.
+fn forget(observed: &Observed, plan: &mut Plan) {
+    let over = observed
+        .replacements
+        .iter()
+        .filter(|replacement| replacement.cause.is_repair() && replacement.phase().is_over());
+    let over: Vec<&Replacement> = over.filter(|replacement| !replacement.deleting).collect();
+    let old = over.len().saturating_sub(KEPT);
+    let old = over.into_iter().take(old).filter(|replacement| !counts(observed, replacement));
+    plan.forgotten.extend(old.map(|replacement| replacement.name.clone()));
+}
+
+/// Whether a running replacement must wait again, because another member needs an urgent repair. Either only a learner
+/// has joined so far; or the new member already votes, but an increase of `spec.replicas` has counted it as one of its
+/// own, so that another member would have to join first. It does not wait for a repair whose work it does itself.
+fn waits_again(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement) -> bool {
+    let Inputs { desired, observed } = inputs;
+    let (Some(roster), Some(running)) = (roster, Running::of(observed)) else { return false };
+    let waits = |other: &Replacement| {
+        let does_as_much = match running.how {
+            How::NewVolume => true,
+            How::SameVolume => other.spec.volume == ReplacementVolume::Keep,
+            How::AddFirst => false,
+        };
+        let can_start = named(roster, other).is_ok_and(|member| {
+            let is_covered = member.id == running.id && does_as_much;
+            !is_covered && !is_left_to_a_user(roster, other, member)
+        });
+        is_urgent(roster, other) && other.phase() == Phase::Pending && !other.deleting && can_start
+    };
+    let new = new_member(roster, &running);
+    let votes = votes(roster, &running, new.as_deref());
+    let begun = running.member(roster).is_none() || (votes && roster.voters.len() > desired.replicas);
+    !is_urgent(roster, replacement) && observed.replacements.iter().any(waits) && !begun
+}
+
+/// The status of a replacement whose EtcdCluster does not exist; `None` if it stays as it is. Kubernetes
+/// deletes repairs together with their EtcdCluster.
+pub fn without_cluster(replacement: &Replacement, now: Timestamp) -> Option<EtcdMemberReplacementStatus> {
+    let cluster = &replacement.spec.cluster_ref.name;
+    let assessment = match replacement.phase() {
+        // Git may create it before its cluster. A name could mean a member of any later cluster; an ID cannot.
+        Phase::Pending if replacement.spec.member_id.is_some() && !replacement.has_started() => {
+            Assessment::pending(Wait::Preflight(&Rejection::NoCluster(cluster.clone())))
+        }
+        Phase::Pending => Assessment::refused(replacement, &Rejection::NoCluster(cluster.clone())),
+        Phase::Running => Assessment::new(Phase::Failed, "Done", Outcome::ClusterDeleted(cluster)),
+        Phase::Complete | Phase::Rejected | Phase::Failed => return None,
+    };
+    (!replacement.deleting && !replacement.cause.is_repair())
+        .then(|| new_status(replacement, &assessment, now))
+        .filter(|status| *status != replacement.status)
+}

@@ -1,0 +1,176 @@
+//! Whether a pending replacement starts, waits or is rejected.
+
+use jiff::SignedDuration;
+use quorate_api::quantity::parse_bytes;
+use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
+use quorate_etcd::quorum::may_be_replaced;
+
+use super::assessment::{Assessment, Resolved, has_usable_volume};
+use super::messages::{Accepted, NoNode, Outcome, Rejection, Wait};
+use crate::facts::diagnosis;
+use crate::facts::diagnosis::is_superseded;
+use crate::facts::replacement::{NotNamed, is_another_bad, named};
+use crate::facts::roster::{Member, Roster};
+use crate::observed::replacement::{Replacement, ReplacementCause};
+use crate::observed::{Inputs, Observed};
+
+/// Space that a volume needs in addition to twice the database: for the log, and for a snapshot that is being received.
+const SPARE_BYTES: u64 = 512 * 1024 * 1024;
+/// A member that has not answered for this time is down, even if its Pod is ready.
+const CLEAR: SignedDuration = SignedDuration::from_secs(30);
+
+/// Whether a repair waits, because another member has bad data, too.
+pub(crate) fn is_left_to_a_user(roster: &Roster, replacement: &Replacement, member: &Member) -> bool {
+    let cause = replacement.cause;
+    cause.is_repair() && cause != ReplacementCause::Down && !member.healthy && is_another_bad(roster, member)
+}
+
+/// Decides whether a pending replacement starts now.
+pub(crate) fn consider(
+    inputs: Inputs,
+    roster: Option<&Roster>,
+    replacement: &Replacement,
+    busy: bool,
+    deferred: Option<&str>,
+) -> Result<Assessment, Rejection> {
+    let Inputs { desired, observed } = inputs;
+    if desired.deleting {
+        return Err(Rejection::ClusterDeleting(desired.name.clone()));
+    }
+    if let Some(until) = deferred {
+        return Ok(Assessment::pending(Wait::Deferred(until)));
+    }
+    let Some(roster) = roster.filter(|roster| roster.has_quorum() && roster.unknown_ids.is_empty()) else {
+        return Ok(Assessment::pending(Wait::NoQuorum { cluster: &desired.name }));
+    };
+    let member = match (named(roster, replacement), replacement.member_id()) {
+        (Err(NotNamed::NotAMember { .. }), Some(id)) => return Ok(already_gone(replacement, id, busy)),
+        (found, _) => found.map_err(Rejection::Member)?,
+    };
+    // The running replacement may wait for this member, and gives way only to an urgent repair of it.
+    if busy && is_superseded(inputs, member, replacement) {
+        return Err(no_longer_needed(member));
+    }
+    if busy {
+        return Ok(Assessment::pending(Wait::AnotherReplacement));
+    }
+    let settled = roster.voters.len() == desired.replicas && roster.learners.is_empty();
+    if !settled && !replacement.cause.is_repair() {
+        let (voters, learners) = (roster.voters.len(), roster.learners.len());
+        return Ok(Assessment::pending(Wait::Scaling { voters, wanted: desired.replicas, learners }));
+    }
+    if is_left_to_a_user(roster, replacement, member) {
+        return Ok(Assessment::pending(Wait::CommonCause));
+    }
+    if replacement.cause.is_repair() && !diagnosis::is_needed(inputs, member, replacement) {
+        return Err(no_longer_needed(member));
+    }
+    // If the member is healthy after all, the new one must join first.
+    if replacement.spec.strategy == ReplacementStrategy::Auto && is_late(observed, member) {
+        return Ok(Assessment::pending(Wait::Late(&member.name)));
+    }
+    // A repair waits where a user's replacement would be rejected with advice. Every replacement waits while a voter
+    // may only be late.
+    let waits = replacement.cause.is_repair() || roster.voters.iter().any(|voter| is_late(observed, voter));
+    let refused = |why: Rejection| {
+        if waits { Ok(Assessment::pending(Wait::Preflight(&why))) } else { Err(why) }
+    };
+    preflight(roster, replacement, member).or_else(refused)
+}
+
+/// A user's replacement ends only after the running one, which may be adding the successor. A repair ends at once, because the
+/// next repair would wait for it.
+fn already_gone(replacement: &Replacement, id: &str, busy: bool) -> Assessment {
+    if busy && !replacement.cause.is_repair() {
+        return Assessment::pending(Wait::AnotherReplacement);
+    }
+    let has_settings = replacement.spec.storage.is_some() || replacement.spec.placement.is_some();
+    Assessment::new(Phase::Complete, "Done", Outcome::Gone { id, has_settings })
+}
+
+fn no_longer_needed(member: &Member) -> Rejection {
+    // The member may be unhealthy for another reason than before, such as when its Pod has ended while its volume was being
+    // deleted.
+    let name = member.name.clone();
+    if member.healthy { Rejection::HealthyAgain(name) } else { Rejection::OtherCause(name) }
+}
+
+/// Whether a member has only just stopped answering, although its Pod is ready.
+fn is_late(observed: &Observed, member: &Member) -> bool {
+    let lately = member.unhealthy_since.is_none_or(|since| observed.now.duration_since(since) < CLEAR);
+    !member.healthy && lately && member.pod.is_some_and(|pod| pod.ready && !pod.deleting)
+}
+
+fn preflight(roster: &Roster, replacement: &Replacement, member: &Member) -> Result<Assessment, Rejection> {
+    let observed = roster.inputs.observed;
+    let name = &member.name;
+    let (strategy, mut volume) = resolve(replacement, member);
+    if replacement.cause.is_repair() && !has_usable_volume(roster.inputs, name) {
+        volume = ReplacementVolume::New;
+    }
+    let voters = roster.voters.len();
+    let joins_first = strategy == ReplacementStrategy::AddFirst;
+    let beside = may_be_replaced(name, member.healthy, roster.healthy(), voters, joins_first)
+        .map_err(Rejection::Quorum)?;
+    if volume == ReplacementVolume::Keep && !has_usable_volume(roster.inputs, name) {
+        return Err(Rejection::VolumeUnusable(name.clone()));
+    }
+    // An autoscaler may create a node when a Pod waits for one. Until then the old member must stay.
+    let no_node = match missing_node(observed, replacement) {
+        Some(no_node) if !joins_first => return Err(Rejection::NoNode(no_node)),
+        no_node => no_node,
+    };
+    storage(roster, replacement)?;
+    let why = replacement.why.as_deref();
+    let accepted = Accepted { name, why, strategy, volume, beside, others: voters - 1, no_node };
+    let mut assessment = Assessment::new(Phase::Running, "Preflight", accepted);
+    assessment.resolved = Some(Resolved { strategy, volume });
+    Ok(assessment)
+}
+
+/// The labels that the new member needs, if no node has them.
+fn missing_node(observed: &Observed, replacement: &Replacement) -> Option<NoNode> {
+    let placement =
+        replacement.spec.placement.clone().filter(|_| observed.placeless.contains(&replacement.name))?;
+    Some(NoNode(placement.node_selector))
+}
+
+/// Determines order and volume if the replacement does not set them.
+fn resolve(replacement: &Replacement, member: &Member) -> (ReplacementStrategy, ReplacementVolume) {
+    let spec = &replacement.spec;
+    let strategy = spec.strategy.resolve(member.healthy, spec.volume);
+    let can_be_kept = member.has_bad_data()
+        && spec.storage.is_none()
+        && spec.placement.is_none()
+        && strategy == ReplacementStrategy::RemoveFirst;
+    let volume = match spec.volume {
+        ReplacementVolume::Auto if can_be_kept => ReplacementVolume::Keep,
+        ReplacementVolume::Auto => ReplacementVolume::New,
+        given @ (ReplacementVolume::Keep | ReplacementVolume::New) => given,
+    };
+    (strategy, volume)
+}
+
+/// Checks that the storage class of the new volume exists, and that the data fit into it.
+fn storage(roster: &Roster, replacement: &Replacement) -> Result<(), Rejection> {
+    let Inputs { desired, observed } = roster.inputs;
+    let Some(storage) = &replacement.spec.storage else { return Ok(()) };
+    if let Some(class) =
+        storage.storage_class_name.as_ref().filter(|class| observed.missing_classes.contains(*class))
+    {
+        return Err(Rejection::ClassMissing(class.clone()));
+    }
+    let Some(size) = &storage.size else { return Ok(()) };
+    let bytes = parse_bytes(size).map_err(Rejection::InvalidSize)?;
+    // The same rule as for the EtcdCluster's own size. Otherwise the disk would be full before etcd refuses writes.
+    if bytes <= desired.quota_bytes {
+        return Err(Rejection::BelowQuota { size: size.clone(), quota: desired.quota() });
+    }
+    let largest =
+        roster.voters.iter().filter_map(|member| member.answer).map(|answer| answer.db_size_bytes).max();
+    let needed = u64::try_from(largest.unwrap_or_default()).unwrap_or_default() * 2 + SPARE_BYTES;
+    if bytes < needed {
+        return Err(Rejection::BelowData { size: size.clone(), needed });
+    }
+    Ok(())
+}

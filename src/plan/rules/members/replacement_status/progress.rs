@@ -1,0 +1,197 @@
+//! How far a running replacement has come.
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::consistency::RemovalCheckState;
+use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
+
+use super::assessment::{Assessment, has_usable_volume};
+use super::messages::{Outcome, Progress, Timeout};
+use crate::desired::duration_or;
+use crate::facts::replacement::{How, Running};
+use crate::facts::roster::Roster;
+use crate::facts::safety;
+use crate::facts::safety::{Disruption, Stays};
+use crate::observed::replacement::Replacement;
+use crate::observed::{Inputs, Observed};
+
+/// Used if `spec.timeLimit` is invalid.
+const TIME_LIMIT: SignedDuration = SignedDuration::from_hours(1);
+
+/// The progress of a running replacement.
+pub(crate) fn progress(
+    inputs: Inputs,
+    roster: Option<&Roster>,
+    replacement: &Replacement,
+    deferred: Option<&str>,
+) -> Assessment {
+    let observed = inputs.observed;
+    let step = replacement.status.step.clone().unwrap_or_default();
+    let (Some(roster), Some(running)) = (roster, Running::of(observed)) else {
+        let until = deferred.unwrap_or("the cluster has quorum");
+        return Assessment::new(Phase::Running, known_step(&step), Progress::Interrupted(until));
+    };
+    let new = new_member(roster, &running);
+    let mut assessment = at(roster, &running, new.as_deref());
+    assessment.new_member = new;
+    if let Some(volume) = failed_meanwhile(roster, &running).filter(|_| assessment.phase == Phase::Running) {
+        assessment.strategy = Some(ReplacementStrategy::RemoveFirst);
+        assessment.volume = Some(volume);
+        assessment.message = Progress::FailedMeanwhile(running.name).to_string();
+        return assessment;
+    }
+    let held = observed.pods.get(running.name).is_some_and(|pod| pod.is_overdue(observed.now));
+    if assessment.phase == Phase::Running
+        && running.how == How::SameVolume
+        && (held || !has_usable_volume(inputs, running.name))
+    {
+        assessment.volume = Some(ReplacementVolume::New);
+        let why = if held { Progress::VolumeHeld(running.name) } else { Progress::VolumeGone(running.name) };
+        assessment.message = why.to_string();
+    } else if assessment.phase == Phase::Running && overdue(observed, replacement) {
+        late(roster, &running, &mut assessment);
+    }
+    assessment
+}
+
+const STEPS: [&str; 6] = ["Preflight", "Stop", "RemoveOld", "AddLearner", "CatchUp", "Done"];
+
+/// If the member was to leave last, but has lost its data or its volume, it leaves first. Returns which volume the new
+/// member gets then.
+fn failed_meanwhile(roster: &Roster, replacement: &Running) -> Option<ReplacementVolume> {
+    let old = replacement
+        .member(roster)
+        .filter(|old| replacement.how == How::AddFirst && (old.is_down() || old.discarded))?;
+    if old.discarded || !has_usable_volume(roster.inputs, replacement.name) {
+        return Some(ReplacementVolume::New);
+    }
+    let asked = &replacement.object.spec;
+    let keeps = asked.storage.is_none() && asked.placement.is_none();
+    let bad = old.has_bad_data();
+    bad.then_some(if keeps { ReplacementVolume::Keep } else { ReplacementVolume::New })
+}
+
+fn known_step(name: &str) -> &'static str {
+    STEPS.into_iter().find(|step| *step == name).unwrap_or("Preflight")
+}
+
+pub(crate) fn new_member(roster: &Roster, replacement: &Running) -> Option<String> {
+    let observed = roster.inputs.observed;
+    if replacement.how == How::SameVolume {
+        return roster
+            .members()
+            .find(|member| member.name == replacement.name && member.id != replacement.id)
+            .map(|member| member.name.clone());
+    }
+    let made_for_it =
+        |volume: &crate::observed::member_volume::Volume| volume.replaces == Some(replacement.id);
+    let mut names =
+        observed.volumes.iter().filter(|(_, volume)| made_for_it(volume)).map(|(name, _)| name.clone());
+    names.find(|name| roster.member(name).is_some()).or_else(|| replacement.object.status.new_member.clone())
+}
+
+/// Whether the new member already votes. If the volume is used again, it has the name of the old one.
+pub(crate) fn votes(roster: &Roster, replacement: &Running, new: Option<&str>) -> bool {
+    new.is_some_and(|new| {
+        roster.voters.iter().any(|member| member.name == new && member.id != replacement.id)
+    })
+}
+
+fn at(roster: &Roster, replacement: &Running, new: Option<&str>) -> Assessment {
+    let Inputs { desired, observed } = roster.inputs;
+    let old = replacement.member(roster);
+    let votes = votes(roster, replacement, new);
+    let voters = roster.voters.len();
+    let whole = voters >= desired.replicas;
+    let name = replacement.name;
+    let running = |step, progress: Progress| Assessment::new(Phase::Running, step, progress);
+    // The number of voters is restored by `membership`, which waits until all voters are healthy. So the replacement
+    // ends here, because no other member can be replaced while it runs.
+    if old.is_none() && !votes && !whole && !voters.is_multiple_of(2) {
+        return Assessment::new(
+            Phase::Complete,
+            "Done",
+            Outcome::OthersJoin { name, wanted: desired.replicas },
+        );
+    }
+    if old.is_none() && (votes || whole) {
+        let outcome = match new.filter(|_| votes) {
+            None => Outcome::ScaledDown(name),
+            Some(new) if new == name => Outcome::SameVolume(name),
+            Some(new) => Outcome::Replaced { name, new },
+        };
+        return Assessment::new(Phase::Complete, "Done", outcome);
+    }
+    if let Some(old) = old.filter(|_| replacement.how != How::AddFirst || votes) {
+        // A new member that votes already is one voter more than the list will have.
+        let list = if replacement.how == How::AddFirst { voters - 1 } else { voters };
+        if let Err(why) = safety::allows(roster, Disruption::Leave { member: old, list }) {
+            return running("RemoveOld", Progress::Stays(name, why));
+        }
+        if replacement.how == How::SameVolume && observed.pods.contains_key(name) {
+            return running("Stop", Progress::Stopping(name));
+        }
+        return running("RemoveOld", Progress::Removing(name));
+    }
+    // The next copy of equal voters would probably differ, too.
+    if let Some(learner) = roster.learners.iter().find(|learner| learner.discarded)
+        && old.is_some()
+        && !roster.voters.iter().any(|voter| voter.discarded)
+    {
+        return Assessment::new(
+            Phase::Failed,
+            "Done",
+            Progress::CopyDiffers { learner: &learner.name, name },
+        );
+    }
+    if old.is_some() && observed.record.dispute.is_some() {
+        return running("CatchUp", Progress::Stays(name, Stays::DataDiffer));
+    }
+    if old.is_some() && observed.record.removal_state() == Some(RemovalCheckState::Waiting) {
+        return running("CatchUp", Progress::Stays(name, Stays::NotCompared));
+    }
+    let learner = new.and_then(|new| roster.learners.iter().find(|member| member.name == new));
+    let Some(learner) = learner else {
+        return running("AddLearner", Progress::Preparing(name));
+    };
+    if let Some(why) = learner.pod.and_then(|pod| pod.unschedulable.as_deref()) {
+        return running("CatchUp", Progress::Unschedulable { learner: &learner.name, why });
+    }
+    let newest = roster
+        .voters
+        .iter()
+        .filter_map(|member| Some(member.answer?.applied_index))
+        .max()
+        .unwrap_or_default();
+    let has = learner.answer.map_or(0, |answer| answer.applied_index);
+    let percent = has.saturating_mul(100).checked_div(newest).unwrap_or_default().min(100);
+    // In steps of ten, because each change is a write.
+    let rough = percent / 10 * 10;
+    let mut assessment = running("CatchUp", Progress::Copying { learner: &learner.name, percent: rough });
+    assessment.progress = Some(format!("{rough}%"));
+    assessment
+}
+
+fn overdue(observed: &Observed, replacement: &Replacement) -> bool {
+    let limit = duration_or(&replacement.spec.time_limit, TIME_LIMIT);
+    let begun: Option<Timestamp> = replacement.status.started_at.as_ref().and_then(|at| at.parse().ok());
+    // The time starts at the creation of the replacement at the earliest, even if the clock of an earlier operator was
+    // wrong.
+    begun.is_some_and(|begun| observed.now.duration_since(begun.max(replacement.created)) > limit)
+}
+
+/// After the time limit the replacement is undone while that is possible; otherwise it continues with another volume.
+fn late(roster: &Roster, replacement: &Running, assessment: &mut Assessment) {
+    let timeout = if replacement.member(roster).is_some() {
+        assessment.phase = Phase::Failed;
+        Timeout::Undone(replacement.name)
+    } else if replacement.how == How::SameVolume {
+        assessment.volume = Some(ReplacementVolume::New);
+        Timeout::Retried
+    } else {
+        // No other member could be replaced while this replacement runs.
+        assessment.phase = Phase::Failed;
+        Timeout::Abandoned(replacement.name)
+    };
+    let limit = &replacement.object.spec.time_limit;
+    assessment.message = Progress::TimedOut { limit, state: &assessment.message, timeout }.to_string();
+}

@@ -1,0 +1,140 @@
+//! Deletes Pods and volumes of members that have left the cluster, or have never completed joining.
+//!
+//! **Invariant (I-3):** a volume is deleted only while a linearizable member list has no member with its name or its
+//! ID; the list is read again directly before the deletion. In addition one of these must be true:
+//! - its member never voted, and the volume contains no other data, such as those from before a restore;
+//! - the spec has `onDelete: Delete`, and all members are healthy;
+//! - its member was replaced, the time of `spec.repair.keepOldData` is over, and all members are healthy.
+//!
+//! In the last two cases the voters' data must also be known to be equal (W-3).
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::consistency::RemovalCheckState;
+
+use crate::actions::deletion::{PodDeletion, VolumeDeletion};
+use crate::actions::retired::Retired;
+use crate::actions::{Draft, Ensure, Plan, Step, Unlisted};
+use crate::cluster::Cluster;
+use crate::desired::duration_or;
+use crate::facts::owned::{is_ours, owns};
+use crate::facts::replacement::{Running, is_asked_for, is_given_up};
+use crate::facts::roster::Roster;
+use crate::facts::scaling::Joiners;
+use crate::kind::ObjectKind;
+use crate::manifests::volume as volumes;
+use crate::observed::Inputs;
+use crate::observed::member_volume::{Volume, VolumeState};
+
+/// The data that were given up for a backup are kept at least this long.
+const WAY_BACK: SignedDuration = SignedDuration::from_hours(7 * 24);
+/// Used if `spec.repair.keepOldData` is invalid.
+const KEPT_FOR: SignedDuration = SignedDuration::from_hours(24);
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let Some(roster) = cluster.settled() else { return };
+    let Inputs { desired, observed } = roster.inputs;
+    let joiners = Joiners::of(roster);
+    let stays = |name: &String| {
+        roster.member(name).is_some()
+            || observed.record.members.contains_key(name)
+            || joiners.names.contains(name)
+            || observed
+                .volumes
+                .get(name)
+                .is_some_and(|volume| is_given_up(roster, volume) || is_asked_for(observed, volume))
+    };
+    let leftover_pods = observed.pods.iter().filter(|(name, _)| !stays(name));
+    for (name, pod) in leftover_pods {
+        if owns(desired, pod) && !pod.deleting {
+            // The budget counts it as missing, and so permits no eviction until it is gone.
+            plan.step.take_if(|step| {
+                pod.in_budget && !pod.ready && matches!(step, Step::Drain { .. } | Step::Restart(_))
+            });
+            plan.step.get_or_insert(Step::DeletePod(pod.precondition(name, PodDeletion::MemberLeft)));
+        }
+    }
+    for (name, volume) in
+        observed.volumes.iter().filter(|(name, volume)| !stays(name) && is_ours(desired, volume))
+    {
+        let listed = volume.identity.is_some_and(|(_, id)| roster.lists(id));
+        if !listed && !volume.deleting {
+            retire(roster, name, volume, plan);
+        }
+    }
+}
+
+fn retire(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) {
+    let Inputs { desired, observed } = roster.inputs;
+    // A wiped volume still contains the old data of its former member, and one that existed before its claim may
+    // contain any data. A learner from before a restore may have the only copy of the last writes.
+    let voted = volume.state != VolumeState::Joining
+        || volume.incarnation > 0
+        || (volume.started && is_of_former_cluster(roster.inputs, volume));
+    let kept = voted || !volume.is_known_to_be_ours();
+    let owned = volumes::is_owned(desired, volume);
+    let due = volume.delete_after.is_some_and(|at| at <= observed.now);
+    let goes = !kept || (due && is_whole(roster));
+    let retired = volume.state == VolumeState::Retired;
+    if kept && !(retired && volume.owned == owned) {
+        let known = volumes::VolumeRecord {
+            state: VolumeState::Retired,
+            intent: None,
+            // This time is set only once, so that a user can remove it to keep the volume.
+            delete_after: if retired {
+                volume.delete_after
+            } else {
+                delete_after(roster.inputs, volume, owned)
+            },
+            ..volumes::VolumeRecord::of(volume)
+        };
+        let manifest = volumes::record(desired, name, volume, &known);
+        plan.ensure.push(Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest });
+        plan.report(match known.delete_after {
+            Some(at) if at > observed.now => Retired::KeptUntil(name, at),
+            Some(_) => Retired::Deleted(name),
+            None if !voted => Retired::MayHoldOtherData(name),
+            None => Retired::Kept(name),
+        });
+    } else if let (true, None, Some(endpoint)) = (goes, observed.pods.get(name), roster.endpoint()) {
+        let why = if kept { VolumeDeletion::Expired } else { VolumeDeletion::NeverVoted };
+        plan.step.get_or_insert(Step::DeleteVolume(
+            volume.precondition(name, why),
+            Some(Unlisted {
+                via: endpoint.name.clone(),
+                peer_url: desired.peer_url(name),
+                id: volume.identity.map(|(_, id)| id),
+            }),
+        ));
+    }
+}
+
+fn is_of_former_cluster(inputs: Inputs, volume: &Volume) -> bool {
+    volume.identity.is_some_and(|(cluster, _)| Some(cluster) != inputs.observed.record.cluster_id)
+}
+
+/// When the volume of a member that has left is deleted; `None` if only a user may delete it.
+fn delete_after(inputs: Inputs, volume: &Volume, owned: bool) -> Option<Timestamp> {
+    let Inputs { desired, observed } = inputs;
+    let replaced = volume.identity.is_some_and(|(_, id)| {
+        observed.volumes.values().any(|other| other.replaces == Some(id))
+            || Running::of(observed).is_some_and(|replacement| replacement.id == id)
+    });
+    if is_of_former_cluster(inputs, volume) {
+        return observed.now.checked_add(WAY_BACK).ok().filter(|_| owned);
+    }
+    if observed.record.removal_state() == Some(RemovalCheckState::NotCompared) {
+        return None;
+    }
+    if !replaced {
+        return owned.then_some(observed.now);
+    }
+    observed.now.checked_add(duration_or(&desired.spec.repair.keep_old_data, KEPT_FOR)).ok()
+}
+
+/// Whether the old volume of a replaced member is no longer needed, because all voters exist, are healthy and have the same data.
+fn is_whole(roster: &Roster) -> bool {
+    let Inputs { desired, observed } = roster.inputs;
+    let are_equal =
+        observed.record.dispute.is_none() && !observed.is_not_compared && roster.has_equal_voters();
+    are_equal && roster.all_healthy() && roster.voters.len() >= desired.replicas
+}

@@ -1,0 +1,5 @@
+//! What belongs to the whole cluster.
+
+pub(super) mod aliases;
+pub(super) mod auth;
+pub(super) mod shared;

@@ -1,0 +1,43 @@
+//! The Secret with the CAs is owned by the members' volumes, too, so Kubernetes deletes it with the last of them. Clients that trust
+//! it go on working when a new EtcdCluster adopts the volumes.
+
+use quorate_api::cluster::OnDelete;
+use serde_json::{Value, json};
+
+use crate::actions::Ensure;
+use crate::facts::owned::is_usable;
+use crate::kind::ObjectKind;
+use crate::manifests::owner;
+use crate::observed::Inputs;
+
+/// Adds the owners that the Secret lacks.
+pub(crate) fn missing(Inputs { desired, observed }: Inputs) -> Option<Ensure> {
+    let owners = observed.credentials.owners.as_ref()?;
+    let is_kept = desired.spec.storage.on_delete == OnDelete::Retain && observed.record.cluster_id.is_some();
+    let has = |uid: &str| owners.references.iter().any(|owner| owner.uid == uid);
+    let volumes = observed.record.members.keys().filter_map(|name| observed.volumes.get_key_value(name));
+    let volumes = volumes
+        .filter(|(_, volume)| is_kept && is_usable(desired, volume) && volume.started && !has(&volume.uid));
+    let mut all: Vec<Value> = volumes
+        .map(|(name, volume)| json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "name": name, "uid": volume.uid}))
+        .collect();
+    if all.is_empty() && has(&desired.uid) {
+        return None;
+    }
+    all.extend(
+        owners.references.iter().filter(|owner| owner.kind != "EtcdCluster").map(|owner| json!(owner)),
+    );
+    all.extend(owner(desired).as_array().into_iter().flatten().cloned());
+    let metadata =
+        json!({"name": owners.secret, "resourceVersion": owners.resource_version, "ownerReferences": all});
+    Some(Ensure::Apply { kind: ObjectKind::Secret, manifest: json!({"metadata": metadata}) })
+}
+
+/// Whether Kubernetes may be about to delete the Secret, because only an earlier EtcdCluster and its volumes own it. A new cluster
+/// must not get certificates of a CA that is gone a moment later.
+pub(crate) fn may_be_collected(Inputs { desired, observed }: Inputs) -> bool {
+    let owners = observed.credentials.owners.as_ref().map_or(&[][..], |owners| &owners.references);
+    observed.record.cluster_id.is_none()
+        && !owners.is_empty()
+        && owners.iter().all(|owner| owner.uid != desired.uid)
+}

@@ -1,0 +1,150 @@
+//! The CAs and the certificates that they sign, or the problems of the user's own.
+
+use quorate_api::reason::Reason;
+use quorate_etcd::flags::PeerPorts;
+
+use super::ca_owners;
+use crate::actions::finding::Finding;
+use crate::actions::{Draft, Ensure, Plan};
+use crate::cluster::Cluster;
+use crate::facts::owned::owns;
+use crate::kind::ObjectKind;
+use crate::mode::Work;
+use crate::names;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::member_volume::holders;
+use crate::observed::{Inputs, Observed};
+use crate::tls::credentials::{LeafState, SecretProblem, SecretState, wanted};
+use crate::tls::rotation;
+
+/// Plans the certificates. The authorities are created once, before anything trusts them, and later replaced in stages;
+/// leaf certificates are renewed as often as needed. Returns the certificates that clients must trust.
+pub(super) fn certificates(cluster: &Cluster, plan: &mut Plan) -> Option<String> {
+    let inputs = cluster.inputs;
+    let Inputs { desired, observed } = inputs;
+    let secret = names::authority(&desired.name);
+    if observed.taken.contains_key(&(ObjectKind::Secret, secret.clone())) {
+        return None;
+    }
+    let gains_tls =
+        desired.gains_tls() && observed.pods.values().all(|pod| pod.peer_ports == PeerPorts::Single);
+    let of_another = |pod: &MemberPod| pod.owner_uid.is_some() && !owns(desired, pod);
+    match &observed.credentials.authority {
+        SecretState::Usable(_) if ca_owners::may_be_collected(inputs) => {
+            plan.ensure.extend(ca_owners::missing(inputs));
+            None
+        }
+        SecretState::Usable(authority) => {
+            leafs(inputs, plan);
+            let members = holders(desired, &observed.record, &observed.volumes);
+
+            let change = rotation::due(desired, &observed.credentials, &members)
+                .filter(|_| cluster.permits(Work::CaRotation));
+            plan.ensure.extend(change.map(Ensure::ChangeAuthority).or_else(|| ca_owners::missing(inputs)));
+            Some(authority.client.trust(authority.stage))
+        }
+        SecretState::Damaged(why) => {
+            plan.report(TlsProblem::UnusableCa { secret: &secret, why: &format!("cannot be used: {why}") });
+            None
+        }
+        SecretState::Missing
+            if observed.credentials.leafs.is_empty() && (observed.pods.is_empty() || gains_tls) =>
+        {
+            plan.ensure.push(Ensure::Authority);
+            leafs(inputs, plan);
+            None
+        }
+        // Pods of a deleted EtcdCluster of this name end later than its Secrets.
+        SecretState::Missing
+            if observed.credentials.leafs.is_empty() && observed.pods.values().all(of_another) =>
+        {
+            None
+        }
+        SecretState::Missing => {
+            let why = "is missing, although certificates signed by them exist";
+            plan.report(TlsProblem::UnusableCa { secret: &secret, why });
+            None
+        }
+    }
+}
+
+fn leafs(inputs: Inputs, plan: &mut Plan) {
+    let Inputs { desired, observed } = inputs;
+    for leaf in wanted(desired, &holders(desired, &observed.record, &observed.volumes)) {
+        if observed.taken.contains_key(&(ObjectKind::Secret, leaf.secret.clone())) {
+            continue;
+        }
+        match observed.credentials.leafs.get(&leaf.secret) {
+            Some(LeafState::Good(_) | LeafState::Unjudged) => {}
+            Some(LeafState::Renew(_)) | None => plan.ensure.push(Ensure::Leaf(leaf)),
+        }
+    }
+}
+
+/// Makes kubelets update the certificates in Pods at once, which they otherwise do within two minutes. A Pod that was
+/// created after its certificates has mounted them already.
+pub(crate) fn refresh_in_pods(cluster: &Cluster, plan: &mut Draft) {
+    let Inputs { desired, observed } = cluster.inputs;
+    for name in &holders(desired, &observed.record, &observed.volumes) {
+        let (Some(stored), Some(pod)) = (observed.credentials.stored.get(name), observed.pods.get(name))
+        else {
+            continue;
+        };
+        let ours = owns(desired, pod) && !pod.deleting;
+        let annotated = pod.certificates.as_ref() == Some(&stored.version);
+        let older = pod.created.is_some_and(|created| created < stored.issued);
+        if ours && !annotated && older {
+            plan.ensure.push(Ensure::Annotate {
+                pod: name.clone(),
+                uid: pod.uid.clone(),
+                annotation: names::CERTIFICATES,
+                value: stored.version.clone(),
+            });
+        }
+    }
+}
+
+/// Reports a problem of the user's own Secrets. The operator never writes them, so only the user can solve it.
+pub(super) fn secret_problem<'a>(observed: &Observed, problem: &'a SecretProblem) -> TlsProblem<'a> {
+    match problem.ends {
+        None => TlsProblem::Unusable(problem),
+        Some(end) if end <= observed.credentials.looked_at => TlsProblem::Expired(problem),
+        Some(_) => TlsProblem::Expiring(problem),
+    }
+}
+
+/// Reports running members that do not trust the authority of the user's new certificates.
+pub(super) fn unknown_authority(inputs: Inputs<'_>) -> Option<TlsProblem<'_>> {
+    let Inputs { desired, observed } = inputs;
+    let members: Vec<&str> = observed.credentials.refused_by.iter().map(String::as_str).collect();
+    (!members.is_empty()).then_some(TlsProblem::UnknownAuthority { namespace: &desired.namespace, members })
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TlsProblem<'a> {
+    #[error(
+        "The Secret {secret} with the cluster's certificate authorities {why}. Members keep their certificates, but none is created or renewed. Restore the Secret from a backup."
+    )]
+    UnusableCa { secret: &'a str, why: &'a str },
+    #[error("The Secret {secret} of spec.tls.secrets cannot be used: {what}. Existing connections stay, but new ones are refused as soon as the Pods have the changed Secret, within two minutes. Correct the Secret. The operator checks it again within a minute.", secret = .0.secret, what = .0.what)]
+    Unusable(&'a SecretProblem),
+    #[error("The certificate in the Secret {secret} of spec.tls.secrets has expired: {what}. Connections with it are refused. Renew it; members need no restart.", secret = .0.secret, what = .0.what)]
+    Expired(&'a SecretProblem),
+    #[error("The certificate in the Secret {secret} of spec.tls.secrets expires soon: {what}. Renew it; members need no restart.", secret = .0.secret, what = .0.what)]
+    Expiring(&'a SecretProblem),
+    #[error("The certificates in spec.tls.secrets are signed by a new CA, which is unknown to {}: etcd reads ca.crt only when it starts. Restart the members together; their data stay: kubectl -n {namespace} delete pod {}.", .members.join(", "), .members.join(" "))]
+    UnknownAuthority { namespace: &'a str, members: Vec<&'a str> },
+}
+
+impl From<TlsProblem<'_>> for Finding {
+    fn from(problem: TlsProblem) -> Self {
+        match problem {
+            TlsProblem::UnusableCa { .. } | TlsProblem::Unusable(_) => {
+                Self::stalled(Reason::SecretDamaged, problem)
+            }
+            TlsProblem::Expired(_) => Self::stalled(Reason::CertificateExpired, problem),
+            TlsProblem::Expiring(_) => Self::waiting(Reason::CertificateExpiring, problem),
+            TlsProblem::UnknownAuthority { .. } => Self::stalled(Reason::CertificateRefused, problem),
+        }
+    }
+}

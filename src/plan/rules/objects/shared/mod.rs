@@ -1,0 +1,32 @@
+//! The objects that all members share: certificates, Services, PodDisruptionBudget and ConfigMap.
+
+mod ca_owners;
+pub(crate) mod certificates;
+
+use self::certificates::{certificates, secret_problem, unknown_authority};
+use crate::actions::Draft;
+use crate::cluster::Cluster;
+use crate::facts::budget;
+use crate::manifests::network;
+use crate::observed::Inputs;
+use crate::steps::objects::{taken_names, want};
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
+    let Inputs { desired, observed } = inputs;
+    let trust = if desired.secrets().is_some() {
+        plan.report_all(
+            observed.credentials.problems.iter().map(|problem| secret_problem(observed, problem)),
+        );
+        plan.report_all(unknown_authority(inputs));
+        observed.credentials.trust.clone()
+    } else if desired.tls() {
+        certificates(cluster, plan)
+    } else {
+        None
+    };
+    plan.findings.extend(taken_names(inputs));
+    for (kind, manifest) in network::all(inputs, &budget::wanted(inputs, roster), trust.as_deref()) {
+        want(observed, kind, manifest, plan);
+    }
+}

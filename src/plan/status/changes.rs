@@ -1,0 +1,59 @@
+//! Whether a new status is worth a write.
+
+use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
+
+/// Whether the status has changed. Numbers that always change count only if they have changed by more than a tenth, so
+/// that a healthy cluster causes no writes.
+pub fn differs(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
+    let still = |status: &EtcdClusterStatus| {
+        let mut status = status.clone();
+        (status.revision, status.db) = (None, None);
+        for member in &mut status.members {
+            (member.db_size, member.raft_index) = (None, None);
+        }
+        status
+    };
+    still(before) != still(after)
+        || moved(before.revision, after.revision, 0)
+        || before.members.iter().zip(&after.members).any(|(before, after)| {
+            // The index also rises without a write of a client.
+            moved(before.raft_index, after.raft_index, 100) || moved(before.db_size, after.db_size, 0)
+        })
+}
+
+/// Whether the two differ only in what they say about the members' answers, and not in what was decided or is read from Kubernetes.
+pub fn only_reports(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
+    let decided = |status: &EtcdClusterStatus| {
+        let recorded = |member: &MemberStatus| MemberStatus {
+            name: member.name.clone(),
+            member_id: member.member_id.clone(),
+            joining: member.joining,
+            unverified: member.unverified,
+            last_defragmentation: member.last_defragmentation.clone(),
+            ..MemberStatus::default()
+        };
+        EtcdClusterStatus {
+            ready: None,
+            summary: None,
+            reason: None,
+            ready_replicas: 0,
+            leader: None,
+            raft_term: None,
+            revision: None,
+            db: None,
+            alarms: Vec::new(),
+            members: status.members.iter().map(recorded).collect(),
+            conditions: Vec::new(),
+            ..status.clone()
+        }
+    };
+    decided(before) == decided(after)
+}
+
+/// Whether a number has changed by more than a tenth of itself, and of `least`.
+fn moved(before: Option<i64>, after: Option<i64>, least: u64) -> bool {
+    match (before, after) {
+        (Some(before), Some(after)) => before.abs_diff(after) * 10 > before.unsigned_abs().max(least),
+        (before, after) => before != after,
+    }
+}

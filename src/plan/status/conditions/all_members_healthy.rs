@@ -1,0 +1,80 @@
+//! The condition AllMembersHealthy.
+
+use quorate_api::condition::{ALL_MEMBERS_HEALTHY, Statement};
+use quorate_api::reason::Reason;
+use quorate_api::repair::Repair;
+use quorate_api::replacement::Phase;
+
+use crate::facts::replacement::Running;
+use crate::observed::Observed;
+use crate::observed::member_volume::Intent;
+use crate::status::summary::{BesideGuests, Summary, citing, statement_of};
+
+pub(crate) fn all_members(summary: &Summary) -> Statement {
+    if let Some(BesideGuests { stage, healthy, voters, count }) = summary.beside_guests() {
+        let holds = healthy == voters && voters > 0;
+        return statement_of(
+            ALL_MEMBERS_HEALTHY,
+            holds,
+            if holds { Reason::Healthy } else { stage.reason },
+            count,
+        );
+    }
+    if let Some(stopped) = &summary.stopped {
+        return citing(ALL_MEMBERS_HEALTHY, false, stopped);
+    }
+    let desired = summary.inputs.desired;
+    let (healthy, wanted) = (summary.healthy.len(), summary.names.len().max(desired.replicas));
+    if healthy == wanted && summary.voters == desired.replicas {
+        if let Some((reason, message)) = in_progress(summary.inputs.observed) {
+            return statement_of(ALL_MEMBERS_HEALTHY, false, reason, message);
+        }
+        let cramped = summary.first_of(&[Reason::DefragmentationFailed]);
+        let mut sentences = vec![format!("All {wanted} members are healthy.")];
+        sentences.extend(cramped.map(|finding| finding.message.clone()));
+        return statement_of(ALL_MEMBERS_HEALTHY, true, Reason::Healthy, sentences.join(" "));
+    }
+    if healthy == summary.voters && summary.voters != desired.replicas && healthy > 0 {
+        return statement_of(ALL_MEMBERS_HEALTHY, false, Reason::Scaling, summary.scaling());
+    }
+    let of = |reason: Reason| summary.first_of(&[reason]);
+    if let Some(replacing) = of(Reason::Replacing).filter(|_| summary.stalled().is_none()) {
+        let rest =
+            of(Reason::MembershipRefused).map(|refused| format!(" {}", refused.message)).unwrap_or_default();
+        return statement_of(
+            ALL_MEMBERS_HEALTHY,
+            false,
+            Reason::Replacing,
+            format!("{}{rest}", replacing.message),
+        );
+    }
+    let worst = summary.findings.iter().find(|finding| finding.member.is_some());
+    let reason = worst.map_or(Reason::MemberDown, |finding| finding.reason);
+    statement_of(
+        ALL_MEMBERS_HEALTHY,
+        false,
+        reason,
+        format!("{healthy} of {wanted} members are healthy. {}", summary.trouble()),
+    )
+}
+
+/// Why the members are not all healthy although all of them answer, as one with wrong data does until it is removed.
+pub(crate) fn in_progress(observed: &Observed) -> Option<(Reason, String)> {
+    if let Some(Running { object, name, .. }) = Running::of(observed) {
+        let message = format!("EtcdMemberReplacement {} for {name} is running.", object.name);
+        return Some((Reason::Replacing, message));
+    }
+    let mut pending =
+        observed.replacements.iter().filter(|one| one.phase() == Phase::Pending && !one.deleting);
+    if let Some(Repair { member, message, .. }) = pending.find_map(|one| one.repair.as_ref()) {
+        return Some((Reason::Replacing, format!("{member} waits for its repair: {message}.")));
+    }
+    let is_suspect = |name: &&String| {
+        observed.volumes.get(*name).is_some_and(|volume| matches!(volume.intent, Some(Intent::Compare(_))))
+    };
+    let name = observed.record.members.keys().find(is_suspect)?;
+    let message = format!(
+        "etcd has reported that the data of {name} differ from another member's. It serves no client until a comparison has shown whose are right."
+    );
+    Some((Reason::Recovering, message))
+}

@@ -1,0 +1,55 @@
+//! The condition CertificatesValid.
+
+use quorate_api::condition::{CERTIFICATES_VALID, Statement};
+use quorate_api::reason::Reason;
+
+use crate::observed::Inputs;
+use crate::status::summary::{Summary, citing, statement_of};
+use crate::tls::credentials::{LeafState, RotationStage, SecretState};
+
+pub(crate) fn certificates(summary: &Summary) -> Option<Statement> {
+    let Inputs { desired, observed } = summary.inputs;
+    if !desired.tls() {
+        return None;
+    }
+    let bad = [
+        Reason::SecretDamaged,
+        Reason::CertificateRefused,
+        Reason::CertificateExpired,
+        Reason::CertificateExpiring,
+    ];
+    if let Some(found) = summary.first_of(&bad) {
+        return Some(citing(CERTIFICATES_VALID, false, found));
+    }
+    let before = &desired.spec.tls.rotation.renew_before;
+    if desired.secrets().is_some() {
+        let mut message = format!("The certificates of spec.tls.secrets are valid for more than {before}.");
+        for hint in &observed.credentials.hints {
+            message = format!("{message} {hint}");
+        }
+        return Some(statement_of(CERTIFICATES_VALID, true, Reason::Healthy, message));
+    }
+    let good = observed.credentials.leafs.values().filter(|leaf| matches!(leaf, LeafState::Good(_))).count();
+    let wanted = summary.names.len() + 2;
+    if good < wanted {
+        let message = format!(
+            "{good} of {wanted} certificates are valid for more than {before}; the others are being created."
+        );
+        return Some(statement_of(CERTIFICATES_VALID, false, Reason::CertificateExpiring, message));
+    }
+    let SecretState::Usable(authority) = &observed.credentials.authority else { return None };
+    let (reason, message) = match authority.stage {
+        RotationStage::Settled => {
+            (Reason::Healthy, format!("All {good} certificates are valid for more than {before}."))
+        }
+        RotationStage::Overlap(since) => (
+            Reason::AuthorityRotating,
+            format!("The certificate authorities were replaced at {since}, and the new ones have signed all certificates. The old ones stay trusted for {before} after that, and until every member serves its new certificate."),
+        ),
+        RotationStage::Retiring => (
+            Reason::AuthorityRotating,
+            "The old certificate authorities are being retired. Members that still trust them are restarted one at a time, while all members are healthy.".to_owned(),
+        ),
+    };
+    Some(statement_of(CERTIFICATES_VALID, true, reason, message))
+}

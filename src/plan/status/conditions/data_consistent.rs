@@ -1,0 +1,66 @@
+//! The condition DataConsistent. Only a comparison that has found all voters equal makes it true (W-5).
+
+use quorate_api::cluster::EtcdClusterStatus;
+use quorate_api::condition::{DATA_CONSISTENT, Statement};
+use quorate_api::consistency::RemovalCheckState;
+use quorate_api::reason::Reason;
+
+use crate::facts::witnesses::messages::{Disputed, removal_waits};
+use crate::observed::Inputs;
+
+pub(crate) fn statement(before: &EtcdClusterStatus, inputs: Inputs) -> Option<Statement> {
+    let Inputs { desired, observed } = inputs;
+    let record = &observed.record;
+    let of = |reason, message| {
+        Some(Statement { type_: DATA_CONSISTENT, status: reason == Reason::Healthy, reason, message })
+    };
+    if let Some(dispute) = &record.dispute {
+        return of(Reason::DataDiffer, Disputed { inputs, dispute }.to_string());
+    }
+    if record.members.len() < 2 {
+        return None;
+    }
+    // A paused cluster gets no record.
+    if observed.data_differ() {
+        let (subject, cluster) = (observed.compared_by, &desired.name);
+        return of(
+            Reason::DataDiffer,
+            format!(
+                "The members' {subject} differ. See how with `kubectl quorate diff {cluster} --members`."
+            ),
+        );
+    }
+    if let Some(error) = observed.comparison_error.as_ref().filter(|_| observed.is_not_compared) {
+        return of(
+            Reason::DataNotCompared,
+            format!(
+                "The members' data could not be compared: {error}. The operator tries again, and until it succeeds damage is not detected and no old data expire. Check the members' load and the network between them and the operator."
+            ),
+        );
+    }
+    // Results are kept in memory only, so the last report holds until there is a new one.
+    let last = before.conditions.iter().find(|condition| condition.type_ == DATA_CONSISTENT);
+    let last_was =
+        |reason: Reason| last.filter(|last| observed.hashes.is_none() && last.reason == reason.to_string());
+    if let Some(last) = last_was(Reason::DataNotCompared) {
+        return of(Reason::DataNotCompared, last.message.clone());
+    }
+    if record.removal_state() == Some(RemovalCheckState::Waiting) {
+        return of(Reason::ComparingData, removal_waits().message);
+    }
+    let unverified = record.members.iter().filter(|(_, id)| record.unverified.contains(id));
+    let unverified: Vec<&str> = unverified.map(|(name, _)| name.as_str()).collect();
+    if !unverified.is_empty() {
+        let names = unverified.join(", ");
+        return of(
+            Reason::ComparingData,
+            format!(
+                "The data of {names} are not verified yet. They are compared with the others' while all voters serve, and restarts wait for that."
+            ),
+        );
+    }
+    if observed.are_equal(record.members.values().copied()) || last_was(Reason::Healthy).is_some() {
+        return of(Reason::Healthy, "The last comparison has found the same data on all members.".to_owned());
+    }
+    of(Reason::ComparingData, "The members' data have not been compared yet.".to_owned())
+}

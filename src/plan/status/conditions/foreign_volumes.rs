@@ -1,0 +1,68 @@
+//! The condition ForeignVolumes.
+
+use quorate_api::condition::{FOREIGN_VOLUMES, STALLED, Statement};
+use quorate_api::reason::Reason;
+
+use crate::facts::existing_volumes::question;
+use crate::observed::Inputs;
+use crate::observed::member_volume::Volume;
+use crate::status::summary::statement_of;
+
+pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
+    let Inputs { desired, observed } = inputs;
+    if let Some(question) = question(inputs).filter(|_| observed.record.bootstrap.is_none()) {
+        return Some(statement_of(FOREIGN_VOLUMES, true, question.reason, question.message));
+    }
+    let of_ours = |volume: &&Volume| volume.cluster_uid.as_deref() == Some(desired.uid.as_str());
+    let foreign = || observed.volumes.iter().filter(|(_, volume)| !of_ours(volume));
+    let members = observed.record.member_names(&desired.name);
+    // Adopted volumes are recorded before they get this cluster's label.
+    let earlier: Vec<String> = foreign()
+        .filter(|(name, _)| !observed.record.members.contains_key(*name))
+        .filter_map(|(name, volume)| Some(format!("{name} (of {})", volume.cluster_uid.as_ref()?)))
+        .collect();
+    let unowned: Vec<&str> =
+        foreign().filter(|(_, volume)| volume.cluster_uid.is_none()).map(|(name, _)| name.as_str()).collect();
+    // Claims of this cluster that Kubernetes has bound to a volume with data. Their members were given new volumes.
+    let not_empty: Vec<&str> = observed
+        .volumes
+        .iter()
+        .filter(|(name, volume)| {
+            of_ours(volume) && volume.bound && !volume.is_known_to_be_ours() && !members.contains(name)
+        })
+        .map(|(name, _)| name.as_str())
+        .collect();
+    let mut sentences = Vec::new();
+    if !not_empty.is_empty() {
+        sentences.push(format!("The PersistentVolumeClaims {} are bound to volumes that were not empty, so no member uses them. Check the data on them, and delete the claims if you do not need it.", not_empty.join(", ")));
+    }
+    if !earlier.is_empty() {
+        let name = &desired.name;
+        let keep = if desired.begins_empty {
+            "Delete them if you do not need the data."
+        } else {
+            "To keep them unused, set spec.storage.existingVolumes to Ignore. Or delete them."
+        };
+        sentences.push(format!("Volumes of an earlier EtcdCluster {name} exist: {}. No member uses them. To use their data, delete this EtcdCluster and recreate it with the annotation quorate.dev/adopt: <their UID>. {keep}", earlier.join(", ")));
+    }
+    if !unowned.is_empty() {
+        sentences.push(format!("PersistentVolumeClaims that Quorate has not created have names of members: {}. They stay as they are, and new members get other names.", unowned.join(", ")));
+    }
+    (!sentences.is_empty())
+        .then(|| statement_of(FOREIGN_VOLUMES, true, Reason::ForeignVolume, sentences.join(" ")))
+}
+
+/// Reports a cluster that an earlier release has started empty beside the volumes of another one. Only the user knows whether that
+/// was intended.
+pub(crate) fn undecided(inputs: Inputs) -> Option<Statement> {
+    let Inputs { desired, observed } = inputs;
+    let beside = observed.record.bootstrap.iter().flat_map(|bootstrap| &bootstrap.beside);
+    let mut kept = beside.filter(|name| observed.volumes.contains_key(*name));
+    (!desired.begins_empty && kept.next().is_some()).then(|| foreign_volumes(inputs))?.map(|found| {
+        Statement {
+            message: format!("This cluster has started empty. {}", found.message),
+            type_: STALLED,
+            ..found
+        }
+    })
+}

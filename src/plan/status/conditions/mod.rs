@@ -1,0 +1,61 @@
+//! The conditions of an EtcdCluster. Each has one file, and is a function of the mode, the observation and the findings.
+
+mod all_members_healthy;
+mod certificates_valid;
+mod data_consistent;
+mod foreign_volumes;
+mod progress;
+mod quorum_safe;
+mod ready;
+mod up_to_date;
+
+use jiff::Timestamp;
+use quorate_api::cluster::EtcdClusterStatus;
+use quorate_api::condition;
+use quorate_api::condition::{DATA_CONSISTENT, HANDOVER, PAUSED, READY, RECONCILING, STALLED, Statement};
+use quorate_api::reason::Reason;
+
+use self::all_members_healthy::all_members;
+use self::certificates_valid::certificates;
+use self::foreign_volumes::foreign_volumes;
+use self::progress::{progress, standstill};
+use self::quorum_safe::quorum_safe;
+use self::ready::ready;
+use self::up_to_date::up_to_date;
+use super::summary::{Summary, citing};
+
+pub(super) fn statements(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Vec<Statement> {
+    let (ready, members) = (ready(before, summary, now), all_members(summary));
+    let progress = standstill(summary).or_else(|| progress(before, summary, &ready, &members, now));
+    let all = [
+        // A cluster that is stopped on purpose is neither ready nor in trouble, and kstatus waits for a `Ready` that is False.
+        Some(ready).filter(|_| summary.at_rest().is_none()),
+        Some(members),
+        Some(up_to_date(summary)),
+        Some(quorum_safe(summary)),
+        // Members are not compared with each other beside guests.
+        data_consistent::statement(before, summary.inputs).filter(|_| summary.beside_guests().is_none()),
+        certificates(summary),
+        foreign_volumes(summary.inputs),
+        summary.handover_stage().map(|stage| citing(HANDOVER, true, stage)),
+        progress,
+    ];
+    all.into_iter().flatten().collect()
+}
+
+/// Sets the summary, and the reason at its beginning.
+pub(crate) fn set_summary(status: &mut EtcdClusterStatus, statements: &[Statement]) {
+    let (reason, summary) = condition::headline(worst(statements));
+    (status.reason, status.summary) = (Some(reason), Some(summary));
+}
+
+/// The most serious statement, if there is a problem.
+pub(crate) fn worst(statements: &[Statement]) -> Option<&Statement> {
+    let of = |type_: &str| statements.iter().find(|statement| statement.type_ == type_);
+    of(PAUSED)
+        .or_else(|| of(STALLED))
+        .or_else(|| of(READY).filter(|ready| !ready.status))
+        .or_else(|| of(RECONCILING))
+        .or_else(|| of(DATA_CONSISTENT).filter(|data| !data.status && data.reason != Reason::ComparingData))
+        .or_else(|| of(HANDOVER))
+}

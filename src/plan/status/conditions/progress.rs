@@ -1,0 +1,82 @@
+//! The conditions Paused, Stalled and Reconciling. At most one of them exists, and only while it is true (kstatus).
+
+use jiff::Timestamp;
+use quorate_api::cluster::EtcdClusterStatus;
+use quorate_api::condition::{PAUSED, RECONCILING, STALLED, Statement};
+use quorate_api::reason::Reason;
+
+use super::foreign_volumes::undecided;
+use crate::observed::Inputs;
+use crate::status::summary::{BesideGuests, Summary, citing, statement_of};
+
+/// Reports what needs a user's action.
+pub(crate) fn standstill(summary: &Summary) -> Option<Statement> {
+    let desired = summary.inputs.desired;
+    if desired.spec.paused {
+        return Some(statement_of(
+            PAUSED,
+            true,
+            Reason::PausedByUser,
+            "spec.paused is true: the operator changes nothing. Set it to false to continue.".to_owned(),
+        ));
+    }
+    if let Some(finding) = summary.stalled() {
+        return Some(citing(STALLED, true, finding));
+    }
+    undecided(summary.inputs)
+}
+
+/// Reports what the operator is doing, and whether it has taken too long; or that the members are stopped.
+pub(super) fn progress(
+    before: &EtcdClusterStatus,
+    summary: &Summary,
+    ready: &Statement,
+    members: &Statement,
+    now: Timestamp,
+) -> Option<Statement> {
+    let Inputs { desired, observed } = summary.inputs;
+    if summary.stopped.is_some() && observed.pods.is_empty() && summary.refused().is_none() {
+        return summary.at_rest().map(|stopped| citing(PAUSED, true, stopped));
+    }
+    let (work, restarts_members) = work(summary, ready, members)?;
+    let of = |type_: &str| before.conditions.iter().find(|condition| condition.type_ == type_);
+    let was_overdue =
+        of(STALLED).is_some_and(|stalled| stalled.reason == Reason::ProgressDeadlineExceeded.to_string());
+    // Each new Pod is progress.
+    let created = observed.pods.values().filter_map(|pod| pod.created).max().filter(|_| restarts_members);
+    let since = of(RECONCILING)
+        .map(|condition| condition.last_transition_time.0)
+        .map(|since| created.map_or(since, |at| since.max(at)));
+    if was_overdue
+        || since.is_some_and(|since| now.duration_since(since).unsigned_abs() > desired.progress_deadline)
+    {
+        let message =
+            format!("No progress for more than {}. {}", desired.spec.progress_deadline, work.message);
+        return Some(statement_of(STALLED, true, Reason::ProgressDeadlineExceeded, message));
+    }
+    Some(Statement { type_: RECONCILING, status: true, ..work })
+}
+
+/// What the operator works on, and whether Pods are created for that on purpose.
+fn work(summary: &Summary, ready: &Statement, members: &Statement) -> Option<(Statement, bool)> {
+    let of = |finding| citing(RECONCILING, true, finding);
+    if let Some(BesideGuests { stage, .. }) = summary.beside_guests() {
+        let trouble = summary.findings.iter().find(|finding| {
+            finding.member.is_some() && finding.reason != Reason::Recovering
+                || matches!(finding.reason, Reason::ReconcileError | Reason::MembershipRefused)
+        });
+        return trouble
+            .or(Some(stage).filter(|stage| stage.reason == Reason::HandingOver))
+            .map(|cause| (of(cause), true));
+    }
+    let operations: [&[Reason]; 4] = [
+        &[Reason::DataDiffer, Reason::ComparingData],
+        &[Reason::BackupRunning],
+        &[Reason::RollingOut, Reason::Hibernating],
+        &[Reason::VolumeGrowing, Reason::Defragmenting],
+    ];
+    let operation = operations.into_iter().find_map(|reasons| summary.first_of(reasons));
+    let problem = || [ready, members].into_iter().find(|condition| !condition.status).cloned();
+    let work = summary.refused().map(of).or_else(problem).or_else(|| operation.map(of))?;
+    Some((work, operation.is_some()))
+}

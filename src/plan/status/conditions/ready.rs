@@ -1,0 +1,157 @@
+//! The condition Ready: whether clients can write.
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::cluster::{EtcdClusterStatus, ExistingVolumes};
+use quorate_api::condition::{READY, Statement};
+use quorate_api::reason::Reason;
+use quorate_etcd::quorum::quorum;
+
+use crate::actions::finding::Finding;
+use crate::observed::Inputs;
+use crate::status::summary::{BesideGuests, Summary, citing, statement_of};
+
+/// Members that wake up or were adopted have lost no quorum while they start, for at most so long.
+const STARTING: SignedDuration = SignedDuration::from_mins(2);
+
+/// Reports members that start on their kept volumes, unless something is known to be wrong with them.
+fn starting(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Option<Statement> {
+    let desired = summary.inputs.desired;
+    let message = "The members start on their kept volumes, as soon as their former Pods have ended.";
+    let starts = match before.conditions.iter().find(|condition| condition.type_ == READY) {
+        None => desired.adopt.is_some() || before.reason == Some(Reason::Hibernated.to_string()),
+        // The user has answered the question about the volumes.
+        Some(ready) if ready.reason == Reason::ForeignVolume.to_string() => {
+            desired.adopt.is_some() || desired.spec.storage.existing_volumes == ExistingVolumes::Adopt
+        }
+        Some(ready) => {
+            was_starting(before, &ready.reason) && now.duration_since(ready.last_transition_time.0) < STARTING
+        }
+    };
+    let usual = [Reason::Recovering, Reason::MemberDown, Reason::Deleting, Reason::NameTaken];
+    let is_usual = |finding: &Finding| match finding.member {
+        Some(_) => usual.contains(&finding.reason),
+        None => finding.reason != Reason::ReconcileError,
+    };
+    let all_is_usual = summary.stalled().is_none() && summary.findings.iter().all(is_usual);
+    (starts && all_is_usual).then(|| statement_of(READY, false, Reason::Recovering, message.to_owned()))
+}
+
+/// Whether [`starting`] made the `Ready` condition of this status. [`ready`] gives the reason Recovering, too, but only while a
+/// member is healthy, or during the first start, when no member counts as unhealthy yet.
+fn was_starting(status: &EtcdClusterStatus, reason_of_ready: &str) -> bool {
+    reason_of_ready == Reason::Recovering.to_string()
+        && status.ready_replicas == 0
+        && status.members.iter().any(|member| member.unhealthy_since.is_some())
+}
+
+pub(super) fn ready(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Statement {
+    if let Some(outage) = outage(before, summary, now) {
+        return outage;
+    }
+    if let Some(alarm) = summary.first_of(&[Reason::NoSpaceAlarm, Reason::CorruptAlarm]) {
+        return citing(READY, false, alarm);
+    }
+    let (healthy, voters) = (summary.healthy.len(), summary.voters);
+    if !summary.served {
+        let message = format!(
+            "{healthy} of {voters} members are healthy, but none of their Pods is ready for clients yet."
+        );
+        return statement_of(READY, false, Reason::Recovering, message);
+    }
+    let rest = if healthy == voters { String::new() } else { format!(" {}", summary.trouble()) };
+    let message = match summary.beside_guests() {
+        Some(guests) => guests.count,
+        None if healthy < quorum(voters) => format!(
+            "The cluster has quorum, but only {healthy} of {voters} members answer the operator.{rest}"
+        ),
+        None => format!("{healthy} of {voters} members are healthy; quorum is {}.{rest}", quorum(voters)),
+    };
+    statement_of(READY, true, Reason::Healthy, message)
+}
+
+/// Why no member serves, if none does.
+fn outage(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Option<Statement> {
+    let Inputs { desired, observed } = summary.inputs;
+    if let Some(BesideGuests { stage, .. }) = summary.beside_guests() {
+        let serves =
+            observed.pods.iter().any(|(name, pod)| pod.ready && pod.voter_label && observed.serves(name));
+        let is_lost = summary.cluster.roster.is_none() && !observed.record.members.is_empty();
+        let reason = if is_lost { Reason::QuorumLost } else { stage.reason };
+        return (!serves).then(|| statement_of(READY, false, reason, stage.message.clone()));
+    }
+    if let Some(stopped) = &summary.stopped {
+        return Some(citing(READY, false, stopped));
+    }
+    if desired.deleting {
+        let message =
+            "The EtcdCluster is being deleted. Its volumes stay unless spec.storage.onDelete is Delete.";
+        return Some(statement_of(READY, false, Reason::Deleting, message.to_owned()));
+    }
+    if observed.record.cluster_id.is_none() {
+        let of_member = || summary.findings.iter().find(|finding| finding.member.is_some());
+        let message = format!("The bootstrap of {} members is under way.", summary.names.len().max(1));
+        return Some(match summary.stalled().or_else(|| summary.refused()).or_else(of_member) {
+            Some(finding) => citing(READY, false, finding),
+            None => statement_of(READY, false, Reason::Bootstrapping, message),
+        });
+    }
+    summary.healthy.is_empty().then(|| starting(before, summary, now).unwrap_or_else(|| no_service(summary)))
+}
+
+/// The reason why no member has answered a linearizable read.
+fn no_service(summary: &Summary) -> Statement {
+    let (answering, voters) = (summary.answering, summary.voters);
+    let needed = quorum(voters);
+    if let Some(stop) = summary.planned_stop() {
+        return citing(READY, false, &stop);
+    }
+    let causes = [Reason::AllMembersLost, Reason::QuorumLost, Reason::CertificateRefused, Reason::VolumeFull];
+    if let Some(cause) = causes.iter().find_map(|cause| summary.first_of(&[*cause])) {
+        return citing(READY, false, cause);
+    }
+    if answering >= needed {
+        return statement_of(
+            READY,
+            false,
+            Reason::NoLeader,
+            format!(
+                "{answering} of {voters} members answer, but none of them sees a leader. The operator waits for the end of the election. If it takes long, check the members' disks and network."
+            ),
+        );
+    }
+    if summary.ready_pods >= needed {
+        return statement_of(
+            READY,
+            false,
+            Reason::Unreachable,
+            format!(
+                "{} Pods are ready, but the operator reaches no member. It changes nothing. Check the NetworkPolicies between the operator and port 2379.",
+                summary.ready_pods
+            ),
+        );
+    }
+    statement_of(READY, false, Reason::QuorumLost, lost_quorum(summary))
+}
+
+/// A cause that a user can remove stands in the first sentence, which is the summary.
+fn lost_quorum(summary: &Summary) -> String {
+    let (answering, voters) = (summary.answering, summary.voters);
+    let count = format!("{answering} of {voters} members answer; quorum is {}", quorum(voters));
+    let of_member = |finding: &&Finding| finding.reason == Reason::ReconcileError && finding.member.is_some();
+    if let Some(refused) = summary.refusals().find(of_member) {
+        let others = summary.trouble_beside(refused.member.as_ref());
+        return format!("{count}, and {} {others}", refused.message).trim_end().to_owned();
+    }
+    let starved = summary.inputs.observed.pods.values().any(|pod| pod.out_of_memory && pod.ended_recently);
+    let cause = if starved { ", and etcd needs more memory" } else { "" };
+    // In both cases no data are lost.
+    let backup = if starved || summary.refused().is_some() {
+        ""
+    } else {
+        " If too few members can return, rebuild the cluster from the remaining data: `kubectl quorate recover` shows the plan and changes nothing."
+    };
+    format!(
+        "{count}{cause}. Missing Pods are recreated on their volumes; no member is added, removed or started empty. {}{backup}",
+        summary.trouble()
+    )
+}

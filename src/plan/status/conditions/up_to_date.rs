@@ -1,0 +1,99 @@
+//! The condition UpToDate: whether all that the user has asked for is done.
+
+use quorate_api::condition::{Statement, UP_TO_DATE};
+use quorate_api::reason::Reason;
+
+use crate::actions::finding::Finding;
+use crate::observed::Inputs;
+use crate::observed::drift::Drift;
+use crate::observed::member_pod::MemberPod;
+use crate::status::summary::{Summary, citing, statement_of};
+
+/// Everything that the spec asks for and that is not done yet, so that one wish hides no other.
+fn waiting(summary: &Summary) -> Vec<(Reason, String)> {
+    let Inputs { desired, observed } = summary.inputs;
+    let of = |finding: &Finding| (finding.reason, finding.message.clone());
+    let mut waiting =
+        Vec::from_iter(summary.refused().map(|refused| (refused.reason, summary.all_refusals())));
+    let scales = observed.record.cluster_id.is_some() && summary.voters != desired.replicas;
+    waiting.extend(scales.then(|| (Reason::Scaling, summary.scaling())));
+    waiting.extend(summary.findings.iter().filter(|finding| finding.reason == Reason::BackupRunning).map(of));
+    let pending = summary.findings.iter().filter(|finding| {
+        let rolls_out = matches!(
+            finding.reason,
+            Reason::RollingOut | Reason::RollOutStopped | Reason::RollOutPending | Reason::AuthPending
+        );
+        // That a single volume cannot grow changes nothing for its member.
+        let waits_for_volumes = finding.member.is_none()
+            && matches!(finding.reason, Reason::VolumeGrowing | Reason::VolumeCannotGrow);
+        rolls_out || waits_for_volumes
+    });
+    waiting.extend(pending.map(of));
+    if !waiting.is_empty() {
+        let is_told = |finding: &&Finding| {
+            finding.reason == Reason::Hibernating || finding.reason == Reason::MembershipRefused && !scales
+        };
+        waiting.extend(summary.findings.iter().filter(is_told).map(of));
+    }
+    waiting
+}
+
+/// The message ends with the requests that the mode defers.
+pub(super) fn up_to_date(summary: &Summary) -> Statement {
+    let mut statement = of_spec(summary);
+    for (reason, sentence) in summary.cluster.deferred() {
+        match reason.filter(|_| statement.status) {
+            Some(reason) => statement = statement_of(UP_TO_DATE, false, reason, sentence),
+            None => statement.message = format!("{} {sentence}", statement.message),
+        }
+    }
+    statement
+}
+
+fn of_spec(summary: &Summary) -> Statement {
+    let Inputs { desired, observed } = summary.inputs;
+    if let Some(guests) = summary.beside_guests() {
+        return citing(UP_TO_DATE, false, guests.stage);
+    }
+    let waiting = waiting(summary);
+    if let Some((reason, _)) = waiting.first() {
+        let messages: Vec<&str> = waiting.iter().map(|(_, message)| message.as_str()).collect();
+        return statement_of(UP_TO_DATE, false, *reason, messages.join(" "));
+    }
+    if let Some(finding) = &summary.stopped {
+        return statement_of(
+            UP_TO_DATE,
+            true,
+            finding.reason,
+            "The members start with this spec.".to_owned(),
+        );
+    }
+    let (pods, wanted) = (observed.pods.len(), summary.names.len());
+    if pods < wanted || wanted == 0 {
+        let reason =
+            if observed.record.cluster_id.is_some() { Reason::Recovering } else { Reason::Bootstrapping };
+        return statement_of(UP_TO_DATE, false, reason, format!("{pods} of {wanted} Pods exist."));
+    }
+    if observed.roll_out.is_some()
+        && summary.healthy.len() < summary.voters
+        && observed.record.defragmentation.is_none()
+    {
+        return statement_of(
+            UP_TO_DATE,
+            false,
+            Reason::RollingOut,
+            "The roll-out ends when all members serve again.".to_owned(),
+        );
+    }
+    let minor = |(_, pod): &(&String, &MemberPod)| Drift::of(desired, pod) == Some(Drift::AtNextRestart);
+    let minor: Vec<&str> = observed.pods.iter().filter(minor).map(|(name, _)| name.as_str()).collect();
+    let mut message = "All members run the observed spec.".to_owned();
+    if !minor.is_empty() {
+        message = format!(
+            "{message} {} were created by another release of Quorate, or with another spec.placement: their next restart changes that (kubectl quorate restart {}).",
+            minor.join(", "),
+            desired.name
+        );
+    }
+    statement_of(UP_TO_DATE, true, Reason::Healthy, message)
+}

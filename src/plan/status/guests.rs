@@ -1,0 +1,46 @@
+//! `status.handover`.
+
+use quorate_api::handover::{GuestStatus, HandoverStatus, ReplayStatus};
+
+use crate::facts::roster::Roster;
+use crate::observed::Inputs;
+use crate::observed::record::Record;
+
+/// The record, with what was known of each guest before.
+pub(crate) fn recorded(before: Option<&HandoverStatus>, record: &Record) -> Option<HandoverStatus> {
+    let guests = record.guests.iter().map(|(id, url)| {
+        let mut known = before.iter().flat_map(|before| &before.guests);
+        let known = known.find(|guest| guest.member_id == id.to_string()).cloned().unwrap_or_default();
+        GuestStatus { member_id: id.to_string(), client_url: url.clone(), ..known }
+    });
+    let replay = record.replay.map(|(id, index)| ReplayStatus {
+        member_id: id.to_string(),
+        raft_index: i64::try_from(index).unwrap_or(i64::MAX),
+    });
+    (!record.guests.is_empty()).then(|| HandoverStatus {
+        guests: guests.collect(),
+        leaving: record.leaving.map(|id| id.to_string()),
+        replay,
+    })
+}
+
+/// Adds what the guests have answered.
+pub(crate) fn report(inputs: Inputs, status: &mut HandoverStatus) {
+    let roster = Roster::of(inputs);
+    for row in &mut status.guests {
+        let guest = roster
+            .iter()
+            .flat_map(|roster| &roster.guests)
+            .find(|guest| guest.listed.id.to_string() == row.member_id);
+        let answer = guest.and_then(|guest| guest.answer);
+        let role = match answer {
+            _ if guest.is_some_and(|guest| guest.listed.learner) => "learner",
+            None => "unknown",
+            Some(answer) if answer.leader == Some(answer.member_id) => "leader",
+            Some(_) => "follower",
+        };
+        (row.role, row.healthy) = (role.to_owned(), guest.is_some_and(|guest| guest.healthy));
+        row.name = guest.map_or_else(|| row.name.clone(), |guest| guest.name.clone());
+        row.version = answer.map(|answer| answer.version.clone()).or(row.version.take());
+    }
+}

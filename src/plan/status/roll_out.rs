@@ -1,0 +1,45 @@
+//! `status.rollOut`.
+
+use quorate_api::cluster::RollOutStatus;
+
+use super::summary::Summary;
+use crate::desired::settings;
+use crate::facts::upgrade_backup::awaited_backup;
+use crate::facts::{canary, last_good, restart_cause, restore};
+use crate::observed::Inputs;
+
+/// The members that are restarted next. It also stays while the trial Pod exists, so that the operator looks for that.
+pub(crate) fn roll_out(summary: &Summary) -> Option<RollOutStatus> {
+    let Inputs { desired, observed } = summary.inputs;
+    let waits = |name: &&String| {
+        let pod = observed.pods.get(*name);
+        pod.is_some_and(|pod| restart_cause::cause(summary.inputs, name, pod).is_some())
+    };
+    let waiting: Vec<String> = observed.record.members.keys().filter(waits).cloned().collect();
+    let target = settings::hash(desired);
+    let begun = observed.roll_out.as_ref().filter(|before| before.target == target);
+    let now = || observed.known_answers().map(|(_, answer)| answer.applied_index).max();
+    let raft_index = begun.and_then(|begun| begun.raft_index).or_else(|| i64::try_from(now()?).ok());
+    // It ends one look later than the last restart, so that a single look that misses the trial Pod does not leave it.
+    // And not before the last member serves.
+    let is_down = summary.healthy.len() < summary.voters
+        && summary.stopped.is_none()
+        && observed.record.cluster_id.is_some();
+    let just_ended = observed.roll_out.as_ref().is_some_and(|before| !before.waiting.is_empty() || is_down);
+    let tries_backup = restore::wanted(desired, observed).is_some();
+    // While the only member restarts, nothing else remembers that the backup is made.
+    let backup = awaited_backup(summary.inputs);
+    let goes_on = !waiting.is_empty()
+        || backup.is_some()
+        || observed.trial.as_ref().is_some_and(|pod| pod.starts_from.is_none() || !tries_backup)
+        || just_ended;
+    let failed = last_good::failed(summary.inputs);
+    goes_on.then_some(RollOutStatus {
+        waiting,
+        target,
+        failed,
+        passed: canary::passed(summary.inputs),
+        raft_index,
+        backup,
+    })
+}

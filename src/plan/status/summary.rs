@@ -1,0 +1,206 @@
+//! The counts and findings from which the conditions are made.
+
+use quorate_api::condition::Statement;
+use quorate_api::reason::Reason;
+use quorate_etcd::quorum::quorum;
+use quorate_etcd::survey::Answer;
+
+use crate::actions::finding::Finding;
+use crate::cluster::Cluster;
+use crate::facts::replacement::Running;
+use crate::mode::Work;
+use crate::observed::{Inputs, member_pod};
+
+/// Number of refused writes whose messages are in a condition.
+const MOST_REFUSALS: usize = 3;
+
+/// The values from which the conditions are made.
+pub(crate) struct Summary<'a> {
+    pub(super) cluster: Cluster<'a>,
+    pub(super) inputs: Inputs<'a>,
+    /// Why the members are stopped on purpose, or are being stopped.
+    pub(super) stopped: Option<Finding>,
+    pub(super) names: Vec<String>,
+    /// Number of voters.
+    pub(super) voters: usize,
+    /// Voters that have answered a linearizable read in this observation, with the recorded IDs.
+    pub(super) healthy: Vec<(&'a str, &'a Answer)>,
+    /// Number of voters that have answered at all.
+    pub(super) answering: usize,
+    /// Number of ready Pods.
+    pub(super) ready_pods: usize,
+    /// Whether the client Service has any ready Pod.
+    pub(super) served: bool,
+    pub(super) findings: &'a [Finding],
+}
+
+impl<'a> Summary<'a> {
+    pub(super) fn of(inputs: Inputs<'a>, findings: &'a [Finding]) -> Self {
+        let Inputs { desired, observed } = inputs;
+        let names = observed.record.member_names(&desired.name);
+        let known = |name: &String, answer: &Answer| {
+            observed.record.members.get(name) == Some(&answer.member_id)
+                && observed.record.cluster_id == Some(answer.cluster_id)
+        };
+        let answered =
+            observed.survey.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().ok()?)));
+        let answered: Vec<(&String, &Answer)> =
+            answered.filter(|(name, answer)| known(name, answer)).collect();
+        let pods = || names.iter().filter_map(|name| observed.pods.get(name));
+        let cluster = Cluster::of(inputs);
+        Self {
+            stopped: cluster.stopped().map(Finding::from),
+            cluster,
+            inputs,
+            healthy: answered
+                .iter()
+                .filter(|(_, answer)| answer.quorum.is_some() && !answer.learner)
+                .map(|(name, answer)| (name.as_str(), *answer))
+                .collect(),
+            answering: answered.iter().filter(|(_, answer)| !answer.learner).count(),
+            ready_pods: pods().filter(|pod| pod.ready && !pod.deleting).count(),
+            served: pods().any(|pod| pod.ready && pod.voter_label),
+            voters: observed.record.voters(&desired.name),
+            names,
+            findings,
+        }
+    }
+
+    pub(super) fn answers(&self) -> impl Iterator<Item = &&'a Answer> {
+        self.healthy.iter().map(|(_, answer)| answer)
+    }
+
+    pub(super) fn stalled(&self) -> Option<&'a Finding> {
+        self.findings.iter().find(|finding| finding.stalled)
+    }
+
+    /// The same, once no member runs and none should.
+    pub(super) fn at_rest(&self) -> Option<&Finding> {
+        let Inputs { desired, observed } = self.inputs;
+        self.stopped.as_ref().filter(|_| desired.stops_members() && observed.pods.is_empty())
+    }
+
+    /// Reports that the only member is being restarted or defragmented, while nothing is known to be wrong with it.
+    pub(super) fn planned_stop(&self) -> Option<Finding> {
+        let observed = self.inputs.observed;
+        let [name] = self.names.as_slice() else { return None };
+        if !self.healthy.is_empty() || observed.record.cluster_id.is_none() {
+            return None;
+        }
+        if let Some(finding) = self.first_of(&[Reason::Defragmenting]) {
+            return Some(finding.clone());
+        }
+        let restarts = observed.pods.get(name).is_none_or(|pod| {
+            let is_new = pod
+                .created
+                .is_some_and(|created| observed.now.duration_since(created) < member_pod::STARTING);
+            let has_no_kubelet = pod.last_called_ready && !pod.ready || pod.is_overdue(observed.now);
+            !has_no_kubelet && (pod.deleting || is_new && !pod.has_served() && pod.last_exit.is_none())
+        });
+        let message = format!(
+            "The only member, {name}, restarts on its volume. The cluster serves again when it has started."
+        );
+        (restarts && self.stalled().or_else(|| self.refused()).is_none())
+            .then(|| Finding::waiting(Reason::Recovering, message))
+    }
+
+    /// Where a handover stands.
+    pub(super) fn handover_stage(&self) -> Option<&'a Finding> {
+        self.first_of(&[
+            Reason::RemovedByOthers,
+            Reason::HandoverRefused,
+            Reason::HandingOver,
+            Reason::Trying,
+            Reason::WaitingForGuest,
+            Reason::HandedOver,
+        ])
+    }
+
+    /// Set while quorum is counted over members and guests.
+    pub(super) fn beside_guests(&self) -> Option<BesideGuests<'a>> {
+        let stage = self.handover_stage().filter(|_| self.cluster.permits(Work::Handover))?;
+        let (healthy, voters) =
+            self.cluster.roster.as_ref().map_or((0, 0), |roster| (roster.healthy(), roster.size()));
+        let count = match voters {
+            0 => stage.message.clone(),
+            _ => format!(
+                "{healthy} of {voters} voters are healthy, guests included; quorum is {}.",
+                quorum(voters)
+            ),
+        };
+        Some(BesideGuests { stage, healthy, voters, count })
+    }
+
+    pub(super) fn first_of(&self, reasons: &[Reason]) -> Option<&'a Finding> {
+        self.findings.iter().find(|finding| reasons.contains(&finding.reason))
+    }
+
+    /// Refused writes, and names that belong to other objects.
+    pub(super) fn refusals(&self) -> impl Iterator<Item = &'a Finding> {
+        let refused = [Reason::ReconcileError, Reason::NameTaken];
+        self.findings.iter().filter(move |finding| refused.contains(&finding.reason))
+    }
+
+    pub(super) fn refused(&self) -> Option<&'a Finding> {
+        self.refusals().next()
+    }
+
+    /// All of their messages, because each problem needs its own solution.
+    pub(super) fn all_refusals(&self) -> String {
+        let messages = || self.refusals().map(|finding| finding.message.as_str());
+        let shown = messages().take(MOST_REFUSALS).collect::<Vec<_>>().join(" ");
+        match messages().skip(MOST_REFUSALS).count() {
+            0 => shown,
+            more => format!("{shown} Other refused writes: {more}."),
+        }
+    }
+
+    pub(super) fn finding(&self, member: &str) -> Option<&'a Finding> {
+        self.findings.iter().find(|finding| finding.member.as_deref() == Some(member))
+    }
+
+    /// Progress towards `spec.replicas` voters, and what it waits for. A replacement changes their number, too.
+    pub(super) fn scaling(&self) -> String {
+        let state = self.first_of(&[Reason::Scaling]).map_or_else(
+            || format!("{} of {} voters.", self.voters, self.inputs.desired.replicas),
+            |finding| finding.message.clone(),
+        );
+        let refused = self.first_of(&[Reason::MembershipRefused]).map(|refused| refused.message.clone());
+        let replacement = Running::of(self.inputs.observed).map(|Running { object, name, .. }| {
+            format!("EtcdMemberReplacement {} for {name} is running.", object.name)
+        });
+        [Some(state), refused, replacement].into_iter().flatten().collect::<Vec<_>>().join(" ")
+    }
+
+    /// A message for each member that is not healthy.
+    pub(super) fn trouble(&self) -> String {
+        self.trouble_beside(None)
+    }
+
+    pub(super) fn trouble_beside(&self, except: Option<&String>) -> String {
+        let others = self.names.iter().filter(|name| Some(*name) != except);
+        let silent = others.filter(|name| !self.healthy.iter().any(|(healthy, _)| healthy == name));
+        let messages = silent.map(|name| {
+            self.finding(name)
+                .map_or_else(|| format!("{name} does not answer."), |finding| finding.message.clone())
+        });
+        messages.collect::<Vec<_>>().join(" ")
+    }
+}
+
+pub(crate) fn statement_of(type_: &'static str, status: bool, reason: Reason, message: String) -> Statement {
+    Statement { type_, status, reason, message }
+}
+
+/// A condition with the reason and the message of a finding.
+pub(super) fn citing(type_: &'static str, status: bool, finding: &Finding) -> Statement {
+    statement_of(type_, status, finding.reason, finding.message.clone())
+}
+
+pub(super) struct BesideGuests<'a> {
+    pub(super) stage: &'a Finding,
+    pub(super) healthy: usize,
+    pub(super) voters: usize,
+    /// The two numbers as a sentence; the stage's message if they are unknown.
+    pub(super) count: String,
+}

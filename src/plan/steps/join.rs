@@ -1,0 +1,58 @@
+//! What a member needs to join.
+
+use quorate_etcd::MemberId;
+
+use crate::actions::{Ensure, Plan};
+use crate::facts::replacement::Running;
+use crate::facts::roster::{Member, Roster};
+use crate::facts::scaling::Joiners;
+use crate::kind::ObjectKind;
+use crate::manifests::volume as volumes;
+use crate::names;
+use crate::observed::{Inputs, Observed};
+
+/// Plans volumes for members that do not exist yet. A member starts with its volume.
+pub(crate) fn new_volumes(inputs: Inputs, joiners: &Joiners, plan: &mut Plan) {
+    let Inputs { desired, observed } = inputs;
+    let first = observed.record.next_serial;
+    let mut replacement = Running::of(observed).filter(|replacement| !replacement.has_volume(observed));
+    for serial in (first..).take(joiners.lacking) {
+        let name = names::member(&desired.name, serial);
+        let special =
+            replacement.take().map_or_else(volumes::Special::default, |replacement| special(&replacement));
+        plan.ensure.push(Ensure::Create {
+            kind: ObjectKind::PersistentVolumeClaim,
+            manifest: volumes::volume(desired, &name, 0, &special),
+        });
+    }
+}
+
+fn special<'a>(replacement: &Running<'a>) -> volumes::Special<'a> {
+    let spec = &replacement.object.spec;
+    volumes::Special {
+        replaces: Some(replacement.id),
+        storage: spec.storage.as_ref(),
+        node_selector: spec
+            .placement
+            .as_ref()
+            .map(|placement| placement.node_selector.clone())
+            .unwrap_or_default(),
+    }
+}
+
+/// Time within which a running learner answers.
+const SILENT: jiff::SignedDuration = jiff::SignedDuration::from_secs(2);
+
+/// Whether a learner has been running for a while, but does not answer. It may need one more log entry
+/// ([`Call::Nudge`]).
+pub(crate) fn is_silent(observed: &Observed, learner: &Member) -> bool {
+    let since = learner.pod.filter(|pod| !pod.deleting).and_then(|pod| pod.running_since);
+    learner.answer.is_none() && since.is_some_and(|since| since + SILENT <= observed.now)
+}
+
+/// Whether the PodDisruptionBudget selects the Pods of these learners, so that none is evicted after its first vote
+/// without the budget's permission.
+pub(crate) fn is_counted(roster: &Roster, learners: &[MemberId]) -> bool {
+    let of_them = roster.learners.iter().filter(|member| learners.contains(&member.id));
+    of_them.into_iter().all(|member| member.pod.is_some_and(|pod| pod.in_budget))
+}
