@@ -264,6 +264,11 @@ impl<'a> Member<'a> {
         !self.healthy && self.replaceable_failure().is_some_and(keeps_volume)
     }
 
+    /// The same, or its volume is gone.
+    pub(crate) fn has_lost_data(&self) -> bool {
+        self.has_bad_data() || !self.healthy && self.volume.is_none_or(|volume| volume.deleting)
+    }
+
     /// The reason why this learner will never vote, if there is one: its data are lost, or the guard refuses to start
     /// etcd on them.
     pub(crate) fn defect(&self) -> Option<Unwanted> {

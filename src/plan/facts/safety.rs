@@ -96,10 +96,9 @@ pub(crate) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stay
 /// Checks whether the cluster can do without a voter's data.
 pub(crate) fn spares_data(roster: &Roster, member: &Member) -> Result<(), Stays> {
     let record = &roster.inputs.observed.record;
-    let has_lost_them =
-        member.has_bad_data() || !member.healthy && member.volume.is_none_or(|volume| volume.deleting);
+
     // It must always be possible to call a handover off.
-    if member.discarded || has_lost_them || !roster.guests.is_empty() {
+    if member.discarded || member.has_lost_data() || !roster.guests.is_empty() {
         return Ok(());
     }
     if !member.healthy {

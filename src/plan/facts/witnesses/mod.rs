@@ -74,8 +74,16 @@ pub(crate) fn leaver<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
     if !is_due || !roster.voters.iter().any(|voter| voter.healthy && !voter.discarded) {
         return None;
     }
-    let member =
-        roster.voters.iter().rev().filter(|voter| voter.discarded).min_by_key(|voter| voter.healthy)?;
+    // A healthy voter leaves only while all are healthy. So one that has lost its data goes first, unless the failures may have a
+    // common cause: its own repair would wait for the running one, which waits for the discarded voter.
+    let is_failure =
+        |voter: &&Member| voter.has_lost_data() || voter.discarded && observed.record.is_witness(voter.id);
+    let may_be_lost = blocks_a_repair
+        && voters > 2
+        && roster.voters.iter().filter(is_failure).count() == 1
+        && roster.voters.iter().any(|voter| voter.discarded);
+    let leaves = |voter: &&Member| voter.discarded || may_be_lost && voter.has_lost_data();
+    let member = roster.voters.iter().rev().filter(leaves).min_by_key(|voter| voter.healthy)?;
     // One of two runs until it is removed.
     let list = voters - usize::from(member.healthy);
     safety::allows(roster, Disruption::Leave { member, list }).is_ok().then_some(member)

@@ -83,7 +83,12 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
     if let Some(member) = witnesses::leaver(roster) {
         if wipe_of_discarded(roster).is_none_or(|wipe| member.intent() == Some(wipe)) {
-            leave(roster, &[member], Departure::Discarded(&member.name), plan);
+            let why = if member.discarded {
+                Departure::Discarded(&member.name)
+            } else {
+                Departure::Replaced(&member.name)
+            };
+            leave(roster, &[member], why, plan);
         }
         return;
     }
