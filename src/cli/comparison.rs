@@ -14,7 +14,7 @@ use crate::reach::Members;
 pub(crate) async fn settled(members: &Members, mut answers: Survey) -> Survey {
     for _ in 0..3 {
         if split(&answers).is_some() {
-            answers = survey(members.addresses.clone(), members.identity.as_ref()).await;
+            answers = survey(members.addresses.clone(), &members.dialer).await;
         }
     }
     answers
@@ -41,7 +41,7 @@ pub(crate) async fn compare(members: &Members, survey: &Survey, depth: Depth) ->
     if voters.len() < 2 || split(survey).is_some() {
         return Data::NotAsked;
     }
-    match quorate_client::compare::compare(&voters, members.identity.as_ref(), depth).await {
+    match quorate_client::compare::compare(&voters, &members.dialer, depth).await {
         Ok(compared) if compared.differs() => Data::Compared(compared),
         Ok(equal) => {
             Data::Compared(history(members, survey, &voters).await.filter(Compared::differs).unwrap_or(equal))
@@ -58,8 +58,7 @@ async fn history(members: &Members, survey: &Survey, voters: &Participants) -> O
         return None;
     }
     let addresses = voters.iter().map(|(id, voter)| (id.to_string(), voter.address.clone())).collect();
-    let found =
-        hashes(addresses, members.identity.as_ref(), answers().map(|answer| answer.revision).min()?).await;
+    let found = hashes(addresses, &members.dialer, answers().map(|answer| answer.revision).min()?).await;
     let hashes = found.into_iter().filter_map(|(id, hash)| Some((id.parse().ok()?, hash.ok()?))).collect();
     Some(Compared { subject: Subject::History, hashes })
 }

@@ -1,17 +1,18 @@
 //! `diff`: shows which keys have changed since a snapshot or a point in time.
 
 use quorate_backup::restore::KeyState;
+use quorate_etcd::key::escaped;
 use serde_json::{Value, json};
 
 use crate::diff_members::BetweenMembers;
 use crate::output::Output;
-use crate::restore_keys::{Counts, Sides, readable};
+use crate::restore_keys::{Counts, Sides};
 use crate::style::grouped;
 use crate::{Exit, terminal};
 
 /// Arguments of `diff`.
 #[derive(clap::Args, Debug)]
-#[command(mut_arg("prefix", |flag| flag.required(false).required_unless_present("members").default_value_if("members", "true", "")))]
+#[command(mut_arg("prefix", |flag| flag.required_unless_present("members")))]
 pub(crate) struct Arguments {
     #[command(flatten)]
     sides: Sides,
@@ -48,7 +49,7 @@ pub(crate) async fn execute(Arguments { sides, between, output }: Arguments) -> 
     terminal::print(&if output.is_json() {
         format!("\n],\"counts\":{counts}}}\n")
     } else {
-        sum(&keys.counts, revision)
+        sum(&keys.counts, revision) + sides.hint(&keys.counts)
     })?;
     Ok(if deleted + changed + new + expired == 0 { Exit::Done } else { Exit::Degraded })
 }
@@ -64,7 +65,7 @@ fn change(state: &KeyState) -> Option<(char, &'static str, &[u8])> {
 }
 
 fn line(state: &KeyState) -> Option<String> {
-    change(state).map(|(sign, _, key)| format!("{sign} {}\n", readable(key)))
+    change(state).map(|(sign, _, key)| format!("{sign} {}\n", escaped(key)))
 }
 
 /// JSON has no strings that are not UTF-8, so such a key is an array of its bytes.
@@ -112,7 +113,7 @@ mod tests {
         let counts = Counts { same: 1200, deleted: 2, changed: 1, new: 1, expired: 1 };
         assert_eq!(
             states.iter().filter_map(line).collect::<String>() + &sum(&counts, 7),
-            "~ /a/1\n- /a/2\n+ /a/3\n- /a/4\\n\nSince revision 7: 2 deleted (-), 1 changed (~), 1 new (+), 1,200 unchanged. 1 more had leases, and are gone.\n"
+            "~ /a/1\n- /a/2\n+ /a/3\n- /a/4\\x0a\nSince revision 7: 2 deleted (-), 1 changed (~), 1 new (+), 1,200 unchanged. 1 more had leases, and are gone.\n"
         );
     }
 }

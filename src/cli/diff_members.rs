@@ -7,8 +7,8 @@ use anyhow::Context as _;
 use jiff::Timestamp;
 use quorate_client::compare::{Account, Differences, NotCompared, Record, differences};
 use quorate_diagnosis::doctor::agreement::{name_of, split};
-use quorate_diagnosis::text::escaped;
 use quorate_etcd::MemberId;
+use quorate_etcd::key::escaped;
 use quorate_etcd::survey::Survey;
 use serde::Serialize;
 use serde_json::json;
@@ -108,11 +108,9 @@ impl BetweenMembers {
         let name = |id: &MemberId| name_of(survey, *id);
         let cause = |error: &NotCompared| error.message(|id| Some(name(&id)));
         let Differences { revisions, diverged, keys, has_more_keys, unsettled, leases, accounts } =
-            differences(&compared, members.identity.as_ref(), sides.prefix.as_bytes(), limit, held)
-                .await
-                .map_err(|error| {
-                    Problem::Other(format!("the members cannot be compared: {}", cause(&error)))
-                })?;
+            differences(&compared, &members.dialer, sides.prefix(), limit, held).await.map_err(|error| {
+                Problem::Other(format!("the members cannot be compared: {}", cause(&error)))
+            })?;
 
         let mut not_compared = left_out(survey, |id| compared.contains_key(&id));
         not_compared.extend(leases.as_ref().err().map(|error| format!("leases, because {}", cause(error))));

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::comparison::{compare, settled};
 use crate::output::Output;
-use crate::reach::{Endpoints, Members};
+use crate::reach::Endpoints;
 use crate::status::fleet::Fleet;
 use crate::{Exit, connect, status, terminal};
 
@@ -68,7 +68,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 }
 
 async fn of_endpoints(arguments: &Arguments) -> anyhow::Result<Exit> {
-    let members = Members::at(arguments.endpoints.open()?).await;
+    let members = arguments.endpoints.open().await?;
     let survey = settled(&members, members.survey.clone()).await;
     for (url, answer) in &survey {
         arguments.output.text(&line(url, answer))?;

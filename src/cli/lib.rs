@@ -337,6 +337,19 @@ mod tests {
     }
 
     #[test]
+    fn one_spelling_of_the_connection_flags_works_in_every_command() {
+        let commands = "health,du,top,doctor,history k,adopt main,diff --members,restore-keys --prefix=/,\
+            backup save f,backup follow d,mirror promote,mirror checkpoint,mirror lost,mirror release";
+        for (command, ca) in commands.split(',').flat_map(|command| [(command, "ca"), (command, "cacert")]) {
+            let flags = "--endpoints=https://a:1 --cert=c --key=k --user=u --password-file=p";
+            parsed(&format!("quorate {command} {flags} --{ca}=a"))
+                .unwrap_or_else(|error| panic!("{command}: {error}"));
+        }
+        assert!(parsed("quorate adopt main --release=etcd --password-file=p").is_ok());
+        assert!(parsed("quorate diff main").is_err() && parsed("quorate restore-keys main").is_err());
+    }
+
+    #[test]
     fn a_name_and_all_namespaces_exclude_each_other() {
         assert!(parsed("quorate status main -A").is_err());
         assert!(parsed("quorate status -n prod -A").is_err());

@@ -1,20 +1,20 @@
 //! Reaches the members of an etcd from this machine: those of an EtcdCluster through forwarded ports, or any others by
 //! their URLs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
+use std::ops::Deref;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use kube::ResourceExt as _;
 use quorate_api::cluster::ClusterState;
 use quorate_api::consistency::Dispute;
-use quorate_client::connect::{ConnectError, connect as connect_to, log_in_as};
+use quorate_client::connect::{ConnectError, Dialer};
 use quorate_client::error::{EtcdError, classify, error_message};
-use quorate_client::survey::survey;
-use quorate_etcd::address::{Address, ClientIdentity};
-use quorate_etcd::survey::{Answer, Survey};
+use quorate_client::reached::Reached;
+use quorate_etcd::address::{Address, ClientIdentity, Login};
 use quorate_mirror::client::credential_files::{InvalidCredentialFile, certificates, key, text};
 use quorate_operator::backup::manifests::discarded;
 use quorate_plan::names;
@@ -36,7 +36,7 @@ pub(crate) struct Endpoints {
     #[arg(long = "endpoints", id = "endpoints", value_name = "URLS", value_delimiter = ',')]
     pub(crate) urls: Vec<String>,
     /// File with the CAs of the members' certificates, for --endpoints with https.
-    #[arg(long, value_name = "FILE", requires = "endpoints")]
+    #[arg(long, visible_alias = "ca", value_name = "FILE", requires = "endpoints")]
     cacert: Option<PathBuf>,
     /// File with a client certificate, if members need one. If auth is on, its common name must be a user with the permissions for the command.
     #[arg(long, value_name = "FILE", requires_all = ["cacert", "key"])]
@@ -44,6 +44,12 @@ pub(crate) struct Endpoints {
     /// File with the key of the client certificate.
     #[arg(long, value_name = "FILE", requires_all = ["cacert", "cert"])]
     key: Option<PathBuf>,
+    /// With --endpoints, name of an etcd user who logs in with a password. A backup needs the role root.
+    #[arg(long, value_name = "NAME", requires_all = ["endpoints", "password_file"])]
+    pub(crate) user: Option<String>,
+    /// File with the password of this user.
+    #[arg(long, value_name = "FILE", requires = "user")]
+    pub(crate) password_file: Option<PathBuf>,
 }
 
 /// Which etcd a command is about.
@@ -51,30 +57,24 @@ pub(crate) struct Endpoints {
 pub(crate) struct Target {
     #[command(flatten)]
     endpoints: Endpoints,
-    /// With --endpoints, name of an etcd user who logs in with a password. A backup needs the role root.
-    #[arg(long, value_name = "NAME", requires_all = ["endpoints", "password_file"])]
-    user: Option<String>,
-    /// File with the password of this user.
-    #[arg(long, value_name = "FILE", requires = "user")]
-    password_file: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) connection: connect::Options,
 }
 
-/// Addresses by the names of members, or by their URLs, and the certificate to use.
-pub(crate) type Reached = (BTreeMap<String, Address>, Option<ClientIdentity>);
-
 /// Members that can be asked. Forwarded ports are closed when this is dropped.
 pub(crate) struct Members {
-    pub(crate) addresses: BTreeMap<String, Address>,
-    pub(crate) identity: Option<ClientIdentity>,
-    /// The answer of each member.
-    pub(crate) survey: Survey,
-    /// Those whose data were found wrong, and that have not left yet.
-    pub(crate) discarded: BTreeSet<String>,
+    reached: Reached,
     /// The difference between them that the operator has recorded.
     pub(crate) dispute: Option<Dispute>,
     _forwards: Vec<Forward>,
+}
+
+impl Deref for Members {
+    type Target = Reached;
+
+    fn deref(&self) -> &Reached {
+        &self.reached
+    }
 }
 
 impl Target {
@@ -87,40 +87,12 @@ impl Target {
     pub(crate) async fn open(&self, name: Option<&str>) -> anyhow::Result<Members> {
         match (name, self.endpoints.urls.is_empty()) {
             (Some(name), true) => forward(&self.connection, name).await,
-            (None, false) => Ok(Members::at(self.log_in(self.endpoints.open()?).await?).await),
+            (None, false) => self.endpoints.open().await,
             (Some(_), false) | (None, true) => {
                 let what = "name an EtcdCluster, or give the URLs of another etcd with --endpoints";
                 Err(Problem::Usage(what.to_owned()).into())
             }
         }
-    }
-
-    /// Tries the password, so that a wrong one does not look like members that are down.
-    async fn log_in(&self, (addresses, identity): Reached) -> anyhow::Result<Reached> {
-        let (Some(user), Some(file)) = (&self.user, &self.password_file) else {
-            return Ok((addresses, identity));
-        };
-        log_in_as(user.clone(), credential_file(file, text)?.trim_end_matches(['\r', '\n']).to_owned());
-        for address in addresses.values() {
-            match connect_to(address, identity.as_ref()).await {
-                Ok(_) => break,
-                Err(ConnectError::Refused { source, .. })
-                    if matches!(
-                        classify(&source),
-                        Some(EtcdError::InvalidLogin | EtcdError::AuthNotEnabled)
-                    ) =>
-                {
-                    let what = format!(
-                        "etcd refuses the user {user} with the password in {}: {}",
-                        file.display(),
-                        error_message(&source)
-                    );
-                    return Err(Problem::Forbidden(what).into());
-                }
-                Err(_) => {}
-            }
-        }
-        Ok((addresses, identity))
     }
 }
 
@@ -151,17 +123,46 @@ pub(crate) async fn forward(connection: &connect::Options, name: &str) -> anyhow
         }
         Some(error) if addresses.is_empty() => Err(error),
         Some(_) | None => Ok(Members {
-            discarded: discarded(&cluster),
+            reached: Reached {
+                discarded: discarded(&cluster),
+                ..Reached::at(addresses, Dialer::new(identity.as_ref())).await
+            },
             dispute: cluster.status.and_then(|status| status.dispute),
             _forwards: forwards,
-            ..Members::at((addresses, identity)).await
         }),
     }
 }
 
 impl Endpoints {
-    /// Reads the URLs and the files.
-    pub(crate) fn open(&self) -> anyhow::Result<Reached> {
+    pub(crate) async fn open(&self) -> anyhow::Result<Members> {
+        let (addresses, identity) = self.read()?;
+        let mut dialer = Dialer::new(identity.as_ref());
+        if let (Some(user), Some(file)) = (&self.user, &self.password_file) {
+            dialer.login = Some(login(user, &credential_file(file, text)?));
+            // It is tried first, so that a wrong password does not look like members that are down.
+            for address in addresses.values() {
+                let source = match dialer.connect(address).await {
+                    Ok(_) => break,
+                    Err(ConnectError::Refused { source, .. }) => source,
+                    Err(ConnectError::Deadline(_)) => continue,
+                };
+                if classify(&source) == Some(EtcdError::InvalidLogin) {
+                    let (file, why) = (file.display(), error_message(&source));
+                    let what = format!("etcd refuses the user {user} with the password in {file}: {why}");
+                    return Err(Problem::Forbidden(what).into());
+                }
+                // Like etcdctl and a mirror: auth may be switched off in an emergency.
+                if classify(&source) == Some(EtcdError::AuthNotEnabled) {
+                    dialer.login = None;
+                    break;
+                }
+            }
+        }
+        Ok(Members { reached: Reached::at(addresses, dialer).await, dispute: None, _forwards: Vec::new() })
+    }
+
+    /// Reads the URLs and the certificates.
+    pub(crate) fn read(&self) -> anyhow::Result<(BTreeMap<String, Address>, Option<ClientIdentity>)> {
         let addresses = addresses(&self.urls)?;
         let identity = self.identity()?;
         if self.urls.iter().any(|url| url.starts_with("https://")) != identity.is_some() {
@@ -232,34 +233,9 @@ pub(crate) fn credential_file(
     Ok(parse(&bytes).map_err(|why| Problem::Usage(format!("{} cannot be used: {why}", file.display())))?)
 }
 
-impl Members {
-    pub(crate) async fn at((addresses, identity): Reached) -> Self {
-        let survey = survey(addresses.clone(), identity.as_ref()).await;
-        Self { addresses, identity, survey, discarded: BTreeSet::new(), dispute: None, _forwards: Vec::new() }
-    }
-
-    /// The members that read with quorum and are not discarded, followers first, since a command burdens the one that it asks.
-    pub(crate) fn reading(&self) -> Vec<(&String, &Answer)> {
-        let answers = self.survey.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().ok()?)));
-        let mut reading: Vec<_> = answers
-            .filter(|(name, answer)| answer.quorum.is_some() && !self.discarded.contains(*name))
-            .collect();
-        reading.sort_by_key(|(_, answer)| answer.leader == Some(answer.member_id));
-        reading
-    }
-
-    /// The first of them, or why there is none.
-    pub(crate) fn best(&self) -> Result<&String, Problem> {
-        self.reading().first().map(|(name, _)| *name).ok_or_else(|| {
-            let silence = |(name, answer): (&String, &Result<Answer, String>)| match answer {
-                Ok(_) if self.discarded.contains(name) => format!("{name} has wrong data"),
-                Ok(_) => format!("{name} has no quorum"),
-                Err(silence) => format!("{name}: {silence}"),
-            };
-            let seen: Vec<String> = self.survey.iter().map(silence).collect();
-            Problem::Other(format!("no member reads with quorum ({})", seen.join("; ")))
-        })
-    }
+/// A file or a Secret may have a newline after the password.
+pub(crate) fn login(user: &str, password: &str) -> Login {
+    Login { user: user.to_owned(), password: password.trim_end_matches(['\r', '\n']).to_owned() }
 }
 
 /// Addresses of client URLs.

@@ -13,7 +13,6 @@ use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Resource as _, ResourceExt as _};
 use quorate_api::EtcdMemberReplacement;
 use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
-use quorate_api::duration::parse_duration;
 use quorate_api::reference::ClusterRef;
 use quorate_api::replacement::{
     EtcdMemberReplacementSpec, EtcdMemberReplacementStatus, Phase, ReplacementPlacement, ReplacementStorage,
@@ -68,7 +67,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     dry_run: bool,
     /// Show the steps until the replacement has ended, or until this time is over.
-    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = connect::duration)]
     wait: Option<Duration>,
     #[command(flatten)]
     connection: connect::Options,
@@ -83,10 +82,6 @@ enum Strategy {
     AddFirst,
     /// The old member leaves first.
     RemoveFirst,
-}
-
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    parse_duration(text).map_err(|error| error.to_string())
 }
 
 /// Creates the EtcdMemberReplacement. With `--wait` it returns when the replacement has ended.

@@ -12,7 +12,6 @@ use serde_json::json;
 
 use crate::connect::Host;
 use crate::problem::{Problem, Request};
-use crate::replace::duration;
 use crate::{Exit, connect, status, terminal};
 
 /// Time between two reads of the status.
@@ -31,7 +30,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     dry_run: bool,
     /// Show the steps until the members are rebuilt and healthy, or until this time is over.
-    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = connect::duration)]
     wait: Option<Duration>,
     #[command(flatten)]
     connection: connect::Options,

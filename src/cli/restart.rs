@@ -13,7 +13,6 @@ use serde_json::json;
 
 use crate::connect::Host;
 use crate::problem::{Problem, Request};
-use crate::replace::duration;
 use crate::{Exit, connect, status, terminal};
 
 /// Time between two looks at the members.
@@ -29,7 +28,7 @@ pub(crate) struct Arguments {
     #[arg(value_name = "MEMBER")]
     members: Vec<String>,
     /// Return when all of them have restarted and every member is healthy, or when this time is over.
-    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = connect::duration)]
     wait: Option<Duration>,
     #[command(flatten)]
     connection: connect::Options,

@@ -8,7 +8,7 @@ use quorate_backup::choose::Request;
 use quorate_backup::contents::value_of;
 use quorate_backup::inspect::Snapshot;
 use quorate_backup::restore::{Comparison, KeyState, restore};
-use quorate_client::connect::connect;
+use quorate_etcd::key::{Key, escaped};
 
 use crate::backup::location::StoreOptions;
 use crate::backup::schedule::{Schedule, ScheduleChoice};
@@ -50,9 +50,12 @@ pub(crate) struct Sides {
     when: When,
     #[command(flatten)]
     for_cluster: ForCluster,
-    /// Only keys with this prefix, such as /app/. An empty one means all.
-    #[arg(long, value_name = "PREFIX")]
-    pub(crate) prefix: String,
+    /// Only keys with this prefix, such as /app/. An empty one means all. A backslash has no special meaning.
+    #[arg(long, value_name = "PREFIX", required_unless_present = "escaped_prefix")]
+    prefix: Option<String>,
+    /// The prefix as keys are printed: any byte can be written as \xNN, and a backslash is \\.
+    #[arg(long, value_name = "PREFIX", conflicts_with = "prefix")]
+    escaped_prefix: Option<Key>,
     #[command(flatten)]
     access: StoreOptions,
     #[command(flatten)]
@@ -78,6 +81,12 @@ pub(crate) struct Counts {
     pub(crate) expired: usize,
 }
 
+impl Counts {
+    fn is_empty(&self) -> bool {
+        self.same + self.deleted + self.changed + self.new + self.expired == 0
+    }
+}
+
 impl KeyComparison {
     /// The states of the next keys, in their order.
     pub(crate) async fn next(&mut self) -> anyhow::Result<Option<Vec<KeyState>>> {
@@ -96,6 +105,19 @@ impl KeyComparison {
 }
 
 impl Sides {
+    pub(crate) fn prefix(&self) -> &[u8] {
+        let literal = self.prefix.as_deref().unwrap_or_default();
+        self.escaped_prefix.as_ref().map_or(literal.as_bytes(), |key| &key.0)
+    }
+
+    /// A line for the user who has copied a printed key into --prefix, if that has matched nothing.
+    pub(crate) fn hint(&self, counts: &Counts) -> &'static str {
+        if counts.is_empty() && self.prefix.as_ref().is_some_and(|prefix| prefix.contains('\\')) {
+            return "--prefix takes a backslash literally. For bytes that are written as \\xNN, use --escaped-prefix.\n";
+        }
+        ""
+    }
+
     /// Runs the command `verb` where the backups of the cluster's schedule are.
     pub(crate) async fn in_a_pod(&self, verb: &str, flags: Vec<String>) -> anyhow::Result<Exit> {
         let (schedule, flags) = self.schedule(flags).await?;
@@ -112,7 +134,11 @@ impl Sides {
         let name = self.name.as_ref().filter(|_| !self.target.is_foreign());
         let what = "give the NAME of an EtcdCluster, or --from and --endpoints";
         let name = name.ok_or_else(|| Problem::Usage(what.to_owned()))?;
-        flags.push(format!("--prefix={}", self.prefix));
+        // The image of an earlier release knows only --prefix.
+        flags.push(match &self.escaped_prefix {
+            Some(prefix) => format!("--escaped-prefix={prefix}"),
+            None => format!("--prefix={}", self.prefix.as_deref().unwrap_or_default()),
+        });
         flags.extend(self.when.arguments());
         self.when.echo();
         Ok((self.choice.find(&self.target.connection, name).await?, flags))
@@ -136,11 +162,10 @@ impl Sides {
     /// Begins to compare them.
     pub(crate) async fn compare(&self, from: &Path, output: Output) -> anyhow::Result<KeyComparison> {
         let snapshot = self.snapshot(from, output).await?;
-        let comparison = Comparison::of(&snapshot, self.prefix.as_bytes())
-            .context("could not sort the snapshot's keys")?;
+        let comparison =
+            Comparison::of(&snapshot, self.prefix()).context("could not sort the snapshot's keys")?;
         let members = self.members().await?;
-        let address = members.addresses.get(members.best()?).context("its address is not known")?;
-        let client = connect(address, members.identity.as_ref()).await?;
+        let client = members.dialer.connect(members.best()?.1).await?;
         Ok(KeyComparison { snapshot, comparison, counts: Counts::default(), client, _members: members })
     }
 }
@@ -164,7 +189,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
                 KeyState::Changed(one) => (&mut changed, one, overwrite),
                 KeyState::Same | KeyState::New(_) | KeyState::Expired => continue,
             };
-            shown.extend((shown.len() < SHOWN).then(|| readable(&one.key)));
+            shown.extend((shown.len() < SHOWN).then(|| escaped(&one.key)));
             wanted.extend(writes.then_some(one));
         }
         count += wanted.len();
@@ -175,6 +200,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         }
     }
     terminal::print(&report(&keys.counts, [&deleted, &changed], keys.snapshot.contents.revision, overwrite))?;
+    terminal::print(sides.hint(&keys.counts))?;
     if count == 0 {
         return Ok(Exit::Done);
     }
@@ -190,16 +216,11 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// A key as text in one line.
-pub(crate) fn readable(key: &[u8]) -> String {
-    String::from_utf8_lossy(key).escape_debug().to_string()
-}
-
 /// `first` has the first keys that were deleted, and that were changed.
 fn report(counts: &Counts, first: [&[String]; 2], revision: i64, overwrite: bool) -> String {
     let Counts { same, deleted, changed, new, expired } = *counts;
     let mut text = format!("Compared with revision {revision}: {same} unchanged.\n");
-    if same + deleted + changed + new + expired == 0 {
+    if counts.is_empty() {
         text.push_str("No key has this prefix, then or now. If keys were deleted before that revision, choose an earlier --at or --revision.\n");
     }
     let stay = "changed, left alone (--overwrite reverts them):";

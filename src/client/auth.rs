@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use etcd_client::{Client, Permission, UserAddOptions};
-use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::address::Address;
 
-use crate::connect::{ConnectError, connect};
+use crate::connect::{ConnectError, Dialer};
 use crate::error::{EtcdError, classify};
 
 /// How long all calls may take together.
@@ -39,9 +39,9 @@ pub enum AuthError {
 /// Whether auth is on. etcd's `AuthStatus` goes through the raft log, and our client does not offer it. Instead a user
 /// that does not exist asks for a token: the error says whether auth is on. While it is, the member logs a warning with
 /// the user's name, so the name says what the request is for.
-pub async fn is_enabled(address: &Address, identity: &ClientIdentity) -> Result<bool, AuthError> {
+pub async fn is_enabled(address: &Address, dialer: &Dialer) -> Result<bool, AuthError> {
     let asked = async {
-        let client = connect(address, Some(identity)).await?;
+        let client = dialer.connect(address).await?;
         is_on(&client).await.map_err(refused("report whether auth is on"))
     };
     tokio::time::timeout(DEADLINE, asked).await.map_err(|_| AuthError::Deadline)?
@@ -58,9 +58,9 @@ pub async fn is_on(client: &Client) -> Result<bool, etcd_client::Error> {
 }
 
 /// Whether the user exists and has a role.
-pub async fn has_role(address: &Address, identity: &ClientIdentity, user: &str) -> Result<bool, AuthError> {
+pub async fn has_role(address: &Address, dialer: &Dialer, user: &str) -> Result<bool, AuthError> {
     let asked = async {
-        let client = connect(address, Some(identity)).await?;
+        let client = dialer.connect(address).await?;
         match client.auth_client().user_get(user).await {
             Ok(known) => Ok(!known.roles().is_empty()),
             Err(error) if classify(&error) == Some(EtcdError::UserNotFound) => Ok(false),
@@ -71,9 +71,9 @@ pub async fn has_role(address: &Address, identity: &ClientIdentity, user: &str) 
 }
 
 /// Turns auth on. `user` gets read and write access to every key, unless it or its role already has permissions.
-pub async fn turn_on(address: &Address, identity: &ClientIdentity, user: &str) -> Result<(), AuthError> {
+pub async fn turn_on(address: &Address, dialer: &Dialer, user: &str) -> Result<(), AuthError> {
     let done = async {
-        let mut client = connect(address, Some(identity)).await?;
+        let mut client = dialer.connect(address).await?;
         ensure_user(&mut client, ROOT, ROOT).await?;
         ensure_role(&mut client, user).await?;
         ensure_user(&mut client, user, user).await?;
@@ -83,9 +83,9 @@ pub async fn turn_on(address: &Address, identity: &ClientIdentity, user: &str) -
 }
 
 /// Turns auth off. Users and roles stay.
-pub async fn turn_off(address: &Address, identity: &ClientIdentity) -> Result<(), AuthError> {
+pub async fn turn_off(address: &Address, dialer: &Dialer) -> Result<(), AuthError> {
     let done = async {
-        let mut client = connect(address, Some(identity)).await?;
+        let mut client = dialer.connect(address).await?;
         client.auth_disable().await.map(|_| ()).map_err(refused("turn auth off"))
     };
     tokio::time::timeout(DEADLINE, done).await.map_err(|_| AuthError::Deadline)?

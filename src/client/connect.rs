@@ -3,13 +3,14 @@
 //! The operator dials a member at its Pod's IP and expects the member's DNS name in the certificate. So neither broken
 //! DNS nor a failing readiness probe cuts the operator off.
 
-use std::sync::OnceLock;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
-use quorate_etcd::address::{Address, ClientIdentity};
+use etcd_client::{Certificate, Client, ConnectOptions, GetOptions, Identity, TlsOptions};
+use quorate_etcd::address::{Address, ClientIdentity, Login};
 
-use crate::guest;
+use crate::error::{EtcdError, classify};
 
 /// How long the TCP and TLS handshakes may take together.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
@@ -18,13 +19,10 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 /// every 5 s (`--grpc-keepalive-min-time`).
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(20));
 
-/// The user and password of all connections of this process.
-static LOGIN: OnceLock<(String, String)> = OnceLock::new();
-
-/// Makes all further connections log in with a password. It is for a command, which talks to one etcd; the first call counts.
-pub fn log_in_as(user: String, password: String) {
-    LOGIN.get_or_init(|| (user, password));
-}
+/// A login costs the member a bcrypt hash and the cluster a log entry, so a shared connection is used for this time.
+const SESSION: Duration = Duration::from_secs(30);
+/// How long the check of an open connection's token may delay a request.
+const CHECK_DEADLINE: Duration = Duration::from_millis(500);
 
 /// A member could not be reached.
 #[derive(Debug, thiserror::Error)]
@@ -41,54 +39,108 @@ pub enum ConnectError {
     },
 }
 
-/// Connects to the member at `address`.
+/// The credentials with which members are dialled. It has no `Debug`, so that they are never logged.
+#[derive(Clone, Default)]
+pub struct Dialer {
+    /// `None` without TLS.
+    pub identity: Option<ClientIdentity>,
+    pub login: Option<Login>,
+    /// Without these, every connection logs in.
+    pub sessions: Option<Sessions>,
+}
+
+/// Open connections that have logged in. Clones share them.
+#[derive(Clone, Default)]
+pub struct Sessions(Arc<Mutex<BTreeMap<SessionKey, Client>>>);
+
+/// Address, certificate and login of a connection.
+type SessionKey = (String, Vec<u8>, Login);
+
+/// Connects without a password.
 pub async fn connect(address: &Address, identity: Option<&ClientIdentity>) -> Result<Client, ConnectError> {
-    let Some(login) = guest::login() else {
-        return connect_with(address, identity, ConnectOptions::new()).await;
-    };
-    let options = ConnectOptions::new().with_user(&login.user, &login.password).with_auto_token_refresh(true);
-    let certificate = identity.map(|identity| identity.certificate.clone()).unwrap_or_default();
-    guest::session(
-        (address.dial.clone(), certificate, login),
-        Box::pin(connect_with(address, identity, options)),
-    )
-    .await
+    Dialer::new(identity).connect(address).await
 }
 
-/// The same, for a long watch: a member that has lost its leader ends it. Otherwise it would be silent for ever.
-pub async fn connect_to_watch(
-    address: &Address,
-    identity: Option<&ClientIdentity>,
-) -> Result<Client, ConnectError> {
-    connect_with(address, identity, ConnectOptions::new().with_require_leader(true)).await
-}
-
-async fn connect_with(
-    address: &Address,
-    identity: Option<&ClientIdentity>,
-    options: ConnectOptions,
-) -> Result<Client, ConnectError> {
-    let mut options = options
-        .with_connect_timeout(CONNECT_DEADLINE)
-        .with_keep_alive(KEEP_ALIVE.0, KEEP_ALIVE.1)
-        .with_keep_alive_while_idle(false);
-    if let Some((user, password)) = LOGIN.get() {
-        options = options.with_user(user, password).with_auto_token_refresh(true);
+impl Dialer {
+    /// One without a password.
+    pub fn new(identity: Option<&ClientIdentity>) -> Self {
+        Self { identity: identity.cloned(), ..Self::default() }
     }
-    let scheme = if identity.is_some() { "https" } else { "http" };
-    if let Some(identity) = identity {
-        let mut tls = TlsOptions::new()
-            .domain_name(&address.name)
-            .ca_certificate(Certificate::from_pem(&identity.authority));
-        if !identity.certificate.is_empty() {
-            tls = tls.identity(Identity::from_pem(&identity.certificate, &identity.key));
+
+    pub async fn connect(&self, address: &Address) -> Result<Client, ConnectError> {
+        let open = Box::pin(self.dial(address, ConnectOptions::new()));
+        let (Some(sessions), Some(login)) = (&self.sessions, &self.login) else { return open.await };
+        let certificate = self.identity.as_ref().map(|identity| identity.certificate.clone());
+        sessions.get_or((address.dial.clone(), certificate.unwrap_or_default(), login.clone()), open).await
+    }
+
+    /// Connects for a long watch: a member that has lost its leader ends it. Otherwise it would be silent for ever.
+    pub async fn connect_to_watch(&self, address: &Address) -> Result<Client, ConnectError> {
+        self.dial(address, ConnectOptions::new().with_require_leader(true)).await
+    }
+
+    async fn dial(&self, address: &Address, options: ConnectOptions) -> Result<Client, ConnectError> {
+        let mut options = options
+            .with_connect_timeout(CONNECT_DEADLINE)
+            .with_keep_alive(KEEP_ALIVE.0, KEEP_ALIVE.1)
+            .with_keep_alive_while_idle(false);
+        if let Some(Login { user, password }) = &self.login {
+            options = options.with_user(user, password).with_auto_token_refresh(true);
         }
-        options = options.with_tls(tls);
+        if let Some(identity) = &self.identity {
+            let mut tls = TlsOptions::new()
+                .domain_name(&address.name)
+                .ca_certificate(Certificate::from_pem(&identity.authority));
+            if !identity.certificate.is_empty() {
+                tls = tls.identity(Identity::from_pem(&identity.certificate, &identity.key));
+            }
+            options = options.with_tls(tls);
+        }
+        let url = format!("{}://{}", if self.identity.is_some() { "https" } else { "http" }, address.dial);
+        match tokio::time::timeout(CONNECT_DEADLINE, Client::connect([url], Some(options))).await {
+            Err(_) => Err(ConnectError::Deadline(address.dial.clone())),
+            Ok(dialled) => {
+                dialled.map_err(|source| ConnectError::Refused { dial: address.dial.clone(), source })
+            }
+        }
     }
-    let url = format!("{scheme}://{}", address.dial);
-    match tokio::time::timeout(CONNECT_DEADLINE, Client::connect([url], Some(options))).await {
-        Err(_) => Err(ConnectError::Deadline(address.dial.clone())),
-        Ok(Err(source)) => Err(ConnectError::Refused { dial: address.dial.clone(), source }),
-        Ok(Ok(client)) => Ok(client),
+}
+
+impl Sessions {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<SessionKey, Client>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The open connection if it still works, or else a new one.
+    async fn get_or(
+        &self,
+        key: SessionKey,
+        open: impl Future<Output = Result<Client, ConnectError>>,
+    ) -> Result<Client, ConnectError> {
+        let known = self.lock().get(&key).cloned();
+        if let Some(client) = known {
+            if is_accepted(&client).await {
+                return Ok(client);
+            }
+            self.lock().remove(&key);
+        }
+        let (client, sessions) = (open.await?, self.clone());
+        self.lock().insert(key.clone(), client.clone());
+        tokio::spawn(async move {
+            tokio::time::sleep(SESSION).await;
+            sessions.lock().remove(&key);
+        });
+        Ok(client)
+    }
+}
+
+/// Any change of users or roles outdates all signed tokens, and the client logs in again only when one has expired.
+async fn is_accepted(client: &Client) -> bool {
+    let mut keys = client.kv_client();
+    let read = keys.get("\0", Some(GetOptions::new().with_serializable().with_count_only()));
+    match tokio::time::timeout(CHECK_DEADLINE, read).await {
+        Ok(Err(error)) => classify(&error) == Some(EtcdError::PermissionDenied),
+        // A slow member is even less likely to answer a new login.
+        Ok(Ok(_)) | Err(_) => true,
     }
 }

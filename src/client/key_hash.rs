@@ -4,14 +4,14 @@
 
 use std::time::{Duration, Instant};
 
-use etcd_client::Client;
+use etcd_client::{Client, StatusResponse};
 use quorate_etcd::MemberId;
-use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::address::Address;
 use quorate_etcd::hash::KeyHash;
 use quorate_etcd::survey::Silence;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::connect::connect;
+use crate::connect::Dialer;
 use crate::error::{chain, error_message};
 use crate::key_pages::KeyPages;
 
@@ -60,13 +60,13 @@ pub fn add(sum: u32, key: &[u8], value: &[u8], [created, modified, version, leas
 /// answers count.
 pub async fn hash_keys(
     address: &Address,
-    identity: Option<&ClientIdentity>,
+    dialer: &Dialer,
     revision: i64,
     member: Option<MemberId>,
     deadline: Duration,
 ) -> Result<KeyHash, Silence> {
     let hash = async {
-        let mut client = connect(address, identity).await.map_err(|error| chain(&error))?;
+        let mut client = dialer.connect(address).await.map_err(|error| chain(&error))?;
         check_member(&mut client, member).await?;
         let hash = read(&mut client, revision).await.map_err(|error| error_message(&error))?;
         // The client reconnects by itself.
@@ -79,10 +79,19 @@ pub async fn hash_keys(
 }
 
 async fn check_member(client: &mut Client, member: Option<MemberId>) -> Result<(), Silence> {
-    if member.is_none() {
-        return Ok(());
+    if member.is_none() { Ok(()) } else { status_of(client, member).await.map(drop) }
+}
+
+/// Fails if the status is from another member than the expected one.
+pub(crate) async fn status_of(
+    client: &mut Client,
+    member: Option<MemberId>,
+) -> Result<StatusResponse, Silence> {
+    let status = client.status().await.map_err(|error| error_message(&error))?;
+    if member.is_some_and(|member| status.header().is_none_or(|header| header.member_id() != member.0)) {
+        return Err("its address leads to another member".to_owned());
     }
-    crate::survey::check_member(&client.status().await.map_err(|error| error_message(&error))?, member)
+    Ok(status)
 }
 
 async fn read(client: &mut Client, revision: i64) -> Result<u32, etcd_client::Error> {

@@ -1,18 +1,19 @@
 //! Requests to members over gRPC, as the operator sends them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmType, Client, DowngradeOptions, Error, GetOptions, MemberAddOptions};
 use futures::{StreamExt, TryStreamExt};
-use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::address::{Address, ClientIdentity, Login};
 use quorate_etcd::hash::{Compared, Depth, KeyHash, Participants};
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
 use quorate_etcd::survey::{Alarm, GuestMetrics, Inspection, Peers, Silence, Survey};
 use quorate_etcd::{ClusterId, MemberId};
 
 use crate::compare::compare;
-use crate::connect::connect;
+use crate::connect::{Dialer, Sessions};
 use crate::error::{chain, error_message};
 use crate::guest;
 use crate::key_hash::{LONG_DEADLINE, hash_keys, turn};
@@ -26,15 +27,35 @@ const DEADLINE: Duration = Duration::from_secs(8);
 const AT_ONCE: usize = 64;
 
 /// gRPC to the members' client ports.
-pub struct Dialled;
+#[derive(Clone, Default)]
+pub struct Dialled {
+    login: Option<Login>,
+    sessions: Sessions,
+}
+
+impl Dialled {
+    /// The same client with another login, or none.
+    #[must_use]
+    pub fn logged_in(&self, login: Option<Login>) -> Self {
+        Self { login, sessions: self.sessions.clone() }
+    }
+
+    fn dialer(&self, identity: Option<ClientIdentity>) -> Dialer {
+        Dialer { identity, login: self.login.clone(), sessions: Some(self.sessions.clone()) }
+    }
+}
 
 impl Members for Dialled {
+    fn with_login(&self, login: Login) -> Option<Arc<dyn Members>> {
+        Some(Arc::new(self.logged_in(Some(login))))
+    }
+
     fn survey(
         &self,
         members: BTreeMap<String, Address>,
         identity: Option<ClientIdentity>,
     ) -> Asked<'_, Survey> {
-        Box::pin(async move { survey(members, identity.as_ref()).await })
+        Box::pin(async move { survey(members, &self.dialer(identity)).await })
     }
 
     fn roll(
@@ -43,7 +64,7 @@ impl Members for Dialled {
         identity: Option<ClientIdentity>,
     ) -> Asked<'_, Result<Roll, ChangeError>> {
         Box::pin(within(async move {
-            let mut client = client(&member, identity.as_ref()).await?;
+            let mut client = client(&member, &self.dialer(identity)).await?;
             ask_roll(&mut client).await.map_err(|error| change_error(&error))
         }))
     }
@@ -54,7 +75,7 @@ impl Members for Dialled {
         identity: Option<ClientIdentity>,
         revision: i64,
     ) -> Asked<'_, Result<KeyHash, Silence>> {
-        Box::pin(async move { hash(&member, identity.as_ref(), revision, None, HASH_DEADLINE).await })
+        Box::pin(async move { hash(&member, &self.dialer(identity), revision, None, HASH_DEADLINE).await })
     }
 
     fn hash_keys(
@@ -65,7 +86,7 @@ impl Members for Dialled {
     ) -> Asked<'_, Result<KeyHash, Silence>> {
         Box::pin(async move {
             let _turn = turn(1, true).await;
-            hash_keys(&member, identity.as_ref(), revision, None, LONG_DEADLINE).await
+            hash_keys(&member, &self.dialer(identity), revision, None, LONG_DEADLINE).await
         })
     }
 
@@ -82,7 +103,7 @@ impl Members for Dialled {
                 let is_name = !host.is_empty() && host.parse::<std::net::IpAddr>().is_err();
                 host.split('.').next().filter(|_| is_name).map(str::to_owned)
             };
-            compare(&members, identity.as_ref(), depth).await.map_err(|error| error.message(name))
+            compare(&members, &self.dialer(identity), depth).await.map_err(|error| error.message(name))
         })
     }
 
@@ -92,7 +113,7 @@ impl Members for Dialled {
         identity: Option<ClientIdentity>,
     ) -> Asked<'_, Result<(), Silence>> {
         Box::pin(async move {
-            let mut client = connect(&member, identity.as_ref()).await.map_err(|error| chain(&error))?;
+            let mut client = self.dialer(identity).connect(&member).await.map_err(|error| chain(&error))?;
             match tokio::time::timeout(LONG_DEADLINE, client.defragment()).await {
                 Ok(answer) => answer.map(drop).map_err(|error| error_message(&error)),
                 Err(_) => Err(format!("no answer within {} minutes", LONG_DEADLINE.as_secs() / 60)),
@@ -130,7 +151,7 @@ impl Members for Dialled {
         identity: Option<ClientIdentity>,
         object: (String, String),
     ) -> Asked<'_, Result<Inspection, Silence>> {
-        Box::pin(async move { guest::inspect(&member, identity.as_ref(), object).await })
+        Box::pin(async move { guest::inspect(&member, &self.dialer(identity), object).await })
     }
 
     fn change(
@@ -140,7 +161,7 @@ impl Members for Dialled {
         call: Call,
     ) -> Asked<'_, Result<(), ChangeError>> {
         Box::pin(within(async move {
-            let mut client = client(&member, identity.as_ref()).await?;
+            let mut client = client(&member, &self.dialer(identity)).await?;
             ask_for(&mut client, call).await.map_err(|error| change_error(&error))
         }))
     }
@@ -153,8 +174,8 @@ async fn within<T>(request: impl Future<Output = Result<T, ChangeError>>) -> Res
     }
 }
 
-async fn client(member: &Address, identity: Option<&ClientIdentity>) -> Result<Client, ChangeError> {
-    connect(member, identity).await.map_err(|error| ChangeError::Wait(chain(&error)))
+async fn client(member: &Address, dialer: &Dialer) -> Result<Client, ChangeError> {
+    dialer.connect(member).await.map_err(|error| ChangeError::Wait(chain(&error)))
 }
 
 /// Reads the member list after a linearizable read, as in a survey.

@@ -7,17 +7,18 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{AlarmAction, AlarmType, Client, GetOptions};
 use futures::future::join_all;
-use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::address::Address;
 use quorate_etcd::flags::METRICS_PORT;
 use quorate_etcd::hash::KeyHash;
+use quorate_etcd::metrics::Metrics;
 use quorate_etcd::survey::{Alarm, Answer, ListedMember, Peers, QuorumAnswer, Silence, Survey};
 use quorate_etcd::version::Minor;
 use quorate_etcd::{ClusterId, MemberId};
 
-use crate::connect::connect;
+use crate::connect::Dialer;
 use crate::error::{chain, error_message};
 use crate::http::{fails, read};
-use crate::key_hash::hash_keys;
+use crate::key_hash::{hash_keys, status_of};
 
 /// How long one member may take for all requests: far above a healthy answer (milliseconds), and below the five seconds
 /// between two surveys.
@@ -32,9 +33,9 @@ pub const HASH_DEADLINE: Duration = Duration::from_mins(10);
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Asks all members at the same time.
-pub async fn survey(members: BTreeMap<String, Address>, identity: Option<&ClientIdentity>) -> Survey {
+pub async fn survey(members: BTreeMap<String, Address>, dialer: &Dialer) -> Survey {
     let questions = members.into_iter().map(async |(name, address)| {
-        let answer = match tokio::time::timeout(DEADLINE, ask(&address, identity)).await {
+        let answer = match tokio::time::timeout(DEADLINE, ask(&address, dialer)).await {
             Err(_) => Err(no_answer()),
             Ok(answer) => answer,
         };
@@ -48,8 +49,8 @@ pub fn no_answer() -> Silence {
     format!("no answer within {}s", DEADLINE.as_secs())
 }
 
-async fn ask(address: &Address, identity: Option<&ClientIdentity>) -> Result<Answer, Silence> {
-    let mut client = connect(address, identity).await.map_err(|error| chain(&error))?;
+async fn ask(address: &Address, dialer: &Dialer) -> Result<Answer, Silence> {
+    let mut client = dialer.connect(address).await.map_err(|error| chain(&error))?;
     let status = client.status().await.map_err(|error| error_message(&error))?;
     let header = status.header().ok_or("a status without a header")?;
     Ok(Answer {
@@ -78,14 +79,13 @@ async fn ask(address: &Address, identity: Option<&ClientIdentity>) -> Result<Ans
 /// read by their keys instead, all at the same time.
 pub async fn hashes(
     members: BTreeMap<String, Address>,
-    identity: Option<&ClientIdentity>,
+    dialer: &Dialer,
     revision: i64,
 ) -> BTreeMap<String, Result<KeyHash, Silence>> {
-    let answers = survey(members.clone(), identity).await;
+    let answers = survey(members.clone(), dialer).await;
     if answers.values().flatten().any(Answer::is_large) {
-        let read = async |(name, address)| {
-            (name, hash_keys(&address, identity, revision, None, HASH_DEADLINE).await)
-        };
+        let read =
+            async |(name, address)| (name, hash_keys(&address, dialer, revision, None, HASH_DEADLINE).await);
         return join_all(members.into_iter().map(read)).await.into_iter().collect();
     }
     let leads = |answer: &Answer| answer.leader == Some(answer.member_id);
@@ -98,7 +98,7 @@ pub async fn hashes(
         let answer = if late {
             Err("not asked, because another member is still computing its hash".to_owned())
         } else {
-            hash(&address, identity, revision, None, PATIENCE).await
+            hash(&address, dialer, revision, None, PATIENCE).await
         };
         late |= begun.elapsed() >= PATIENCE;
         found.insert(name, answer);
@@ -110,12 +110,12 @@ pub async fn hashes(
 /// one is asked.
 pub async fn hash(
     address: &Address,
-    identity: Option<&ClientIdentity>,
+    dialer: &Dialer,
     revision: i64,
     member: Option<MemberId>,
     deadline: Duration,
 ) -> Result<KeyHash, Silence> {
-    let answer = tokio::time::timeout(deadline, ask_hash(address, identity, revision, member)).await;
+    let answer = tokio::time::timeout(deadline, ask_hash(address, dialer, revision, member)).await;
     answer.unwrap_or_else(|_| Err(format!("no hash within {}s", deadline.as_secs())))
 }
 
@@ -125,13 +125,12 @@ pub async fn hash(
 /// server/storage/mvcc/hash.go). In a cluster without writes the two revisions are the same.
 async fn ask_hash(
     address: &Address,
-    identity: Option<&ClientIdentity>,
+    dialer: &Dialer,
     revision: i64,
     member: Option<MemberId>,
 ) -> Result<KeyHash, Silence> {
-    let mut client = connect(address, identity).await.map_err(|error| chain(&error))?;
-    let status = client.status().await.map_err(|error| error_message(&error))?;
-    check_member(&status, member)?;
+    let mut client = dialer.connect(address).await.map_err(|error| chain(&error))?;
+    let status = status_of(&mut client, member).await?;
     let is_current = status.header().is_some_and(|header| header.revision() == revision);
     let asked = if is_current { 0 } else { revision };
     let answer = client.hash_kv(asked).await.map_err(|error| error_message(&error))?;
@@ -141,24 +140,10 @@ async fn ask_hash(
     Ok(KeyHash { hash: answer.hash(), compact_revision: answer.compact_version() })
 }
 
-/// Fails if the answer is from another member than the expected one.
-pub(crate) fn check_member(
-    status: &etcd_client::StatusResponse,
-    member: Option<MemberId>,
-) -> Result<(), Silence> {
-    let is_another = |member: MemberId| status.header().is_none_or(|header| header.member_id() != member.0);
-    if member.is_some_and(is_another) {
-        Err("its address leads to another member".to_owned())
-    } else {
-        Ok(())
-    }
-}
-
 /// Asks every member for its peer connections. etcd tells them in its metrics only.
 pub(crate) async fn peers(members: BTreeMap<String, Address>) -> Peers {
     let questions = members.into_iter().map(|(name, address)| async move {
-        let metrics = read(&metrics_address(&address), "/metrics").await;
-        (name, metrics.and_then(|metrics| active_peers(&String::from_utf8_lossy(&metrics))))
+        (name, metrics(&address).await.and_then(|metrics| active_peers(&metrics)))
     });
     join_all(questions).await.into_iter().collect()
 }
@@ -166,8 +151,8 @@ pub(crate) async fn peers(members: BTreeMap<String, Address>) -> Peers {
 /// The members from which one receives a message within this time. Its connection with a dead node stays for minutes.
 pub(crate) async fn heard(address: &Address, within: Duration) -> Result<BTreeSet<MemberId>, Silence> {
     let received = async || {
-        let metrics = read(&metrics_address(address), "/metrics").await?;
-        received_bytes(&String::from_utf8_lossy(&metrics))
+        let bytes = metrics(address).await?.by_member("etcd_network_peer_received_bytes_total", "From");
+        if bytes.is_empty() { Err("its metrics do not count what it receives".to_owned()) } else { Ok(bytes) }
     };
     let before = received().await?;
     tokio::time::sleep(within).await;
@@ -175,15 +160,8 @@ pub(crate) async fn heard(address: &Address, within: Duration) -> Result<BTreeSe
     Ok(after.into_iter().filter(|(id, bytes)| before.get(id) != Some(bytes)).map(|(id, _)| id).collect())
 }
 
-/// Parses lines such as `etcd_network_peer_received_bytes_total{From="91bc3c398fb3c146"} 1.2e+06`.
-fn received_bytes(metrics: &str) -> Result<BTreeMap<MemberId, String>, Silence> {
-    let peer = |line: &str| {
-        let (id, bytes) =
-            line.strip_prefix("etcd_network_peer_received_bytes_total{From=\"")?.split_once("\"} ")?;
-        Some((id.parse().ok()?, bytes.to_owned()))
-    };
-    let peers: BTreeMap<MemberId, String> = metrics.lines().filter_map(peer).collect();
-    if peers.is_empty() { Err("its metrics do not count what it receives".to_owned()) } else { Ok(peers) }
+async fn metrics(address: &Address) -> Result<Metrics, Silence> {
+    Ok(Metrics::parse(&String::from_utf8_lossy(&read(&metrics_address(address), "/metrics").await?)))
 }
 
 pub(crate) async fn is_ready(address: &Address) -> bool {
@@ -200,18 +178,13 @@ fn metrics_address(address: &Address) -> String {
     format!("{host}:{METRICS_PORT}")
 }
 
-/// Parses lines such as `etcd_network_active_peers{Local="8211f1d0f64f3269",Remote="91bc3c398fb3c146"} 1`
-/// (server/etcdserver/api/rafthttp/metrics.go).
-fn active_peers(metrics: &str) -> Result<BTreeSet<MemberId>, Silence> {
-    let lines = metrics.lines().filter_map(|line| line.strip_prefix("etcd_network_active_peers{"));
-    let peer = |line: &str| {
-        let (labels, count) = line.split_once("} ")?;
-        let (_, id) = labels.split_once("Remote=\"")?;
-        Some((id.trim_end_matches('"').parse().ok()?, count != "0"))
-    };
-    let peers = lines.map(peer).collect::<Option<Vec<(MemberId, bool)>>>().filter(|peers| !peers.is_empty());
-    let peers = peers.ok_or("its metrics do not list its peer connections")?;
-    Ok(peers.into_iter().filter(|(_, active)| *active).map(|(id, _)| id).collect())
+/// See server/etcdserver/api/rafthttp/metrics.go.
+fn active_peers(metrics: &Metrics) -> Result<BTreeSet<MemberId>, Silence> {
+    let peers = metrics.by_member("etcd_network_active_peers", "Remote");
+    if peers.is_empty() {
+        return Err("its metrics do not list its peer connections".to_owned());
+    }
+    Ok(peers.into_iter().filter(|(_, count)| *count != 0.0).map(|(id, _)| id).collect())
 }
 
 /// Begins with a linearizable read: etcd-client requests a serializable member list, which on the same connection is at
@@ -260,7 +233,13 @@ mod tests {
             etcd_network_active_peers{Local=\"8211f1d0f64f3269\",Remote=\"91bc3c398fb3c146\"} 0\n\
             etcd_network_active_peers{Local=\"8211f1d0f64f3269\",Remote=\"fd422379fda50e48\"} 1\n\
             etcd_network_client_grpc_received_bytes_total 0\n";
-        assert_eq!(active_peers(metrics), Ok(BTreeSet::from([MemberId(0xfd42_2379_fda5_0e48)])));
-        assert!(active_peers("etcd_server_has_leader 1\n").is_err(), "not to know is not to have none");
+        assert_eq!(
+            active_peers(&Metrics::parse(metrics)),
+            Ok(BTreeSet::from([MemberId(0xfd42_2379_fda5_0e48)]))
+        );
+        assert!(
+            active_peers(&Metrics::parse("etcd_server_has_leader 1\n")).is_err(),
+            "not to know is not to have none"
+        );
     }
 }

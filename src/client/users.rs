@@ -10,6 +10,8 @@ use etcd_client::{
 use futures::future::try_join_all;
 use quorate_etcd::ClusterId;
 use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::key::escaped;
+use quorate_etcd::metrics::Metrics;
 use quorate_etcd::survey::Silence;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, Grant, PermissionKind, Range};
 use tokio::sync::Semaphore;
@@ -64,19 +66,13 @@ impl Admin {
         let unchanged = Compare::value(key, CompareOp::Equal, stored);
         let put = Txn::new().when([unchanged]).and_then([TxnOp::put(key, value, None)]);
         let is_done = ask(self.client.kv_client().txn(put)).await?.succeeded();
-        is_done.then_some(()).ok_or_else(|| format!("{} has changed meanwhile", key.escape_ascii()))
+        is_done.then_some(()).ok_or_else(|| format!("{} has changed meanwhile", escaped(key)))
     }
 
     /// The number of changes of users and roles, from the member's metrics: etcd's `AuthStatus` would write to the log.
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "a counter, and the cast saturates"
-    )]
     pub async fn auth_revision(&self) -> Option<u64> {
         let metrics = read_from(&self.address, Some(&self.identity), "/metrics").await.ok()?;
-        let value = |line: &str| line.strip_prefix("etcd_debugging_auth_revision ")?.parse::<f64>().ok();
-        String::from_utf8_lossy(&metrics).lines().find_map(value).map(|revision| revision as u64)
+        Metrics::parse(&String::from_utf8_lossy(&metrics)).whole("etcd_debugging_auth_revision")
     }
 
     pub async fn is_auth_on(&self) -> Result<bool, Silence> {

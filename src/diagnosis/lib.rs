@@ -6,7 +6,6 @@
 pub mod activity;
 pub mod doctor;
 pub mod history;
-pub mod metrics;
 mod records;
 pub mod redact;
 pub mod text;

@@ -1,8 +1,8 @@
-//! Keys and values as text. They are bytes from outside, and no control character in them may reach a terminal.
+//! Values as text. They are bytes from outside, and no control character in them may reach a terminal.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
+use quorate_etcd::key::escaped;
 use serde_json::Value;
 use similar::{ChangeTag, TextDiff};
 
@@ -12,47 +12,6 @@ const DIFF_DEADLINE: Duration = Duration::from_millis(500);
 const CONTEXT: usize = 2;
 /// In a binary value, so many printable bytes in a row count as text.
 const SHORTEST_TEXT: usize = 3;
-
-/// Writes the bytes of all that is not printable as `\xNN`, and a backslash as two. [`unescaped`] reads that.
-pub fn escaped(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    let hex = |text: &mut String, bytes: &[u8]| {
-        bytes.iter().try_for_each(|byte| write!(text, "\\x{byte:02x}")).unwrap_or_default();
-    };
-    for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character {
-                '\\' => text.push_str("\\\\"),
-                '"' | '\'' => text.push(character),
-                // This also covers what changes the direction of text, or has no width.
-                _ if character.escape_debug().len() > 1 => {
-                    hex(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes());
-                }
-                _ => text.push(character),
-            }
-        }
-        hex(&mut text, chunk.invalid());
-    }
-    text
-}
-
-/// `None` if a backslash is followed by neither another one nor `xNN`.
-pub fn unescaped(mut text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    while let Some((before, after)) = text.split_once('\\') {
-        bytes.extend(before.bytes());
-        let (byte, rest) = match after.strip_prefix('\\') {
-            Some(rest) => (b'\\', rest),
-            None => after.strip_prefix('x')?.split_at_checked(2).and_then(|(digits, rest)| {
-                Some((u8::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'))?, rest))
-            })?,
-        };
-        bytes.push(byte);
-        text = rest;
-    }
-    bytes.extend(text.bytes());
-    Some(bytes)
-}
 
 /// A value as lines: JSON is indented, and of a binary value, such as Kubernetes' protobuf, only the text is taken.
 fn lines(value: &[u8]) -> Vec<String> {
@@ -99,25 +58,7 @@ pub fn difference(old: &[u8], new: &[u8]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use rand::rngs::StdRng;
-    use rand::{RngExt as _, SeedableRng as _};
-
     use super::*;
-
-    #[test]
-    fn any_key_is_printable_and_can_be_typed_again() {
-        assert_eq!(
-            escaped("/ä \"\u{1b}[2J\u{9b}\u{202e}\\".as_bytes()),
-            r#"/ä "\x1b[2J\xc2\x9b\xe2\x80\xae\\"#
-        );
-        let random = &mut StdRng::seed_from_u64(1);
-        for _ in 0..2000 {
-            let key = random.random::<[u8; 12]>();
-            assert!(!escaped(&key).contains(char::is_control));
-            assert_eq!(unescaped(&escaped(&key)).unwrap(), key);
-        }
-        assert_eq!([r"a\", r"\n", r"\x1", r"\x+1", r"\xä"].map(unescaped), [const { None }; 5]);
-    }
 
     #[test]
     fn values_are_compared_by_lines() {

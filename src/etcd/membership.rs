@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::address::{Address, ClientIdentity};
+use crate::address::{Address, ClientIdentity, Login};
 use crate::error::{EtcdError, is_from_server};
 use crate::hash::{Compared, Depth, KeyHash, Participants};
 use crate::survey::{Alarm, GuestMetrics, Inspection, ListedMember, Peers, Silence, Survey};
@@ -67,6 +68,11 @@ pub type Asked<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Access to the members: gRPC in the operator, a model in tests.
 pub trait Members: Send + Sync {
+    /// Access that logs in with a password. `None` if this one has no use for it, as a model.
+    fn with_login(&self, _login: Login) -> Option<Arc<dyn Members>> {
+        None
+    }
+
     /// Asks every member for its status and its view of the cluster.
     fn survey(
         &self,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kube::Client;
 use kube::runtime::events::{Recorder, Reporter};
+use quorate_etcd::address::Login;
 use quorate_etcd::membership::Members;
 use quorate_plan::installation::Installation;
 use quorate_plan::invariants::checked_plan;
@@ -109,6 +110,11 @@ impl Context {
         // The write's event may come late, or never: Secrets are not watched.
         self.cache().inspect(|cache| cache.forget_all());
         Ok(())
+    }
+
+    /// The client of etcd's members, with the login of guests.
+    pub(crate) fn etcd_as(&self, login: Option<Login>) -> Arc<dyn Members> {
+        login.and_then(|login| self.etcd.with_login(login)).unwrap_or_else(|| Arc::clone(&self.etcd))
     }
 
     pub(crate) fn cache(&self) -> Option<&Cache> {

@@ -83,7 +83,8 @@ async fn operate(config: OperatorConfig) -> Result<(), RunError> {
     tracing::info!(identity = config.identity, "holding the lease");
     metrics.leader.set(1);
     let (clock, installation) = (clock.clock(), config.installation.clone());
-    let context = Context::new(client, Arc::new(Dialled), clock, installation, metrics.clone(), authority);
+    let context =
+        Context::new(client, Arc::new(Dialled::default()), clock, installation, metrics.clone(), authority);
     let context = Arc::new(context);
     let controllers = controllers(&config, &context, watches);
     let result = tokio::select! {

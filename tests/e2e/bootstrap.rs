@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
+use quorate_client::connect::Dialer;
 use serde_json::json;
 
 use crate::support::{Story, eventually, kill_in_pod, story};
@@ -21,7 +22,9 @@ async fn cluster_ids(story: &Story) -> BTreeSet<String> {
     if story.api::<Secret>().get_opt("main-client").await.unwrap().is_none() {
         return BTreeSet::new();
     }
-    let survey = quorate_client::survey::survey(story.addresses().await, Some(&story.identity().await)).await;
+    let survey =
+        quorate_client::survey::survey(story.addresses().await, &Dialer::new(Some(&story.identity().await)))
+            .await;
     let mut ids: BTreeSet<String> =
         survey.values().flatten().map(|answer| answer.cluster_id.to_string()).collect();
     ids.extend(story.status().await.cluster_id);

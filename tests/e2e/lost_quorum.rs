@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use etcd_client::{GetOptions, KeyValue};
+use quorate_client::connect::Dialer;
 use quorate_history::check::{Violation, check};
 use quorate_history::history::{Call, Effect, History, Operation, Outcome, Stored, Watched};
 use quorate_history::record;
@@ -58,9 +59,8 @@ async fn a_quorum_that_is_lost_for_good_is_replaced_by_the_data_of_the_last_memb
         }
         // Else the first member that is wiped could leave before the last one is.
         story.patch(json!({"paused": true})).await;
-        let (stop, identity) = (AtomicBool::new(false), Some(story.identity().await));
-        let load =
-            record::run(async || story.addresses().await, identity, record::Settings::default(), &stop);
+        let (stop, dialer) = (AtomicBool::new(false), Dialer::new(Some(&story.identity().await)));
+        let load = record::run(async || story.addresses().await, dialer, record::Settings::default(), &stop);
         let harm = async {
             tokio::time::sleep(Duration::from_secs(3)).await;
             for member in lost {

@@ -9,6 +9,7 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
 use quorate::api::replacement::{EtcdMemberReplacementStatus, Phase};
 use quorate::api::{EtcdCluster, EtcdMemberReplacement};
+use quorate_client::connect::Dialer;
 use quorate_etcd::quorum::margin;
 use serde_json::{Value, json};
 
@@ -63,7 +64,8 @@ pub(crate) async fn lowest_margin(story: &Story, stop: &std::sync::atomic::Atomi
         // Each observation costs a handshake with every member.
         tokio::time::sleep(Duration::from_millis(500)).await;
         let begun = Instant::now();
-        let survey = quorate_client::survey::survey(story.addresses().await, Some(&identity)).await;
+        let survey =
+            quorate_client::survey::survey(story.addresses().await, &Dialer::new(Some(&identity))).await;
         let answers = || survey.values().flatten();
         let Some(list) = answers().find_map(|answer| answer.quorum.as_ref()) else { continue };
         let voters: Vec<_> =

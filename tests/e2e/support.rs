@@ -22,7 +22,7 @@ use kube::runtime::{WatchStreamExt, reflector, watcher};
 use kube::{Api, Client, ResourceExt};
 use quorate::api::EtcdCluster;
 use quorate::api::cluster::EtcdClusterStatus;
-use quorate_client::connect::connect;
+use quorate_client::connect::{Dialer, connect};
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_history::check::{Verdict, check};
 use quorate_history::record;
@@ -420,7 +420,7 @@ impl Story {
         };
         let load = async {
             tokio::select! {
-                history = record::run(watched, identity.clone(), settings, &stop) => history,
+                history = record::run(watched, Dialer::new(identity.as_ref()), settings, &stop) => history,
                 _ = watch => unreachable!("a watcher goes on for ever"),
             }
         };
@@ -435,7 +435,8 @@ impl Story {
             outcome
         };
         let (history, outcome) = tokio::join!(load, happens);
-        let history = record::finish(history, addresses, identity, Duration::from_mins(1)).await;
+        let history =
+            record::finish(history, addresses, Dialer::new(identity.as_ref()), Duration::from_mins(1)).await;
         let verdict = check(&history);
         if !verdict.violations.is_empty() {
             let file = std::env::temp_dir().join(format!("{}.json", self.namespace));

@@ -13,6 +13,7 @@ use axum::response::IntoResponse as _;
 use etcd_client::{CompactionOptions, PutOptions};
 use quorate_backup::inspect::inspect;
 use quorate_backup::store::{Store, StoreError};
+use quorate_client::connect::Dialer;
 use quorate_client::survey::hashes;
 use quorate_etcd::address::Address;
 use quorate_pair::etcd::{Etcd, Settings};
@@ -133,7 +134,8 @@ async fn a_snapshot_is_proven_by_the_hash_of_another_member() {
         client.compact(compacted, Some(CompactionOptions::new().with_physical())).await.unwrap();
         client.put("/later", "1", None).await.unwrap();
         let address = Address { dial: etcd.address(0).to_string(), name: String::new() };
-        let found = hashes([("m".to_owned(), address)].into(), None, snapshot.contents.revision).await;
+        let found =
+            hashes([("m".to_owned(), address)].into(), &Dialer::default(), snapshot.contents.revision).await;
         let theirs = *found["m"].as_ref().unwrap();
         assert_eq!(theirs.compact_revision, compacted);
         assert_eq!(snapshot.contents.hash(&snapshot.database, compacted).unwrap(), theirs.hash, "{minor}");
@@ -627,4 +629,32 @@ async fn a_full_volume_is_told_and_keeps_no_half_file() {
             "{line}: {said}"
         );
     }
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn a_key_that_is_not_text_is_restored_by_its_printed_form() {
+    let (etcd, directory) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
+    let (file, mut client) = (directory.path().join("main.db"), etcd.client().await);
+    for key in [&b"/b/\xff\x01k"[..], b"/b/\xfe\x01k", br"/c/\xff"] {
+        client.put(key, "value", None).await.unwrap();
+    }
+    assert_eq!(save(&etcd, &file).0, Some(0));
+    let all = etcd_client::DeleteOptions::new().with_prefix();
+    client.delete("/", Some(all)).await.unwrap();
+    let sides = ["--from", file.to_str().unwrap(), "--endpoints", &urls(&etcd)];
+    let run = |command: &str| quorate(&command.split(' ').chain(sides).collect::<Vec<_>>()).1;
+
+    let output = run("diff --prefix=/b/");
+    assert!(output.contains("- /b/\\xfe\\x01k\n- /b/\\xff\\x01k\n"), "{output}");
+    for command in [r"diff --prefix=/b/\xff", r"restore-keys --prefix=/b/\xff --yes"] {
+        assert!(run(command).contains("use --escaped-prefix"), "{command}");
+    }
+    for command in [r"restore-keys --escaped-prefix=/b/\xff --yes", r"restore-keys --prefix=/c/\xff --yes"] {
+        let output = run(command);
+        assert!(output.contains("Keys written: 1.") && !output.contains("--escaped-prefix"), "{output}");
+    }
+    let found = client.get("/", Some(etcd_client::GetOptions::new().with_prefix())).await.unwrap();
+    let keys: Vec<_> = found.kvs().iter().map(etcd_client::KeyValue::key).collect();
+    assert_eq!(keys, [&b"/b/\xff\x01k"[..], br"/c/\xff"]);
 }

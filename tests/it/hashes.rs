@@ -7,7 +7,7 @@ use etcd_client::{
     AlarmAction, AlarmOptions, AlarmType, CompactionOptions, LeaseGrantOptions, PutOptions, Txn, TxnOp,
 };
 use futures::StreamExt as _;
-use quorate_client::guest::with_login;
+use quorate_client::connect::Dialer;
 use quorate_client::members::Dialled;
 use quorate_client::survey::{hashes, survey};
 use quorate_etcd::MemberId;
@@ -27,12 +27,12 @@ async fn compared(etcd: &Etcd) -> Option<(Hashes, Comparison)> {
         (format!("m{member}"), Address { dial, name: String::new() })
     };
     let addresses: BTreeMap<String, Address> = (0..etcd.size()).map(address).collect();
-    let answers = survey(addresses.clone(), None).await;
+    let answers = survey(addresses.clone(), &Dialer::default()).await;
     let answers: Option<BTreeMap<_, _>> =
         answers.iter().map(|(name, answer)| Some((name, answer.as_ref().ok()?))).collect();
     let answers = answers?;
     let revision = answers.values().map(|answer| answer.revision).min()?;
-    let found = hashes(addresses, None, revision).await;
+    let found = hashes(addresses, &Dialer::default(), revision).await;
     let of = |(name, hash): (&String, &Result<KeyHash, String>)| {
         Some((answers.get(name)?.member_id, *hash.as_ref().ok()?))
     };
@@ -94,7 +94,8 @@ async fn participants(etcd: &Etcd) -> Participants {
 /// `expected` has the groups, such as `m0 m2 | m1`.
 async fn finds(etcd: &Etcd, depth: Depth, subject: Subject, expected: &str) {
     let members = participants(etcd).await;
-    let compared = Dialled.compare(members.clone(), None, depth).await.unwrap();
+    let client = Dialled::default().logged_in(etcd.login().map(|(user, password)| Login { user, password }));
+    let compared = client.compare(members.clone(), None, depth).await.unwrap();
     let sorted = |mut parts: Vec<String>, separator: &str| {
         parts.sort();
         parts.join(separator)
@@ -267,29 +268,24 @@ async fn alarms_and_auth_prevent_no_comparison_and_a_failure_names_the_member() 
         let members = participants(&etcd).await;
         etcd.enable_auth().await;
         etcd.serves().await;
-        let refused = Dialled.compare(members.clone(), None, Depth::Keys).await.unwrap_err();
+        let refused = Dialled::default().compare(members.clone(), None, Depth::Keys).await.unwrap_err();
         assert!(refused.ends_with("answers \"etcdserver: user name is empty\""), "{refused}");
         let root = Login { user: "root".to_owned(), password: "secret".to_owned() };
-        with_login(Some(root), async {
-            for alarm in [AlarmType::Nospace, AlarmType::Corrupt] {
-                let mut options = AlarmOptions::new();
-                options.with_member(members.keys().next().unwrap().0);
-                etcd.client().await.alarm(AlarmAction::Activate, alarm, Some(options)).await.unwrap();
-                finds(&etcd, Depth::Keys, Subject::Keys, "m0 m1 m2").await;
-            }
-            let mut crossed = members.clone();
-            let second = crossed.values_mut().find(|member| member.address.name == "m1").unwrap();
-            second.address.dial = etcd.address(0).to_string();
-            let failure = Dialled.compare(crossed, None, Depth::Keys).await.unwrap_err();
-            assert_eq!(failure, "m1 has an address that leads to another member");
-            etcd.kill(2);
-            etcd.serves().await;
-            assert_eq!(
-                Dialled.compare(members, None, Depth::Keys).await.unwrap_err(),
-                "m2 cannot be reached"
-            );
-        })
-        .await;
+        let root = Dialled::default().logged_in(Some(root));
+        for alarm in [AlarmType::Nospace, AlarmType::Corrupt] {
+            let mut options = AlarmOptions::new();
+            options.with_member(members.keys().next().unwrap().0);
+            etcd.client().await.alarm(AlarmAction::Activate, alarm, Some(options)).await.unwrap();
+            finds(&etcd, Depth::Keys, Subject::Keys, "m0 m1 m2").await;
+        }
+        let mut crossed = members.clone();
+        let second = crossed.values_mut().find(|member| member.address.name == "m1").unwrap();
+        second.address.dial = etcd.address(0).to_string();
+        let failure = root.compare(crossed, None, Depth::Keys).await.unwrap_err();
+        assert_eq!(failure, "m1 has an address that leads to another member");
+        etcd.kill(2);
+        etcd.serves().await;
+        assert_eq!(root.compare(members, None, Depth::Keys).await.unwrap_err(), "m2 cannot be reached");
     }
 }
 

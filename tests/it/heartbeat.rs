@@ -1,5 +1,6 @@
 //! Heartbeats of real members.
 
+use quorate_client::connect::Dialer;
 use quorate_client::heartbeat::{Heartbeat, Pulse};
 use quorate_client::survey::survey;
 use quorate_etcd::address::{Address, ClientIdentity};
@@ -19,8 +20,11 @@ async fn a_heartbeat_says_what_a_survey_says_and_tells_a_silent_member_from_one_
         });
         let address = Address { dial: etcd.address(0).to_string(), name: etcd.address(0).ip().to_string() };
         let mut heartbeat = Heartbeat::new(address.clone(), identity.clone());
-        let answer =
-            survey([(String::new(), address)].into(), identity.as_ref()).await.pop_first().unwrap().1;
+        let answer = survey([(String::new(), address)].into(), &Dialer::new(identity.as_ref()))
+            .await
+            .pop_first()
+            .unwrap()
+            .1;
         let first = Pulse::of(&answer.unwrap());
         // More than fit into the connection's first window of 64 KiB.
         for _ in 0..2000 {

@@ -26,7 +26,7 @@ async fn an_event_is_folded_only_into_one_with_the_same_text() {
     authority.extend(Instant::now() + Duration::from_hours(1));
     let context = Context::new(
         kube::Client::new(echo, "test"),
-        Arc::new(Dialled),
+        Arc::new(Dialled::default()),
         Arc::new(|| Timestamp::UNIX_EPOCH),
         Installation::of("quorate:test"),
         Arc::new(Metrics::new()),

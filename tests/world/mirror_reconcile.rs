@@ -138,7 +138,7 @@ fn context(host: &Shared) -> Arc<Context> {
     let clock = Arc::new(|| NOW.parse().unwrap());
     Arc::new(Context::new(
         kube::Client::new(service, NAMESPACE),
-        Arc::new(Dialled),
+        Arc::new(Dialled::default()),
         clock,
         Installation::of("quorate:test"),
         Arc::new(Metrics::new()),

@@ -89,14 +89,15 @@ pub(super) fn propose(
         ("voters", json!(voters)),
         ("autoTLS", json!(auto_tls.then_some(true))),
     ]);
-    if access.login.is_some() {
+    if let Some(login) = &access.login {
         handover.insert("authSecretRef".to_owned(), json!({"name": format!("{name}-guests")}));
-        let (before, file) = match (&arguments.password_file, &source.password) {
+        let (before, file) = match (&arguments.endpoints.password_file, &source.password) {
             (None, Some(secret)) => (copy(secret), "/dev/stdin".to_owned()),
             (file, _) => (String::new(), quoted(&file.clone().unwrap_or_default().to_string_lossy())),
         };
         next.push(format!(
-            "{before}{create}-guests --from-literal=username=root --from-file=password={file} {apply}"
+            "{before}{create}-guests --from-literal=username={} --from-file=password={file} {apply}",
+            quoted(&login.user)
         ));
     }
 

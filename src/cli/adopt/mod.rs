@@ -4,12 +4,11 @@ mod manifest;
 mod statefulset;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
+use clap::builder::Resettable::Reset;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, ResourceExt as _};
-use quorate_client::guest::{inspect, metrics, with_login};
 use quorate_client::members::Dialled;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
@@ -25,13 +24,15 @@ use quorate_plan::rules::handover::refusal::before_first_member;
 use crate::connect::Host;
 use crate::ctl::{Forward, identity_of};
 use crate::problem::{Problem, Request};
-use crate::reach::{Endpoints, credential_file};
+use crate::reach::{Endpoints, credential_file, login};
 use crate::style::printable;
 use crate::{Exit, connect, terminal};
 
 /// Arguments of `adopt`.
 #[derive(clap::Args, Debug)]
 #[command(group = clap::ArgGroup::new("source").required(true).args(["release", "statefulset", "endpoints"]))]
+#[command(mut_arg("user", |flag| flag.requires(Reset).requires("password_file").help("Name of an etcd user with the role root; default: root")))]
+#[command(mut_arg("password_file", |flag| flag.requires(Reset).help("File with the password; default: the Secret of the StatefulSet's ETCD_ROOT_PASSWORD")))]
 pub(crate) struct Arguments {
     /// Name of the new EtcdCluster.
     #[arg(value_name = "NAME")]
@@ -44,9 +45,6 @@ pub(crate) struct Arguments {
     statefulset: Option<String>,
     #[command(flatten)]
     endpoints: Endpoints,
-    /// File with root's password; default: the Secret of the StatefulSet's ETCD_ROOT_PASSWORD.
-    #[arg(long, value_name = "FILE")]
-    password_file: Option<PathBuf>,
     /// Secret with ca.crt, tls.crt and tls.key, for a StatefulSet whose clients use TLS.
     #[arg(long, value_name = "NAME", conflicts_with = "endpoints")]
     tls_secret: Option<String>,
@@ -94,18 +92,16 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         report.push((Verdict::Warn, "etcd's flags cannot be read through --endpoints. Copy its compaction and other settings into the manifest, and stop any operator that manages it.".to_owned()));
         (
             Source { endpoints: arguments.endpoints.urls.clone(), ..Source::default() },
-            arguments.endpoints.open()?.1,
+            arguments.endpoints.read()?.1,
         )
     };
-    let password = match (&arguments.password_file, &source.password) {
+    let password = match (&arguments.endpoints.password_file, &source.password) {
         (Some(file), _) => Some(credential_file(file, text)?),
         (None, Some((secret, key))) => Some(statefulset::secret_text(&host, secret, key).await?),
         (None, None) => None,
     };
-    let login = password.map(|password| Login {
-        user: "root".to_owned(),
-        password: password.trim_end_matches(['\r', '\n']).to_owned(),
-    });
+    let login =
+        password.map(|password| login(arguments.endpoints.user.as_deref().unwrap_or("root"), &password));
     let guests = visit(&host, &source, identity, login).await?;
     let proposal = manifest::propose(&arguments, &host.namespace, &source, &guests, &mut report)?;
     match Desired::of(&serde_json::from_value(proposal.manifest.clone())?, &Installation::of("")) {
@@ -144,7 +140,7 @@ async fn visit(
     login: Option<Login>,
 ) -> anyhow::Result<Guests> {
     let mut access = Access { prefers_tls: identity.is_some(), identity, login };
-    let mut forwards = BTreeMap::new();
+    let (etcd, mut forwards) = (Dialled::default(), BTreeMap::new());
     for pod in &source.pods {
         forwards.insert(pod.clone(), Forward::open(host, pod).await?);
     }
@@ -158,15 +154,15 @@ async fn visit(
     let mut first = first.ok_or_else(|| {
         Problem::Other("the etcd has no Service with the port 2379; name it with --endpoints".to_owned())
     })?;
-    let mut entry = ask(&Dialled, first.clone()).await;
+    let mut entry = ask(&etcd, first.clone()).await;
     // A chart may have root's password although auth is off.
     if entry.as_ref().is_err_and(|why| EtcdError::of(why) == Some(EtcdError::AuthNotEnabled)) {
         (access.login, first.login) = (None, None);
-        entry = ask(&Dialled, first.clone()).await;
+        entry = ask(&etcd, first.clone()).await;
     }
     let entry = entry.map_err(|why| {
         Problem::Other(if EtcdError::of(&why) == Some(EtcdError::InvalidLogin) {
-            format!("etcd refuses root's password: {why}. Give the right one with --password-file")
+            format!("etcd refuses the password: {why}. Give the right one with --password-file")
         } else {
             format!("the etcd does not answer: {why}. If it has auth or TLS, give --password-file, and --tls-secret or --cacert")
         })
@@ -181,8 +177,7 @@ async fn visit(
         || ("\0".to_owned(), "\0".to_owned()),
         |uid| ("/registry/namespaces/kube-system".to_owned(), uid),
     );
-    let inspection =
-        with_login(first.login.clone(), inspect(&first.address, first.identity.as_ref(), object)).await;
+    let inspection = etcd.logged_in(first.login).inspect(first.address, first.identity, object).await;
 
     let (mut asked, mut routes) = (BTreeMap::new(), BTreeMap::new());
     for member in entry.quorum.iter().flat_map(|quorum| &quorum.members) {
@@ -191,15 +186,15 @@ async fn visit(
             .and_then(|name| forwards.get(&name.pod))
             .or(forwards.get(&member.name));
         let Some(route) = through(&access, &url, forward) else { continue };
-        let metrics = metrics(&route.address, route.identity.as_ref()).await;
+        let metrics = etcd.guest_metrics(route.address.clone(), route.identity.clone()).await;
         asked.insert(
             member.id,
-            AskedGuest { url, answer: ask(&Dialled, route.clone()).await, metrics, pod: None },
+            AskedGuest { url, answer: ask(&etcd, route.clone()).await, metrics, pod: None },
         );
         routes.insert(member.id, route);
     }
     let is_small = !entry.is_large();
-    let keys = if is_small { keys(routes, entry.revision).await } else { None };
+    let keys = if is_small { keys(&etcd, routes, entry.revision).await } else { None };
     Ok(Guests {
         asked,
         entry: Some(Ok(entry)),
@@ -210,9 +205,9 @@ async fn visit(
     })
 }
 
-async fn keys(routes: BTreeMap<MemberId, Route>, revision: i64) -> Option<KeyHashes> {
+async fn keys(etcd: &Dialled, routes: BTreeMap<MemberId, Route>, revision: i64) -> Option<KeyHashes> {
     let read = async |(id, Route { address, identity, login })| {
-        Some((id, Some(with_login(login, Dialled.hash_keys(address, identity, revision)).await.ok()?.hash)))
+        Some((id, Some(etcd.logged_in(login).hash_keys(address, identity, revision).await.ok()?.hash)))
     };
     join_all(routes.into_iter().map(read)).await.into_iter().collect()
 }

@@ -106,8 +106,7 @@ async fn ask(
 ) -> Result<MemberResult, Damage> {
     let contents = &snapshot.contents;
     if is_large(snapshot) {
-        let theirs =
-            hash_keys(address, members.identity.as_ref(), contents.revision, Some(id), HASH_DEADLINE).await;
+        let theirs = hash_keys(address, &members.dialer, contents.revision, Some(id), HASH_DEADLINE).await;
         return Ok(match theirs {
             Ok(theirs) if theirs.hash == contents.key_hash(&snapshot.database)? => {
                 MemberResult::Same(theirs.hash)
@@ -116,7 +115,7 @@ async fn ask(
             Err(silence) => MemberResult::Unclear(silence),
         });
     }
-    let theirs = hash(address, members.identity.as_ref(), contents.revision, Some(id), HASHING).await;
+    let theirs = hash(address, &members.dialer, contents.revision, Some(id), HASHING).await;
     let theirs = match theirs {
         Ok(theirs) => theirs,
         Err(silence) => return Ok(MemberResult::Unclear(silence)),
@@ -175,7 +174,7 @@ async fn others(members: &Members, client: &mut Client, source: &str) -> Option<
             continue;
         };
         // A member may advertise an address that leads elsewhere from here, such as localhost.
-        let found = survey([(url.clone(), address.clone())].into(), members.identity.as_ref()).await;
+        let found = survey([(url.clone(), address.clone())].into(), &members.dialer).await;
         if found.values().flatten().any(|answer| answer.member_id == id) {
             others.push(Other { id, name: url, address });
         }

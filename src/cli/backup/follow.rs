@@ -18,7 +18,6 @@ use quorate_backup::follow::{FollowError, Follower, Start};
 use quorate_backup::store::{Store, StoreError, StoreSettings};
 use quorate_backup::timeline::Timeline;
 use quorate_backup::watch_note::WatchNote;
-use quorate_client::connect::connect_to_watch;
 use quorate_etcd::ClusterId;
 use quorate_operator::backup::manifests::LONGEST_LAG;
 use quorate_operator::listen::listen;
@@ -135,9 +134,8 @@ impl Following {
     async fn follow_once(&self, gap: bool, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
         let (name, writer) = (self.name.as_deref(), &self.writer);
         let members = &self.target.open(name).await?;
-        let member = members.best()?;
-        let address = members.addresses.get(member).context("its address is not known")?;
-        let mut client = connect_to_watch(address, members.identity.as_ref()).await?;
+        let (member, address) = members.best()?;
+        let mut client = members.dialer.connect_to_watch(address).await?;
         let id = read(&mut client, member).await?.header().map_or(0, etcd_client::ResponseHeader::cluster_id);
         let series = &writer.series(name, ClusterId(id));
         let place = &Location { store: Store::clone(&*self.store()?), name: None };

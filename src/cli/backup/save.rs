@@ -19,7 +19,6 @@ use quorate_backup::save::{SaveError, save};
 use quorate_backup::series::Series;
 use quorate_backup::store::{AT_ONCE, StoreError};
 use quorate_backup::timeline::Timeline;
-use quorate_client::connect::connect;
 use quorate_client::survey::survey;
 use quorate_etcd::ClusterId;
 use quorate_etcd::address::{Address, own_client_url};
@@ -319,16 +318,13 @@ impl Location {
 /// The member that gives the snapshot, and whether it reads with quorum.
 async fn source(members: &Members) -> anyhow::Result<(String, Client, bool)> {
     let (member, address, has_quorum) = match members.best() {
-        Ok(member) => {
-            let address = members.addresses.get(member).context("its address is not known")?;
-            (member.clone(), address.clone(), true)
-        }
+        Ok((member, address)) => (member.clone(), address.clone(), true),
         Err(problem) => {
             let (member, address) = survivor(members).await.ok_or(problem)?;
             (member, address, false)
         }
     };
-    let mut client = connect(&address, members.identity.as_ref()).await?;
+    let mut client = members.dialer.connect(&address).await?;
     if !has_quorum && let Some(url) = majority(members, &mut client).await {
         let what = format!(
             "{member} is cut off from a majority that still serves, so its data are old and were not saved. Save those of {url}"
@@ -391,7 +387,7 @@ async fn majority(members: &Members, client: &mut Client) -> Option<String> {
         list.members().iter().filter_map(|member| own_client_url(member.peer_urls(), member.client_urls()));
     let listed = urls.filter_map(|url| addresses(std::slice::from_ref(url)).ok()?.pop_first());
     let mut found = None;
-    for (url, answer) in survey(listed.collect(), members.identity.as_ref()).await {
+    for (url, answer) in survey(listed.collect(), &members.dialer).await {
         let Ok(answer) = answer else { continue };
         // An advertised address may lead to another cluster from here.
         if answer.quorum.is_some() && answer.cluster_id.0 == own.cluster_id() {
@@ -419,7 +415,7 @@ async fn survivor(members: &Members) -> Option<(String, Address)> {
     let each = join_all(each).await.into_iter().flatten();
     let applied = each.map(async |(name, address)| {
         let ask = async {
-            let mut client = connect(&address, members.identity.as_ref()).await.ok()?;
+            let mut client = members.dialer.connect(&address).await.ok()?;
             Some(client.status().await.ok()?.raft_applied_index())
         };
         let applied = tokio::time::timeout(PATIENCE, ask).await.ok().flatten()?;

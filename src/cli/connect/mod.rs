@@ -11,7 +11,7 @@ use http::Uri;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{Api, PostParams};
-use quorate_api::duration::parse_duration;
+use quorate_api::duration::parse_any_unit;
 
 use self::kubeconfig::Selection;
 use crate::problem::{Problem, Request, classify};
@@ -132,11 +132,13 @@ impl Host {
     }
 }
 
-pub(crate) fn positive(text: &str) -> Result<Duration, String> {
-    match parse_duration(text) {
-        Ok(duration) if duration.is_zero() => Err("it must be longer than zero".to_owned()),
-        parsed => parsed.map_err(|error| error.to_string()),
-    }
+/// Parses the value of a flag.
+pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
+    parse_any_unit(text).ok_or("give a duration such as 500ms, 30s, 1h30m or 1d")
+}
+
+pub(crate) fn positive(text: &str) -> Result<Duration, &'static str> {
+    Some(duration(text)?).filter(|duration| !duration.is_zero()).ok_or("it must be longer than zero")
 }
 
 #[cfg(test)]
@@ -146,6 +148,10 @@ mod tests {
     #[test]
     fn a_deadline_is_a_duration_above_zero() {
         assert_eq!(positive("1m30s"), Ok(Duration::from_secs(90)));
+        assert_eq!(
+            ["500ms", "1d"].map(positive),
+            [Ok(Duration::from_millis(500)), Ok(Duration::from_hours(24))]
+        );
         for wrong in ["", "10", "soon", "0s", "-3s"] {
             assert!(positive(wrong).is_err(), "{wrong} was accepted");
         }

@@ -158,11 +158,10 @@ async fn observe(
         tokio::time::sleep(arguments.interval).await;
     }
     // A member may have ended meanwhile.
-    let (after, answers) =
-        tokio::join!(metrics(members), survey(members.addresses.clone(), members.identity.as_ref()));
+    let (after, answers) = tokio::join!(metrics(members), survey(members.addresses.clone(), &members.dialer));
     let answers = settled(members, answers).await;
     let certificates = join_all(members.addresses.values().map(async |address| {
-        match probe(address, members.identity.as_ref().filter(|_| arguments.name.is_none())?).await {
+        match probe(address, members.dialer.identity.as_ref().filter(|_| arguments.name.is_none())?).await {
             Handshake::Accepted(certificate) => Some(certificate),
             Handshake::UnknownAuthority | Handshake::Failed(_) => None,
         }

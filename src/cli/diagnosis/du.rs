@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_backup::choose::{Request, timelines};
-use quorate_diagnosis::metrics::QUOTA;
-use quorate_diagnosis::text::escaped;
 use quorate_diagnosis::tree::{Row, RowKind};
 use quorate_diagnosis::usage::{Size, Usage};
+use quorate_etcd::key::escaped;
+use quorate_etcd::metrics::QUOTA;
 use serde_json::{Value, json};
 
 use super::Prefixes;
@@ -41,7 +41,7 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "name")]
     backup: bool,
     /// Show the growth since the last backup that is this old, such as 6h or 1d. It is in --from, or else in the schedule's store.
-    #[arg(long, value_name = "DURATION", value_parser = age)]
+    #[arg(long, value_name = "DURATION", value_parser = connect::positive)]
     since: Option<Duration>,
     /// Name of the cluster whose backups are read, if the store has those of several.
     #[arg(long, value_name = "NAME", requires = "from")]
@@ -58,13 +58,6 @@ pub(crate) struct Arguments {
     access: StoreOptions,
     #[command(flatten)]
     target: Target,
-}
-
-fn age(text: &str) -> Result<Duration, String> {
-    match text.strip_suffix('d').and_then(|days| days.parse::<u16>().ok()) {
-        Some(days @ 1..) => Ok(Duration::from_hours(24 * u64::from(days))),
-        Some(0) | None => connect::positive(text).map_err(|_| "give a time such as 30m, 6h or 1d".to_owned()),
-    }
 }
 
 /// The result, with where it is from.

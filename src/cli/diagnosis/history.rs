@@ -14,12 +14,12 @@ use quorate_api::cluster::ClusterState;
 use quorate_backup::change_log::Piece;
 use quorate_backup::choose::{Request, timelines};
 use quorate_diagnosis::history::{Change, History};
-use quorate_diagnosis::text::{difference, escaped};
+use quorate_diagnosis::text::difference;
+use quorate_etcd::key::{Key, escaped};
 use serde_json::{Value, json};
 
 use super::screen::{WIDEST, cut, headings, lines, paragraph, plain, size};
 use super::source::{Source, answer, at_any, is_outage};
-use super::{Key, key};
 use crate::backup::location::{Location, StoreOptions};
 use crate::backup::schedule::ScheduleChoice;
 use crate::backup::time::utc;
@@ -93,7 +93,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             .into());
         }
     };
-    let Key(key) = key(text).map_err(|why| Problem::Usage(format!("the key cannot be read: {why}")))?;
+    let Key(key) = text.parse().map_err(|why| Problem::Usage(format!("the key cannot be read: {why}")))?;
     if key.is_empty() {
         return Err(Problem::Usage("the key is empty".to_owned()).into());
     }

@@ -8,20 +8,12 @@ mod screen;
 mod source;
 pub(super) mod top;
 
-use quorate_diagnosis::text::{escaped, unescaped};
 use quorate_diagnosis::tree::{Grouping, Selection};
-
-/// A key or prefix on the command line.
-#[derive(Clone, Debug)]
-struct Key(Vec<u8>);
-
-fn key(text: &str) -> Result<Key, &'static str> {
-    unescaped(text).map(Key).ok_or(r"write a backslash as \\, and any byte as \xNN")
-}
+use quorate_etcd::key::{Key, escaped};
 
 fn separator(text: &str) -> Result<u8, &'static str> {
-    match key(text)?.0.as_slice() {
-        [byte] => Ok(*byte),
+    match text.parse::<Key>().as_ref().map(|key| key.0.as_slice()) {
+        Ok([byte]) => Ok(*byte),
         _ => Err(r"give one byte, such as : or \x00"),
     }
 }
@@ -30,7 +22,7 @@ fn separator(text: &str) -> Result<u8, &'static str> {
 #[derive(clap::Args, Debug)]
 struct Prefixes {
     /// Only keys with this prefix, such as /registry/pods/. Any byte can be written as \xNN.
-    #[arg(long, value_name = "PREFIX", value_parser = key)]
+    #[arg(long, value_name = "PREFIX")]
     prefix: Option<Key>,
     /// Levels of prefixes below that.
     #[arg(long, value_name = "LEVELS", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=16))]

@@ -1,8 +1,8 @@
 //! Tables of numbers whose last column is a key or a prefix. Pure.
 
 use quorate_api::quantity::format_bytes;
-use quorate_diagnosis::text::escaped;
 use quorate_diagnosis::tree::{Row, RowKind};
+use quorate_etcd::key::escaped;
 use serde_json::{Value, json};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 

@@ -8,12 +8,11 @@ use etcd_client::Client;
 use futures::future::join_all;
 use quorate_backup::bolt::Damage;
 use quorate_backup::save::{SaveError, save};
-use quorate_client::connect::connect;
 use quorate_client::error::{EtcdError, classify, error_message};
 use quorate_client::http::read_from;
 use quorate_diagnosis::DatabaseFile;
-use quorate_diagnosis::metrics::Metrics;
 use quorate_etcd::address::Address;
+use quorate_etcd::metrics::Metrics;
 use quorate_etcd::survey::Silence;
 
 use crate::backup::location::Location;
@@ -77,7 +76,7 @@ pub(super) async fn at_any<T>(
     });
     let mut failures = Vec::new();
     for (name, address) in order {
-        let done = match connect(address, members.identity.as_ref()).await {
+        let done = match members.dialer.connect(address).await {
             Ok(client) => request(client).await,
             Err(error) => Err(Failure::of(&quorate_client::error::chain(&error))),
         };
@@ -99,8 +98,9 @@ pub(super) async fn at_any<T>(
 }
 
 pub(super) async fn metrics_of(members: &Members, address: &Address) -> Result<String, Silence> {
-    let page =
-        read_from(address, members.identity.as_ref(), "/metrics").await.map_err(|why| printable(&why))?;
+    let page = read_from(address, members.dialer.identity.as_ref(), "/metrics")
+        .await
+        .map_err(|why| printable(&why))?;
     Ok(String::from_utf8_lossy(&page).into_owned())
 }
 

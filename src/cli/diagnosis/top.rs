@@ -6,13 +6,10 @@ use std::time::Duration;
 use anyhow::Context as _;
 use etcd_client::{Client, GetOptions, WatchOptions, WatchResponse, WatchStream};
 use jiff::Timestamp;
-use quorate_client::connect::connect;
 use quorate_diagnosis::activity::{Activity, Writes};
-use quorate_diagnosis::metrics::{
-    COMMIT, FSYNC, IS_LEADER, LEASES_GRANTED, Metrics, SLOW_WATCHERS, WATCHERS,
-};
-use quorate_diagnosis::text::escaped;
 use quorate_diagnosis::tree::{Amount, Grouping, Row, RowKind};
+use quorate_etcd::key::escaped;
+use quorate_etcd::metrics::{COMMIT, FSYNC, IS_LEADER, LEASES_GRANTED, Metrics, SLOW_WATCHERS, WATCHERS};
 use quorate_etcd::survey::Silence;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
@@ -56,9 +53,9 @@ pub(crate) struct Arguments {
     target: Target,
 }
 
-pub(super) fn interval(text: &str) -> Result<Duration, String> {
+pub(super) fn interval(text: &str) -> Result<Duration, &'static str> {
     let time = crate::connect::positive(text)?;
-    (1..=3600).contains(&time.as_secs()).then_some(time).ok_or_else(|| "give a time from 1s to 1h".to_owned())
+    (1..=3600).contains(&time.as_secs()).then_some(time).ok_or("give a time from 1s to 1h")
 }
 
 /// A watch of all keys, or of a prefix, from now on.
@@ -117,7 +114,7 @@ impl Watch {
         })
         .await?;
         let address = members.addresses.get(&member).context("its address is not known")?;
-        let probe = connect(address, members.identity.as_ref()).await?;
+        let probe = members.dialer.connect(address).await?;
         Ok(Self { member, stream, probe, key: key.to_vec(), head })
     }
 

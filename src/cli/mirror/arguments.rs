@@ -80,12 +80,27 @@ pub(super) enum Action {
 
 /// Selects a mirror by its target.
 #[derive(clap::Args, Debug)]
+#[command(mut_args = with_common_names)]
 pub(super) struct OfTarget {
     #[command(flatten)]
     pub(super) target: Target,
     /// Name of the mirror inside etcd.
     #[arg(long, value_name = "NAME", default_value = "default")]
     pub(super) id: String,
+}
+
+/// A command that dials only the target also takes the flags of all other commands that dial one etcd.
+fn with_common_names(flag: clap::Arg) -> clap::Arg {
+    let names: &[&'static str] = match flag.get_id().as_str() {
+        "target" => &["endpoints"],
+        "target_ca" => &["cacert", "ca"],
+        "target_cert" => &["cert"],
+        "target_key" => &["key"],
+        "target_user" => &["user"],
+        "target_password_file" => &["password-file"],
+        _ => &[],
+    };
+    flag.visible_aliases(names.iter().copied())
 }
 
 /// How to reach the source.
@@ -97,7 +112,7 @@ pub(super) struct Source {
     #[arg(long, env = "QUORATE_MIRROR_SOURCE", value_name = "URLS", value_delimiter = ',', required = true)]
     source: Vec<String>,
     /// PEM file with the CA of the source's certificates.
-    #[arg(long, env = "QUORATE_MIRROR_SOURCE_CA", value_name = "FILE")]
+    #[arg(long, visible_alias = "source-cacert", env = "QUORATE_MIRROR_SOURCE_CA", value_name = "FILE")]
     source_ca: Option<PathBuf>,
     /// PEM file with the client certificate for the source.
     #[arg(long, env = "QUORATE_MIRROR_SOURCE_CERT", value_name = "FILE", requires = "source_key")]
@@ -125,7 +140,7 @@ pub(super) struct Target {
     #[arg(long, env = "QUORATE_MIRROR_TARGET", value_name = "URLS", value_delimiter = ',', required = true)]
     target: Vec<String>,
     /// PEM file with the CA of the target's certificates.
-    #[arg(long, env = "QUORATE_MIRROR_TARGET_CA", value_name = "FILE")]
+    #[arg(long, visible_alias = "target-cacert", env = "QUORATE_MIRROR_TARGET_CA", value_name = "FILE")]
     target_ca: Option<PathBuf>,
     /// PEM file with the client certificate for the target.
     #[arg(long, env = "QUORATE_MIRROR_TARGET_CERT", value_name = "FILE", requires = "target_key")]

@@ -6,8 +6,6 @@ use anyhow::Context as _;
 use kube::Api;
 use kube::api::ListParams;
 use quorate_api::EtcdMirror;
-use quorate_client::connect::connect as connect_to;
-use quorate_etcd::address::Address;
 use quorate_mirror::client::connect::Access;
 use quorate_mirror::switchover::fenced_keys::fenced_by;
 use quorate_mirror::switchover::permissions::give_back;
@@ -44,8 +42,8 @@ pub(super) async fn execute(Arguments { cluster, id, connection }: Arguments) ->
         .into());
     }
     let members = reach::forward(&connection, &cluster).await?;
-    let reached = serving(&members).zip(members.identity.as_ref());
-    let (address, identity) =
+    let reached = members.best().ok().zip(members.dialer.identity.as_ref());
+    let ((_, address), identity) =
         reached.with_context(|| format!("no member of {cluster} answers with quorum and TLS"))?;
     // Only this user can read the files, and they are deleted at the end.
     let file =
@@ -89,8 +87,8 @@ pub(crate) async fn read_orphans(
     cluster: &str,
     members: &Members,
 ) -> anyhow::Result<Vec<String>> {
-    let Some(address) = serving(members) else { return Ok(Vec::new()) };
-    let client = connect_to(address, members.identity.as_ref()).await?;
+    let Ok((_, address)) = members.best() else { return Ok(Vec::new()) };
+    let client = members.dialer.connect(address).await?;
     Ok(orphans(host, cluster, &fenced_by(&client).await?).await?)
 }
 
@@ -103,8 +101,4 @@ pub(crate) async fn orphans(host: &Host, cluster: &str, ids: &[String]) -> Resul
         }
     }
     Ok(orphans)
-}
-
-fn serving(members: &Members) -> Option<&Address> {
-    members.reading().into_iter().find_map(|(name, _)| members.addresses.get::<str>(name))
 }

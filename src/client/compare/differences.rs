@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use etcd_client::GetOptions;
 use quorate_etcd::MemberId;
-use quorate_etcd::address::ClientIdentity;
 use quorate_etcd::hash::Participants;
 
 use super::keys::{Lockstep, fresh_revision};
 use super::lists::{self, Account, Partial};
 use super::member::{Connected, Member, NotCompared, Record, each};
 use super::revisions::{self, catch_up, common, is_off};
+use crate::connect::Dialer;
 
 /// How often a key is read again while clients change it.
 const ATTEMPTS: usize = 10;
@@ -33,12 +33,12 @@ pub struct Differences<T> {
 /// Stops after `limit` keys. Values may be large, so `keep` chooses what stays of a record.
 pub async fn differences<T>(
     members: &Participants,
-    identity: Option<&ClientIdentity>,
+    dialer: &Dialer,
     prefix: &[u8],
     limit: usize,
     keep: impl Fn(Record) -> T,
 ) -> Result<Differences<T>, NotCompared> {
-    let members = &Connected::to(members, identity).await?;
+    let members = &Connected::to(members, dialer).await?;
     let mut diverged = revisions::compare(&members.voters).await?.differ();
     for learner in &members.learners {
         diverged = diverged || is_off(learner, &members.voters).await?;

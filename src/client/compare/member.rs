@@ -6,11 +6,10 @@ use std::time::Duration;
 use etcd_client::{Client, Error, GetOptions, GetResponse, KeyValue, ResponseHeader, StatusResponse};
 use futures::future::join_all;
 use quorate_etcd::MemberId;
-use quorate_etcd::address::ClientIdentity;
 use quorate_etcd::error::is_from_server;
 use quorate_etcd::hash::Participants;
 
-use crate::connect::{ConnectError, connect};
+use crate::connect::{ConnectError, Dialer};
 use crate::error::{EtcdError, classify, error_message};
 use crate::key_pages::LARGEST_KEY;
 
@@ -86,13 +85,10 @@ pub(super) struct Connected {
 }
 
 impl Connected {
-    pub(super) async fn to(
-        members: &Participants,
-        identity: Option<&ClientIdentity>,
-    ) -> Result<Self, NotCompared> {
+    pub(super) async fn to(members: &Participants, dialer: &Dialer) -> Result<Self, NotCompared> {
         let (mut voters, mut learners) = (Vec::new(), Vec::new());
         for (id, member) in members {
-            let client = connect(&member.address, identity).await.map_err(|error| match error {
+            let client = dialer.connect(&member.address).await.map_err(|error| match error {
                 ConnectError::Deadline(_) => NotCompared::at(*id, "cannot be reached"),
                 ConnectError::Refused { source, .. } => NotCompared::of(*id, &source),
             })?;

@@ -10,7 +10,6 @@ mod lists;
 mod member;
 mod revisions;
 
-use quorate_etcd::address::ClientIdentity;
 use quorate_etcd::hash::{Compared, Depth, Participants, Subject};
 
 pub use self::differences::{Differences, differences};
@@ -18,18 +17,15 @@ use self::groups::Groups;
 pub use self::lists::{Account, Partial};
 use self::member::Connected;
 pub use self::member::{NotCompared, Record};
+use crate::connect::Dialer;
 use crate::error::EtcdError;
 
 /// Compares the members up to `depth`. The hashes only tell who equals whom in this comparison. They include learners if the subject is
 /// the keys.
-pub async fn compare(
-    members: &Participants,
-    identity: Option<&ClientIdentity>,
-    depth: Depth,
-) -> Result<Compared, NotCompared> {
+pub async fn compare(members: &Participants, dialer: &Dialer, depth: Depth) -> Result<Compared, NotCompared> {
     let mut members = members.clone();
     members.retain(|_, member| !member.learner || depth == Depth::Keys);
-    let members = Connected::to(&members, identity).await?;
+    let members = Connected::to(&members, dialer).await?;
     let revisions = revisions::compare(&members.voters).await?.about(Subject::Revisions);
     if revisions.differs() || depth == Depth::Revisions {
         return Ok(revisions);

@@ -4,13 +4,13 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_api::cluster::CompactionMode;
 use quorate_api::quantity::format_bytes;
 use quorate_etcd::flags::much_free_space;
+use quorate_etcd::metrics::{
+    COMMIT, FSYNC, HAS_LEADER, Histogram, Metrics, QUOTA, ROUND_TRIP, SLOW_WATCHERS, STARTED,
+};
 use quorate_etcd::survey::Answer;
 use quorate_etcd::version::{InvalidVersion, Minor, Version};
 
 use super::{Check, Facts, Member, Report};
-use crate::metrics::{
-    COMMIT, FSYNC, HAS_LEADER, Histogram, Metrics, QUOTA, ROUND_TRIP, SLOW_WATCHERS, STARTED,
-};
 
 const HOUR: f64 = 3600.0;
 /// Fewer slow operations may be chance.

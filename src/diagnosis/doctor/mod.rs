@@ -11,10 +11,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
+use quorate_etcd::metrics::Metrics;
 use quorate_etcd::survey::{Answer, Silence, Survey};
 
 use self::agreement::Data;
-use crate::metrics::Metrics;
 
 /// All that was observed.
 pub struct Facts {

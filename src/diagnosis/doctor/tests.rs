@@ -1,9 +1,9 @@
 use quorate_etcd::hash::{Compared, KeyHash, Subject};
+use quorate_etcd::metrics::{FSYNC, ROUND_TRIP, SLOW_WATCHERS};
 use quorate_etcd::survey::{ListedMember, QuorumAnswer};
 use quorate_etcd::{ClusterId, MemberId};
 
 use super::*;
-use crate::metrics::{FSYNC, ROUND_TRIP, SLOW_WATCHERS};
 
 /// A healthy member that has run for two days. Later lines replace these.
 const HEALTHY: &str = "process_start_time_seconds 827200\netcd_server_leader_changes_seen_total 4\netcd_debugging_mvcc_current_revision 5e+06\n\

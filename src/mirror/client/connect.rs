@@ -1,6 +1,9 @@
 //! Connections to one side: one client per endpoint, and only to the configured endpoints.
 //!
 //! Credential files are read for every connection, so renewed certificates and passwords are used without a restart.
+//!
+//! It does not use `quorate_client`'s `Dialer`, which reaches one known member within 2 s. A side is a list of URLs or SRV
+//! domains across a WAN, with other deadlines and keep-alives, and the engine needs the [`ErrorKind`] of each failure.
 
 use std::future::ready;
 use std::path::{Path, PathBuf};

@@ -13,6 +13,7 @@ use kube::{Api, ResourceExt};
 use quorate::api::cluster::{EtcdClusterStatus, MemberStatus};
 use quorate::api::replacement::Phase;
 use quorate::api::{EtcdCluster, EtcdMemberReplacement};
+use quorate_client::connect::Dialer;
 use quorate_client::survey::survey;
 use quorate_etcd::quorum::quorum;
 use quorate_history::check::Verdict;
@@ -604,7 +605,8 @@ impl Scene<'_> {
         let (size, status) = (self.before.members.len(), self.story.status().await);
         let said = status.summary.as_deref() == Some("Healthy") && status.members.len() == size;
         (said && status.ready == Some(format!("{size}/{size}"))).then_some(())?;
-        let answers = survey(self.story.addresses().await, Some(&self.story.identity().await)).await;
+        let answers =
+            survey(self.story.addresses().await, &Dialer::new(Some(&self.story.identity().await))).await;
         let voters = |answer: &quorate_etcd::survey::Answer| {
             let quorum = answer.quorum.as_ref()?;
             (quorum.alarms.is_empty()).then(|| quorum.members.iter().filter(|member| !member.learner).count())

@@ -13,7 +13,7 @@ use old::{
     try_shell, under_load,
 };
 use quorate::api::EtcdCluster;
-use quorate_client::connect::connect;
+use quorate_client::connect::Dialer;
 use quorate_client::error::chain;
 use serde_json::{Value, json};
 
@@ -132,7 +132,7 @@ async fn back_up(story: &Story) {
 async fn an_adopted_etcd_hibernates_and_is_restored_twice() {
     story("adopt-restore", async |story| {
         let client = async || {
-            let log_in = async || as_root(connect(endpoints(story).await.values().next()?, None)).await.ok();
+            let log_in = async || as_root().connect(endpoints(story).await.values().next()?).await.ok();
             eventually("root logs in through the old Service", log_in).await
         };
         let keys = async || {
@@ -188,7 +188,7 @@ async fn a_large_etcd_is_adopted_and_restored() {
     story_alone("adopt-large", async |story| {
         install(story, "--set storage=8Gi").await;
         let mebibytes = if full() { 1024 } else { 64 };
-        let etcd = as_root(connect(endpoints(story).await.values().next().unwrap(), None)).await.unwrap();
+        let etcd = as_root().connect(endpoints(story).await.values().next().unwrap()).await.unwrap();
         for batch in 0..mebibytes {
             let value: Vec<u8> = rand::random_iter().take(8 << 10).collect();
             let puts: Vec<_> = (0..128)
@@ -246,7 +246,7 @@ async fn a_handover_is_called_off_in_each_earlier_state() {
             shell(story, "kubectl scale sts etcd --replicas=3").await;
             story.condition("Handover", "HandedOver").await;
             shell(story, "kubectl delete ec main; kubectl delete pvc -l quorate.dev/cluster=main; kubectl delete secret main-guests main-jwt").await;
-            let mut etcd = as_root(connect(endpoints(story).await.values().next().unwrap(), None)).await.unwrap();
+            let mut etcd = as_root().connect(endpoints(story).await.values().next().unwrap()).await.unwrap();
             let list = etcd.member_list().await.unwrap();
             let names: BTreeSet<_> = list.members().iter().map(etcd_client::Member::name).collect();
             assert_eq!(names, ["etcd-0", "etcd-1", "etcd-2"].into());
@@ -317,7 +317,7 @@ async fn a_handover_is_called_off_while_operators_are_killed() {
             steps.len()
         };
         let (verdict, kills) = tokio::join!(handover, killer);
-        let mut etcd = as_root(connect(endpoints(story).await.values().next().unwrap(), None)).await.unwrap();
+        let mut etcd = as_root().connect(endpoints(story).await.values().next().unwrap()).await.unwrap();
         let members = etcd.member_list().await.unwrap();
         assert_eq!(
             members.members().iter().map(|member| member.name().starts_with("etcd-")).collect::<Vec<_>>(),
@@ -377,7 +377,7 @@ async fn a_learner_that_replays_the_log_to_other_data_is_not_promoted() {
     story("replay", async |story| {
         install(story, "--set-string minor=3.5").await;
         let address = endpoints(story).await.into_values().next().unwrap();
-        let mut root = as_root(connect(&address, None)).await.unwrap();
+        let mut root = as_root().connect(&address).await.unwrap();
         root.role_add("writer").await.unwrap();
         root.role_grant_permission("writer", etcd_client::Permission::write("k")).await.unwrap();
         root.user_add("app", "app", None).await.unwrap();
@@ -392,7 +392,7 @@ async fn a_learner_that_replays_the_log_to_other_data_is_not_promoted() {
             async || story.status().await.summary?.contains("main-0 has made other data").then_some(());
         eventually("the learner's keys were read", has_compared).await;
         let ip = story.api::<Pod>().get("main-0").await.unwrap().status.unwrap().pod_ip.unwrap();
-        let refusal = chain(&as_root(connect(&client_address(&ip), None)).await.err().unwrap());
+        let refusal = chain(&as_root().connect(&client_address(&ip)).await.err().unwrap());
         assert!(refusal.contains("not supported for learner"), "{refusal}");
         // 105,000 entries take minutes on a busy machine.
         shell(story, "kubectl wait ec/main --for=jsonpath='{.status.reason}'=Trying --timeout=8m").await;
@@ -459,8 +459,8 @@ async fn a_cluster_without_tls_gets_it_while_it_serves() {
             roll_out(story, json!({"tls": {"plain": ["Clients"]}}), None).await;
             stop.store(true, Ordering::Relaxed);
         };
-        let (history, ()) = tokio::join!(quorate_history::record::run(addresses, None, quorate_history::record::Settings::default(), &stop), edits);
-        let verdict = quorate_history::check::check(&quorate_history::record::finish(history, addresses, None, Duration::from_mins(1)).await);
+        let (history, ()) = tokio::join!(quorate_history::record::run(addresses, Dialer::default(), quorate_history::record::Settings::default(), &stop), edits);
+        let verdict = quorate_history::check::check(&quorate_history::record::finish(history, addresses, Dialer::default(), Duration::from_mins(1)).await);
         assert!(verdict.violations.is_empty() && verdict.acknowledged > 100, "{verdict}");
         roll_out(story, json!({"tls": {"plain": null}}), None).await;
         assert_eq!(story.etcdctl(&["member", "list"]).await.1.matches("http://").count(), 0);
@@ -515,13 +515,19 @@ async fn a_cluster_moves_to_another_namespace_and_back() {
             };
             let load = quorate_history::record::run(
                 addresses,
-                identity.clone(),
+                Dialer::new(identity.as_ref()),
                 quorate_history::record::Settings::default(),
                 &stop,
             );
             let (history, ()) = tokio::join!(load, moves);
             let verdict = quorate_history::check::check(
-                &quorate_history::record::finish(history, addresses, identity, Duration::from_mins(1)).await,
+                &quorate_history::record::finish(
+                    history,
+                    addresses,
+                    Dialer::new(identity.as_ref()),
+                    Duration::from_mins(1),
+                )
+                .await,
             );
             assert!(verdict.violations.is_empty() && verdict.acknowledged > 100, "{verdict}");
             measured(&format!("moved to another namespace and back; {}", verdict.summary()));

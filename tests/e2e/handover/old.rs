@@ -8,8 +8,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{ListParams, LogParams, PostParams};
-use quorate_client::connect::connect;
-use quorate_client::guest::with_login;
+use quorate_client::connect::{Dialer, Sessions, connect};
 use quorate_etcd::address::{Address, Login};
 use quorate_history::check::{Verdict, check};
 use quorate_history::history::{Call, History, Outcome};
@@ -20,8 +19,9 @@ use crate::support::{Story, eventually};
 
 const PASSWORD: &str = "open sesame";
 
-pub(super) async fn as_root<T>(requests: impl Future<Output = T>) -> T {
-    with_login(Some(Login { user: "root".to_owned(), password: PASSWORD.to_owned() }), requests).await
+pub(super) fn as_root() -> Dialer {
+    let login = Login { user: "root".to_owned(), password: PASSWORD.to_owned() };
+    Dialer { identity: None, login: Some(login), sessions: Some(Sessions::default()) }
 }
 
 /// Runs a script in the story's namespace, without holding up a load. Returns whether it has succeeded, and all that it printed.
@@ -145,7 +145,7 @@ pub(super) async fn start_clients(story: &Story) {
 pub(super) async fn clients_live(story: &Story, key: &str) {
     let key = format!("watched/{key}");
     let mut etcd = eventually("a key is written", async || {
-        let mut etcd = as_root(connect(endpoints(story).await.values().next()?, None)).await.ok()?;
+        let mut etcd = as_root().connect(endpoints(story).await.values().next()?).await.ok()?;
         etcd.put(key.as_str(), "", None).await.ok().map(|_| etcd)
     })
     .await;
@@ -171,8 +171,8 @@ pub(super) async fn under_load(story: &Story, happens: impl Future<Output = ()>)
         stop.store(true, Ordering::Relaxed);
     };
     let (history, ()) =
-        tokio::join!(as_root(record::run(addresses, None, record::Settings::default(), &stop)), happens);
-    let history = as_root(record::finish(history, addresses, None, Duration::from_mins(1))).await;
+        tokio::join!(record::run(addresses, as_root(), record::Settings::default(), &stop), happens);
+    let history = record::finish(history, addresses, as_root(), Duration::from_mins(1)).await;
     println!("puts that were not acknowledged, by second and error: {:?}", errors(&history));
     let verdict = check(&history);
     assert!(verdict.violations.is_empty() && verdict.acknowledged > 100, "{verdict}");

@@ -11,8 +11,7 @@ use etcd_client::Client;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Patch, PatchParams};
 use quorate::api::EtcdUser;
-use quorate_client::connect::connect;
-use quorate_client::guest::with_login;
+use quorate_client::connect::Dialer;
 use quorate_etcd::address::{ClientIdentity, Login};
 use serde_json::{Value, json};
 
@@ -53,7 +52,8 @@ pub(crate) async fn client(home: &Story, cluster: &str, fields: &Fields) -> Opti
     let login = fields
         .get("password")
         .map(|password| Login { user: fields["username"].clone(), password: password.clone() });
-    with_login(login, connect(home.addresses_of(cluster).await.values().next()?, Some(&identity))).await.ok()
+    let dialer = Dialer { login, ..Dialer::new(Some(&identity)) };
+    dialer.connect(home.addresses_of(cluster).await.values().next()?).await.ok()
 }
 
 pub(crate) async fn root(home: &Story, cluster: &str) -> Option<Client> {

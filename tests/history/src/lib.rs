@@ -28,9 +28,9 @@
 //!     story.break_things().await;
 //!     stop.store(true, Ordering::Relaxed);
 //! };
-//! let load = record::run(addresses, identity.clone(), record::Settings::default(), &stop);
+//! let load = record::run(addresses, dialer.clone(), record::Settings::default(), &stop);
 //! let (history, ()) = tokio::join!(load, faults);
-//! let history = record::finish(history, addresses, identity, Duration::from_mins(1)).await;
+//! let history = record::finish(history, addresses, dialer, Duration::from_mins(1)).await;
 //! let verdict = check::check(&history);
 //! println!("measured: {}", verdict.summary());
 //! record::keep(&history, Path::new("target/dead-member.json")).unwrap();

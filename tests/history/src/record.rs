@@ -13,9 +13,9 @@ use etcd_client::{Client, Compare, CompareOp, GetOptions, Txn, TxnOp, TxnOpRespo
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use quorate_client::connect::connect;
+use quorate_client::connect::Dialer;
 use quorate_client::error::chain;
-use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::address::Address;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use crate::check::agreement;
@@ -70,12 +70,12 @@ impl Default for Settings {
 /// Puts load on the current members until `stop` is set.
 pub async fn run(
     addresses: impl AsyncFn() -> BTreeMap<String, Address>,
-    identity: Option<ClientIdentity>,
+    dialer: Dialer,
     settings: Settings,
     stop: &AtomicBool,
 ) -> History {
     let history = History { prefix: new_prefix(), ..History::default() };
-    let recorder = Recorder::new(history, identity, settings.deadline);
+    let recorder = Recorder::new(history, dialer, settings.deadline);
     let load = async {
         if recorder.begin(stop).await {
             let writers =
@@ -92,10 +92,10 @@ pub async fn run(
 pub async fn finish(
     history: History,
     addresses: impl AsyncFn() -> BTreeMap<String, Address>,
-    identity: Option<ClientIdentity>,
+    dialer: Dialer,
     patience: Duration,
 ) -> History {
-    let recorder = Recorder::new(history, identity, CALM_DEADLINE);
+    let recorder = Recorder::new(history, dialer, CALM_DEADLINE);
     let begun = Instant::now();
     let mut tick = interval(LOOK);
     loop {
@@ -148,17 +148,17 @@ struct Recorder {
     begun: Instant,
     /// Time of the history's clock at the start.
     offset: Duration,
-    identity: Option<ClientIdentity>,
+    dialer: Dialer,
     deadline: Duration,
     members: Mutex<BTreeMap<String, Address>>,
     history: Mutex<History>,
 }
 
 impl Recorder {
-    fn new(history: History, identity: Option<ClientIdentity>, deadline: Duration) -> Self {
+    fn new(history: History, dialer: Dialer, deadline: Duration) -> Self {
         let offset = history.latest();
         let (members, history) = (Mutex::default(), Mutex::new(history));
-        Self { begun: Instant::now(), offset, identity, deadline, members, history }
+        Self { begun: Instant::now(), offset, dialer, deadline, members, history }
     }
 
     fn into_history(self) -> History {
@@ -307,7 +307,7 @@ impl Recorder {
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while let (Some(dialled), false) = (address(), is_set(stop)) {
             tick.tick().await;
-            let Ok(client) = connect(&dialled, self.identity.as_ref()).await else { continue };
+            let Ok(client) = self.dialer.connect(&dialled).await else { continue };
             let over = |_: Revision| is_set(stop) || address().as_ref() != Some(&dialled);
             // The reason is not recorded: the history shows where the watch continued.
             drop(self.follow(&name, client, over).await);
@@ -383,7 +383,7 @@ impl Recorder {
 
     /// A last linearizable read through one member, which must show everything that was acknowledged.
     async fn reach(&self, member: &str, address: &Address) -> Result<(Client, Revision), String> {
-        let mut client = connect(address, self.identity.as_ref()).await.map_err(|error| chain(&error))?;
+        let mut client = self.dialer.connect(address).await.map_err(|error| chain(&error))?;
         match self.read(("end", member), &mut client, true).await {
             Outcome::Acknowledged { revision, .. } => Ok((client, revision)),
             Outcome::Failed(why) | Outcome::Unknown(why) => Err(why),
@@ -496,7 +496,7 @@ impl<'r> Caller<'r> {
         {
             return Some((member, client.clone()));
         }
-        let dial = connect(&address, self.recorder.identity.as_ref());
+        let dial = self.recorder.dialer.connect(&address);
         let Ok(Ok(client)) = timeout(self.recorder.deadline, dial).await else {
             self.turn += 1;
             return None;

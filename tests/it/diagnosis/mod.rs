@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use etcd_client::{CompactionOptions, GetOptions, Permission, PutOptions};
-use quorate_diagnosis::text::escaped;
+use quorate_etcd::key::escaped;
 use quorate_pair::etcd::{Etcd, Settings};
 use quorate_pair::programs::{Running, until};
 use quorate_pair::proxy::Proxy;

@@ -134,6 +134,11 @@ impl Etcd {
         self.certificates.as_ref()
     }
 
+    /// Root's name and password, while auth is on.
+    pub fn login(&self) -> Option<(String, String)> {
+        self.login.clone()
+    }
+
     /// A client of the first member.
     pub async fn client(&self) -> Client {
         self.client_of(0).await

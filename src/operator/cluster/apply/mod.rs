@@ -18,8 +18,8 @@ use kube::core::Status;
 use quorate_api::EtcdCluster;
 use quorate_api::reason::Reason;
 use quorate_client::auth;
+use quorate_client::connect::Dialer;
 use quorate_client::error::chain;
-use quorate_client::guest::with_login;
 use quorate_etcd::MemberId;
 use quorate_etcd::membership::{Call, ChangeError, Roll};
 use quorate_etcd::survey::ListedMember;
@@ -683,7 +683,8 @@ async fn make(
         applied.refused = Some(refused(&ChangeError::Wait(why)));
         return Ok(());
     }
-    let roll = match with_login(login.clone(), context.etcd.roll(address.clone(), identity.clone())).await {
+    let etcd = context.etcd_as(login);
+    let roll = match etcd.roll(address.clone(), identity.clone()).await {
         Ok(roll) => roll,
         Err(error) => {
             applied.refused = Some(refused(&error));
@@ -700,10 +701,7 @@ async fn make(
     }
     for call in &change.calls {
         context.may_write()?;
-        if let Err(error) =
-            with_login(login.clone(), context.etcd.change(address.clone(), identity.clone(), call.clone()))
-                .await
-        {
+        if let Err(error) = etcd.change(address.clone(), identity.clone(), call.clone()).await {
             applied.refused = Some(refused(&error));
             break;
         }
@@ -815,7 +813,7 @@ async fn set_auth(
     let (Some(address), Some(identity)) = (address, &observed.credentials.operator) else {
         return Ok(Err(pending("spec.auth cannot be applied yet, because no member serves.".to_owned())));
     };
-    let user = names::client_certificate(&desired.name);
+    let (user, dialer) = (names::client_certificate(&desired.name), &Dialer::new(Some(identity)));
     let (done, note) = if on {
         let note = if observed.credentials.auth == Some(Auth::Unfinished) {
             format!(
@@ -826,10 +824,10 @@ async fn set_auth(
                 "auth is on: a client's user is the common name of its certificate; {user} may use every key; clients of the HTTP gateway need an EtcdUser with a password"
             )
         };
-        (auth::turn_on(address, identity, &user).await, (Reason::AuthEnabled, note))
+        (auth::turn_on(address, dialer, &user).await, (Reason::AuthEnabled, note))
     } else {
         let note = "auth is off: every client with a certificate may do everything".to_owned();
-        (auth::turn_off(address, identity).await, (Reason::AuthDisabled, note))
+        (auth::turn_off(address, dialer).await, (Reason::AuthDisabled, note))
     };
     Ok(match done {
         Ok(()) => Ok(note),

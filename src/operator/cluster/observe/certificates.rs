@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_client::auth::{AuthError, has_role, is_enabled};
-use quorate_client::connect::connect;
+use quorate_client::connect::{Dialer, connect};
 use quorate_client::error::chain;
 use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::address::{Address, ClientIdentity};
@@ -267,13 +267,11 @@ async fn auth(
     if never_used || (settled && !context.memory.is_due(&desired.uid, Question::Auth, AUTH_PAUSE)) {
         return None;
     }
-    let user = names::client_certificate(&desired.name);
+    let (user, dialer) = (names::client_certificate(&desired.name), &Dialer::new(Some(identity)));
     let ask = async |address: &Address| {
-        Ok::<_, AuthError>(match is_enabled(address, identity).await? {
+        Ok::<_, AuthError>(match is_enabled(address, dialer).await? {
             false => Auth::Off,
-            true if !wanted || seen == Some(Auth::On) || has_role(address, identity, &user).await? => {
-                Auth::On
-            }
+            true if !wanted || seen == Some(Auth::On) || has_role(address, dialer, &user).await? => Auth::On,
             true => Auth::Unfinished,
         })
     };

@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::handover::Goal;
-use quorate_client::guest::with_login;
 use quorate_etcd::MemberId;
 use quorate_etcd::survey::{Answer, Silence};
 use quorate_plan::desired::Desired;
@@ -91,22 +90,16 @@ impl GuestKeys {
             return;
         }
         self.target = None;
-        let members: Vec<_> = members
-            .into_iter()
-            .map(|(id, (route, answer))| (id, route, answer.revision >= revision))
-            .collect();
-        let etcd = context.etcd.clone();
-        self.reading.spawn(async move {
-            let read = members.into_iter().map(|(id, Route { address, identity, login }, has_revision)| {
-                let hash = etcd.hash_keys(address, identity, revision);
-                async move {
-                    Ok::<_, Silence>((
-                        id,
-                        if has_revision { Some(with_login(login, hash).await?.hash) } else { None },
-                    ))
+        let read = members.into_iter().map(|(id, (Route { address, identity, login }, answer))| {
+            let (etcd, has_revision) = (context.etcd_as(login), answer.revision >= revision);
+            async move {
+                if !has_revision {
+                    return Ok((id, None));
                 }
-            });
-            Ok(try_join_all(read).await?.into_iter().collect())
+                etcd.hash_keys(address, identity, revision).await.map(|keys| (id, Some(keys.hash)))
+            }
         });
+        let read = try_join_all(read);
+        self.reading.spawn(async move { Ok(read.await?.into_iter().collect()) });
     }
 }

@@ -7,7 +7,6 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Api;
 use quorate_api::handover::{Goal, HandoverSpec};
-use quorate_client::guest::with_login;
 use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
@@ -136,7 +135,7 @@ async fn enter(
         let key =
             format!("/registry/{}/etcdclusters/{}/{}", quorate_api::GROUP, desired.namespace, desired.name);
         guests.inspection =
-            Some(with_login(login, etcd.inspect(address, identity, (key, desired.uid.clone()))).await);
+            Some(context.etcd_as(login).inspect(address, identity, (key, desired.uid.clone())).await);
     }
     guests.entry = Some(entry);
     let peer =
@@ -220,6 +219,8 @@ async fn pod(context: &Context, desired: &Desired, url: &str) -> Result<Option<G
 
 /// Asks one guest for its status and its view of the cluster.
 pub async fn ask(etcd: &dyn Members, Route { address, identity, login }: Route) -> Result<Answer, Silence> {
-    let mut answers = with_login(login, etcd.survey([(String::new(), address)].into(), identity)).await;
+    let logged_in = login.and_then(|login| etcd.with_login(login));
+    let mut answers =
+        logged_in.as_deref().unwrap_or(etcd).survey([(String::new(), address)].into(), identity).await;
     answers.pop_first().map_or_else(|| Err("it was not asked".to_owned()), |(_, answer)| answer)
 }

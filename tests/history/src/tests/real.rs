@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use quorate_client::connect::connect;
+use quorate_client::connect::{Dialer, connect};
 use quorate_etcd::address::Address;
 use tempfile::TempDir;
 
@@ -168,11 +168,11 @@ async fn under_load(cluster: &mut Cluster, faults: impl AsyncFnOnce(&mut Cluster
     let stop = Arc::new(AtomicBool::new(false));
     let load = tokio::spawn({
         let (stop, addresses) = (stop.clone(), addresses.clone());
-        async move { run(addresses, None, Settings::default(), &stop).await }
+        async move { run(addresses, Dialer::default(), Settings::default(), &stop).await }
     });
     faults(cluster).await;
     stop.store(true, Ordering::Relaxed);
-    finish(load.await.unwrap(), addresses, None, PATIENCE).await
+    finish(load.await.unwrap(), addresses, Dialer::default(), PATIENCE).await
 }
 
 fn is_good(history: &History) {
@@ -243,7 +243,7 @@ async fn three_members_that_are_killed_in_turn_keep_their_promises() {
     let mut late = history;
     late.watchers.remove("m1");
     let addresses = || ready(cluster.addresses.lock().unwrap().clone());
-    let late = finish(late, addresses, None, PATIENCE).await;
+    let late = finish(late, addresses, Dialer::default(), PATIENCE).await;
     let compacted = |watched: &Watched| matches!(watched, Watched::Compacted { .. });
     assert!(late.watchers["m1"].iter().any(compacted), "{:?}", late.watchers["m1"]);
     assert_eq!(check(&late).violations, []);

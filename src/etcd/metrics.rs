@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::identity::MemberId;
+
 pub const FSYNC: &str = "etcd_disk_wal_fsync_duration_seconds";
 pub const COMMIT: &str = "etcd_disk_backend_commit_duration_seconds";
 pub const ROUND_TRIP: &str = "etcd_network_peer_round_trip_time_seconds";
@@ -39,6 +41,16 @@ impl Metrics {
     pub fn whole(&self, name: &str) -> Option<u64> {
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
         self.get(name).map(|number| number as u64)
+    }
+
+    /// The values of a metric by the member whose ID is in `label`.
+    pub fn by_member(&self, name: &str, label: &str) -> BTreeMap<MemberId, f64> {
+        let sample = |(series, value): (&String, &f64)| {
+            let mut labels = series.strip_prefix(name)?.strip_prefix('{')?.strip_suffix('}')?.split(',');
+            let id = labels.find_map(|one| one.strip_prefix(label)?.strip_prefix('='))?;
+            Some((id.trim_matches('"').parse().ok()?, *value))
+        };
+        self.0.iter().filter_map(sample).collect()
     }
 
     /// By how much each value has changed. If the process has restarted, that is the value itself.

@@ -1,0 +1,52 @@
+//! The members that a command has reached, with their answers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_etcd::address::Address;
+use quorate_etcd::survey::{Answer, Silence, Survey};
+
+use crate::connect::Dialer;
+use crate::survey::survey;
+
+pub struct Reached {
+    /// By the names of the members, or by their URLs.
+    pub addresses: BTreeMap<String, Address>,
+    pub dialer: Dialer,
+    pub survey: Survey,
+    /// Those whose data were found wrong, and that have not left yet.
+    pub discarded: BTreeSet<String>,
+}
+
+/// It has the state of each member.
+#[derive(Debug, thiserror::Error)]
+#[error("no member reads with quorum ({0})")]
+pub struct NoQuorum(String);
+
+impl Reached {
+    pub async fn at(addresses: BTreeMap<String, Address>, dialer: Dialer) -> Self {
+        let survey = survey(addresses.clone(), &dialer).await;
+        Self { addresses, dialer, survey, discarded: BTreeSet::new() }
+    }
+
+    /// The members that read with quorum and are not discarded, followers first, since a command burdens the one that it asks.
+    pub fn reading(&self) -> Vec<(&String, &Answer)> {
+        let answers = self.survey.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().ok()?)));
+        let mut reading: Vec<_> = answers
+            .filter(|(name, answer)| answer.quorum.is_some() && !self.discarded.contains(*name))
+            .collect();
+        reading.sort_by_key(|(_, answer)| answer.leader == Some(answer.member_id));
+        reading
+    }
+
+    /// The name and the address of the first of them.
+    pub fn best(&self) -> Result<(&String, &Address), NoQuorum> {
+        self.reading().first().and_then(|(name, _)| self.addresses.get_key_value(*name)).ok_or_else(|| {
+            let state = |(name, answer): (&String, &Result<Answer, Silence>)| match answer {
+                Ok(_) if self.discarded.contains(name) => format!("{name} has wrong data"),
+                Ok(_) => format!("{name} has no quorum"),
+                Err(silence) => format!("{name}: {silence}"),
+            };
+            NoQuorum(self.survey.iter().map(state).collect::<Vec<_>>().join("; "))
+        })
+    }
+}
