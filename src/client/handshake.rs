@@ -12,6 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{AlertDescription, ClientConfig, RootCertStore, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 /// How long the TCP and TLS handshakes may take together.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -45,11 +46,20 @@ fn failed(error: &std::io::Error) -> Handshake {
 
 async fn shake(address: &Address, identity: &ClientIdentity) -> std::io::Result<Vec<u8>> {
     let config = config(identity, &[&rustls::version::TLS12]).map_err(std::io::Error::other)?;
-    let name = ServerName::try_from(address.name.clone()).map_err(std::io::Error::other)?;
-    let tcp = TcpStream::connect(&address.dial).await?;
-    let stream = TlsConnector::from(Arc::new(config)).connect(name, tcp).await?;
+    let stream = secure(address, config).await?;
     let served = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     Ok(served.map(|leaf| leaf.to_vec()).unwrap_or_default())
+}
+
+/// Opens a TLS connection.
+pub(crate) async fn secure(address: &Address, config: ClientConfig) -> std::io::Result<TlsStream<TcpStream>> {
+    let name = ServerName::try_from(address.name.clone()).map_err(std::io::Error::other)?;
+    TlsConnector::from(Arc::new(config)).connect(name, open(address).await?).await
+}
+
+pub(crate) async fn open(address: &Address) -> std::io::Result<TcpStream> {
+    let tcp = TcpStream::connect(&address.dial).await?;
+    tcp.set_nodelay(true).map(|()| tcp)
 }
 
 pub(crate) fn config(

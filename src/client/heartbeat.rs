@@ -3,7 +3,6 @@
 //! It speaks gRPC by h2 alone: an operator holds thousands of these connections, and a whole client for each would need several
 //! times the memory.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,11 +11,10 @@ use prost::Message;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::survey::Answer;
 use rustls::client::Resumption;
-use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio_rustls::TlsConnector;
+
+use crate::handshake::{config, open, secure};
 
 /// A status needs neither the disk nor another member.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -129,13 +127,12 @@ impl Heartbeat {
     }
 
     async fn connect(&self) -> Option<Connection> {
-        let tcp = TcpStream::connect(&self.address.dial).await.ok()?;
-        tcp.set_nodelay(true).ok()?;
-        let Some(identity) = &self.identity else { return Connection::over(tcp).await };
-        let mut config = crate::handshake::config(identity, rustls::DEFAULT_VERSIONS).ok()?;
+        let Some(identity) = &self.identity else {
+            return Connection::over(open(&self.address).await.ok()?).await;
+        };
+        let mut config = config(identity, rustls::DEFAULT_VERSIONS).ok()?;
         (config.alpn_protocols, config.resumption) = (vec![b"h2".to_vec()], Resumption::disabled());
-        let name = ServerName::try_from(self.address.name.clone()).ok()?;
-        Connection::over(TlsConnector::from(Arc::new(config)).connect(name, tcp).await.ok()?).await
+        Connection::over(secure(&self.address, config).await.ok()?).await
     }
 }
 

@@ -1,20 +1,26 @@
 //! Reads one page over HTTP, with a deadline and a size limit.
-//!
-//! HTTP/1.0 is enough for a small answer: the server closes the connection at its end.
 
-use std::sync::Arc;
+use std::io;
 use std::time::Duration;
 
+use bytes::Bytes;
+use http::header::{CONNECTION, HOST};
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt as _, Empty};
+use hyper_util::rt::TokioIo;
 use quorate_etcd::address::{Address, ClientIdentity};
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use tokio::task::JoinSet;
+
+use crate::handshake::{config, secure};
 
 /// Metrics and states are answered from memory, so a longer wait means a network that drops packets.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// Far above any answer: etcd's metrics have about 100 KiB.
-const LONGEST_ANSWER: u64 = 1 << 20;
+/// etcd's metrics have about 100 KiB. A longer page is cut off, since the beginning of `/v2/keys` shows that there are some.
+const LONGEST_ANSWER: usize = 1 << 20;
+
+type Answer = io::Result<(StatusCode, Vec<u8>)>;
 
 /// The body of a 200 answer of `host` (`address:port`), or an error text.
 pub async fn read(host: &str, path: &str) -> Result<Vec<u8>, String> {
@@ -28,21 +34,16 @@ pub async fn read_from(
     path: &str,
 ) -> Result<Vec<u8>, String> {
     let Some(identity) = identity else { return read(&address.dial, path).await };
-    let config =
-        crate::handshake::config(identity, rustls::DEFAULT_VERSIONS).map_err(|error| error.to_string())?;
-    let name = ServerName::try_from(address.name.clone()).map_err(|error| error.to_string())?;
-    let answer = async {
-        let tcp = TcpStream::connect(&address.dial).await?;
-        ask(TlsConnector::from(Arc::new(config)).connect(name, tcp).await?, &address.dial, path).await
-    };
-    page(&address.dial, answer).await
+    let config = config(identity, rustls::DEFAULT_VERSIONS).map_err(|error| error.to_string())?;
+    page(&address.dial, async { ask(secure(address, config).await?, &address.dial, path).await }).await
 }
 
-async fn page(host: &str, answer: impl Future<Output = std::io::Result<Vec<u8>>>) -> Result<Vec<u8>, String> {
+async fn page(host: &str, answer: impl Future<Output = Answer>) -> Result<Vec<u8>, String> {
     match tokio::time::timeout(DEADLINE, answer).await {
         Err(_) => Err(format!("no answer from {host} within {} s", DEADLINE.as_secs())),
-        Ok(Err(error)) => Err(format!("{host}: {error}")),
-        Ok(Ok(answer)) => body(&answer).map(<[u8]>::to_vec).map_err(|why| format!("{host}: {why}")),
+        Ok(Err(error)) => Err(format!("{host}: {}", crate::error::chain(&error))),
+        Ok(Ok((StatusCode::OK, body))) => Ok(body),
+        Ok(Ok((status, _))) => Err(format!("{host}: it answers {status}")),
     }
 }
 
@@ -51,57 +52,63 @@ async fn page(host: &str, answer: impl Future<Output = std::io::Result<Vec<u8>>>
 pub(crate) async fn fails(host: &str, path: &str) -> bool {
     let Ok(Ok(stream)) = tokio::time::timeout(DEADLINE, TcpStream::connect(host)).await else { return false };
     let Ok(answer) = tokio::time::timeout(DEADLINE, ask(stream, host, path)).await else { return true };
-    answer.is_ok_and(|answer| answer.split(|byte| *byte == b' ').nth(1) == Some(b"503"))
+    matches!(answer, Ok((StatusCode::SERVICE_UNAVAILABLE, _)))
 }
 
-async fn ask(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    host: &str,
-    path: &str,
-) -> std::io::Result<Vec<u8>> {
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    match stream.take(LONGEST_ANSWER).read_to_end(&mut answer).await {
-        // The server may close without TLS's last message.
-        Err(error) if error.kind() != std::io::ErrorKind::UnexpectedEof => Err(error),
-        Ok(_) | Err(_) => Ok(answer),
+async fn ask(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, host: &str, path: &str) -> Answer {
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+    // The connection ends with this set, also at a deadline.
+    let mut task = JoinSet::new();
+    task.spawn(connection);
+    let request =
+        Request::get(path).header(HOST, host).header(CONNECTION, "close").body(Empty::<Bytes>::new());
+    let mut answer =
+        sender.send_request(request.map_err(io::Error::other)?).await.map_err(io::Error::other)?;
+    let mut body = Vec::new();
+    while body.len() < LONGEST_ANSWER
+        && let Some(frame) = answer.frame().await
+    {
+        body.extend_from_slice(&frame.map_err(io::Error::other)?.into_data().unwrap_or_default());
     }
-}
-
-fn body(answer: &[u8]) -> Result<&[u8], String> {
-    let end = answer.windows(4).position(|window| window == b"\r\n\r\n").ok_or("no whole HTTP answer")?;
-    let (head, body) = answer.split_at(end + 4);
-    let head = String::from_utf8_lossy(head);
-    let first = head.lines().next().unwrap_or_default();
-    if first.split(' ').nth(1) == Some("200") { Ok(body) } else { Err(format!("it answers {first}")) }
+    body.truncate(LONGEST_ANSWER);
+    Ok((answer.status(), body))
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
 
-    #[test]
-    fn only_a_complete_answer_with_status_200_is_accepted() {
-        assert_eq!(body(b"HTTP/1.0 200 OK\r\ncontent-length: 2\r\n\r\n{}"), Ok(&b"{}"[..]));
-        let refused = body(b"HTTP/1.1 503 Service Unavailable\r\n\r\n").unwrap_err();
-        assert_eq!(refused, "it answers HTTP/1.1 503 Service Unavailable");
-        for bad in [&b""[..], b"HTTP/1.0 200 OK\r\n", b"nonsense\r\n\r\n{}"] {
-            assert!(body(bad).is_err());
+    #[tokio::test]
+    async fn only_a_complete_answer_with_status_200_is_accepted() {
+        let of = async |answer: &str| {
+            let (ours, mut theirs) = tokio::io::duplex(1024);
+            let serve = async move {
+                assert!(theirs.read(&mut [0; 1024]).await.unwrap() > 0);
+                theirs.write_all(answer.as_bytes()).await.unwrap();
+            };
+            tokio::join!(page("a", ask(ours, "a", "/")), serve).0
+        };
+        assert_eq!(of("HTTP/1.0 200 OK\r\n\r\n{}").await, Ok(b"{}".to_vec()));
+        let cut = "HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{}";
+        for bad in ["", "HTTP/1.0 200 OK\r\n", "nonsense\r\n\r\n{}", "HTTP/1.1 503 No\r\n\r\n", cut] {
+            assert!(of(bad).await.is_err(), "{bad}");
         }
     }
 
     #[tokio::test]
-    async fn a_server_that_answers_is_read_to_its_end() {
-        let long = "x".repeat(100_000);
-        let routes = axum::Router::new().route("/page", axum::routing::get(long.clone()));
+    async fn a_server_that_answers_is_read_up_to_the_limit() {
+        let long = "x".repeat(LONGEST_ANSWER);
+        let routes = axum::Router::new().route("/page", axum::routing::get(long.repeat(2)));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let host = listener.local_addr().unwrap().to_string();
         let server = tokio::spawn(async move { axum::serve(listener, routes).await });
         let (page, nothing) = (read(&host, "/page").await, read(&host, "/nothing").await);
         server.abort();
         assert_eq!(page, Ok(long.into_bytes()));
-        assert_eq!(nothing, Err(format!("{host}: it answers HTTP/1.0 404 Not Found")));
+        assert_eq!(nothing, Err(format!("{host}: it answers 404 Not Found")));
     }
 
     #[tokio::test]

@@ -1,5 +1,10 @@
 //! Prometheus metrics of a mirror, encoded from one report at each scrape.
 
+use prometheus_client::encoding::text::encode;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
+
 use crate::run::{Report, Trouble};
 
 /// Name, type, help text, and the value in a report; `None` while it is unknown.
@@ -79,16 +84,25 @@ pub const METRICS: [Metric; 21] = [
 ];
 
 /// Encodes a scrape.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "these are whole numbers")]
 pub fn text(report: &Report) -> String {
-    let mut text = String::new();
-    for (name, kind, help, value) in METRICS {
-        if let Some(value) = value(report) {
-            text.push_str(&format!(
-                "# HELP quorate_mirror_{name} {help}\n# TYPE quorate_mirror_{name} {kind}\nquorate_mirror_{name} {value}\n"
-            ));
+    let mut registry = Registry::with_prefix("quorate_mirror");
+    for (name, _, help, value) in METRICS {
+        // The library adds the full stop, and the suffix of a counter.
+        let help = help.trim_end_matches('.');
+        match (value(report), name.strip_suffix("_total")) {
+            (None, _) => {}
+            (Some(count), Some(name)) => registry.register(name, help, ConstCounter::new(count as u64)),
+            // Scripts compare the text, so 1 must not become 1.0.
+            (Some(value), None) if value.fract() == 0.0 => {
+                registry.register(name, help, ConstGauge::new(value as i64));
+            }
+            (Some(value), None) => registry.register(name, help, ConstGauge::new(value)),
         }
     }
-    text
+    let mut text = String::new();
+    // Writing to a string does not fail.
+    encode(&mut text, &registry).map(|()| text).unwrap_or_default()
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a gauge is a float, and revisions are far below 2^53")]
@@ -123,7 +137,10 @@ mod tests {
             text.contains("# TYPE quorate_mirror_lag_seconds gauge\nquorate_mirror_lag_seconds 1.5\n"),
             "{text}"
         );
-        assert!(text.contains("quorate_mirror_source_up 1\n"));
+        assert!(
+            text.contains("quorate_mirror_source_up 1\n")
+                && text.contains("\nquorate_mirror_bytes_total 0\n")
+        );
         assert!(!text.contains("history_margin"), "what is not known is not told");
     }
 

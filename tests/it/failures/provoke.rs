@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 use std::{fs, thread};
@@ -13,6 +13,7 @@ use quorate_guard::lines::{Lines, pump};
 use quorate_guard::refusal::REFUSED;
 use quorate_guard::report::Report;
 use quorate_guard::resolve::{self, Patience, look_up};
+use quorate_pair::programs::Running;
 use tempfile::TempDir;
 
 use super::cluster::{Guard, Member};
@@ -51,7 +52,7 @@ pub(super) fn run_first_boot(member: &Member) -> String {
 pub(super) fn run_unguarded(member: &Member) -> String {
     let mut command = member.etcd_command();
     let etcd = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut etcd = Ending(etcd);
+    let mut etcd = Running(etcd);
     let lines = Arc::new(Mutex::new(Lines::default()));
     let (stdout, stderr) = (etcd.0.stdout.take().unwrap(), etcd.0.stderr.take().unwrap());
     let noted = Arc::clone(&lines);
@@ -131,20 +132,10 @@ pub(super) fn snapshot_index(member: &Member) -> Option<String> {
     names.filter_map(|name| Some(name.strip_suffix(".snap")?.split_once('-')?.1.to_owned())).max()
 }
 
-/// A process that ends with its test.
-struct Ending(Child);
-
-impl Drop for Ending {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
 /// A small disk in memory, in its own mount namespace: it is invisible to other processes, and disappears with its
 /// process.
 pub(super) struct Disk {
-    keeper: Ending,
+    keeper: Running,
     orders: ChildStdin,
     answers: BufReader<ChildStdout>,
     _folder: TempDir,
@@ -169,7 +160,7 @@ impl Disk {
             .unwrap();
         let (orders, answers) = (keeper.stdin.take().unwrap(), keeper.stdout.take().unwrap());
         let mut disk =
-            Self { keeper: Ending(keeper), orders, answers: BufReader::new(answers), _folder: folder };
+            Self { keeper: Running(keeper), orders, answers: BufReader::new(answers), _folder: folder };
         disk.expect("mounted");
         disk
     }

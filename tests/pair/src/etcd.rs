@@ -1,5 +1,6 @@
 //! A cluster of real etcds of one minor, on loopback.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -43,11 +44,14 @@ pub struct Etcd {
     login: Option<(String, String)>,
 }
 
-struct Member {
-    name: String,
+/// One bare etcd with addresses of its own. It is killed with this value.
+pub struct Member {
+    pub name: String,
     minor: &'static str,
-    client: SocketAddr,
-    peer: SocketAddr,
+    pub client: SocketAddr,
+    pub peer: SocketAddr,
+    /// Its data directory. The log is beside it.
+    pub data: PathBuf,
     child: Option<Child>,
 }
 
@@ -102,8 +106,9 @@ impl Etcd {
         if let Some(seconds) = settings.signed {
             settings = settings.flag("auth-token", signed_tokens(folder.path(), seconds));
         }
-        let members: Vec<Member> =
-            (0..settings.members).map(|number| Member::new(settings.minor, number)).collect();
+        let members: Vec<Member> = (0..settings.members)
+            .map(|number| Member::new(settings.minor, folder.path(), &format!("m{number}")))
+            .collect();
         let addresses: Vec<_> = members.iter().map(|member| member.client.ip()).collect();
         let certificates = settings.tls.then(|| Certificates::new(&folder.path().join("tls"), &addresses));
         let mut etcd = Self { settings, folder, members, certificates, login: None };
@@ -195,8 +200,7 @@ impl Etcd {
 
     /// The log of a member.
     pub fn log(&self, member: usize) -> String {
-        let log = fs::read(self.log_file(member)).unwrap_or_default();
-        String::from_utf8_lossy(&log).into_owned()
+        self.members[member].log()
     }
 
     /// Process ID of a running member.
@@ -211,8 +215,8 @@ impl Etcd {
 
     /// Restarts a member on its data, without waiting until it serves.
     pub fn spawn(&mut self, member: usize) {
-        let mut command = self.command(member);
-        self.members[member].child = Some(command.spawn().unwrap());
+        let flags = self.flags(member);
+        self.members[member].spawn(flags);
     }
 
     /// Kills all members and starts them again.
@@ -249,18 +253,12 @@ impl Etcd {
 
     /// Stops the process with SIGSTOP; its connections stay open.
     pub fn pause(&self, member: usize) {
-        self.signal(member, Signal::STOP);
-        // One thread gets the signal and stops the others when it next runs.
-        let begun = Instant::now();
-        while !stands_still(self.process(member)) {
-            assert!(begun.elapsed() < PATIENCE, "member {member} does not stop");
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        self.members[member].pause();
     }
 
     /// Continues the process.
     pub fn resume(&self, member: usize) {
-        self.signal(member, Signal::CONT);
+        self.members[member].resume();
     }
 
     /// Copies all data while no member runs.
@@ -304,11 +302,8 @@ impl Etcd {
     pub async fn damage(&mut self, member: usize, from: &[u8], to: &[u8]) {
         self.applies(member).await;
         // etcd commits its database when it ends in order.
-        self.signal(member, Signal::TERM);
-        until("the member ends", async || {
-            self.members[member].child.as_mut().unwrap().try_wait().unwrap().is_some()
-        })
-        .await;
+        self.members[member].signal(Signal::TERM);
+        until("the member ends", async || !self.members[member].runs()).await;
         let file = self.data(member).join("member/snap/db");
         let mut bytes = fs::read(&file).unwrap();
         let places: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(from)).collect();
@@ -345,7 +340,7 @@ impl Etcd {
     /// Adds a learner, and waits until it has the data.
     pub async fn add_learner(&mut self) {
         let number = self.size();
-        let learner = Member::new(self.settings.minor, number);
+        let learner = Member::new(self.settings.minor, self.folder.path(), &format!("m{number}"));
         let mut client = self.client().await;
         // etcd refuses until the voters have been connected for five seconds.
         until("the learner is added", async || {
@@ -468,36 +463,23 @@ impl Etcd {
         self.serves().await;
     }
 
-    fn signal(&self, member: usize, signal: Signal) {
-        kill_process(Pid::from_child(self.members[member].child.as_ref().unwrap()), signal).unwrap();
-    }
-
     fn data(&self, member: usize) -> PathBuf {
-        self.folder.path().join(&self.members[member].name)
-    }
-
-    fn log_file(&self, member: usize) -> PathBuf {
-        self.data(member).with_extension("log")
+        self.members[member].data.clone()
     }
 
     fn initial_cluster(&self) -> String {
-        let all = self.members.iter().map(|member| format!("{}={}", member.name, member.peer_url()));
+        let all = self.members.iter().map(Member::initial);
         all.collect::<Vec<_>>().join(",")
     }
 
-    fn command(&self, number: usize) -> Command {
-        let member = &self.members[number];
-        let client = self.url(member.client);
+    fn flags(&self, number: usize) -> Vec<(&'static str, String)> {
+        let client = self.url(self.address(number));
         let mut flags = vec![
             ("advertise-client-urls", client.clone()),
             // The least that etcd takes; its default makes a login cost 60 ms of a processor.
             ("bcrypt-cost", "4".to_owned()),
-            ("data-dir", self.data(number).display().to_string()),
-            ("initial-advertise-peer-urls", member.peer_url()),
             ("initial-cluster", self.initial_cluster()),
             ("listen-client-urls", client),
-            ("listen-peer-urls", member.peer_url()),
-            ("name", member.name.clone()),
         ];
         if let Some(certificates) = &self.certificates {
             flags.extend(certificates.server_flags());
@@ -505,29 +487,91 @@ impl Etcd {
         if number >= self.settings.members {
             flags.push(("initial-cluster-state", "existing".to_owned()));
         }
-        if !self.settings.durable {
-            flags.push(("unsafe-no-fsync", "true".to_owned()));
-        }
+        flags.push(("unsafe-no-fsync", (!self.settings.durable).to_string()));
         flags.extend(self.settings.flags.iter().cloned());
-        let log = File::options().create(true).append(true).open(self.log_file(number)).unwrap();
-        let mut command = Command::new(program(member.minor, "etcd"));
-        command.args(flags.iter().map(|(flag, value)| format!("--{flag}={value}")));
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        command
+        flags
     }
 }
 
 impl Member {
-    fn new(minor: &'static str, number: usize) -> Self {
+    /// One that is not started yet, with its data in `directory`.
+    pub fn new(minor: &'static str, directory: &Path, name: &str) -> Self {
         let [client, peer] = own_addresses();
-        Self { name: format!("m{number}"), minor, client, peer, child: None }
+        Self { name: name.to_owned(), minor, client, peer, data: directory.join(name), child: None }
     }
 
-    fn peer_url(&self) -> String {
+    pub fn peer_url(&self) -> String {
         format!("http://{}", self.peer)
     }
 
-    fn kill(&mut self) {
+    /// Its entry in `--initial-cluster`.
+    pub fn initial(&self) -> String {
+        format!("{}={}", self.name, self.peer_url())
+    }
+
+    /// The flags with its name and addresses, for a cluster of its own.
+    pub fn flags(&self) -> BTreeMap<&'static str, String> {
+        BTreeMap::from([
+            ("advertise-client-urls", format!("http://{}", self.client)),
+            ("initial-advertise-peer-urls", self.peer_url()),
+            ("initial-cluster", self.initial()),
+            ("listen-client-urls", format!("http://{}", self.client)),
+            ("listen-peer-urls", self.peer_url()),
+            ("name", self.name.clone()),
+        ])
+    }
+
+    /// Starts it with further or other flags. By default it does not sync: a killed process loses nothing that the kernel has.
+    pub fn spawn(&mut self, other: impl IntoIterator<Item = (&'static str, String)>) {
+        let mut flags = self.flags();
+        flags.extend([("data-dir", self.data.display().to_string()), ("unsafe-no-fsync", "true".to_owned())]);
+        flags.extend(other);
+        let log = File::options().create(true).append(true).open(self.log_file()).unwrap();
+        let mut command = Command::new(program(self.minor, "etcd"));
+        command.args(flags.iter().map(|(flag, value)| format!("--{flag}={value}")));
+        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        self.child = Some(command.spawn().unwrap());
+    }
+
+    /// The log of all its processes.
+    pub fn log(&self) -> String {
+        String::from_utf8_lossy(&fs::read(self.log_file()).unwrap_or_default()).into_owned()
+    }
+
+    pub fn log_file(&self) -> PathBuf {
+        self.data.with_extension("log")
+    }
+
+    /// Whether it was started and not killed since. It may have ended by itself.
+    pub fn was_started(&self) -> bool {
+        self.child.is_some()
+    }
+
+    pub fn runs(&mut self) -> bool {
+        self.child.as_mut().is_some_and(|child| child.try_wait().unwrap().is_none())
+    }
+
+    /// Stops the process with SIGSTOP; its connections stay open.
+    pub fn pause(&self) {
+        self.signal(Signal::STOP);
+        // One thread gets the signal and stops the others when it next runs.
+        let begun = Instant::now();
+        while !stands_still(self.child.as_ref().unwrap().id()) {
+            assert!(begun.elapsed() < PATIENCE, "{} does not stop", self.name);
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    pub fn resume(&self) {
+        self.signal(Signal::CONT);
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(self.child.as_ref().unwrap()), signal).unwrap();
+    }
+
+    /// Kills it, like a crash.
+    pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             drop(child.kill());
             drop(child.wait());
@@ -548,7 +592,7 @@ fn succeed(command: &mut Command) -> Result<String, String> {
 }
 
 /// Replaces a directory by a copy of another one, without the zeros that etcd preallocates.
-fn copy(from: &Path, to: &Path) {
+pub fn copy(from: &Path, to: &Path) {
     drop(fs::remove_dir_all(to));
     fs::create_dir_all(to.parent().unwrap()).unwrap();
     let mut command = Command::new("cp");

@@ -15,6 +15,7 @@
 
 mod certificates;
 pub mod etcd;
+pub mod gateway;
 pub mod pair;
 pub mod programs;
 pub mod proxy;

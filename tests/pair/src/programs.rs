@@ -50,7 +50,7 @@ pub async fn until_within(patience: Duration, what: &str, mut condition: impl As
 }
 
 /// A folder in memory if there is room: a member preallocates 64 MB of WAL, and tests sync all the time.
-pub(crate) fn quick_folder() -> TempDir {
+pub fn quick_folder() -> TempDir {
     let memory = Path::new("/dev/shm");
     let roomy = statvfs(memory).is_ok_and(|numbers| numbers.f_bavail * numbers.f_frsize > ROOM);
     if roomy { TempDir::new_in(memory).unwrap() } else { TempDir::new().unwrap() }

@@ -1,12 +1,10 @@
 //! Runs the same sequences against the model of etcd and against real processes of every minor. `sequences.txt` holds
 //! each step with its answer, and both must give exactly that answer.
 
-pub(crate) mod http;
 mod modelled;
 pub(crate) mod real;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
@@ -197,11 +195,10 @@ fn transcript(subject: &mut dyn Subject, lines: &[&str], wanted: bool) -> Transc
 
 /// Runs a sequence on real processes. Returns the first answer that differs from the file, or `Err` if the machine is
 /// too busy.
-fn difference(folder: &Path, minor: Minor, sequence: &Sequence) -> Result<Option<String>, ()> {
+fn difference(minor: Minor, sequence: &Sequence) -> Result<Option<String>, ()> {
     let mut difference = None;
     for _ in 0..TRIES {
-        let Transcript { given, late, stalled } =
-            transcript(&mut Real::new(folder, minor), &sequence.lines, true);
+        let Transcript { given, late, stalled } = transcript(&mut Real::new(minor), &sequence.lines, true);
         if late {
             continue;
         }
@@ -590,7 +587,6 @@ fn the_model_answers_as_written() {
 #[test]
 #[ignore = "needs etcd"]
 fn real_etcd_answers_as_written() {
-    let folder = quorate_support::programs::directory();
     let expected = sequences();
     let mut work: Vec<(usize, Minor)> = Vec::new();
     for (index, sequence) in expected.iter().enumerate() {
@@ -605,7 +601,7 @@ fn real_etcd_answers_as_written() {
             scope.spawn(|| {
                 loop {
                     let Some((index, minor)) = work.lock().unwrap().pop() else { break };
-                    match difference(&folder, minor, &expected[index]) {
+                    match difference(minor, &expected[index]) {
                         Ok(found) => differences.lock().unwrap().extend(found),
                         Err(()) => untried.lock().unwrap().push((expected[index].title, minor_text(minor))),
                     }

@@ -1,70 +1,55 @@
 //! Runs the sequences on real etcd processes on loopback.
-//!
-//! Every member has its own loopback address, derived from the ID of the test process, and ports that the kernel
-//! assigned.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use quorate_etcd::MemberId;
 use quorate_etcd::version::Minor;
-use quorate_pair::programs::own_addresses;
-use rustix::process::{Pid, Signal, kill_process};
+use quorate_pair::etcd::{Member, copy};
+use quorate_pair::gateway::{self, base64, number};
+use quorate_pair::programs::quick_folder;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::http::{self, base64, number};
-use super::{Call, PATIENCE, Reply, Row, STUCK, Subject, TOKEN, minor_text};
+use super::{Call, PATIENCE, Reply, Row, STUCK, Subject, TOKEN};
 use crate::etcd::Millis;
 
 pub(super) struct Real {
     minor: Minor,
-    program: PathBuf,
+    members: BTreeMap<String, Member>,
     folder: TempDir,
-    members: BTreeMap<String, Process>,
-}
-
-/// A member's process, which is killed when this value is dropped.
-struct Process {
-    client: SocketAddr,
-    peer: SocketAddr,
-    data: PathBuf,
-    log: PathBuf,
-    child: Option<Child>,
-    /// The last line of the latest process, if it ended by itself.
-    last_line: Option<String>,
 }
 
 impl Real {
-    pub(super) fn new(programs: &Path, minor: Minor) -> Self {
-        let program = programs.join(format!("etcd-{}", minor_text(minor))).join("etcd");
-        // Data are in memory, since every member preallocates 128 MB of log.
-        let memory = Path::new("/dev/shm");
-        let folder = if memory.exists() { TempDir::new_in(memory) } else { TempDir::new() };
-        Self { minor, program, folder: folder.unwrap(), members: BTreeMap::new() }
+    pub(super) fn new(minor: Minor) -> Self {
+        Self { minor, folder: quick_folder(), members: BTreeMap::new() }
     }
 
-    fn member(&mut self, name: &str) -> &mut Process {
-        let folder = self.folder.path();
-        self.members.entry(name.to_owned()).or_insert_with(|| {
-            let [client, peer] = own_addresses();
-            let (data, log) = (folder.join(name), folder.join(format!("{name}.log")));
-            Process { client, peer, data, log, child: None, last_line: None }
-        })
+    fn member(&mut self, name: &str) -> &mut Member {
+        self.members
+            .entry(name.to_owned())
+            .or_insert_with(|| Member::new(self.minor.text(), self.folder.path(), name))
     }
 
-    fn signal(&mut self, name: &str, signal: Signal) {
-        let child = self.member(name).child.as_ref().unwrap();
-        kill_process(Pid::from_child(child), signal).unwrap();
-    }
-
-    fn saved(&self, name: &str) -> PathBuf {
-        self.folder.path().join(format!("{name}.saved"))
+    fn wait_until_it_runs(&mut self, name: &str) -> Result<(), String> {
+        let end = Instant::now() + Duration::from_millis(PATIENCE);
+        loop {
+            if let Some(line) = self.ended(name) {
+                // etcd ends at once with a fatal line if it refuses to start. A panic comes later, so that process did
+                // run.
+                return if line.contains("\"level\":\"fatal\"") { Err(line) } else { Ok(()) };
+            }
+            if gateway::get(self.member(name).peer, "/members").is_some() {
+                return Ok(());
+            }
+            if Instant::now() > end {
+                return Err(format!("{STUCK}: {}", self.member(name).log()));
+            }
+            thread::sleep(Duration::from_millis(20));
+        }
     }
 }
 
@@ -79,38 +64,23 @@ impl Subject for Real {
     }
 
     fn peer_url(&mut self, name: &str) -> String {
-        format!("http://{}", self.member(name).peer)
+        self.member(name).peer_url()
     }
 
     fn start(&mut self, name: &str, cluster: &[&str], new: bool) -> Result<(), String> {
-        let initial: Vec<String> =
-            cluster.iter().map(|name| format!("{name}={}", self.peer_url(name))).collect();
-        let minor = self.minor;
-        let mut command = Command::new(&self.program);
-        let member = self.member(name);
-        let (client_url, peer_url) = (format!("http://{}", member.client), format!("http://{}", member.peer));
+        let initial: Vec<String> = cluster.iter().map(|name| self.member(name).initial()).collect();
         let flags = [
-            ("advertise-client-urls", client_url.as_str()),
-            ("data-dir", member.data.to_str().unwrap()),
-            ("initial-advertise-peer-urls", &peer_url),
-            ("initial-cluster", &initial.join(",")),
-            ("initial-cluster-state", if new { "new" } else { "existing" }),
-            ("initial-cluster-token", TOKEN),
-            ("listen-client-urls", &client_url),
-            ("listen-peer-urls", &peer_url),
-            ("name", name),
+            ("initial-cluster", initial.join(",")),
+            ("initial-cluster-state", if new { "new" } else { "existing" }.to_owned()),
+            ("initial-cluster-token", TOKEN.to_owned()),
         ];
-        command.args(flags.map(|(flag, value)| format!("--{flag}={value}")));
-        // fsync is not needed: a killed process loses nothing that it gave to the kernel.
-        command.arg("--unsafe-no-fsync");
         // 3.5 allows one learner and has no flag for it.
-        if minor > Minor::V3_5 {
-            command.arg("--max-learners=2");
-        }
-        let log = File::create(&member.log).unwrap();
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        (member.child, member.last_line) = (Some(command.spawn().unwrap()), None);
-        member.wait_until_it_runs()
+        let learners = (self.minor > Minor::V3_5).then(|| ("max-learners", "2".to_owned()));
+        let member = self.member(name);
+        // Only the latest process can say why it has ended.
+        drop(fs::remove_file(member.log_file()));
+        member.spawn(flags.into_iter().chain(learners));
+        self.wait_until_it_runs(name)
     }
 
     fn kill(&mut self, name: &str) {
@@ -118,33 +88,21 @@ impl Subject for Real {
     }
 
     fn pause(&mut self, name: &str) {
-        self.signal(name, Signal::STOP);
-        let id = self.member(name).child.as_ref().unwrap().id();
-        let stands = |task: fs::DirEntry| {
-            let stat = fs::read_to_string(task.path().join("stat")).unwrap_or_default();
-            stat.rsplit(") ").next().is_none_or(|rest| rest.starts_with('T') || rest.is_empty())
-        };
-        let end = Instant::now() + Duration::from_millis(PATIENCE);
-        while !fs::read_dir(format!("/proc/{id}/task")).unwrap().map(Result::unwrap).all(stands) {
-            assert!(Instant::now() < end, "{name} does not stop");
-            thread::sleep(Duration::from_millis(5));
-        }
+        self.member(name).pause();
     }
 
     fn resume(&mut self, name: &str) {
-        self.signal(name, Signal::CONT);
+        self.member(name).resume();
     }
 
     fn save(&mut self, name: &str) {
-        let saved = self.saved(name);
-        copy(&self.member(name).data, &saved);
+        let data = &self.member(name).data;
+        copy(data, &data.with_extension("saved"));
     }
 
     fn roll_back(&mut self, name: &str) {
-        let saved = self.saved(name);
         let data = &self.member(name).data;
-        fs::remove_dir_all(data).unwrap();
-        copy(&saved, data);
+        copy(&data.with_extension("saved"), data);
     }
 
     fn wipe(&mut self, name: &str) {
@@ -152,79 +110,32 @@ impl Subject for Real {
     }
 
     fn is_connected(&mut self, name: &str, member: MemberId) -> bool {
-        let Some(metrics) = http::get(self.member(name).client, "/metrics") else { return true };
+        let Some(metrics) = gateway::get(self.member(name).client, "/metrics") else { return true };
         let peer = format!("Remote=\"{member}\"}} ");
         let mut active = metrics.lines().filter(|line| line.starts_with("etcd_network_active_peers"));
         active.any(|line| line.split_once(&peer).is_some_and(|(_, count)| count != "0"))
     }
 
+    /// If the process has ended by itself: the first line of its log that says why.
     fn ended(&mut self, name: &str) -> Option<String> {
-        self.member(name).ended()
+        let member = self.member(name);
+        let log = (member.was_started() && !member.runs()).then(|| member.log())?;
+        let causes = ["\"level\":\"fatal\"", "\"level\":\"panic\"", "\"msg\":\"server error\""];
+        let line = log.lines().find(|line| causes.iter().any(|cause| line.contains(cause)));
+        Some(line.or_else(|| log.lines().last()).unwrap_or_default().to_owned())
     }
 
     fn call(&mut self, name: &str, call: &Call<'_>) -> Result<Reply, String> {
         let member = self.member(name);
-        if member.child.is_none() {
+        if !member.runs() {
             return Err("connection refused".to_owned());
         }
         ask(member.client, call)
     }
 }
 
-impl Process {
-    fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            drop(child.kill());
-            drop(child.wait());
-        }
-    }
-
-    fn wait_until_it_runs(&mut self) -> Result<(), String> {
-        let end = Instant::now() + Duration::from_millis(PATIENCE);
-        loop {
-            if let Some(line) = self.ended() {
-                // etcd ends at once with a fatal line if it refuses to start. A panic comes later, so that process did
-                // run.
-                return if line.contains("\"level\":\"fatal\"") { Err(line) } else { Ok(()) };
-            }
-            if http::get(self.peer, "/members").is_some() {
-                return Ok(());
-            }
-            let log = || String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned();
-            if Instant::now() > end {
-                return Err(format!("{STUCK}: {}", log()));
-            }
-            thread::sleep(Duration::from_millis(20));
-        }
-    }
-
-    /// If the process has ended by itself: the first line of its log that says why.
-    fn ended(&mut self) -> Option<String> {
-        if let Some(child) = &mut self.child
-            && child.try_wait().unwrap().is_some()
-        {
-            self.child = None;
-            let log = String::from_utf8_lossy(&fs::read(&self.log).unwrap()).into_owned();
-            let tells = |line: &&str| {
-                line.contains("\"level\":\"fatal\"")
-                    || line.contains("\"level\":\"panic\"")
-                    || line.contains("\"msg\":\"server error\"")
-            };
-            let line = log.lines().find(tells).or_else(|| log.lines().last());
-            self.last_line = Some(line.unwrap_or_default().to_owned());
-        }
-        self.last_line.clone()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
 fn ask(client: SocketAddr, call: &Call<'_>) -> Result<Reply, String> {
-    let post = |path: &str, body: Value| http::post(client, path, &body, call.deadline());
+    let post = |path: &str, body: Value| gateway::post(client, path, &body, call.deadline());
     match call {
         Call::Status => {
             let answer = post("/v3/maintenance/status", json!({}))?;
@@ -291,20 +202,4 @@ fn alarms(answer: &Value) -> Reply {
         (MemberId(number(&alarm["memberID"])), alarm["alarm"].as_str().unwrap_or_default().to_owned())
     };
     Reply::Alarms(answer["alarms"].as_array().into_iter().flatten().map(alarm).collect())
-}
-
-/// Copies a directory, without the zeros that etcd preallocates.
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let (source, target) = (entry.path(), to.join(entry.file_name()));
-        if entry.file_type().unwrap().is_dir() {
-            copy(&source, &target);
-        } else {
-            let bytes = fs::read(&source).unwrap();
-            let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-            fs::write(&target, &bytes[..end]).unwrap();
-            File::options().write(true).open(&target).unwrap().set_len(bytes.len() as u64).unwrap();
-        }
-    }
 }

@@ -1,21 +1,18 @@
 //! Clusters of real etcds, each member under its guard.
-//!
-//! Every member has its own loopback address, derived from this process's ID, with ports from the kernel. No other
-//! process uses them, so tests can run at the same time as others.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::{self, File, Permissions};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_guard::lock;
+use quorate_pair::programs::Running;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -127,20 +124,13 @@ impl Member {
         let (volume, state) = (folder.join("volume"), folder.join("state"));
         fs::create_dir_all(&volume).unwrap();
         fs::create_dir_all(&state).unwrap();
-        let address = own_address();
-        let (client, peer) = free_ports(address);
-        let (client_url, peer_url) = (format!("http://{client}"), format!("http://{peer}"));
-        let flags = BTreeMap::from([
-            ("advertise-client-urls", client_url.clone()),
+        let bare = quorate_pair::etcd::Member::new(minor, &folder, &name);
+        let (client, peer, mut flags) = (bare.client, bare.peer, bare.flags());
+        flags.extend([
             ("election-timeout", "500".to_owned()),
             ("heartbeat-interval", "50".to_owned()),
-            ("initial-advertise-peer-urls", peer_url.clone()),
-            ("initial-cluster", format!("{name}={peer_url}")),
             ("initial-cluster-state", "new".to_owned()),
             ("initial-cluster-token", "tests/main/uid".to_owned()),
-            ("listen-client-urls", client_url),
-            ("listen-peer-urls", peer_url),
-            ("name", name.clone()),
         ]);
         let variables = BTreeMap::from([
             ("QUORATE_CLUSTER_UID", "uid".to_owned()),
@@ -270,17 +260,13 @@ impl Member {
 
     /// Whether etcd starts without a guard.
     pub(crate) fn etcd_starts_alone(&self) -> bool {
-        let mut etcd = self.etcd_command().stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        let (mut ended, mut serves) = (false, false);
+        let mut etcd = Running::start(self.etcd_command().stdout(Stdio::null()).stderr(Stdio::null()));
+        let mut serves = false;
         wait_until("etcd starts or ends", || {
-            ended = etcd.try_wait().unwrap().is_some();
+            let ended = etcd.0.try_wait().unwrap().is_some();
             serves = http::count(self.client, 'x').is_ok();
             ended || serves
         });
-        if !ended {
-            etcd.kill().unwrap();
-            etcd.wait().unwrap();
-        }
         serves
     }
 
@@ -455,24 +441,4 @@ pub(crate) fn swap(one: &Path, other: &Path) {
     fs::rename(one, &aside).unwrap();
     fs::rename(other, one).unwrap();
     fs::rename(&aside, other).unwrap();
-}
-
-fn own_address() -> IpAddr {
-    static USED: AtomicU32 = AtomicU32::new(0);
-    let octet = |number: u32| u8::try_from(number % 250 + 2).unwrap();
-    let process = std::process::id();
-    IpAddr::V4(Ipv4Addr::new(
-        127,
-        octet(process),
-        // Beside the addresses of other tests in this process.
-        octet(process / 250 + 125),
-        octet(USED.fetch_add(1, Ordering::Relaxed)),
-    ))
-}
-
-/// Both ports are bound at the same time, so that they differ.
-fn free_ports(address: IpAddr) -> (SocketAddr, SocketAddr) {
-    let listeners = [(); 2].map(|()| TcpListener::bind((address, 0)).unwrap());
-    let [client, peer] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
-    (client, peer)
 }

@@ -15,10 +15,10 @@ use quorate_guard::stamp::{Phase, STAMP, Stamp};
 use quorate_guard::steps::{Step, perform, stamping, steps};
 use quorate_guard::volume::{LogFound, inspect, log_directory};
 use quorate_guard::wal::Summary;
+use quorate_pair::programs::quick_folder;
 use tempfile::TempDir;
 
 use crate::planted::{config, stamp};
-use crate::programs::quick_folder;
 use crate::writer::{IDENTITY, Writer, hard, position};
 
 /// The new member after a wipe.

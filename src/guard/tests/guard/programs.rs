@@ -8,9 +8,7 @@ use std::{env, thread};
 
 pub(crate) use quorate_support::programs::program;
 use quorate_support::size::minors;
-use rustix::fs::statvfs;
 use serde_json::Value;
-use tempfile::TempDir;
 
 /// Longer than anything takes on a busy machine with two cores.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(1);
@@ -39,13 +37,6 @@ fn build_guard() -> PathBuf {
         message["executable"].as_str().map(PathBuf::from)
     });
     program.unwrap()
-}
-
-/// A folder in memory if there is room, for tests that sync thousands of times.
-pub(crate) fn quick_folder() -> TempDir {
-    let memory = Path::new("/dev/shm");
-    let roomy = statvfs(memory).is_ok_and(|numbers| numbers.f_bavail * numbers.f_frsize > 1 << 30);
-    if roomy { TempDir::new_in(memory).unwrap() } else { TempDir::new().unwrap() }
 }
 
 /// Runs a test on each of the [`minors`] at the same time.

@@ -1,17 +1,15 @@
 //! A real etcd under load that is killed and restarted.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::future::ready;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use quorate_client::connect::{Dialer, connect};
 use quorate_etcd::address::Address;
+use quorate_pair::etcd::{Member, copy};
+use quorate_pair::programs::{own_addresses, quick_folder};
 use tempfile::TempDir;
 
 use crate::check::{Violation, check};
@@ -31,18 +29,12 @@ struct Cluster {
 
 type Addresses = Arc<Mutex<BTreeMap<String, Address>>>;
 
-struct Member {
-    peer: SocketAddr,
-    child: Option<Child>,
-}
-
 impl Cluster {
     fn start(size: u8) -> Self {
-        // In memory, because a member preallocates 128 MB of WAL.
-        let memory = Path::new("/dev/shm");
-        let folder = if memory.exists() { TempDir::new_in(memory) } else { TempDir::new() };
-        let members: Vec<Member> = (0..size).map(|_| Member { peer: new_address(), child: None }).collect();
-        let mut cluster = Self { folder: folder.unwrap(), members, addresses: Addresses::default() };
+        let folder = quick_folder();
+        let members =
+            (0..size).map(|place| Member::new("3.6", folder.path(), &format!("m{place}"))).collect();
+        let mut cluster = Self { folder, members, addresses: Addresses::default() };
         for place in 0..cluster.members.len() {
             cluster.start_member(place);
         }
@@ -51,31 +43,12 @@ impl Cluster {
 
     /// Like a Pod that is created again, the member gets a new address.
     fn start_member(&mut self, place: usize) {
-        let all = self.members.iter().enumerate();
-        let initial: Vec<String> =
-            all.map(|(place, member)| format!("m{place}=http://{}", member.peer)).collect();
+        let initial: Vec<String> = self.members.iter().map(Member::initial).collect();
         let member = &mut self.members[place];
-        let dial = new_address().to_string();
-        let (client, peer) = (format!("http://{dial}"), format!("http://{}", member.peer));
-        let data = self.folder.path().join(format!("m{place}"));
-        let flags = [
-            ("advertise-client-urls", client.as_str()),
-            ("data-dir", data.to_str().unwrap()),
-            ("initial-advertise-peer-urls", &peer),
-            ("initial-cluster", &initial.join(",")),
-            ("listen-client-urls", &client),
-            ("listen-peer-urls", &peer),
-            ("name", &format!("m{place}")),
-        ];
-        let log = self.folder.path().join(format!("m{place}.log"));
-        let log = File::options().create(true).append(true).open(log).unwrap();
-        let mut command = Command::new(program());
-        // Data of a killed process are still in the kernel's cache.
-        command.args(flags.map(|(flag, value)| format!("--{flag}={value}"))).arg("--unsafe-no-fsync");
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        member.child = Some(command.spawn().unwrap());
-        let address = Address { dial, name: "localhost".to_owned() };
-        self.addresses.lock().unwrap().insert(format!("m{place}"), address);
+        [member.client, _] = own_addresses();
+        member.spawn([("initial-cluster", initial.join(","))]);
+        let address = Address { dial: member.client.to_string(), name: "localhost".to_owned() };
+        self.addresses.lock().unwrap().insert(member.name.clone(), address);
     }
 
     fn kill(&mut self, place: usize) {
@@ -102,52 +75,17 @@ impl Cluster {
             {
                 return header.revision();
             }
-            let log = self.folder.path().join(format!("m{place}.log"));
-            let log = || std::fs::read_to_string(log).unwrap_or_default();
-            assert!(begun.elapsed() < PATIENCE, "m{place} does not go on: {}", log());
+            assert!(begun.elapsed() < PATIENCE, "m{place} does not go on: {}", self.members[place].log());
         }
     }
 
     fn copy(&self, from: &str, to: &str) {
-        let to = self.folder.path().join(to);
-        drop(std::fs::remove_dir_all(&to));
-        let mut command = Command::new("cp");
-        command.args(["--archive", "--sparse=always"]).arg(self.folder.path().join(from)).arg(to);
-        assert!(command.status().unwrap().success());
+        copy(&self.folder.path().join(from), &self.folder.path().join(to));
     }
 
     async fn compact(&self, place: usize, revision: Revision) {
         connect(&self.address(place), None).await.unwrap().compact(revision, None).await.unwrap();
     }
-}
-
-impl Member {
-    fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            drop(child.kill());
-            drop(child.wait());
-        }
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
-/// An unused address: a loopback address of this process, with a port from the kernel.
-fn new_address() -> SocketAddr {
-    static USED: AtomicU8 = AtomicU8::new(2);
-    let octet = |number: u32| u8::try_from(number % 250 + 2).unwrap();
-    let process = std::process::id();
-    let last = USED.fetch_add(1, Ordering::Relaxed);
-    let address = Ipv4Addr::new(127, octet(process), octet(process / 250), last);
-    TcpListener::bind((address, 0)).unwrap().local_addr().unwrap()
-}
-
-fn program() -> PathBuf {
-    quorate_support::programs::program("3.6", "etcd")
 }
 
 /// The history without the events of one revision.

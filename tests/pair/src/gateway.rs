@@ -4,19 +4,14 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use k8s_openapi::ByteString;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
 /// These pages come at once or not at all.
 const PAGE_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Sends one request. The error is etcd's message or that of the connection.
-pub(super) fn post(
-    address: SocketAddr,
-    path: &str,
-    body: &Value,
-    deadline: Duration,
-) -> Result<Value, String> {
+pub fn post(address: SocketAddr, path: &str, body: &Value, deadline: Duration) -> Result<Value, String> {
     let body = body.to_string();
     let request =
         format!("POST {path} HTTP/1.1\r\nHost: etcd\r\nContent-Length: {}\r\n\r\n{body}", body.len());
@@ -30,7 +25,7 @@ pub(super) fn post(
 }
 
 /// Reads a page; `None`: there was no answer, or an error.
-pub(crate) fn get(address: SocketAddr, path: &str) -> Option<String> {
+pub fn get(address: SocketAddr, path: &str) -> Option<String> {
     let answer = exchange(address, &format!("GET {path} HTTP/1.1\r\nHost: etcd\r\n\r\n"), PAGE_DEADLINE);
     answer.ok().filter(|(status, _)| *status == 200).map(|(_, text)| text)
 }
@@ -72,14 +67,13 @@ fn line(answer: &mut impl BufRead) -> io::Result<String> {
 }
 
 /// In etcd's JSON 64-bit numbers are strings, and zeros are left out.
-pub(super) fn number(value: &Value) -> u64 {
+pub fn number(value: &Value) -> u64 {
     value.as_str().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
 /// Keys and values are sent in base64.
-pub(super) fn base64(bytes: &[u8]) -> String {
-    let encoded = serde_json::to_value(ByteString(bytes.to_vec())).unwrap();
-    encoded.as_str().unwrap().to_owned()
+pub fn base64(bytes: &[u8]) -> String {
+    BASE64_STANDARD.encode(bytes)
 }
 
 #[test]
