@@ -3,8 +3,9 @@
 use clap::{Command, Parser};
 use kube::ResourceExt as _;
 
-use crate::connect::Options;
-use crate::{Exit, PLACE, explain, status, terminal};
+use crate::connect::{Options, PLACE};
+use crate::exit::Exit;
+use crate::{clusters, explain, terminal};
 
 /// The name under which kubectl looks for the completion of its plugin.
 pub(crate) const FOR_KUBECTL: &str = "kubectl_complete-quorate";
@@ -16,9 +17,9 @@ pub(crate) struct Arguments {
     shell: clap_complete::Shell,
 }
 
-pub(crate) fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
+pub(crate) fn execute(mut root: Command, arguments: &Arguments) -> anyhow::Result<Exit> {
     let mut script = Vec::new();
-    clap_complete::generate(arguments.shell, &mut crate::command(), "quorate", &mut script);
+    clap_complete::generate(arguments.shell, &mut root, "quorate", &mut script);
     terminal::print(&String::from_utf8_lossy(&script))?;
     Ok(Exit::Done)
 }
@@ -31,9 +32,9 @@ enum Candidates {
 }
 
 /// Prints the candidates for the last word, one in a line. Without any, the shell completes file names.
-pub(crate) async fn answer_kubectl(words: &[String]) -> anyhow::Result<Exit> {
+pub(crate) async fn answer_kubectl(root: Command, words: &[String]) -> anyhow::Result<Exit> {
     let (last, before) = words.split_last().map_or(("", words), |(last, before)| (last, before));
-    let all = match candidates(before, last) {
+    let all = match candidates(root, before, last) {
         Candidates::Words(words) => words,
         Candidates::Clusters => clusters(before).await.unwrap_or_default(),
     };
@@ -43,8 +44,7 @@ pub(crate) async fn answer_kubectl(words: &[String]) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-fn candidates(before: &[String], last: &str) -> Candidates {
-    let mut root = crate::command();
+fn candidates(mut root: Command, before: &[String], last: &str) -> Candidates {
     root.build();
     let (mut command, mut positionals, mut words) = (&root, 0, before.iter());
     while let Some(word) = words.next() {
@@ -106,7 +106,7 @@ async fn clusters(words: &[String]) -> anyhow::Result<Vec<String>> {
         words.iter().zip(previous).filter(|(word, previous)| is_flag(word) || PLACE.contains(previous));
     let arguments = ["quorate", "--timeout=2s"].into_iter().chain(flags.map(|(word, _)| word.as_str()));
     let host = Place::try_parse_from(arguments)?.connection.open().await?;
-    Ok(status::list(&host, Some(&host.namespace))
+    Ok(clusters::list(&host, Some(&host.namespace))
         .await?
         .iter()
         .map(kube::api::DynamicObject::name_any)
@@ -121,7 +121,7 @@ mod tests {
     fn of(line: &str) -> String {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let (last, before) = words.split_last().unwrap();
-        match candidates(before, last) {
+        match candidates(crate::command(), root, before, last) {
             Candidates::Words(all) => {
                 all.into_iter().filter(|word| word.starts_with(last)).collect::<Vec<_>>().join(" ")
             }

@@ -4,7 +4,8 @@ use anyhow::Context as _;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use quorate_api::schema;
 
-use crate::{Exit, terminal};
+use crate::exit::Exit;
+use crate::terminal;
 
 /// Arguments of `crds`.
 #[derive(clap::Args, Debug)]

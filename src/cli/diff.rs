@@ -5,10 +5,11 @@ use quorate_etcd::key::escaped;
 use serde_json::{Value, json};
 
 use crate::diff_members::BetweenMembers;
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::restore_keys::{Counts, Sides};
 use crate::style::grouped;
-use crate::{Exit, terminal};
+use crate::terminal;
 
 /// Arguments of `diff`.
 #[derive(clap::Args, Debug)]

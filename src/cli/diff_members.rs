@@ -14,12 +14,13 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::comparison::{participants, settled};
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::restore_keys::Sides;
 use crate::style::{Cell, Ink, Style, grouped, printable, table};
+use crate::terminal;
 use crate::terminal::Color;
-use crate::{Exit, terminal};
 
 /// So many characters of a value are in the text.
 const SHOWN: usize = 200;

@@ -1,7 +1,8 @@
 //! `explain`: prints the runbook's entry for a reason, an alert or a word of a status, as plain text.
 
+use crate::exit::Exit;
 use crate::problem::Problem;
-use crate::{Exit, terminal};
+use crate::terminal;
 
 /// `docs/operations.md` is generated from this file, so that an edit of other documents compiles nothing.
 const RUNBOOK: &str = include_str!("reasons.md");

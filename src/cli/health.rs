@@ -12,10 +12,11 @@ use quorate_etcd::survey::{Answer, Survey};
 use serde_json::{Value, json};
 
 use crate::comparison::{compare, settled};
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::reach::Endpoints;
 use crate::status::fleet::Fleet;
-use crate::{Exit, connect, status, terminal};
+use crate::{clusters, connect, status, terminal};
 
 /// Arguments of `health`.
 #[derive(clap::Args, Debug)]
@@ -45,10 +46,10 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     }
     let host = arguments.connection.open().await?;
     let objects = match &arguments.name {
-        Some(name) => vec![status::get(&host, name).await?],
-        None => status::list(&host, (!arguments.all_namespaces).then_some(host.namespace.as_str())).await?,
+        Some(name) => vec![clusters::get(&host, name).await?],
+        None => clusters::list(&host, (!arguments.all_namespaces).then_some(host.namespace.as_str())).await?,
     };
-    let clusters = objects.iter().map(status::understand).collect::<anyhow::Result<Vec<_>>>()?;
+    let clusters = objects.iter().map(clusters::understand).collect::<anyhow::Result<Vec<_>>>()?;
     let Fleet { listed, count } =
         Fleet::of(&clusters, terminal::is_terminal() && !arguments.output.is_json());
     let mut items = Vec::new();

@@ -4,6 +4,7 @@
 
 mod adopt;
 mod backup;
+mod clusters;
 mod comparison;
 mod completion;
 mod connect;
@@ -14,7 +15,9 @@ mod diff;
 mod diff_members;
 mod etcdmirror;
 mod examples;
+mod exit;
 mod explain;
+mod fences;
 mod git;
 mod health;
 mod logging;
@@ -41,11 +44,9 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use connect::PLACE;
+use exit::{EXIT_CODES, Exit};
 use problem::Problem;
-
-/// Exit codes, for the help texts of the subcommands.
-const EXIT_CODES: &str = "\
-Exit codes: 0 healthy or done, 1 degraded, 2 unavailable or failed, 3 wrong usage, 4 forbidden, 5 timed out.";
 
 /// Quorate runs etcd clusters on Kubernetes.
 #[derive(Parser, Debug)]
@@ -141,45 +142,12 @@ enum Command {
     Operator(operator::Arguments),
 }
 
-/// Result of a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Exit {
-    /// Healthy, or done.
-    Done,
-    /// The cluster serves, but something is wrong.
-    Degraded,
-    /// The cluster does not serve, or the command has failed.
-    Unavailable,
-    /// The command line or the input is invalid.
-    Usage,
-    /// Kubernetes has refused the request.
-    Forbidden,
-    /// There was no answer in time.
-    Timeout,
-    /// Exit code of the program that the command has run.
-    Program(u8),
-}
-
-impl From<Exit> for ExitCode {
-    fn from(exit: Exit) -> Self {
-        Self::from(match exit {
-            Exit::Done => 0,
-            Exit::Degraded => 1,
-            Exit::Unavailable => 2,
-            Exit::Usage => 3,
-            Exit::Forbidden => 4,
-            Exit::Timeout => 5,
-            Exit::Program(code) => code,
-        })
-    }
-}
-
 /// Runs the program with the arguments of this process; the first one is the program's name.
 pub fn main(arguments: Vec<OsString>) -> ExitCode {
     let result = if is_called(&arguments, completion::FOR_KUBECTL) {
         let words: Vec<String> =
             arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-        block_on(completion::answer_kubectl(&words))
+        block_on(completion::answer_kubectl(command(), &words))
     } else {
         match parse(arguments) {
             Ok(arguments) => block_on(run(arguments)),
@@ -202,9 +170,6 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         }
     }
 }
-
-/// Flags for the Kubernetes cluster and the namespace, which users of kubectl also write before the subcommand.
-const PLACE: [&str; 4] = ["-n", "--namespace", "--context", "--kubeconfig"];
 
 /// Subcommands that have subcommands of their own.
 const FAMILIES: [&str; 2] = ["mirror", "backup"];
@@ -285,7 +250,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Mirror(arguments) => mirror::execute(*arguments).await,
         Command::Explain(arguments) => explain::execute(&arguments),
         Command::Version(arguments) => version::execute(arguments).await,
-        Command::Completion(arguments) => completion::execute(&arguments),
+        Command::Completion(arguments) => completion::execute(command(), &arguments),
         Command::Operator(arguments) => operator::execute(arguments).await,
     }
 }

@@ -10,7 +10,8 @@ use kube::Api;
 use quorate_operator::run::{OperatorConfig, run};
 use quorate_plan::installation::{ETCD_REPOSITORY, Installation};
 
-use crate::{Exit, logging};
+use crate::exit::Exit;
+use crate::logging;
 
 /// The operator's container in the chart.
 const CONTAINER: &str = "operator";

@@ -2,7 +2,7 @@
 
 use kube::client::AuthError;
 
-use crate::Exit;
+use crate::exit::Exit;
 
 /// An error with its own message and exit code.
 #[derive(thiserror::Error, Debug)]

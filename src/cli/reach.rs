@@ -24,7 +24,7 @@ use rustls::sign::CertifiedKey;
 
 use crate::ctl::{Forward, identity_of, secret};
 use crate::problem::Problem;
-use crate::{connect, status};
+use crate::{clusters, connect};
 
 /// Longer credentials are a mistake.
 const LONGEST: u64 = 1 << 20;
@@ -99,7 +99,7 @@ impl Target {
 /// Connects to the members of an EtcdCluster, as etcd's user root.
 pub(crate) async fn forward(connection: &connect::Options, name: &str) -> anyhow::Result<Members> {
     let host = connection.open().await?;
-    let cluster = status::understand(&status::get(&host, name).await?)?;
+    let cluster = clusters::read(&host, name).await?;
     let identity = match secret(&cluster, name, true)? {
         Some(secret) => Some(identity_of(&host, name, &secret).await?),
         None => None,

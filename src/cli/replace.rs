@@ -21,8 +21,9 @@ use quorate_api::replacement::{
 use quorate_etcd::quorum::may_be_replaced;
 
 use crate::connect::Host;
+use crate::exit::Exit;
 use crate::problem::{Problem, Request};
-use crate::{Exit, connect, status, terminal};
+use crate::{clusters, connect, terminal};
 
 /// Plural name and group, in the terms of RBAC.
 const RESOURCE: &str = "etcdmemberreplacements.quorate.dev";
@@ -94,7 +95,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let created = host.call(request, api.create(&parameters, &arguments.object())).await?;
     let name = created.name_any();
     if arguments.dry_run {
-        let cluster = status::understand(&status::get(&host, &arguments.cluster).await?)?;
+        let cluster = clusters::read(&host, &arguments.cluster).await?;
         let beside = arguments.rehearse(&cluster.status.unwrap_or_default()).map_err(Problem::Other)?;
         arguments.find_place(&host).await?;
         let spec = serde_saphyr::to_string(&created.spec).context("could not write the request as YAML")?;

@@ -11,8 +11,9 @@ use quorate_plan::names;
 use serde_json::json;
 
 use crate::connect::Host;
+use crate::exit::Exit;
 use crate::problem::{Problem, Request};
-use crate::{Exit, connect, status, terminal};
+use crate::{clusters, connect, status, terminal};
 
 /// Time between two reads of the status.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -44,7 +45,7 @@ struct Choice {
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { cluster: name, keep, dry_run, wait, connection } = &arguments;
     let host = connection.open().await?;
-    let cluster = status::understand(&status::get(&host, name).await?)?;
+    let cluster = clusters::read(&host, name).await?;
     let Choice { annotation, consequences } =
         choose(&cluster.status.clone().unwrap_or_default(), keep).map_err(Problem::Other)?;
     let api: Api<EtcdCluster> = Api::namespaced(host.client.clone(), &host.namespace);
@@ -53,7 +54,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     );
     let request = Request {
         verb: "patch",
-        resource: status::RESOURCE,
+        resource: clusters::RESOURCE,
         name: Some(name),
         namespace: Some(&host.namespace),
     };
@@ -146,7 +147,7 @@ async fn follow(host: &Host, name: &str, longest: Duration) -> anyhow::Result<bo
     let (begun, mut last) = (Instant::now(), String::new());
     while begun.elapsed() < longest {
         tokio::time::sleep(PAUSE).await;
-        let cluster = status::understand(&status::get(host, name).await?)?;
+        let cluster = clusters::read(host, name).await?;
         let (word, phrase) = status::verdict(&cluster);
         let line = format!("{word}  {phrase}\n");
         if line != last {

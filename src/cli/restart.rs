@@ -12,8 +12,9 @@ use quorate_plan::names;
 use serde_json::json;
 
 use crate::connect::Host;
+use crate::exit::Exit;
 use crate::problem::{Problem, Request};
-use crate::{Exit, connect, status, terminal};
+use crate::{clusters, connect, terminal};
 
 /// Time between two looks at the members.
 const LOOK: Duration = Duration::from_secs(1);
@@ -37,7 +38,7 @@ pub(crate) struct Arguments {
 /// Marks the members' Pods. With `--wait` it returns when the members have restarted.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
-    let cluster = status::understand(&status::get(&host, &arguments.cluster).await?)?;
+    let cluster = clusters::read(&host, &arguments.cluster).await?;
     let running = pods(&host, &cluster.name_any()).await?;
     if running.is_empty() {
         return Err(Problem::Other(format!("{} has no running member", arguments.cluster)).into());
@@ -110,7 +111,7 @@ async fn follow(
         for name in restarted {
             terminal::print(&format!("{name} has a new Pod\n"))?;
         }
-        let object = status::understand(&status::get(host, cluster).await?)?;
+        let object = clusters::read(host, cluster).await?;
         let conditions = object.status.unwrap_or_default().conditions;
         if waiting.is_empty() && is_true(&conditions, ALL_MEMBERS_HEALTHY) {
             terminal::print("all members are healthy\n")?;

@@ -13,10 +13,11 @@ use quorate_etcd::key::{Key, escaped};
 use crate::backup::location::StoreOptions;
 use crate::backup::schedule::{Schedule, ScheduleChoice};
 use crate::backup::when::{ForCluster, When};
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::reach::{Members, Target};
-use crate::{Exit, terminal};
+use crate::terminal;
 
 /// How many keys of each kind are shown.
 const SHOWN: usize = 10;

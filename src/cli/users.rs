@@ -11,10 +11,11 @@ use quorate_api::{EtcdCluster, EtcdUser};
 use serde_json::json;
 
 use crate::connect::{self, Host};
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::{Problem, Request};
 use crate::style::{Ink, Style, printable, table};
-use crate::{Exit, ctl, status, terminal};
+use crate::{clusters, ctl, terminal};
 
 /// Pods that are named in a sentence.
 const MOST_PODS: usize = 10;
@@ -32,7 +33,7 @@ pub(crate) struct Arguments {
 
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
-    let cluster = status::understand(&status::get(&host, &arguments.name).await?)?;
+    let cluster = clusters::read(&host, &arguments.name).await?;
     let users = users(&host, &cluster).await?;
     let locked_out = if cluster.spec.auth.enabled {
         Vec::new()

@@ -6,10 +6,11 @@ use kube::api::{Api, ListParams};
 use serde_json::{Value, json};
 
 use crate::connect::Options;
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::{Problem, Request};
 use crate::style::printable;
-use crate::{Exit, terminal};
+use crate::terminal;
 
 const OPERATORS: &str = "app.kubernetes.io/name=quorate,app.kubernetes.io/component=operator";
 const USUAL_NAMESPACE: &str = "quorate-system";

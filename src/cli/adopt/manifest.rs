@@ -8,7 +8,7 @@ use quorate_plan::desired::{mebibytes, volume_for};
 use quorate_plan::observed::guests::Guests;
 use serde_json::{Map, Value, json};
 
-use super::{Arguments, Report, Source, Verdict};
+use super::source::{Arguments, Report, Source, Verdict};
 use crate::problem::Problem;
 use crate::terminal::quoted;
 

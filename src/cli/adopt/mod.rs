@@ -1,11 +1,11 @@
 //! `adopt`: examines a running etcd, and prints the EtcdCluster that joins it. It only reads.
 
 mod manifest;
+mod source;
 mod statefulset;
 
 use std::collections::BTreeMap;
 
-use clap::builder::Resettable::Reset;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, ResourceExt as _};
@@ -21,63 +21,15 @@ use quorate_plan::installation::Installation;
 use quorate_plan::observed::guests::{Access, AskedGuest, Guests, KeyHashes, PodName, Route, client_url};
 use quorate_plan::rules::handover::refusal::before_first_member;
 
+pub(crate) use self::source::Arguments;
+use self::source::{Report, Source, Verdict};
 use crate::connect::Host;
 use crate::ctl::{Forward, identity_of};
+use crate::exit::Exit;
 use crate::problem::{Problem, Request};
-use crate::reach::{Endpoints, credential_file, login};
+use crate::reach::{credential_file, login};
 use crate::style::printable;
-use crate::{Exit, connect, terminal};
-
-/// Arguments of `adopt`.
-#[derive(clap::Args, Debug)]
-#[command(group = clap::ArgGroup::new("source").required(true).args(["release", "statefulset", "endpoints"]))]
-#[command(mut_arg("user", |flag| flag.requires(Reset).requires("password_file").help("Name of an etcd user with the role root; default: root")))]
-#[command(mut_arg("password_file", |flag| flag.requires(Reset).help("File with the password; default: the Secret of the StatefulSet's ETCD_ROOT_PASSWORD")))]
-pub(crate) struct Arguments {
-    /// Name of the new EtcdCluster.
-    #[arg(value_name = "NAME")]
-    name: String,
-    /// Helm release with the StatefulSet of etcd.
-    #[arg(long, value_name = "RELEASE")]
-    release: Option<String>,
-    /// StatefulSet of etcd.
-    #[arg(long, value_name = "NAME")]
-    statefulset: Option<String>,
-    #[command(flatten)]
-    endpoints: Endpoints,
-    /// Secret with ca.crt, tls.crt and tls.key, for a StatefulSet whose clients use TLS.
-    #[arg(long, value_name = "NAME", conflicts_with = "endpoints")]
-    tls_secret: Option<String>,
-    #[command(flatten)]
-    connection: connect::Options,
-}
-
-/// What is known of the etcd before it is asked.
-#[derive(Default)]
-struct Source {
-    endpoints: Vec<String>,
-    /// Its Pods, which are reached through forwarded ports.
-    pods: Vec<String>,
-    /// etcd's flags without their dashes, as far as they could be read.
-    flags: BTreeMap<String, String>,
-    /// Its Services, each with the Pods that have names in it.
-    services: Vec<(String, Vec<String>)>,
-    /// Those with an IP address that Helm would delete.
-    not_kept: Vec<String>,
-    volume_bytes: Option<u64>,
-    /// Secret and key of root's password, and of the key for tokens.
-    password: Option<(String, String)>,
-    token_key: Option<(String, String)>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Verdict {
-    Ok,
-    Warn,
-    Refused,
-}
-
-type Report = Vec<(Verdict, String)>;
+use crate::terminal;
 
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let (host, mut report) = (arguments.connection.open().await?, Report::new());

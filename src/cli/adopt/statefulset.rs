@@ -13,7 +13,7 @@ use quorate_api::quantity::parse_bytes;
 use quorate_plan::observed::alias::AliasState;
 use serde_json::Value;
 
-use super::{Arguments, Report, Source, Verdict};
+use super::source::{Arguments, Report, Source, Verdict};
 use crate::connect::Host;
 use crate::problem::{Problem, Request};
 

@@ -24,10 +24,11 @@ use super::state::later;
 use super::time::utc;
 use super::when::{ForCluster, When};
 use super::{Where, describe};
+use crate::exit::Exit;
 use crate::problem::{Problem, sentences};
 use crate::style::grouped;
+use crate::terminal;
 use crate::terminal::Progress;
-use crate::{Exit, terminal};
 
 /// The first file of etcd's log.
 const LOG_BYTES: u64 = 64 << 20;

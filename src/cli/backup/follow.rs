@@ -26,9 +26,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::location::Location;
 use super::save::{Saving, Writer};
 use super::{named, read};
+use crate::exit::Exit;
 use crate::problem::{Problem, sentences};
 use crate::reach::Target;
-use crate::{Exit, terminal};
+use crate::terminal;
 
 /// After SIGTERM the last changes may take so long to reach the store.
 const LAST_WRITE: Duration = Duration::from_secs(10);

@@ -13,10 +13,11 @@ use serde_json::{Value, json};
 use super::location::Location;
 use super::time::utc;
 use super::{UNDER_ALARM, describe, timeline};
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::style::{Cell, Ink, Style, grouped, printable, table};
+use crate::terminal;
 use crate::terminal::Color;
-use crate::{Exit, terminal};
 
 const IN_A_TIE: &str = "was made while the members' data differed, and is restored only by its name";
 

@@ -21,7 +21,7 @@ use quorate_api::quantity::format_bytes;
 use quorate_backup::inspect::Snapshot;
 use schedule::ClusterName;
 
-use crate::Exit;
+use crate::exit::{EXIT_CODES, Exit};
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::reach::Target;
@@ -43,22 +43,22 @@ pub(crate) struct Arguments {
 #[derive(clap::Subcommand, Debug)]
 enum Command {
     /// Make a backup in the store of an EtcdCluster's schedule, without waiting for the next one.
-    #[command(after_help = crate::EXIT_CODES)]
+    #[command(after_help = EXIT_CODES)]
     Now(ClusterName),
     /// Save a snapshot, check it, and compare it with another member.
-    #[command(after_help = crate::EXIT_CODES)]
+    #[command(after_help = EXIT_CODES)]
     Save(Box<save::Save>),
     /// Check that a snapshot is whole, and show what it holds; or all snapshots in a directory or bucket.
-    #[command(after_help = crate::EXIT_CODES)]
+    #[command(after_help = EXIT_CODES)]
     Check(Where),
     /// Keep every change since the last snapshot, too, until this command is stopped. Then any revision can be restored.
-    #[command(after_help = crate::EXIT_CODES)]
+    #[command(after_help = EXIT_CODES)]
     Follow(Box<follow::Follow>),
     /// Write the newest snapshot of a directory or bucket into a file, or the state at a time or revision, and check it.
-    #[command(after_help = crate::EXIT_CODES)]
+    #[command(after_help = EXIT_CODES)]
     Fetch(Box<fetch::Fetch>),
     /// List the snapshots in a directory or bucket.
-    #[command(after_help = crate::EXIT_CODES)]
+    #[command(after_help = EXIT_CODES)]
     List {
         #[command(flatten)]
         place: Where,

@@ -28,10 +28,11 @@ use tempfile::NamedTempFile;
 use super::compare::{Proof, prove};
 use super::location::{Location, StoreOptions};
 use super::{PATIENCE, describe, named, read};
+use crate::exit::Exit;
 use crate::problem::{Problem, sentences};
 use crate::reach::{Members, Target, addresses};
+use crate::terminal;
 use crate::terminal::Progress;
-use crate::{Exit, terminal};
 
 /// So many windows are in a report, and so many characters of an error. Kubernetes keeps 4 KiB of it.
 const REPORTED: usize = 10;

@@ -20,6 +20,9 @@ use crate::terminal::quoted;
 /// The name of `--as` that every command has: in `ctl`, `--as` names an EtcdUser.
 pub(crate) const AS_USER: &str = "as-user";
 
+/// Flags for the Kubernetes cluster and the namespace, which users of kubectl also write before the subcommand.
+pub(crate) const PLACE: [&str; 4] = ["-n", "--namespace", "--context", "--kubeconfig"];
+
 /// Options for the Kubernetes cluster and the namespace.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Options {

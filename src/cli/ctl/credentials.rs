@@ -16,6 +16,7 @@ use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_plan::names::is_name;
 use tempfile::TempDir;
 
+use super::forward::ADDRESS;
 use crate::connect::Host;
 use crate::problem::{Problem, Request};
 
@@ -127,11 +128,11 @@ impl CertificateFiles {
             certificate: read("tls.crt")?,
             key: read("tls.key")?,
         };
-        for name in [super::ADDRESS, "localhost"] {
-            let address = Address { dial: format!("{}:{port}", super::ADDRESS), name: name.to_owned() };
+        for name in [ADDRESS, "localhost"] {
+            let address = Address { dial: format!("{ADDRESS}:{port}"), name: name.to_owned() };
             match probe(&address, &identity).await {
                 Handshake::Failed(why) if why.contains("not valid for name") => {}
-                Handshake::Failed(_) | Handshake::UnknownAuthority => return Ok(super::ADDRESS),
+                Handshake::Failed(_) | Handshake::UnknownAuthority => return Ok(ADDRESS),
                 Handshake::Accepted(_) => return Ok(name),
             }
         }
@@ -200,7 +201,7 @@ mod tests {
                 vec![made.cert.der().clone()],
                 PrivateKeyDer::from_pem_slice(key.as_bytes())?,
             )?;
-        let listener = TcpListener::bind((crate::ctl::ADDRESS, 0)).await?;
+        let listener = TcpListener::bind((ADDRESS, 0)).await?;
         let port = listener.local_addr()?.port();
         let server = tokio::spawn(async move {
             let acceptor = TlsAcceptor::from(Arc::new(config));

@@ -6,6 +6,7 @@ use std::sync::{Arc, Once};
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, Portforwarder};
+use quorate_etcd::flags::CLIENT_PORT;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -13,8 +14,8 @@ use crate::connect::Host;
 use crate::problem::{Problem, Request};
 use crate::terminal;
 
-/// etcd's client port.
-const CLIENT_PORT: u16 = 2379;
+/// Address of the forwarded port.
+pub(super) const ADDRESS: &str = "127.0.0.1";
 /// Maximum number of simultaneous connections. etcdctl opens one or two; more have to wait.
 const CONNECTIONS: usize = 32;
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use credentials::CertificateFiles;
 pub(crate) use credentials::identity_of;
+use forward::ADDRESS;
 pub(crate) use forward::Forward;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -28,8 +29,9 @@ use tokio::process::{Child, Command};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::connect::Host;
+use crate::exit::Exit;
 use crate::problem::{Problem, Request};
-use crate::{Exit, connect, status, terminal};
+use crate::{clusters, connect, terminal};
 
 /// Arguments of `ctl`.
 #[derive(clap::Args, Debug)]
@@ -65,8 +67,6 @@ const OWNED: [&str; 7] =
 
 /// Value of `--member` for all members.
 const ALL: &str = "all";
-/// Address of the forwarded port.
-const ADDRESS: &str = "127.0.0.1";
 
 /// Time for etcdctl to release a lock or a lease after Ctrl-C, before it is killed.
 const FAREWELL: Duration = Duration::from_secs(10);
@@ -75,7 +75,7 @@ const FAREWELL: Duration = Duration::from_secs(10);
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     refuse_owned(&arguments.rest)?;
     let host = arguments.connection.open().await?;
-    let cluster = status::understand(&status::get(&host, &arguments.name).await?)?;
+    let cluster = clusters::read(&host, &arguments.name).await?;
     let credentials = if let Some(user) = &arguments.user {
         Some(CertificateFiles::of_user(&host, &arguments.name, user).await?)
     } else if let Some(secret) = secret(&cluster, &arguments.name, arguments.root)? {

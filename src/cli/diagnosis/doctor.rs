@@ -22,13 +22,14 @@ use super::bundle::{self, Bundle};
 use super::screen::paragraph;
 use super::source::{Failure, metrics, parsed};
 use crate::comparison::{compare, settled};
-use crate::mirror::unfence::read_orphans;
+use crate::exit::Exit;
+use crate::fences::read_orphans;
 use crate::output::Output;
 use crate::problem::{self, Problem};
 use crate::reach::{Members, Target};
 use crate::style::{Ink, Style, printable};
 use crate::terminal::Appearance;
-use crate::{Exit, status, terminal};
+use crate::{clusters, status, terminal};
 
 /// Arguments of `doctor`.
 #[derive(clap::Args, Debug)]
@@ -64,7 +65,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let (mut unchecked, mut pods, mut kubernetes) = (Vec::new(), Vec::new(), None);
     if let Some(name) = name {
         let host = target.connection.open().await?;
-        let cluster = status::understand(&status::get(&host, name).await?)?;
+        let cluster = clusters::read(&host, name).await?;
         facts.schedules = status::backups::schedules(&host, name).await.ok();
         let members =
             format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);

@@ -17,12 +17,13 @@ use super::source::{Source, is_outage, metrics_of, parsed};
 use crate::backup::location::{Location, StoreOptions};
 use crate::backup::schedule::ScheduleChoice;
 use crate::backup::time::utc;
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::reach::{Members, Target};
 use crate::style::{Style, grouped};
 use crate::terminal::Appearance;
-use crate::{Exit, connect, terminal};
+use crate::{connect, terminal};
 
 const NEEDS: &str = "A snapshot needs the role root. Log in as root, or read a backup with --from";
 /// Rows of the keys with most history.

@@ -23,12 +23,13 @@ use super::source::{Source, answer, at_any, is_outage};
 use crate::backup::location::{Location, StoreOptions};
 use crate::backup::schedule::ScheduleChoice;
 use crate::backup::time::utc;
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::reach::{Members, Target};
 use crate::style::{Ink, Style, grouped};
 use crate::terminal::Appearance;
-use crate::{Exit, status, terminal};
+use crate::{clusters, status, terminal};
 
 const NEEDS_KEY: &str = "This needs the permission to read the key";
 const NEEDS_ROOT: &str = "A key that does not exist, and --all, are searched in a snapshot, which needs the role root. Log in as root, or read only backups, with --from instead of the cluster";
@@ -160,8 +161,7 @@ async fn in_a_pod(arguments: &Arguments, name: &str, key: &[u8]) -> anyhow::Resu
     let host = arguments.target.connection.open().await?;
     // Without the permission to list them, etcd's own history is left.
     let schedules = status::backups::schedules(&host, name).await.unwrap_or_default();
-    let is_hibernated =
-        status::understand(&status::get(&host, name).await?)?.spec.state == ClusterState::Hibernated;
+    let is_hibernated = clusters::read(&host, name).await?.spec.state == ClusterState::Hibernated;
     let Some(schedule) = arguments.choice.continuous(schedules, host, name)? else { return Ok(None) };
     let mut flags = [arguments.output.arguments(), arguments.appearance.arguments()].concat();
     flags.extend([format!("--cluster={name}"), format!("--limit={}", arguments.limit)]);

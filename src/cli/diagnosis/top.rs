@@ -17,12 +17,13 @@ use tokio::time::{Instant, sleep_until};
 use super::Prefixes;
 use super::screen::{count, cut, headings, lines, name, plain, row_json, share, size};
 use super::source::{Failure, answer, at_any, metrics, parsed};
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::sentences;
 use crate::reach::{Members, Target};
 use crate::style::{Cell, Ink, Style};
+use crate::terminal;
 use crate::terminal::Appearance;
-use crate::{Exit, terminal};
 
 const NEEDS: &str = "A watch needs the permission to read its keys. Give a --prefix that this user may read";
 /// etcd divides its answers at its request limit, but not within one event.

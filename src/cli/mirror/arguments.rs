@@ -11,7 +11,7 @@ use quorate_mirror::engine::machine::{Mode, RunSettings};
 use quorate_mirror::engine::pace::Pace;
 use quorate_mirror::keyspace::{Mapping, Side};
 
-use crate::connect::positive;
+use crate::connect::{self, positive};
 use crate::problem::Problem;
 use crate::{etcdmirror, logging};
 
@@ -73,9 +73,22 @@ pub(super) enum Action {
     /// Remove the claim of a deleted mirror on keys of the target. An agent of that mirror that still runs ends.
     Release(OfTarget),
     /// Give an EtcdCluster's writers the permissions back that a fence has removed, if no mirror copies into it any more.
-    Unfence(super::unfence::Arguments),
+    Unfence(Unfence),
     #[command(flatten)]
     EtcdMirror(etcdmirror::Verb),
+}
+
+/// Arguments of `unfence`.
+#[derive(clap::Args, Debug)]
+pub(super) struct Unfence {
+    /// Name of the EtcdCluster.
+    #[arg(value_name = "NAME")]
+    pub(super) cluster: String,
+    /// Name of the mirror inside etcd.
+    #[arg(long, value_name = "NAME", default_value = "default")]
+    pub(super) id: String,
+    #[command(flatten)]
+    pub(super) connection: connect::Options,
 }
 
 /// Selects a mirror by its target.

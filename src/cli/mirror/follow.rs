@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use quorate_mirror::agent::run as agent;
 use quorate_mirror::agent::run::Agent;
+use quorate_mirror::agent::status::ProblemReason;
 use quorate_mirror::client::connect::check_certificates;
 use quorate_mirror::engine::machine::{Mode, Phase, View};
 use quorate_mirror::engine::resync::Difference;
@@ -20,9 +21,9 @@ use quorate_operator::listen::listen;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::arguments::{Follow, Resolved};
-use super::stopped;
+use crate::exit::Exit;
 use crate::problem::Problem;
-use crate::{Exit, logging, terminal};
+use crate::{logging, terminal};
 
 /// A run that is to end does so when nothing has come through for this long.
 const STUCK: Duration = Duration::from_mins(10);
@@ -226,4 +227,36 @@ fn print_result(verdict: &quorate_mirror::verify::VerifyResult) -> anyhow::Resul
     terminal::print(&text)?;
     let alike = counts.missing + counts.differing + counts.extra == 0;
     Ok(if alike { Exit::Done } else { Exit::Degraded })
+}
+
+/// Prints in one line why the mirror has stopped, and returns the exit code.
+fn stopped(stop: &Stop) -> Exit {
+    let code = match stop {
+        Stop::Done => return Exit::Done,
+        Stop::Counted { counts, .. } => {
+            let alike = counts.missing + counts.differing + counts.extra == 0;
+            terminal::print_error(&stop.to_string());
+            return if alike { Exit::Done } else { Exit::Degraded };
+        }
+        Stop::SameCluster(_) | Stop::Strays(_) => 3,
+        Stop::TargetDiffers(_) => 10,
+        Stop::SourceChanged { .. } | Stop::SourceRewound { .. } => 11,
+        Stop::PruneGuard { .. } => 12,
+        Stop::Fenced => 13,
+        Stop::Promoted | Stop::Site(_) => 14,
+        Stop::Claimed { .. } | Stop::Circle(_) => 15,
+        Stop::Unreadable { .. } | Stop::CheckpointLost | Stop::CheckpointChanged => 16,
+        Stop::ValueTooLarge { .. } | Stop::Nameless(_) | Stop::TooFewOperations | Stop::TooManyLeases(_) => {
+            17
+        }
+        Stop::Denied(..) | Stop::Apart(_) => 18,
+        Stop::Agent(problem) => {
+            terminal::print_error(&format!("{}: {stop}", problem.reason));
+            let is_of_sites =
+                matches!(problem.reason, ProblemReason::SiteReturned | ProblemReason::FenceRefused);
+            return Exit::Program(if is_of_sites { 14 } else { 3 });
+        }
+    };
+    terminal::print_error(&format!("{}: {stop}", stop.reason()));
+    Exit::Program(code)
 }

@@ -3,14 +3,13 @@
 mod arguments;
 mod follow;
 mod target;
-pub(crate) mod unfence;
+mod unfence;
 
 use arguments::Action;
 pub(crate) use arguments::Arguments;
-use quorate_mirror::agent::status::ProblemReason;
-use quorate_mirror::stop::Stop;
 
-use crate::{Exit, etcdmirror, terminal};
+use crate::etcdmirror;
+use crate::exit::Exit;
 
 /// Exit codes, for the help text.
 pub(crate) const EXIT_CODES: &str = "\
@@ -36,36 +35,4 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             None => follow::execute(arguments.follow).await,
         },
     }
-}
-
-/// Prints in one line why the mirror has stopped, and returns the exit code.
-fn stopped(stop: &Stop) -> Exit {
-    let code = match stop {
-        Stop::Done => return Exit::Done,
-        Stop::Counted { counts, .. } => {
-            let alike = counts.missing + counts.differing + counts.extra == 0;
-            terminal::print_error(&stop.to_string());
-            return if alike { Exit::Done } else { Exit::Degraded };
-        }
-        Stop::SameCluster(_) | Stop::Strays(_) => 3,
-        Stop::TargetDiffers(_) => 10,
-        Stop::SourceChanged { .. } | Stop::SourceRewound { .. } => 11,
-        Stop::PruneGuard { .. } => 12,
-        Stop::Fenced => 13,
-        Stop::Promoted | Stop::Site(_) => 14,
-        Stop::Claimed { .. } | Stop::Circle(_) => 15,
-        Stop::Unreadable { .. } | Stop::CheckpointLost | Stop::CheckpointChanged => 16,
-        Stop::ValueTooLarge { .. } | Stop::Nameless(_) | Stop::TooFewOperations | Stop::TooManyLeases(_) => {
-            17
-        }
-        Stop::Denied(..) | Stop::Apart(_) => 18,
-        Stop::Agent(problem) => {
-            terminal::print_error(&format!("{}: {stop}", problem.reason));
-            let is_of_sites =
-                matches!(problem.reason, ProblemReason::SiteReturned | ProblemReason::FenceRefused);
-            return Exit::Program(if is_of_sites { 14 } else { 3 });
-        }
-    };
-    terminal::print_error(&format!("{}: {stop}", stop.reason()));
-    Exit::Program(code)
 }

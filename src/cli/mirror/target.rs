@@ -8,8 +8,9 @@ use quorate_mirror::switchover::lost_writes::Lost;
 use quorate_mirror::switchover::promote;
 
 use super::arguments::{OfTarget, mirror_id};
+use crate::exit::Exit;
 use crate::problem::Problem;
-use crate::{Exit, terminal};
+use crate::terminal;
 
 pub(super) async fn promote(of: OfTarget) -> anyhow::Result<Exit> {
     let (id, access) = (mirror_id(&of.id)?, of.target.access()?);

@@ -7,7 +7,7 @@ use quorate_api::cluster::MemberStatus;
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 
-use crate::Exit;
+use crate::exit::Exit;
 use crate::style::printable;
 
 /// State of a cluster, the worst first, which is the order of the overview.
@@ -297,4 +297,20 @@ fn phrase_for(reason: &str) -> Option<&'static str> {
 /// Other reasons, such as those of a newer operator, are shown as they are.
 fn unknown_reason(reason: &str) -> String {
     format!("not serving ({})", printable(reason))
+}
+
+/// The state of a cluster as a word and a phrase.
+pub(crate) fn verdict(cluster: &EtcdCluster) -> (&'static str, String) {
+    let verdict = summarize(cluster);
+    (verdict.state.word(), verdict.phrase)
+}
+
+/// The exit code for several clusters.
+pub(crate) fn worst(clusters: &[EtcdCluster]) -> Exit {
+    let exits = clusters.iter().map(|cluster| summarize(cluster).exit());
+    exits.fold(Exit::Done, |worst, exit| match (worst, exit) {
+        (Exit::Unavailable, _) | (_, Exit::Unavailable) => Exit::Unavailable,
+        (Exit::Degraded, _) | (_, Exit::Degraded) => Exit::Degraded,
+        (worst, _) => worst,
+    })
 }

@@ -11,14 +11,14 @@ use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
 use quorate_api::EtcdCluster;
 
-use super::render::Related;
-use super::{
-    Arguments, Output, RESOURCE, api, json_text, missing, name_text, plain, render, understand, worst,
-    yaml_text,
-};
+use super::render::{self, Related};
+use super::show::{Arguments, Output, json_text, name_text, plain, yaml_text};
+use super::summary::worst;
+use crate::clusters::{RESOURCE, api, missing, understand};
 use crate::connect::Host;
+use crate::exit::Exit;
 use crate::problem::{Problem, Request, classify};
-use crate::{Exit, terminal};
+use crate::terminal;
 
 /// Clears the screen and goes to its upper left corner.
 const CLEAR: &str = "\x1b[2J\x1b[H";

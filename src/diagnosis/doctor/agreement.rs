@@ -8,7 +8,7 @@ use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Compared, groups};
 use quorate_etcd::survey::{Answer, Silence, Survey};
 
-use super::Check;
+use super::report::Check;
 
 /// The comparison of the voters' data.
 pub enum Data {

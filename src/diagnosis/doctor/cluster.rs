@@ -9,7 +9,8 @@ use quorate_api::{EtcdBackupSchedule, EtcdCluster};
 use quorate_etcd::address::own_client_url;
 
 use super::agreement::{Data, split, voters};
-use super::{Check, Facts, Report};
+use super::facts::Facts;
+use super::report::{Check, Report};
 
 /// A backup may take this long, as in the alert EtcdBackupOverdue.
 const OVERDUE: SignedDuration = SignedDuration::from_hours(1);

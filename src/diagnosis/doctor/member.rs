@@ -10,7 +10,8 @@ use quorate_etcd::metrics::{
 use quorate_etcd::survey::Answer;
 use quorate_etcd::version::{InvalidVersion, Minor, Version};
 
-use super::{Check, Facts, Member, Report};
+use super::facts::{Facts, Member};
+use super::report::{Check, Report};
 
 const HOUR: f64 = 3600.0;
 /// Fewer slow operations may be chance.

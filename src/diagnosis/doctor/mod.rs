@@ -2,93 +2,14 @@
 
 pub mod agreement;
 mod cluster;
+mod facts;
 mod member;
+mod report;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
-
-use jiff::Timestamp;
-use quorate_api::reason::Reason;
-use quorate_api::{EtcdBackupSchedule, EtcdCluster};
-use quorate_etcd::metrics::Metrics;
-use quorate_etcd::survey::{Answer, Silence, Survey};
-
-use self::agreement::Data;
-
-/// All that was observed.
-pub struct Facts {
-    pub now: Timestamp,
-    /// Time between the two samples of metrics.
-    pub interval: Duration,
-    pub members: Vec<Member>,
-    pub data: Data,
-    /// `None` for an etcd that Quorate does not run.
-    pub cluster: Option<EtcdCluster>,
-    /// `None` if they cannot be listed.
-    pub schedules: Option<Vec<EtcdBackupSchedule>>,
-}
-
-impl Facts {
-    pub fn survey(&self) -> Survey {
-        self.members.iter().map(|member| (member.name.clone(), member.answer.clone())).collect()
-    }
-}
-
-pub struct Member {
-    pub name: String,
-    /// At the end of the interval.
-    pub answer: Result<Answer, Silence>,
-    /// At the beginning and at the end of the interval.
-    pub metrics: Result<(Metrics, Metrics), Silence>,
-    /// Limit of its container.
-    pub memory: Option<u64>,
-    /// When its container was last killed for lack of memory.
-    pub killed: Option<Timestamp>,
-    /// The certificate that it serves (DER), if no operator watches that.
-    pub certificate: Option<Vec<u8>>,
-}
-
-/// What can be wrong.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Check {
-    NoLeader,
-    SilentMember,
-    SplitCluster,
-    NoSpaceAlarm,
-    CorruptAlarm,
-    SlowDisk,
-    SlowPeer,
-    SlowRequests,
-    SlowWatchers,
-    LeaderChanges,
-    NearQuota,
-    FastGrowth,
-    FreePages,
-    NoCompaction,
-    LowMemory,
-    OldRelease,
-    CertificateEnds,
-    FewVoters,
-    NoBackup,
-    /// A condition that the operator has set, or would set.
-    Status(Reason),
-}
-
-/// A problem, with what was seen of it at each member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
-    pub check: Check,
-    pub evidence: Vec<String>,
-}
-
-#[derive(Debug, Default)]
-pub struct Report {
-    /// The critical ones first.
-    pub findings: Vec<Finding>,
-    /// What could not be checked, and why.
-    pub unchecked: Vec<String>,
-}
+pub use self::facts::{Facts, Member};
+pub use self::report::{Check, Finding, Report};
 
 impl Report {
     pub fn of(facts: &Facts) -> Self {
@@ -99,85 +20,5 @@ impl Report {
         cluster::check(facts, &mut report);
         report.findings.sort_by_key(|finding| !finding.check.is_critical());
         report
-    }
-
-    pub fn add(&mut self, check: Check, evidence: String) {
-        // The operator has the same word for some checks.
-        match self.findings.iter_mut().find(|finding| finding.check.name() == check.name()) {
-            Some(finding) if finding.evidence.contains(&evidence) => {}
-            Some(finding) => finding.evidence.push(evidence),
-            None => self.findings.push(Finding { check, evidence: vec![evidence] }),
-        }
-    }
-}
-
-impl Check {
-    pub fn name(self) -> String {
-        if let Self::Status(reason) = self { reason.to_string() } else { format!("{self:?}") }
-    }
-
-    /// Whether etcd refuses writes, or its members give different answers.
-    pub fn is_critical(self) -> bool {
-        matches!(
-            self,
-            Self::NoLeader
-                | Self::NoSpaceAlarm
-                | Self::CorruptAlarm
-                | Self::SplitCluster
-                | Self::Status(Reason::QuorumLost | Reason::DataDiffer)
-        )
-    }
-
-    /// `cluster` has the arguments that name the EtcdCluster; `None` for another etcd.
-    pub fn remedy(self, cluster: Option<&str>) -> String {
-        let command = |verb: &str| match cluster {
-            Some(cluster) => format!("`kubectl quorate {verb} {cluster}`"),
-            None => format!("`quorate {verb}` with the same flags"),
-        };
-        let setting = |field: &str, flag: &str| if cluster.is_some() { field } else { flag }.to_owned();
-        let (du, top, quota) =
-            (command("du"), command("top"), setting("spec.quotaBackend", "--quota-backend-bytes"));
-        match self {
-            Self::NoLeader | Self::SilentMember | Self::SplitCluster if cluster.is_some() => format!("{} names the next step.", command("status")),
-            Self::NoLeader | Self::SilentMember => "Check that the members run and reach each other, and read their logs.".to_owned(),
-            Self::NoSpaceAlarm => format!(
-                "{du} shows what fills it. Delete keys, compact and defragment, or raise {quota}.{}",
-                setting("", " Once it is below the quota, run `etcdctl alarm disarm`.")
-            ),
-            Self::CorruptAlarm => format!("{} shows whose data differ. Replace that member.", command(&setting("status", "health"))),
-            Self::SlowDisk => format!(
-                "Every write waits for the disk. Give etcd an SSD that it does not share{}. {top} shows who writes.",
-                setting(" (spec.storage.storageClassName)", "")
-            ),
-            Self::SlowPeer => "Keep the members in one region, and check the network and the CPU of their machines.".to_owned(),
-            Self::SlowRequests => format!("Unless the disk is slow, clients read large ranges or CPU is short. etcd logs each with \"took too long\"; {du} shows the large prefixes."),
-            Self::SlowWatchers => format!("Clients read their watches too slowly, or start them at old revisions. {top} shows who causes the events."),
-            Self::LeaderChanges => "Writes pause at each election. Unless members were restarted, their disks, network or CPU are too slow.".to_owned(),
-            Self::NearQuota => format!("At the quota etcd refuses writes. {du} shows what fills it; or raise {quota}."),
-            Self::FastGrowth => format!("{top} shows who writes."),
-            Self::FreePages if cluster.is_some() => {
-                "The operator defragments within a day, unless spec.maintenance forbids it. The annotation quorate.dev/defragment requests it now.".to_owned()
-            }
-            Self::FreePages => "Run `etcdctl defrag` for one member at a time, the leader last. A member does not answer meanwhile.".to_owned(),
-            Self::NoCompaction => format!("History fills the quota. Set {}.", setting("spec.compaction", "--auto-compaction-retention")),
-            Self::LowMemory => format!("Give etcd more memory than its database has bytes{}.", setting(" (spec.resources)", "")),
-            Self::OldRelease => format!("Upgrade etcd{}, one minor version at a time.", setting(" (spec.version)", "")),
-            Self::CertificateEnds => "Renew the certificate. etcd reads the new file without a restart.".to_owned(),
-            Self::FewVoters => "Run three or five voters.".to_owned(),
-            Self::NoBackup => "Create an EtcdBackupSchedule, or see `kubectl get ebs -o wide` for why it makes none.".to_owned(),
-            Self::SplitCluster => "Check --endpoints. If they are meant to be one cluster, take the stray member away from the clients, save a snapshot of it, and add it again without its data.".to_owned(),
-            Self::Status(Reason::DataDiffer) if cluster.is_some() => {
-                format!("{} shows what differs, and {} names the next step. If that does not report it yet, set spec.repair.compareInterval to 10s until it does.", command("diff --members"), command("status"))
-            }
-            Self::Status(Reason::DataDiffer) => format!(
-                "{} shows what differs. A new member copies the leader, so even a majority can be wrong. Remove all members with wrong data before you add any.",
-                command("diff --members")
-            ),
-            Self::Status(Reason::DataNotCompared) if cluster.is_none() => {
-                "The members may differ. A comparison needs an endpoint of its own for each voter, and with auth the role root.".to_owned()
-            }
-            Self::Status(Reason::Fenced) => format!("Unless a mirror elsewhere copies into this cluster, run {}, with --id for another ID than default.", command("mirror unfence")),
-            Self::Status(reason) => format!("`kubectl quorate explain {reason}` has the details."),
-        }
     }
 }

@@ -1,8 +1,14 @@
+use std::time::Duration;
+
+use jiff::Timestamp;
 use quorate_etcd::hash::{Compared, KeyHash, Subject};
+use quorate_etcd::metrics::Metrics;
 use quorate_etcd::metrics::{FSYNC, ROUND_TRIP, SLOW_WATCHERS};
+use quorate_etcd::survey::Answer;
 use quorate_etcd::survey::{ListedMember, QuorumAnswer};
 use quorate_etcd::{ClusterId, MemberId};
 
+use super::agreement::Data;
 use super::*;
 
 /// A healthy member that has run for two days. Later lines replace these.

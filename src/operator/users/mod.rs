@@ -16,12 +16,13 @@ use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdUser};
 use tokio::time::Instant;
 
-use self::etcd::Known;
+pub use self::objects::UserSample;
+use self::sync::{Outcome, State};
 use crate::context::Context;
 use crate::control::{Controller, Shared, drive, installed};
 use crate::failure::ReconcileError;
 use crate::memory::lock;
-use crate::metrics::{ObjectGauge, Sample, truth};
+use crate::metrics::Sample as _;
 use crate::reconcile::Action;
 use crate::scope::{Scope, Seen};
 use crate::tracked::Cause;
@@ -34,46 +35,10 @@ const CHECK: Duration = Duration::from_secs(30);
 /// Shortest and longest pause before something that has failed is tried again.
 const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(5));
 
-/// The metrics of an EtcdUser.
-#[derive(Clone, Debug, PartialEq)]
-pub struct UserSample {
-    pub ready: bool,
-}
-
-impl Sample for UserSample {
-    const KIND: &'static str = "EtcdUser";
-    const GAUGES: &'static [ObjectGauge<Self>] =
-        &[("user_ready", "1 while an EtcdUser's permissions and Secret are as its spec says.", |sample| {
-            truth(sample.ready)
-        })];
-}
-
 struct Users {
     scopes: Vec<Scope>,
     /// By cluster.
     states: Mutex<BTreeMap<Key, State>>,
-}
-
-/// What is remembered of one cluster. It only saves requests.
-#[derive(Default)]
-struct State {
-    /// The first change that was not acted on yet.
-    collecting: Option<Instant>,
-    /// Since when something fails.
-    failing: Option<Instant>,
-    /// When everything is read again, even if nothing is known to have changed.
-    due: Option<Instant>,
-    known: Known,
-    /// New passwords that etcd may have, and the Secret does not, by user.
-    unsaved: BTreeMap<String, String>,
-}
-
-/// What a sync has left.
-enum Outcome {
-    NoUsers,
-    /// Nothing is to do for this time.
-    Settled(Duration),
-    Failed,
 }
 
 /// Runs the controller. There is one for all scopes, because a cluster's users may be in any.

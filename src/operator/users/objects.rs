@@ -20,13 +20,27 @@ use quorate_plan::tls::credentials::{self, CertificateAuthority, SecretState};
 use quorate_plan::users::status::Obstacle;
 use serde_json::Value;
 
-use super::UserSample;
 use super::watch::cluster_of;
 use crate::context::Context;
+use crate::metrics::{ObjectGauge, Sample, truth};
 use crate::read::{ObserveError, list, read};
 use crate::scope::Scope;
 use crate::watch::Key;
 use crate::write::{ApplyError, publish, put_status, write};
+
+/// The metrics of an EtcdUser.
+#[derive(Clone, Debug, PartialEq)]
+pub struct UserSample {
+    pub ready: bool,
+}
+
+impl Sample for UserSample {
+    const KIND: &'static str = "EtcdUser";
+    const GAUGES: &'static [ObjectGauge<Self>] =
+        &[("user_ready", "1 while an EtcdUser's permissions and Secret are as its spec says.", |sample| {
+            truth(sample.ready)
+        })];
+}
 
 /// The EtcdUsers of a cluster, and the names in etcd of those that this version cannot read.
 pub(super) async fn users(

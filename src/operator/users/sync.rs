@@ -21,15 +21,38 @@ use quorate_plan::users::consent::{Verdict, judge_all};
 use quorate_plan::users::secret::{self, Fields};
 use quorate_plan::users::status::{InEtcd, InSecret, Obstacle, status};
 use rand::distr::{Alphanumeric, SampleString};
+use tokio::time::Instant;
 
-use super::etcd::Members;
-use super::{Outcome, State, objects};
+use super::etcd::{Known, Members};
+use super::objects;
 use crate::cluster::apply::issue::issue_user;
 use crate::context::Context;
 use crate::failure::ReconcileError;
 use crate::scope::Scope;
 use crate::watch::Key;
 use crate::write::{refusal, set_finalizer};
+
+/// What is remembered of one cluster. It only saves requests.
+#[derive(Default)]
+pub(super) struct State {
+    /// The first change that was not acted on yet.
+    pub(super) collecting: Option<Instant>,
+    /// Since when something fails.
+    pub(super) failing: Option<Instant>,
+    /// When everything is read again, even if nothing is known to have changed.
+    pub(super) due: Option<Instant>,
+    pub(super) known: Known,
+    /// New passwords that etcd may have, and the Secret does not, by user.
+    unsaved: BTreeMap<String, String>,
+}
+
+/// What a sync has left.
+pub(super) enum Outcome {
+    NoUsers,
+    /// Nothing is to do for this time.
+    Settled(Duration),
+    Failed,
+}
 
 /// Users whose objects are read or written at the same time.
 const TOGETHER: usize = 8;

@@ -1,7 +1,7 @@
 use expect_test::{Expect, expect};
 
 use super::*;
-use crate::Exit;
+use crate::exit::Exit;
 use crate::status::fleet::Fleet;
 
 fn check(cluster: &EtcdCluster, exit: Exit, expected: &Expect) {

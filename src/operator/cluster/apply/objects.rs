@@ -219,20 +219,15 @@ pub(crate) async fn delete(
     desired: &Desired,
     kind: ObjectKind,
     precondition: &Precondition,
-) -> Result<(), ApplyError> {
+) -> Result<Precondition, ApplyError> {
     let (uid, resource_version) =
         (Some(precondition.uid.clone()), Some(precondition.resource_version.clone()));
     let preconditions = Preconditions { uid, resource_version };
     let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
     let api = api(context, &desired.namespace, kind);
-    write(
-        context,
-        "delete",
-        format!("{kind} {}", precondition.name),
-        api.delete(&precondition.name, &parameters),
-    )
-    .await?;
-    Ok(())
+    let name = &precondition.name;
+    write(context, "delete", format!("{kind} {name}"), api.delete(name, &parameters)).await?;
+    Ok(precondition.clone())
 }
 
 fn set_uid(manifest: &mut Value, uid: &str) {

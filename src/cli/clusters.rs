@@ -1,0 +1,111 @@
+//! Reads EtcdClusters, with messages for those that do not exist or cannot be read.
+
+use anyhow::Context as _;
+use kube::ResourceExt as _;
+use kube::api::{Api, DynamicObject, ListParams};
+use kube::core::ApiResource;
+use quorate_api::EtcdCluster;
+
+use crate::connect::Host;
+use crate::problem::{Problem, Request};
+
+/// Plural name and group, in the terms of RBAC.
+pub(crate) const RESOURCE: &str = "etcdclusters.quorate.dev";
+
+/// Objects per request: enough for a single request in nearly every Kubernetes cluster.
+const PAGE: u32 = 500;
+/// Maximum number of requests, so that a server with an endless list cannot block the command.
+const PAGES: usize = 200;
+/// Maximum number of other clusters that are listed if the named one does not exist.
+const SUGGESTIONS: usize = 10;
+
+/// Reads EtcdClusters as untyped objects, so that `-o json` also shows the fields of a newer version.
+pub(crate) fn api(host: &Host, namespace: Option<&str>) -> Api<DynamicObject> {
+    let resource = ApiResource::erase::<EtcdCluster>(&());
+    match namespace {
+        Some(namespace) => Api::namespaced_with(host.client.clone(), namespace, &resource),
+        None => Api::all_with(host.client.clone(), &resource),
+    }
+}
+
+/// Reads one cluster of the chosen namespace.
+pub(crate) async fn read(host: &Host, name: &str) -> anyhow::Result<EtcdCluster> {
+    understand(&get(host, name).await?)
+}
+
+/// The same as an untyped object.
+pub(crate) async fn get(host: &Host, name: &str) -> anyhow::Result<DynamicObject> {
+    let request =
+        Request { verb: "get", resource: RESOURCE, name: Some(name), namespace: Some(&host.namespace) };
+    match host.call(request, api(host, Some(&host.namespace)).get_opt(name)).await? {
+        Some(object) => Ok(object),
+        None => Err(missing(host, name).await.into()),
+    }
+}
+
+/// Reads all clusters of a namespace, or of all namespaces.
+pub(crate) async fn list(host: &Host, namespace: Option<&str>) -> Result<Vec<DynamicObject>, Problem> {
+    let api = api(host, namespace);
+    let request = Request { verb: "list", resource: RESOURCE, name: None, namespace };
+    let mut parameters = ListParams::default().limit(PAGE);
+    let mut objects = Vec::new();
+    for _ in 0..PAGES {
+        let page = host.call(request, api.list(&parameters)).await?;
+        objects.extend(page.items);
+        match page.metadata.continue_.filter(|token| !token.is_empty()) {
+            Some(token) => parameters = parameters.continue_token(&token),
+            None => break,
+        }
+    }
+    Ok(objects)
+}
+
+/// Turns an object into an `EtcdCluster`.
+pub(crate) fn understand(object: &DynamicObject) -> anyhow::Result<EtcdCluster> {
+    let value = serde_json::to_value(object).context("could not read an answer of the Kubernetes API")?;
+    serde_json::from_value(value).with_context(|| {
+        format!(
+            "the EtcdCluster {}/{} cannot be read by this version of kubectl quorate; use the version of the operator",
+            object.namespace().unwrap_or_default(),
+            object.name_any()
+        )
+    })
+}
+
+/// The error for a cluster that does not exist, with the names of other clusters.
+pub(crate) async fn missing(host: &Host, name: &str) -> Problem {
+    // A user who may not list all namespaces gets the clusters of the chosen one. If Quorate is not installed, that is
+    // the better error.
+    let elsewhere = match list(host, None).await {
+        Ok(objects) => objects,
+        Err(problem @ Problem::NotInstalled) => return problem,
+        Err(_) => list(host, Some(&host.namespace)).await.unwrap_or_default(),
+    };
+    let here = elsewhere.iter().filter(|object| object.namespace().as_ref() == Some(&host.namespace));
+    let similar =
+        here.map(DynamicObject::name_any).find(|other| strsim::damerau_levenshtein(other, name) <= 2);
+    let hint = similar.map_or_else(|| suggestions(&elsewhere), |other| format!("; did you mean {other}?"));
+    Problem::Other(format!("there is no EtcdCluster {name} in namespace {}{hint}", host.namespace))
+}
+
+/// The message for an empty list.
+pub(crate) async fn none(host: &Host, all_namespaces: bool) -> String {
+    if all_namespaces {
+        return "There is no EtcdCluster in any namespace.".to_owned();
+    }
+    let elsewhere = list(host, None).await.unwrap_or_default();
+    format!("There is no EtcdCluster in namespace {}{}.", host.namespace, suggestions(&elsewhere))
+}
+
+fn suggestions(objects: &[DynamicObject]) -> String {
+    let names: Vec<String> = objects
+        .iter()
+        .take(SUGGESTIONS)
+        .map(|object| format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any()))
+        .collect();
+    match objects.len().saturating_sub(SUGGESTIONS) {
+        _ if names.is_empty() => String::new(),
+        0 => format!("; other ones: {} (choose with -n NAMESPACE)", names.join(", ")),
+        more => format!("; other ones: {} and {more} more (choose with -n NAMESPACE)", names.join(", ")),
+    }
+}

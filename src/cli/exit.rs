@@ -1,0 +1,40 @@
+//! Exit codes.
+
+use std::process::ExitCode;
+
+/// Exit codes, for the help texts of the subcommands.
+pub(crate) const EXIT_CODES: &str = "\
+Exit codes: 0 healthy or done, 1 degraded, 2 unavailable or failed, 3 wrong usage, 4 forbidden, 5 timed out.";
+
+/// Result of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Exit {
+    /// Healthy, or done.
+    Done,
+    /// The cluster serves, but something is wrong.
+    Degraded,
+    /// The cluster does not serve, or the command has failed.
+    Unavailable,
+    /// The command line or the input is invalid.
+    Usage,
+    /// Kubernetes has refused the request.
+    Forbidden,
+    /// There was no answer in time.
+    Timeout,
+    /// Exit code of the program that the command has run.
+    Program(u8),
+}
+
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> Self {
+        Self::from(match exit {
+            Exit::Done => 0,
+            Exit::Degraded => 1,
+            Exit::Unavailable => 2,
+            Exit::Usage => 3,
+            Exit::Forbidden => 4,
+            Exit::Timeout => 5,
+            Exit::Program(code) => code,
+        })
+    }
+}

@@ -1,0 +1,49 @@
+//! Finds the EtcdMirrors to which the fences of a cluster belong.
+
+use kube::Api;
+use kube::api::ListParams;
+use quorate_api::EtcdMirror;
+use quorate_client::reached::Reached;
+use quorate_mirror::switchover::fenced_keys::fenced_by;
+use quorate_operator::mirror::observed::using;
+
+use crate::connect::Host;
+use crate::problem::{Problem, Request};
+
+/// The EtcdMirrors with this ID that have the cluster as a site: of all namespaces if the user may list them, else of its own.
+pub(crate) async fn mirrors(host: &Host, cluster: &str, id: &str) -> Result<String, Problem> {
+    let list = async |api: Api<EtcdMirror>, namespace| {
+        let request = Request { verb: "list", resource: "etcdmirrors.quorate.dev", name: None, namespace };
+        host.call(request, api.list(&ListParams::default())).await
+    };
+    let mut mirrors = match list(Api::all(host.client.clone()), None).await {
+        Err(Problem::Forbidden(_)) => {
+            list(Api::namespaced(host.client.clone(), &host.namespace), Some(&host.namespace)).await?.items
+        }
+        all => all?.items,
+    };
+    mirrors.retain(|mirror| mirror.spec.id == id);
+    Ok(using(&mirrors, &host.namespace, cluster))
+}
+
+/// The same as [`orphans`], of the fences that a member has now.
+pub(crate) async fn read_orphans(
+    host: &Host,
+    cluster: &str,
+    members: &Reached,
+) -> anyhow::Result<Vec<String>> {
+    let Ok((_, address)) = members.best() else { return Ok(Vec::new()) };
+    let client = members.dialer.connect(address).await?;
+    Ok(orphans(host, cluster, &fenced_by(&client).await?).await?)
+}
+
+/// Of the IDs of mirrors that have fenced an EtcdCluster, those of which no EtcdMirror is found.
+pub(crate) async fn orphans(host: &Host, cluster: &str, ids: &[String]) -> Result<Vec<String>, Problem> {
+    let mut orphans = Vec::new();
+    for id in ids {
+        if mirrors(host, cluster, id).await?.is_empty() {
+            orphans.push(id.clone());
+        }
+    }
+    Ok(orphans)
+}

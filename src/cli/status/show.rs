@@ -1,0 +1,148 @@
+//! The arguments of `status`, and the output that they choose.
+
+use anyhow::Context as _;
+use kube::api::DynamicObject;
+use kube::{Resource as _, ResourceExt as _};
+use quorate_api::EtcdCluster;
+use serde_json::{Value, json};
+
+use super::fleet::Fleet;
+use super::render::{self, Related};
+use super::summary::worst;
+use super::{backups, summary};
+use crate::clusters::understand;
+use crate::connect::{self, Host};
+use crate::exit::Exit;
+use crate::fences::orphans;
+use crate::terminal::{self, Appearance};
+
+/// Arguments of `status`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Arguments {
+    /// Name of an EtcdCluster; default: all in the namespace.
+    #[arg(value_name = "NAME")]
+    pub(super) name: Option<String>,
+    /// Show the EtcdClusters of all namespaces.
+    #[arg(short = 'A', long, conflicts_with_all = ["name", "namespace"])]
+    pub(super) all_namespaces: bool,
+    #[command(flatten)]
+    pub(super) connection: connect::Options,
+    /// Format of the output.
+    #[arg(short, long, value_name = "FORM", default_value = "table")]
+    pub(super) output: Output,
+    /// Show every change until Ctrl-C.
+    #[arg(short, long)]
+    pub(super) watch: bool,
+    #[command(flatten)]
+    appearance: Appearance,
+}
+
+/// Format of the output.
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Output {
+    /// The state for people: details of one cluster, or one row per cluster.
+    Table,
+    /// The objects as JSON.
+    Json,
+    /// The objects as YAML.
+    Yaml,
+    /// Resource and name only.
+    Name,
+}
+
+impl Arguments {
+    /// The namespace to list; `None` means all.
+    pub(super) fn scope<'a>(&self, host: &'a Host) -> Option<&'a str> {
+        (!self.all_namespaces).then_some(host.namespace.as_str())
+    }
+
+    pub(super) async fn related(&self, host: &Host, cluster: &EtcdCluster) -> Related {
+        if self.output != Output::Table {
+            return Related::default();
+        }
+        let name = cluster.name_any();
+        let fences = cluster.status.as_ref().map(|status| status.fenced_by.as_slice()).unwrap_or_default();
+        Related {
+            backups: backups::read(host, &name, &self.appearance.style()).await,
+            orphaned_fences: orphans(host, &name, fences).await.unwrap_or_default(),
+        }
+    }
+
+    /// Shows one cluster.
+    pub(super) fn show(&self, object: &DynamicObject, related: &Related) -> anyhow::Result<Exit> {
+        let cluster = understand(object)?;
+        let text = match self.output {
+            Output::Table => render::details(&cluster, related, &self.appearance.style()),
+            Output::Json => json_text(&plain(object)?)?,
+            Output::Yaml => yaml_text(&plain(object)?)?,
+            Output::Name => name_text(object),
+        };
+        terminal::print(&text)?;
+        Ok(summary::summarize(&cluster).exit())
+    }
+
+    /// Shows the result of a list: the details of a single cluster, else one row per cluster.
+    pub(super) fn show_all(&self, objects: &[DynamicObject], related: &Related) -> anyhow::Result<Exit> {
+        let clusters: Vec<EtcdCluster> = objects.iter().map(understand).collect::<anyhow::Result<_>>()?;
+        let text = match self.output {
+            Output::Table => self.table(&clusters, related),
+            Output::Json => json_text(&list_value(objects)?)?,
+            Output::Yaml => yaml_text(&list_value(objects)?)?,
+            Output::Name => objects.iter().map(name_text).collect(),
+        };
+        terminal::print(&text)?;
+        Ok(worst(&clusters))
+    }
+
+    pub(super) fn table(&self, clusters: &[EtcdCluster], related: &Related) -> String {
+        match clusters {
+            [only] if !self.all_namespaces => render::details(only, related, &self.appearance.style()),
+            clusters => {
+                let Fleet { listed, count } = Fleet::of(clusters, terminal::is_terminal());
+                let rows = if listed.is_empty() {
+                    String::new()
+                } else {
+                    render::overview(&listed, self.all_namespaces, &self.appearance.style())
+                };
+                match count {
+                    Some(count) if terminal::is_terminal() => format!("{rows}{count}\n"),
+                    Some(count) => {
+                        terminal::print_error(&count);
+                        rows
+                    }
+                    None => rows,
+                }
+            }
+        }
+    }
+}
+
+/// The object without the records of server-side apply, which kubectl does not show either.
+pub(super) fn plain(object: &DynamicObject) -> anyhow::Result<Value> {
+    let mut object = object.clone();
+    object.metadata.managed_fields = None;
+    // The items of a list have no type of their own.
+    let types = kube::core::TypeMeta {
+        api_version: EtcdCluster::api_version(&()).into_owned(),
+        kind: EtcdCluster::kind(&()).into_owned(),
+    };
+    object.types.get_or_insert(types);
+    serde_json::to_value(&object).context("could not write an object as JSON")
+}
+
+fn list_value(objects: &[DynamicObject]) -> anyhow::Result<Value> {
+    let items: Vec<Value> = objects.iter().map(plain).collect::<anyhow::Result<_>>()?;
+    Ok(json!({"apiVersion": "v1", "kind": "List", "metadata": {}, "items": items}))
+}
+
+pub(super) fn json_text(value: &Value) -> anyhow::Result<String> {
+    Ok(serde_json::to_string_pretty(value).context("could not write JSON")? + "\n")
+}
+
+pub(super) fn yaml_text(value: &Value) -> anyhow::Result<String> {
+    serde_saphyr::to_string(value).context("could not write YAML")
+}
+
+pub(super) fn name_text(object: &DynamicObject) -> String {
+    format!("etcdcluster.{}/{}\n", quorate_api::GROUP, object.name_any())
+}

@@ -1,0 +1,43 @@
+//! The input of the checks.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_api::{EtcdBackupSchedule, EtcdCluster};
+use quorate_etcd::metrics::Metrics;
+use quorate_etcd::survey::{Answer, Silence, Survey};
+
+use super::agreement::Data;
+
+/// All that was observed.
+pub struct Facts {
+    pub now: Timestamp,
+    /// Time between the two samples of metrics.
+    pub interval: Duration,
+    pub members: Vec<Member>,
+    pub data: Data,
+    /// `None` for an etcd that Quorate does not run.
+    pub cluster: Option<EtcdCluster>,
+    /// `None` if they cannot be listed.
+    pub schedules: Option<Vec<EtcdBackupSchedule>>,
+}
+
+impl Facts {
+    pub fn survey(&self) -> Survey {
+        self.members.iter().map(|member| (member.name.clone(), member.answer.clone())).collect()
+    }
+}
+
+pub struct Member {
+    pub name: String,
+    /// At the end of the interval.
+    pub answer: Result<Answer, Silence>,
+    /// At the beginning and at the end of the interval.
+    pub metrics: Result<(Metrics, Metrics), Silence>,
+    /// Limit of its container.
+    pub memory: Option<u64>,
+    /// When its container was last killed for lack of memory.
+    pub killed: Option<Timestamp>,
+    /// The certificate that it serves (DER), if no operator watches that.
+    pub certificate: Option<Vec<u8>>,
+}

@@ -1,0 +1,56 @@
+//! Turns etcd's auth on or off.
+
+use quorate_api::reason::Reason;
+use quorate_client::auth;
+use quorate_client::connect::Dialer;
+use quorate_client::error::chain;
+use quorate_plan::names;
+use quorate_plan::observed::Inputs;
+use quorate_plan::rules::Finding;
+use quorate_plan::tls::credentials::Auth;
+
+use crate::context::Context;
+use crate::write::ApplyError;
+
+/// Asks any member that serves. A refusal is reported, and retried later.
+pub(super) async fn set_auth(
+    context: &Context,
+    inputs: Inputs<'_>,
+    on: bool,
+) -> Result<Result<(Reason, String), Finding>, ApplyError> {
+    let Inputs { desired, observed } = inputs;
+    context.may_write()?;
+    let serves = |name: &String| {
+        let answer = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
+        answer.is_some_and(|answer| answer.quorum.is_some())
+    };
+    let address = observed.addresses.iter().find(|(name, _)| serves(name)).map(|(_, address)| address);
+    let pending =
+        |message: String| Finding { reason: Reason::AuthPending, member: None, message, stalled: false };
+    let (Some(address), Some(identity)) = (address, &observed.credentials.operator) else {
+        return Ok(Err(pending("spec.auth cannot be applied yet, because no member serves.".to_owned())));
+    };
+    let (user, dialer) = (names::client_certificate(&desired.name), &Dialer::new(Some(identity)));
+    let (done, note) = if on {
+        let note = if observed.credentials.auth == Some(Auth::Unfinished) {
+            format!(
+                "the user {user} was added, and may use every key; clients with signed tokens must log in again"
+            )
+        } else {
+            format!(
+                "auth is on: a client's user is the common name of its certificate; {user} may use every key; clients of the HTTP gateway need an EtcdUser with a password"
+            )
+        };
+        (auth::turn_on(address, dialer, &user).await, (Reason::AuthEnabled, note))
+    } else {
+        let note = "auth is off: every client with a certificate may do everything".to_owned();
+        (auth::turn_off(address, dialer).await, (Reason::AuthDisabled, note))
+    };
+    Ok(match done {
+        Ok(()) => Ok(note),
+        Err(error) => Err(pending(format!(
+            "spec.auth.enabled is {on}, but etcd's auth could not be changed: {}. The operator retries.",
+            chain(&error)
+        ))),
+    })
+}

@@ -1,0 +1,144 @@
+//! The writes of a plan that delete nothing of a member.
+
+use kube::api::{DeleteParams, Preconditions};
+use quorate_api::reason::Reason;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::manifests::common::name_of;
+use quorate_plan::manifests::trial::with_resources_of_member;
+use quorate_plan::names;
+use quorate_plan::observed::Inputs;
+use quorate_plan::rules::{Ensure, restore};
+use quorate_plan::tls::credentials::{CertificateAuthority, LeafState, SecretState};
+use serde_json::json;
+
+use super::applied::{Applied, Subject};
+use super::auth::set_auth;
+use super::issue::change_authority;
+use super::objects::{Done, create, create_pod, fields_patch, merge, put, put_leaf};
+use super::pods::resize;
+use crate::context::Context;
+use crate::write::{ApplyError, api, end_trial, write};
+
+/// Creates or changes one object, or a setting of etcd.
+pub(super) async fn ensure(
+    context: &Context,
+    inputs: Inputs<'_>,
+    authority: &SecretState<CertificateAuthority>,
+    item: &Ensure,
+) -> Result<Applied, ApplyError> {
+    let Inputs { desired, observed } = inputs;
+    let mut applied = Applied::default();
+    match item {
+        // It was created before everything else.
+        Ensure::Authority => {}
+        Ensure::Leaf(leaf) => {
+            let SecretState::Usable(authority) = authority else { return Ok(applied) };
+            let subject = Subject::of(ObjectKind::Secret, &leaf.secret);
+            let work = put_leaf(context, inputs, leaf, authority);
+            let done = applied.attempt(context, desired, subject, work).await?;
+            if let (true, Some(LeafState::Renew(why))) = (done, observed.credentials.leafs.get(&leaf.secret))
+            {
+                applied.notes.push((
+                    Reason::CertificateRenewed,
+                    format!("the certificates in {} were renewed: {why}", leaf.secret),
+                ));
+            }
+        }
+        Ensure::ChangeAuthority(change) => {
+            let SecretState::Usable(authority) = &observed.credentials.authority else { return Ok(applied) };
+            let name = names::authority(&desired.name);
+            let work = async {
+                let fields = change_authority(desired, authority, change, context.now())?;
+                let patch = fields_patch(&authority.resource_version, &fields);
+                merge(context, desired, ObjectKind::Secret, &name, &patch).await
+            };
+            let subject = Subject::of(ObjectKind::Secret, &name);
+            if applied.attempt(context, desired, subject, work).await? {
+                applied.notes.push(change.note());
+            }
+        }
+        Ensure::Annotate { pod, uid, annotation, value } => {
+            let patch = json!({"metadata": {"uid": uid, "annotations": {*annotation: value}}});
+            let subject = Subject::of(ObjectKind::Pod, pod).part("/annotations");
+            let work = merge(context, desired, ObjectKind::Pod, pod, &patch);
+            applied.attempt(context, desired, subject, work).await?;
+        }
+        Ensure::Resize { pod, after, resources, annotations } => {
+            let subject = Subject::of(ObjectKind::Pod, &pod.name).part("/resize");
+            let work = resize(context, desired, pod, *after, resources, annotations);
+            applied.attempt(context, desired, subject, work).await?;
+        }
+        // No member serves while a backup is tried, so that does not wait for the roll-outs of other clusters.
+        Ensure::Try { .. } | Ensure::Move { .. }
+            if restore::wanted(desired, observed).is_none() && !context.memory.takes_turn(&desired.uid) => {}
+        Ensure::Try { manifest } => {
+            let subject = Subject::of(ObjectKind::Pod, name_of(manifest));
+            let work = async {
+                match create_pod(context, desired, manifest).await {
+                    // A LimitRange may demand more than a canary Pod needs. Members have what it permits.
+                    Err(error) if error.is_refusal() => {
+                        create_pod(context, desired, &with_resources_of_member(desired, manifest)).await
+                    }
+                    done => done,
+                }
+            };
+            applied.attempt(context, desired, subject, work).await?;
+        }
+        Ensure::EndTrial { uid } => {
+            let name = names::trial(&desired.name);
+            let subject = Subject::of(ObjectKind::Pod, &name).part("/deletion");
+            let work = async {
+                end_trial(context, &desired.namespace, &name, uid).await?;
+                Ok(Done::Changed)
+            };
+            applied.attempt(context, desired, subject, work).await?;
+        }
+        Ensure::EndAlias { name, uid } => {
+            let kind = ObjectKind::EndpointSlice;
+            let preconditions = Some(Preconditions { uid: Some(uid.clone()), resource_version: None });
+            let (api, parameters) = (
+                api(context, &desired.namespace, kind),
+                DeleteParams { preconditions, ..DeleteParams::default() },
+            );
+            let work = async {
+                write(context, "delete", format!("{kind} {name}"), api.delete(name, &parameters)).await?;
+                Ok(Done::Changed)
+            };
+            applied.attempt(context, desired, Subject::of(kind, name).part("/deletion"), work).await?;
+        }
+        Ensure::Auth(on) => match set_auth(context, inputs, *on).await? {
+            Ok(note) => {
+                applied.notes.push(note);
+                applied.changed = true;
+            }
+            Err(refused) => applied.refused = Some(refused),
+        },
+        Ensure::Apply { kind, manifest } => {
+            let subject = Subject::of(*kind, name_of(manifest));
+            let work = put(context, inputs, *kind, manifest);
+            applied.attempt(context, desired, subject, work).await?;
+        }
+        Ensure::Grow { manifest } => {
+            let kind = ObjectKind::PersistentVolumeClaim;
+            let subject = Subject::of(kind, name_of(manifest)).part("/size");
+            let work = put(context, inputs, kind, manifest);
+            applied.attempt(context, desired, subject, work).await?;
+        }
+        Ensure::Move { manifest } => {
+            let kind = ObjectKind::EtcdMemberReplacement;
+            let subject = Subject::of(kind, name_of(manifest));
+            applied.attempt(context, desired, subject, create(context, desired, kind, manifest)).await?;
+        }
+        Ensure::Create { kind, manifest } => {
+            let subject = Subject::of(*kind, name_of(manifest));
+            let work = async {
+                if *kind == ObjectKind::Pod {
+                    return create_pod(context, desired, manifest).await;
+                }
+                create(context, desired, *kind, manifest).await
+            };
+            applied.attempt(context, desired, subject, work).await?;
+        }
+    }
+    Ok(applied)
+}

@@ -1,0 +1,163 @@
+//! Deletes, evicts and resizes the Pods of members.
+
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::policy::v1::Eviction;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{self as meta, DeleteOptions, ObjectMeta};
+use kube::Api;
+use kube::api::{Patch, PatchParams, PostParams};
+use kube::core::Status;
+use quorate_client::error::chain;
+use quorate_plan::desired::Desired;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::names;
+use quorate_plan::observed::Inputs;
+use quorate_plan::observed::member_pod::MemberPod;
+use quorate_plan::rules::{Precondition, Step};
+use serde_json::{Value, json};
+
+use super::objects::{Done, delete, merge};
+use crate::context::Context;
+use crate::read::read;
+use crate::write::{ApplyError, api, write};
+
+/// How often, and after which pause, an eviction is tried that the PodDisruptionBudget does not permit.
+const MOST_EVICTIONS: u32 = 10;
+const EVICTION_PAUSE: Duration = Duration::from_millis(200);
+
+/// How the Pod of a member that serves is stopped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stop {
+    Evict,
+    /// It is deleted if Kubernetes evicts no such Pod at all, as when two budgets select it.
+    EvictOrDelete,
+    Delete,
+}
+
+/// Stops a member that serves.
+pub(super) async fn stop_healthy(
+    context: &Context,
+    desired: &Desired,
+    pod: &Precondition,
+    how: Stop,
+) -> Result<Precondition, ApplyError> {
+    let is_final = |error: &ApplyError| error.is_refusal() && !error.is_too_early() && !error.is_overtaken();
+    if how != Stop::Delete {
+        match evict(context, desired, pod).await {
+            Err(error) if how == Stop::EvictOrDelete && is_final(&error) => {}
+            done => return done.map(|()| pod.clone()),
+        }
+    }
+    delete(context, desired, ObjectKind::Pod, pod).await
+}
+
+/// Deletes a Pod. If its container ends and restarts all the time, the Pod has always changed since the observation.
+/// Then the planner decides again with the same observation and the current state of this Pod.
+pub(super) async fn delete_pod(
+    context: &Context,
+    inputs: Inputs<'_>,
+    precondition: &Precondition,
+) -> Result<Precondition, ApplyError> {
+    let desired = inputs.desired;
+    let conflict = match delete(context, desired, ObjectKind::Pod, precondition).await {
+        Err(error) if error.is_conflict() => error,
+        done => return done,
+    };
+    let Some(precondition) = once_more(context, inputs, precondition).await else { return Err(conflict) };
+    delete(context, desired, ObjectKind::Pod, &precondition).await
+}
+
+/// Evicts the Pod of a healthy member. The eviction, unlike a deletion, needs the
+/// permission of the PodDisruptionBudget, so it waits for a drain that takes the last member that the quorum can do without.
+async fn evict(context: &Context, desired: &Desired, precondition: &Precondition) -> Result<(), ApplyError> {
+    let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
+    let eviction = Eviction {
+        metadata: ObjectMeta { name: Some(precondition.name.clone()), ..ObjectMeta::default() },
+        delete_options: Some(DeleteOptions {
+            // With a resourceVersion that has changed, the apiserver would try for ten seconds.
+            preconditions: Some(meta::Preconditions {
+                uid: Some(precondition.uid.clone()),
+                resource_version: None,
+            }),
+            ..DeleteOptions::default()
+        }),
+    };
+    let (mut tries, parameters) = (0, PostParams::default());
+    loop {
+        tries += 1;
+        let request =
+            api.create_subresource::<_, Status>("eviction", &precondition.name, &parameters, &eviction);
+        match write(context, "evict", format!("Pod {}", precondition.name), request).await {
+            // The budget's status lags behind the Pods for a moment.
+            Err(error) if error.is_too_early() && tries < MOST_EVICTIONS => {
+                tokio::time::sleep(EVICTION_PAUSE).await;
+            }
+            done => return done.map(drop),
+        }
+    }
+}
+
+/// Returns the new version of the same Pod, if the planner would still delete it. If the Pod has become ready,
+/// everything is observed again.
+async fn once_more(
+    context: &Context,
+    inputs: Inputs<'_>,
+    precondition: &Precondition,
+) -> Option<Precondition> {
+    let Inputs { desired, observed } = inputs;
+    let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
+    let found = read(&format!("Pod {}", precondition.name), api.get_opt(&precondition.name)).await.ok()??;
+    let pod = MemberPod::of(&found, context.now());
+    if pod.uid != precondition.uid || pod.ready {
+        return None;
+    }
+    let mut now = observed.clone();
+    now.pods.insert(precondition.name.clone(), pod);
+    match (context.planner)(desired, &now).step {
+        Some(Step::DeletePod(again)) if again.uid == precondition.uid => Some(again),
+        Some(_) | None => None,
+    }
+}
+
+/// Changes the resources of a running member. Where Kubernetes cannot do that, such as for another QoS class, the Pod loses the
+/// annotation for it, and so the member restarts. A node or quota without capacity is no reason for a restart, because the new Pod
+/// might not run either.
+pub(super) async fn resize(
+    context: &Context,
+    desired: &Desired,
+    pod: &Precondition,
+    after: Option<i64>,
+    resources: &Value,
+    annotations: &Value,
+) -> Result<Done, ApplyError> {
+    let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
+    let (api, what) = (api(context, &desired.namespace, ObjectKind::Pod), format!("Pod {}", pod.name));
+    let mut version = pod.resource_version.clone();
+    if let Some(generation) = after {
+        let mark = json!({names::RESIZE_AFTER: generation.to_string()});
+        let patch = Patch::Merge(json!({"metadata": {"resourceVersion": version, "annotations": mark}}));
+        let marked =
+            write(context, "change", what.clone(), api.patch(&pod.name, &parameters, &patch)).await?;
+        version = marked.metadata.resource_version.unwrap_or(version);
+    }
+    let patch = Patch::Strategic(json!({
+        "metadata": {"resourceVersion": version},
+        "spec": {"containers": [{"name": "etcd", "resources": resources}]},
+    }));
+    let request = api.patch_subresource("resize", &pod.name, &parameters, &patch);
+    let annotations = match write(context, "resize", what, request).await {
+        Ok(_) => annotations.clone(),
+        Err(error) if error.is_impossible() => {
+            tracing::info!(error = %chain(&error), "the member restarts for its new resources");
+            match after {
+                Some(_) => json!({names::RESOURCES: null, names::RESIZE_AFTER: null}),
+                // The mark of an earlier change stays true.
+                None => json!({names::RESOURCES: null}),
+            }
+        }
+        Err(error) => return Err(error),
+    };
+    let patch = json!({"metadata": {"uid": pod.uid, "annotations": annotations}});
+    merge(context, desired, ObjectKind::Pod, &pod.name, &patch).await
+}

@@ -1,0 +1,119 @@
+//! The checks directly before a step, and the findings about a step that is not done.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use kube::Api;
+use quorate_api::EtcdCluster;
+use quorate_api::reason::Reason;
+use quorate_etcd::membership::ChangeError;
+use quorate_plan::observed::record::Record;
+use quorate_plan::observed::{Inputs, Observed};
+use quorate_plan::rules::safety::{self, Stays};
+use quorate_plan::rules::{Finding, Unlisted};
+
+use crate::cluster::observe::{guests, pods};
+use crate::context::Context;
+use crate::read::read;
+
+/// Checks that the Pod may still be deleted; the observation may be half a minute old. If the member served then, all
+/// members that answered are asked again, because the others must have quorum without it. If it did not serve, it keeps
+/// its Pod if it serves now. All other reasons for a deletion are visible in the Pod itself, whose resourceVersion must
+/// be the observed one.
+pub(super) async fn still_expendable(
+    context: &Context,
+    inputs: Inputs<'_>,
+    member: &str,
+) -> Result<(), Finding> {
+    let observed = inputs.observed;
+    if safety::silent(&observed.survey, member).is_err() {
+        return still_answer(context, inputs).await;
+    }
+    let Some(address) = observed.addresses.get(member) else { return Ok(()) };
+    let members = BTreeMap::from([(member.to_owned(), address.clone())]);
+    let now = context.etcd.survey(members, observed.credentials.operator.clone()).await;
+    safety::silent(&now, member).map_err(cancelled)
+}
+
+/// Reads the EtcdCluster again, for steps that no member list confirms. It was read before its Pods and volumes, so in a
+/// delayed reconcile these may belong to a later bootstrap.
+pub(super) async fn has_same_record(context: &Context, inputs: Inputs<'_>) -> Result<(), Finding> {
+    let Inputs { desired, observed } = inputs;
+    let clusters = Api::<EtcdCluster>::namespaced(context.client.clone(), &desired.namespace);
+    let is_same = read("the EtcdCluster", clusters.get(&desired.name)).await.is_ok_and(|now| {
+        let Record { bootstrap, cluster_id, defragmentation, .. } = Record::of(now.status.as_ref());
+        bootstrap == observed.record.bootstrap
+            && cluster_id == observed.record.cluster_id
+            && defragmentation == observed.record.defragmentation
+    });
+    if is_same { Ok(()) } else { Err(cancelled(Stays::RecordChanged)) }
+}
+
+/// Reads the member list again, to check that it still does not contain the volume's member.
+pub(super) async fn still_unlisted(
+    context: &Context,
+    observed: &Observed,
+    evidence: &Unlisted,
+) -> Result<(), Finding> {
+    let Some(address) = observed.addresses.get(&evidence.via) else { return Err(unreachable(&evidence.via)) };
+    let identity = observed.credentials.operator.clone();
+    let roll = context.etcd.roll(address.clone(), identity).await.map_err(|error| refused(&error))?;
+    let listed = roll
+        .members
+        .iter()
+        .any(|member| Some(member.id) == evidence.id || member.peer_urls.contains(&evidence.peer_url));
+    let same = observed.record.cluster_id == Some(roll.cluster_id);
+    if same && !listed { Ok(()) } else { Err(changed_meanwhile()) }
+}
+
+/// Reads the Pods again, and asks all members that answered, because the other writes of this reconcile have taken time.
+pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Result<(), Finding> {
+    let Inputs { desired, observed } = inputs;
+    let Ok(pods) = pods(context, desired).await else { return Err(cancelled(Stays::PodsUnknown)) };
+    safety::same_pods(observed, &pods).map_err(cancelled)?;
+    let answered = |name: &String| observed.survey.get(name).is_some_and(Result::is_ok);
+    let members = observed.addresses.iter().filter(|(name, _)| answered(name));
+    let members: BTreeMap<_, _> = members.map(|(name, address)| (name.clone(), address.clone())).collect();
+    // Silent guests, too: one that has returned must not be removed.
+    let guests = observed
+        .guests
+        .asked
+        .keys()
+        .map(ToString::to_string)
+        .filter_map(|id| Some((observed.route(&id)?, id)));
+    let guests =
+        join_all(guests.map(async |(route, id)| (id, guests::ask(context.etcd.as_ref(), route).await)));
+    let (mut now, guests) =
+        tokio::join!(context.etcd.survey(members, observed.credentials.operator.clone()), guests);
+    now.extend(guests);
+    safety::same_answers(observed, &now).map_err(cancelled)
+}
+
+pub(super) fn refused(error: &ChangeError) -> Finding {
+    let message = match error {
+        ChangeError::Wait(_) => format!("{error}. The operator retries every second."),
+        ChangeError::Refused(_) => {
+            format!("{error}. The operator reads the member list again and decides again.")
+        }
+        ChangeError::Unknown(_) => {
+            format!(
+                "{error}. It is not known whether the change was made, so the operator reads the member list again first."
+            )
+        }
+    };
+    Finding { reason: Reason::MembershipRefused, member: None, message, stalled: false }
+}
+
+pub(super) fn unreachable(member: &str) -> Finding {
+    refused(&ChangeError::Wait(format!("{member} cannot be asked, because its Pod has no IP address")))
+}
+
+fn cancelled(why: Stays) -> Finding {
+    refused(&ChangeError::Wait(format!("it was not asked, because {why}")))
+}
+
+pub(super) fn changed_meanwhile() -> Finding {
+    refused(&ChangeError::Wait(
+        "it was not asked, because the members or the leader have changed meanwhile".to_owned(),
+    ))
+}

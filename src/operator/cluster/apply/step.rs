@@ -1,0 +1,121 @@
+//! The step of a plan: the only write that deletes a member's Pod or volume, or changes the member list.
+
+use std::collections::BTreeSet;
+
+use quorate_etcd::MemberId;
+use quorate_etcd::membership::Call;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::observed::Inputs;
+use quorate_plan::rules::{Precondition, Step};
+
+use super::applied::{Applied, Subject};
+use super::membership::make;
+use super::objects::delete;
+use super::pods::{Stop, delete_pod, stop_healthy};
+use super::recheck::{has_same_record, still_answer, still_expendable, still_unlisted};
+use crate::cluster::defragmentation;
+use crate::context::Context;
+use crate::write::ApplyError;
+
+/// Whether a step concerns a member whose objects are missing or incomplete. For the removal of a member only its
+/// volume matters: the recorded ID on it prevents that another member starts on the volume.
+pub(super) fn concerns(step: &Step, inputs: Inputs, lacking: &BTreeSet<(ObjectKind, String)>) -> bool {
+    let Inputs { desired, observed } = inputs;
+    let lacks = |name: &str| lacking.iter().any(|(_, lacking)| lacking == name);
+    let volume_lacks = |name: &str| lacking.contains(&(ObjectKind::PersistentVolumeClaim, name.to_owned()));
+    let name_of = |id: &MemberId| {
+        let known = observed.record.members.iter().find(|(_, member)| *member == id);
+        known.map(|(name, _)| name.as_str()).unwrap_or_default()
+    };
+    match step {
+        Step::DeletePod(precondition) | Step::Restart(precondition) | Step::DeleteVolume(precondition, _) => {
+            lacks(&precondition.name)
+        }
+        Step::Drain { pod: Precondition { name, .. }, .. } | Step::Defragment(name) => lacks(name),
+        Step::Stop(_) => false,
+        Step::Change(change) => change.calls.iter().any(|call| match call {
+            Call::AddLearner(url) => {
+                desired.member_of(std::slice::from_ref(url)).is_some_and(|name| lacks(&name))
+            }
+            Call::Promote(id) => lacks(name_of(id)),
+            Call::Remove(id) => volume_lacks(name_of(id)),
+            Call::Update(..)
+            | Call::MoveLeader(_)
+            | Call::Disarm(..)
+            | Call::Nudge(_)
+            | Call::Downgrade(_) => false,
+        }),
+    }
+}
+
+/// Does the step of a plan, unless what it depends on has changed since the observation.
+pub(super) async fn take(
+    context: &Context,
+    inputs: Inputs<'_>,
+    step: &Step,
+    applied: &mut Applied,
+) -> Result<(), ApplyError> {
+    let Inputs { desired, observed } = inputs;
+    let mut checked = Ok(());
+    if observed.record.cluster_id.is_none() || matches!(step, Step::Stop(_) | Step::Defragment(_)) {
+        checked = has_same_record(context, inputs).await;
+    }
+    if checked.is_ok() {
+        checked = match step {
+            Step::Restart(_) if !context.memory.takes_turn(&desired.uid) => return Ok(()),
+            Step::Restart(_) | Step::Drain { .. } | Step::Defragment(_) => {
+                still_answer(context, inputs).await
+            }
+            Step::DeletePod(pod) => still_expendable(context, inputs, &pod.name).await,
+            Step::DeleteVolume(_, Some(evidence)) => still_unlisted(context, observed, evidence).await,
+            // A change makes its checks itself, with the member that it asks.
+            Step::Stop(_) | Step::DeleteVolume(_, None) | Step::Change(_) => Ok(()),
+        };
+    }
+    if let Err(finding) = checked {
+        applied.refused = Some(finding);
+        return Ok(());
+    }
+    let of_pod = |pod: &Precondition, part| Subject::of(ObjectKind::Pod, &pod.name).part(part);
+    match step {
+        Step::DeletePod(pod) => {
+            applied.delete(context, desired, of_pod(pod, "/deletion"), delete_pod(context, inputs, pod)).await
+        }
+        Step::Stop(pod) => {
+            applied
+                .delete(
+                    context,
+                    desired,
+                    of_pod(pod, "/deletion"),
+                    delete(context, desired, ObjectKind::Pod, pod),
+                )
+                .await
+        }
+        Step::Restart(pod) => {
+            // A Pod that is not ready counts as missing already.
+            let is_counted =
+                observed.pods.get(&pod.name).is_some_and(|pod| pod.ready) && !desired.forbids_evictions();
+            let work =
+                stop_healthy(context, desired, pod, if is_counted { Stop::Evict } else { Stop::Delete });
+            applied.delete(context, desired, of_pod(pod, "/restart"), work).await
+        }
+        Step::Drain { pod, permits_evictions } => {
+            let how = if *permits_evictions { Stop::EvictOrDelete } else { Stop::Delete };
+            applied
+                .delete(context, desired, of_pod(pod, "/restart"), stop_healthy(context, desired, pod, how))
+                .await
+        }
+        Step::Defragment(member) => {
+            context.may_write()?;
+            defragmentation::request(context, inputs, member);
+            applied.changed = true;
+            Ok(())
+        }
+        Step::DeleteVolume(volume, _) => {
+            let kind = ObjectKind::PersistentVolumeClaim;
+            let subject = Subject::of(kind, &volume.name).part("/deletion");
+            applied.delete(context, desired, subject, delete(context, desired, kind, volume)).await
+        }
+        Step::Change(change) => make(context, inputs, change, applied).await,
+    }
+}
