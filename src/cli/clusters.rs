@@ -2,12 +2,12 @@
 
 use anyhow::Context as _;
 use kube::ResourceExt as _;
-use kube::api::{Api, DynamicObject, ListParams};
+use kube::api::{DynamicObject, ListParams};
 use kube::core::ApiResource;
 use quorate_api::EtcdCluster;
 
-use crate::connect::Host;
-use crate::problem::{Problem, Request};
+use crate::connect::{Host, Objects};
+use crate::problem::Problem;
 
 /// Plural name and group, in the terms of RBAC.
 pub(crate) const RESOURCE: &str = "etcdclusters.quorate.dev";
@@ -20,12 +20,10 @@ const PAGES: usize = 200;
 const SUGGESTIONS: usize = 10;
 
 /// Reads EtcdClusters as untyped objects, so that `-o json` also shows the fields of a newer version.
-pub(crate) fn api(host: &Host, namespace: Option<&str>) -> Api<DynamicObject> {
-    let resource = ApiResource::erase::<EtcdCluster>(&());
-    match namespace {
-        Some(namespace) => Api::namespaced_with(host.client.clone(), namespace, &resource),
-        None => Api::all_with(host.client.clone(), &resource),
-    }
+pub(crate) fn objects<'a>(host: &'a Host, namespace: Option<&'a str>) -> Objects<'a, DynamicObject> {
+    let mut objects = host.untyped(&ApiResource::erase::<EtcdCluster>(&()), namespace);
+    RESOURCE.clone_into(&mut objects.resource);
+    objects
 }
 
 /// Reads one cluster of the chosen namespace.
@@ -35,9 +33,7 @@ pub(crate) async fn read(host: &Host, name: &str) -> anyhow::Result<EtcdCluster>
 
 /// The same as an untyped object.
 pub(crate) async fn get(host: &Host, name: &str) -> anyhow::Result<DynamicObject> {
-    let request =
-        Request { verb: "get", resource: RESOURCE, name: Some(name), namespace: Some(&host.namespace) };
-    match host.call(request, api(host, Some(&host.namespace)).get_opt(name)).await? {
+    match objects(host, Some(&host.namespace)).find(name).await? {
         Some(object) => Ok(object),
         None => Err(missing(host, name).await.into()),
     }
@@ -45,12 +41,11 @@ pub(crate) async fn get(host: &Host, name: &str) -> anyhow::Result<DynamicObject
 
 /// Reads all clusters of a namespace, or of all namespaces.
 pub(crate) async fn list(host: &Host, namespace: Option<&str>) -> Result<Vec<DynamicObject>, Problem> {
-    let api = api(host, namespace);
-    let request = Request { verb: "list", resource: RESOURCE, name: None, namespace };
+    let clusters = objects(host, namespace);
     let mut parameters = ListParams::default().limit(PAGE);
     let mut objects = Vec::new();
     for _ in 0..PAGES {
-        let page = host.call(request, api.list(&parameters)).await?;
+        let page = clusters.send("list", None, clusters.api.list(&parameters)).await?;
         objects.extend(page.items);
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => parameters = parameters.continue_token(&token),

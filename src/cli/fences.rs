@@ -1,26 +1,18 @@
 //! Finds the EtcdMirrors to which the fences of a cluster belong.
 
-use kube::Api;
-use kube::api::ListParams;
 use quorate_api::EtcdMirror;
 use quorate_client::reached::Reached;
 use quorate_mirror::switchover::fenced_keys::fenced_by;
 use quorate_operator::mirror::observed::using;
 
 use crate::connect::Host;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 
 /// The EtcdMirrors with this ID that have the cluster as a site: of all namespaces if the user may list them, else of its own.
 pub(crate) async fn mirrors(host: &Host, cluster: &str, id: &str) -> Result<String, Problem> {
-    let list = async |api: Api<EtcdMirror>, namespace| {
-        let request = Request { verb: "list", resource: "etcdmirrors.quorate.dev", name: None, namespace };
-        host.call(request, api.list(&ListParams::default())).await
-    };
-    let mut mirrors = match list(Api::all(host.client.clone()), None).await {
-        Err(Problem::Forbidden(_)) => {
-            list(Api::namespaced(host.client.clone(), &host.namespace), Some(&host.namespace)).await?.items
-        }
-        all => all?.items,
+    let mut mirrors = match host.objects_in::<EtcdMirror>(None).labelled("").await {
+        Err(Problem::Forbidden(_)) => host.objects().labelled("").await?,
+        all => all?,
     };
     mirrors.retain(|mirror| mirror.spec.id == id);
     Ok(using(&mirrors, &host.namespace, cluster))

@@ -205,10 +205,36 @@ fn command() -> clap::Command {
     Arguments::command()
 }
 
+/// The subcommands by subject. clap has one heading for all of them.
+const GROUPS: [(&str, &[&str]); 6] = [
+    ("State and diagnosis", &["status", "health", "doctor", "du", "top", "history", "explain"]),
+    ("Keys and users", &["ctl", "users", "diff"]),
+    ("Members", &["restart", "replace", "resolve"]),
+    ("Backup and recovery", &["backup", "backups", "restore", "restore-keys", "recover"]),
+    ("Other etcd clusters", &["adopt", "mirror"]),
+    ("Installation", &["crds", "operator", "version", "completion"]),
+];
+
+fn grouped(command: clap::Command) -> clap::Command {
+    let group = |(heading, names): (&'static str, &[&str])| {
+        let members = names
+            .iter()
+            .zip(0..)
+            .filter_map(|(name, place)| Some(command.find_subcommand(name)?.clone().display_order(place)));
+        let list = clap::Command::new(heading).disable_help_subcommand(true).subcommands(members);
+        format!("{heading}:\n{}\n", list.help_template("{subcommands}").render_help())
+    };
+    let groups = GROUPS.map(group).concat();
+    command.help_template(format!(
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{groups}Options:\n{{options}}{{after-help}}"
+    ))
+}
+
 fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
     let shown = if is_called(&arguments, "kubectl-quorate") { "kubectl quorate" } else { "quorate" };
-    let matches =
-        examples::add(command(), shown, "").bin_name(shown).try_get_matches_from(verb_first(arguments))?;
+    let matches = examples::add(grouped(command()), shown, "")
+        .bin_name(shown)
+        .try_get_matches_from(verb_first(arguments))?;
     Arguments::from_arg_matches(&matches)
 }
 
@@ -266,6 +292,18 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         Arguments::command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_has_every_subcommand_in_one_group() {
+        let help = parsed("quorate --help").unwrap_err().to_string();
+        assert!(
+            help.contains("\n\nMembers:\n  re") && help.contains(EXIT_CODES.split(',').next().unwrap()),
+            "{help}"
+        );
+        for name in command().get_subcommands().map(clap::Command::get_name) {
+            assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "{name}: {help}");
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! `replace`: requests the replacement of a member, and shows its progress.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -19,14 +20,13 @@ use quorate_api::replacement::{
     ReplacementStrategy, ReplacementVolume,
 };
 use quorate_etcd::quorum::may_be_replaced;
+use serde::de::DeserializeOwned;
 
-use crate::connect::Host;
+use crate::connect::{Host, Objects};
 use crate::exit::Exit;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::{clusters, connect, terminal};
 
-/// Plural name and group, in the terms of RBAC.
-const RESOURCE: &str = "etcdmemberreplacements.quorate.dev";
 /// `members[].health` of a healthy member.
 const HEALTHY: &str = "Healthy";
 /// Kubernetes' label for the zone of a node.
@@ -88,11 +88,10 @@ enum Strategy {
 /// Creates the EtcdMemberReplacement. With `--wait` it returns when the replacement has ended.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
-    let api: Api<EtcdMemberReplacement> = Api::namespaced(host.client.clone(), &host.namespace);
-    let request =
-        Request { verb: "create", resource: RESOURCE, name: None, namespace: Some(&host.namespace) };
+    let replacements = host.objects::<EtcdMemberReplacement>();
     let parameters = PostParams { dry_run: arguments.dry_run, field_manager: Some("quorate-cli".to_owned()) };
-    let created = host.call(request, api.create(&parameters, &arguments.object())).await?;
+    let created =
+        replacements.send("create", None, replacements.api.create(&parameters, &arguments.object())).await?;
     let name = created.name_any();
     if arguments.dry_run {
         let cluster = clusters::read(&host, &arguments.cluster).await?;
@@ -107,7 +106,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         terminal::print(&format!("Watch its progress with: kubectl get emr {name} --watch\n"))?;
         return Ok(Exit::Done);
     };
-    follow(&host, api, &name, longest).await
+    follow(&host, replacements.api, &name, longest).await
 }
 
 impl Arguments {
@@ -153,12 +152,10 @@ impl Arguments {
     /// Checks that node and storage class exist, if the user may read them.
     async fn find_place(&self, host: &Host) -> anyhow::Result<()> {
         if let Some(node) = &self.to_node {
-            let api: Api<Node> = Api::all(host.client.clone());
-            exists(host, "nodes", node, api.get_opt(node)).await?;
+            exists(host.global::<Node>(), node).await?;
         }
         if let Some(class) = &self.storage_class {
-            let api: Api<StorageClass> = Api::all(host.client.clone());
-            exists(host, "storageclasses.storage.k8s.io", class, api.get_opt(class)).await?;
+            exists(host.global::<StorageClass>(), class).await?;
         }
         Ok(())
     }
@@ -187,14 +184,12 @@ impl Arguments {
     }
 }
 
-async fn exists<K>(
-    host: &Host,
-    resource: &'static str,
+async fn exists<K: Clone + Debug + DeserializeOwned>(
+    objects: Objects<'_, K>,
     name: &str,
-    request: impl Future<Output = kube::Result<Option<K>>>,
 ) -> anyhow::Result<()> {
-    let asked = Request { verb: "get", resource, name: Some(name), namespace: None };
-    match host.call(asked, request).await {
+    let resource = &objects.resource;
+    match objects.find(name).await {
         Ok(Some(_)) | Err(Problem::Forbidden(..)) => Ok(()),
         Ok(None) => {
             Err(Problem::Other(format!("it is impossible: there is no {name} among the {resource}")).into())

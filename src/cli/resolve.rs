@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kube::ResourceExt as _;
-use kube::api::{Api, Patch, PatchParams};
+use kube::api::{Patch, PatchParams};
 use quorate_api::EtcdCluster;
 use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
 use quorate_api::condition::{ALL_MEMBERS_HEALTHY, is_true};
@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::connect::Host;
 use crate::exit::Exit;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::{clusters, connect, status, terminal};
 
 /// Time between two reads of the status.
@@ -48,18 +48,12 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let cluster = clusters::read(&host, name).await?;
     let Choice { annotation, consequences } =
         choose(&cluster.status.clone().unwrap_or_default(), keep).map_err(Problem::Other)?;
-    let api: Api<EtcdCluster> = Api::namespaced(host.client.clone(), &host.namespace);
+    let (objects, parameters) =
+        (host.objects::<EtcdCluster>(), PatchParams { dry_run: *dry_run, ..PatchParams::default() });
     let patch = Patch::Merge(
         json!({"metadata": {"uid": cluster.uid(), "annotations": {names::KEEP_DATA_OF: annotation}}}),
     );
-    let request = Request {
-        verb: "patch",
-        resource: clusters::RESOURCE,
-        name: Some(name),
-        namespace: Some(&host.namespace),
-    };
-    host.call(request, api.patch(name, &PatchParams { dry_run: *dry_run, ..PatchParams::default() }, &patch))
-        .await?;
+    objects.send("patch", Some(name), objects.api.patch(name, &parameters, &patch)).await?;
     terminal::print(&consequences)?;
     let watch = format!("kubectl quorate status {name} {} --watch", connection.arguments(&host));
     match wait {

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
-use kube::api::{Api, ListParams, Patch, PatchParams};
+use kube::api::{Patch, PatchParams};
 use quorate_api::condition::{ALL_MEMBERS_HEALTHY, is_true};
 use quorate_plan::names;
 use serde_json::json;
 
 use crate::connect::Host;
 use crate::exit::Exit;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::{clusters, connect, terminal};
 
 /// Time between two looks at the members.
@@ -52,16 +52,14 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     }
     let is_meant = |name: &String| arguments.members.is_empty() || arguments.members.contains(name);
     let meant: BTreeMap<String, String> = running.into_iter().filter(|(name, _)| is_meant(name)).collect();
-    let api: Api<Pod> = Api::namespaced(host.client.clone(), &host.namespace);
+    let objects = host.objects::<Pod>();
     // The first mark names all, so that the operator knows at once that the leader is not the only one.
     let all = meant.values().map(String::as_str).collect::<Vec<_>>().join(" ");
     for (name, uid) in &meant {
         let patch = json!({"metadata": {"uid": uid, "annotations": {names::RESTART: all}}});
-        let request =
-            Request { verb: "patch", resource: "pods", name: Some(name), namespace: Some(&host.namespace) };
         let (parameters, patch) = (PatchParams::default(), Patch::Merge(patch));
         let mark = async {
-            match api.patch(name, &parameters, &patch).await {
+            match objects.api.patch(name, &parameters, &patch).await {
                 // The operator has restarted it already, for the mark of another.
                 Err(kube::Error::Api(status))
                     if meant.keys().next() != Some(name) && matches!(status.code, 404 | 409 | 422) =>
@@ -71,7 +69,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
                 marked => marked.map(drop),
             }
         };
-        host.call(request, mark).await?;
+        objects.send("patch", Some(name), mark).await?;
     }
     let names: Vec<&str> = meant.keys().map(String::as_str).collect();
     let how = match names.len() {
@@ -88,10 +86,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 
 /// UIDs of the members' Pods, by name.
 pub(crate) async fn pods(host: &Host, cluster: &str) -> anyhow::Result<BTreeMap<String, String>> {
-    let api: Api<Pod> = Api::namespaced(host.client.clone(), &host.namespace);
-    let request = Request { verb: "list", resource: "pods", name: None, namespace: Some(&host.namespace) };
-    let selected = ListParams::default().labels(&format!("{}={cluster},{}", names::CLUSTER, names::MEMBER));
-    let found = host.call(request, api.list(&selected)).await?;
+    let found =
+        host.objects::<Pod>().labelled(&format!("{}={cluster},{}", names::CLUSTER, names::MEMBER)).await?;
     found.into_iter().map(|pod| Ok((pod.name_any(), pod.uid().context("a Pod has no UID")?))).collect()
 }
 

@@ -3,7 +3,6 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use kube::api::{Api, ListParams};
 use quorate_api::cluster::{Plain, TlsMode};
 use quorate_api::condition::{READY, is_true};
 use quorate_api::user::{Access, Permission};
@@ -13,7 +12,7 @@ use serde_json::json;
 use crate::connect::{self, Host};
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::style::{Ink, Style, printable, table};
 use crate::{clusters, ctl, terminal};
 
@@ -64,19 +63,11 @@ fn is_ready(user: &EtcdUser) -> bool {
 
 /// From all namespaces, or else from those with consent that this user may read.
 async fn users(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<Vec<EtcdUser>> {
-    let list = async |namespace: Option<&str>| {
-        let api: Api<EtcdUser> = namespace.map_or_else(
-            || Api::all(host.client.clone()),
-            |namespace| Api::namespaced(host.client.clone(), namespace),
-        );
-        let request = Request { verb: "list", resource: "etcdusers.quorate.dev", name: None, namespace };
-        host.call(request, api.list(&ListParams::default())).await.map(|found| found.items)
-    };
-    let mut users = match list(None).await {
+    let mut users = match host.objects_in::<EtcdUser>(None).labelled("").await {
         Err(Problem::Forbidden(_)) => {
             let mut users = Vec::new();
             for consent in cluster.spec.access.iter().flat_map(|access| &access.namespaces) {
-                match list(Some(&consent.name)).await {
+                match host.objects_in::<EtcdUser>(Some(&consent.name)).labelled("").await {
                     Err(Problem::Forbidden(_)) => {
                         terminal::print_error(&format!(
                             "You may not list the EtcdUsers in {}.",
@@ -98,21 +89,13 @@ async fn users(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<Vec<EtcdUse
 /// The Pods in the cluster's namespace that mount the Secret which all applications share; none if they cannot be listed.
 async fn shared_by(host: &Host, cluster: &EtcdCluster) -> Vec<String> {
     let Ok(Some(secret)) = ctl::secret(cluster, &cluster.name_any(), false) else { return Vec::new() };
-    let request = Request { verb: "list", resource: "pods", name: None, namespace: Some(&host.namespace) };
-    let pods: Api<Pod> = Api::namespaced(host.client.clone(), &host.namespace);
-    // Mirrors and backups use gRPC.
-    let others = ListParams::default().labels("app.kubernetes.io/managed-by!=quorate");
     let mounts = |pod: &Pod| {
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         volumes.filter_map(|volume| volume.secret.as_ref()?.secret_name.as_ref()).any(|name| *name == secret)
     };
-    host.call(request, pods.list(&others))
-        .await
-        .into_iter()
-        .flatten()
-        .filter(mounts)
-        .map(|pod| pod.name_any())
-        .collect()
+    // Mirrors and backups use gRPC.
+    let others = host.objects::<Pod>().labelled("app.kubernetes.io/managed-by!=quorate").await;
+    others.into_iter().flatten().filter(mounts).map(|pod| pod.name_any()).collect()
 }
 
 /// etcd does not tell who its clients are, so this is what Kubernetes shows.

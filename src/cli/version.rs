@@ -2,13 +2,12 @@
 
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::ResourceExt as _;
-use kube::api::{Api, ListParams};
 use serde_json::{Value, json};
 
 use crate::connect::Options;
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::style::printable;
 use crate::terminal;
 
@@ -57,14 +56,9 @@ pub(crate) async fn execute(Arguments { client, output, connection }: Arguments)
 
 /// Those of all namespaces. A user who may not list these gets those of the usual one.
 async fn operators(connection: &Options) -> anyhow::Result<Vec<Deployment>> {
-    let (host, selector) = (connection.open().await?, ListParams::default().labels(OPERATORS));
-    let request = |namespace| Request { verb: "list", resource: "deployments.apps", name: None, namespace };
-    let found = match host.call(request(None), Api::all(host.client.clone()).list(&selector)).await {
-        Err(Problem::Forbidden(_)) => {
-            let usual = Api::namespaced(host.client.clone(), USUAL_NAMESPACE);
-            host.call(request(Some(USUAL_NAMESPACE)), usual.list(&selector)).await
-        }
-        found => found,
-    };
-    Ok(found?.items)
+    let host = connection.open().await?;
+    match host.objects_in(None).labelled(OPERATORS).await {
+        Err(Problem::Forbidden(_)) => Ok(host.objects_in(Some(USUAL_NAMESPACE)).labelled(OPERATORS).await?),
+        found => Ok(found?),
+    }
 }

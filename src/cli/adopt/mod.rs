@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Namespace;
-use kube::{Api, ResourceExt as _};
+use kube::ResourceExt as _;
 use quorate_client::members::Dialled;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
@@ -26,7 +26,7 @@ use self::source::{Report, Source, Verdict};
 use crate::connect::Host;
 use crate::ctl::{Forward, identity_of};
 use crate::exit::Exit;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::reach::{credential_file, login};
 use crate::style::printable;
 use crate::terminal;
@@ -120,11 +120,8 @@ async fn visit(
         })
     })?;
 
-    let namespaces: Api<Namespace> = Api::all(host.client.clone());
-    let request = Request { verb: "get", resource: "namespaces", name: Some("kube-system"), namespace: None };
     // Without that permission the operator still refuses its own etcd.
-    let uid =
-        host.call(request, namespaces.get("kube-system")).await.ok().and_then(|namespace| namespace.uid());
+    let uid = host.global::<Namespace>().get("kube-system").await.ok().and_then(|namespace| namespace.uid());
     let object = uid.map_or_else(
         || ("\0".to_owned(), "\0".to_owned()),
         |uid| ("/registry/namespaces/kube-system".to_owned(), uid),

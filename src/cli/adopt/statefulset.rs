@@ -3,40 +3,24 @@
 use std::collections::BTreeMap;
 use std::io::Read as _;
 
+use k8s_openapi::ByteString;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Container, PodSpec, Secret, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use k8s_openapi::{ByteString, NamespaceResourceScope};
-use kube::api::ListParams;
-use kube::{Api, Resource, ResourceExt as _};
+use kube::ResourceExt as _;
 use quorate_api::quantity::parse_bytes;
 use quorate_plan::observed::alias::AliasState;
 use serde_json::Value;
 
 use super::source::{Arguments, Report, Source, Verdict};
 use crate::connect::Host;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 
 /// Helm's record of a release has less, even unpacked.
 const LARGEST_RELEASE: u64 = 64 << 20;
 
-async fn list<K>(host: &Host, labels: &str) -> Result<Vec<K>, Problem>
-where
-    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-        + Clone
-        + std::fmt::Debug
-        + serde::de::DeserializeOwned,
-{
-    let (api, resource) = (Api::<K>::namespaced(host.client.clone(), &host.namespace), K::plural(&()));
-    let request = Request { verb: "list", resource: &resource, name: None, namespace: Some(&host.namespace) };
-    Ok(host.call(request, api.list(&ListParams::default().labels(labels))).await?.items)
-}
-
 pub(super) async fn secret_text(host: &Host, name: &str, key: &str) -> Result<String, Problem> {
-    let api: Api<Secret> = Api::namespaced(host.client.clone(), &host.namespace);
-    let request =
-        Request { verb: "get", resource: "secrets", name: Some(name), namespace: Some(&host.namespace) };
-    let value = host.call(request, api.get(name)).await?.data.unwrap_or_default().remove(key);
+    let value = host.objects::<Secret>().get(name).await?.data.unwrap_or_default().remove(key);
     value.and_then(|value| String::from_utf8(value.0).ok()).ok_or_else(|| {
         Problem::Other(format!("the Secret {name} has no text under {key}; give --password-file"))
     })
@@ -55,7 +39,7 @@ fn release(set: &StatefulSet) -> Option<&String> {
 }
 
 pub(super) async fn read(host: &Host, arguments: &Arguments, report: &mut Report) -> anyhow::Result<Source> {
-    let all: Vec<StatefulSet> = list(host, "").await?;
+    let all: Vec<StatefulSet> = host.objects().labelled("").await?;
     let is_meant = |set: &&StatefulSet| match &arguments.release {
         Some(wanted) => release(set) == Some(wanted) && etcd(set).is_some(),
         None => set.metadata.name == arguments.statefulset,
@@ -91,7 +75,7 @@ pub(super) async fn read(host: &Host, arguments: &Arguments, report: &mut Report
     };
 
     let labels = spec.template.metadata.and_then(|metadata| metadata.labels).unwrap_or_default();
-    for service in list::<Service>(host, "").await? {
+    for service in host.objects::<Service>().labelled("").await? {
         let own = service.spec.clone().unwrap_or_default();
         let selects = own
             .selector
@@ -226,7 +210,7 @@ async fn hazards(
     if set.labels().keys().chain(set.annotations().keys()).any(is_synced) {
         add(Verdict::Warn, "GitOps manages the StatefulSet, and would start stopped Pods again. Suspend it, or scale down in Git.".to_owned());
     }
-    if list::<NetworkPolicy>(host, "").await.is_ok_and(|policies| !policies.is_empty()) {
+    if host.objects::<NetworkPolicy>().labelled("").await.is_ok_and(|policies| !policies.is_empty()) {
         add(Verdict::Warn, "The namespace has NetworkPolicies. Old and new Pods must reach each other at the ports 2380 and 2382, and clients and the operator both at 2379.".to_owned());
     }
     if container.env_from.is_some() || source.flags.keys().any(|flag| flag == "config-file") {
@@ -239,8 +223,12 @@ async fn hazards(
 
 /// Names of the Jobs that Helm runs for an upgrade. Its Secret has the release as JSON, packed by gzip, in base64.
 async fn upgrade_hooks(host: &Host, release: &str) -> Option<Vec<String>> {
-    let secret =
-        list::<Secret>(host, &format!("owner=helm,status=deployed,name={release}")).await.ok()?.pop()?;
+    let secret = host
+        .objects::<Secret>()
+        .labelled(&format!("owner=helm,status=deployed,name={release}"))
+        .await
+        .ok()?
+        .pop()?;
     let ByteString(packed) =
         serde_json::from_value(String::from_utf8(secret.data?.remove("release")?.0).ok()?.into()).ok()?;
     let record: Value = serde_json::from_reader(std::io::BufReader::new(

@@ -1,5 +1,6 @@
-//! The connection to the Kubernetes API: options of all commands that use it, and requests with a deadline.
+//! The connection to the Kubernetes API, and the options of all commands that use it.
 
+mod host;
 mod kubeconfig;
 mod login;
 mod proxy;
@@ -8,13 +9,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use http::Uri;
-use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt as _;
-use kube::api::{Api, PostParams};
 use quorate_api::duration::parse_any_unit;
 
+pub(crate) use self::host::{Host, Objects};
 use self::kubeconfig::Selection;
-use crate::problem::{Problem, Request, classify};
 use crate::terminal::quoted;
 
 /// The name of `--as` that every command has: in `ctl`, `--as` names an EtcdUser.
@@ -44,18 +42,6 @@ pub(crate) struct Options {
     /// How long to wait for an answer of the Kubernetes API, such as 30s.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = positive)]
     timeout: Duration,
-}
-
-/// The Kubernetes cluster that the user has chosen.
-#[derive(Clone)]
-pub(crate) struct Host {
-    pub(crate) client: kube::Client,
-    /// Namespace of objects that are given by name only.
-    pub(crate) namespace: String,
-    /// Address of the API server, for messages.
-    pub(crate) address: String,
-    /// Deadline of each request.
-    pub(crate) timeout: Duration,
 }
 
 impl Options {
@@ -98,41 +84,6 @@ impl Options {
 fn shown(url: &Uri) -> String {
     let address = url.authority().and_then(|all| all.as_str().rsplit('@').next()).unwrap_or_default();
     format!("{}://{address}{}", url.scheme_str().unwrap_or_default(), url.path().trim_end_matches('/'))
-}
-
-impl Host {
-    /// Sends a request with the deadline, and turns a failure into a [`Problem`].
-    pub(crate) async fn call<T>(
-        &self,
-        request: Request<'_>,
-        sent: impl Future<Output = kube::Result<T>>,
-    ) -> Result<T, Problem> {
-        match tokio::time::timeout(self.timeout, sent).await {
-            Ok(answer) => answer.map_err(|error| classify(error, &request, &self.address)),
-            Err(_) => Err(self.late()),
-        }
-    }
-
-    /// Creates a Pod and returns its name.
-    pub(crate) async fn create_pod(&self, pod: &Pod) -> Result<String, Problem> {
-        let pods: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
-        let created = tokio::time::timeout(self.timeout, pods.create(&PostParams::default(), pod)).await;
-        let request =
-            Request { verb: "create", resource: "pods", name: None, namespace: Some(&self.namespace) };
-        match created.map_err(|_| self.late())? {
-            Ok(pod) => Ok(pod.name_any()),
-            // Quotas and policies answer with the same code as a missing right, so their words are needed.
-            Err(kube::Error::Api(refusal)) if refusal.is_forbidden() => {
-                Err(Problem::Forbidden(refusal.message))
-            }
-            Err(error) => Err(classify(error, &request, &self.address)),
-        }
-    }
-
-    /// The error after the deadline.
-    pub(crate) fn late(&self) -> Problem {
-        Problem::Timeout { address: self.address.clone(), seconds: self.timeout.as_secs_f64() }
-    }
 }
 
 /// Parses the value of a flag.

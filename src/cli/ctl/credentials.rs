@@ -9,7 +9,6 @@ use std::path::Path;
 use anyhow::Context as _;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::Api;
 use quorate_api::EtcdUser;
 use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::address::{Address, ClientIdentity};
@@ -18,7 +17,7 @@ use tempfile::TempDir;
 
 use super::forward::ADDRESS;
 use crate::connect::Host;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 
 /// Keys of the Secret, and etcdctl's variables for the files.
 const FILES: [(&str, &str); 3] =
@@ -39,10 +38,7 @@ pub(crate) async fn identity_of(host: &Host, cluster: &str, name: &str) -> anyho
 }
 
 async fn fetch(host: &Host, cluster: &str, name: &str) -> anyhow::Result<Secret> {
-    let secrets: Api<Secret> = Api::namespaced(host.client.clone(), &host.namespace);
-    let request =
-        Request { verb: "get", resource: "secrets", name: Some(name), namespace: Some(&host.namespace) };
-    let Some(secret) = host.call(request, secrets.get_opt(name)).await? else {
+    let Some(secret) = host.objects().find(name).await? else {
         return Err(Problem::Other(format!(
             "the Secret {name} with the client certificate does not exist in namespace {} (yet); see \
                  `kubectl quorate status {cluster} -n {0}`",
@@ -80,18 +76,14 @@ impl CertificateFiles {
             ))
             .into());
         }
-        let request =
-            |resource, name| Request { verb: "get", resource, name: Some(name), namespace: Some(namespace) };
         let see = format!("see `kubectl quorate users {cluster} -n {}`", host.namespace);
-        let users: Api<EtcdUser> = Api::namespaced(host.client.clone(), namespace);
-        let found = host.call(request("etcdusers.quorate.dev", name), users.get_opt(name)).await?;
+        let found = host.objects_in::<EtcdUser>(Some(namespace)).find(name).await?;
         let found = found.filter(|found| found.cluster() == (host.namespace.clone(), cluster.to_owned()));
         let found = found.ok_or_else(|| {
             Problem::Other(format!("{cluster} has no EtcdUser {name} in namespace {namespace}; {see}"))
         })?;
-        let (secret_name, secrets) =
-            (found.secret_name(), Api::<Secret>::namespaced(host.client.clone(), namespace));
-        let secret = host.call(request("secrets", &secret_name), secrets.get_opt(&secret_name)).await?;
+        let secret_name = found.secret_name();
+        let secret = host.objects_in::<Secret>(Some(namespace)).find(&secret_name).await?;
         let secret = secret.filter(|secret| field(secret, &secret_name, "tls.crt").is_ok());
         let secret = secret.ok_or_else(|| {
             Problem::Other(format!("the Secret {secret_name} in {namespace} is missing or has no certificate, which it never has with tls.mode Secrets; {see}"))

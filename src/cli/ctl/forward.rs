@@ -5,13 +5,13 @@ use std::sync::{Arc, Once};
 
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{Api, Portforwarder};
+use kube::api::Portforwarder;
 use quorate_etcd::flags::CLIENT_PORT;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::connect::Host;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::terminal;
 
 /// Address of the forwarded port.
@@ -46,14 +46,8 @@ impl Forward {
 }
 
 async fn dial(host: &Host, pod: &str) -> Result<Portforwarder, Problem> {
-    let pods: Api<Pod> = Api::namespaced(host.client.clone(), &host.namespace);
-    let request = Request {
-        verb: "create",
-        resource: "pods/portforward",
-        name: Some(pod),
-        namespace: Some(&host.namespace),
-    };
-    host.call(request, pods.portforward(pod, &[CLIENT_PORT])).await
+    let pods = host.objects::<Pod>().subresource("portforward");
+    pods.send("create", Some(pod), pods.api.portforward(pod, &[CLIENT_PORT])).await
 }
 
 /// Forwards every connection separately. The first one uses the connection that is already open.

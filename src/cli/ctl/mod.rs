@@ -19,7 +19,6 @@ use forward::ADDRESS;
 pub(crate) use forward::Forward;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use kube::api::{Api, ListParams};
 use quorate_api::EtcdCluster;
 use quorate_api::cluster::{MemberStatus, TlsMode};
 use quorate_plan::names;
@@ -30,7 +29,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::connect::Host;
 use crate::exit::Exit;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::{clusters, connect, terminal};
 
 /// Arguments of `ctl`.
@@ -210,12 +209,10 @@ fn not_started(etcdctl: &Path, error: std::io::Error) -> anyhow::Error {
 /// when users need etcdctl.
 async fn any_member(host: &Host, cluster: &str) -> anyhow::Result<String> {
     let selector = format!("quorate.dev/cluster={cluster},quorate.dev/role=voter");
-    let pods: Api<Pod> = Api::namespaced(host.client.clone(), &host.namespace);
-    let request = Request { verb: "list", resource: "pods", name: None, namespace: Some(&host.namespace) };
-    let found = host.call(request, pods.list(&ListParams::default().labels(&selector))).await?;
-    let best = found.items.iter().filter_map(|pod| Some((use_of(pod)?, pod.name_any()))).min();
+    let found = host.objects::<Pod>().labelled(&selector).await?;
+    let best = found.iter().filter_map(|pod| Some((use_of(pod)?, pod.name_any()))).min();
     let (use_, name) = best.ok_or_else(|| {
-        let seen: Vec<String> = found.items.iter().map(ResourceExt::name_any).collect();
+        let seen: Vec<String> = found.iter().map(ResourceExt::name_any).collect();
         let seen =
             if seen.is_empty() { "it has none yet".to_owned() } else { format!("seen: {}", seen.join(", ")) };
         Problem::Other(format!(

@@ -11,7 +11,7 @@ use jiff::tz::TimeZone;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
-use kube::api::{Api, ApiResource, DynamicObject, ListParams, LogParams};
+use kube::api::{ApiResource, DynamicObject, ListParams, LogParams};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdMemberReplacement, EtcdRestore};
 use quorate_diagnosis::redact;
 use quorate_plan::names;
@@ -21,7 +21,7 @@ use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
 use crate::connect::Host;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 
 /// Most lines and bytes of a log, and most objects of a kind.
 const LINES: i64 = 5000;
@@ -85,17 +85,12 @@ impl Bundle {
         // The events come last, and are those of the objects before them.
         let (mut uids, mut schedules): (Vec<Value>, _) = (Vec::new(), Vec::new());
         for kind in kinds {
-            let api: Api<DynamicObject> = Api::namespaced_with(host.client.clone(), &host.namespace, &kind);
             let (is_own, mut all) = (kind.group == quorate_api::GROUP, ListParams::default().limit(OBJECTS));
             all.label_selector =
                 (!is_own && kind.kind != "Event").then(|| format!("{}={name}", names::CLUSTER));
-            let request = Request {
-                verb: "list",
-                resource: &kind.plural,
-                name: None,
-                namespace: Some(&host.namespace),
+            let Some(list) = self.found(host.untyped(&kind, Some(&host.namespace)).list(&all).await) else {
+                continue;
             };
-            let Some(list) = self.found(host.call(request, api.list(&all)).await) else { continue };
             let belongs = |object: &DynamicObject| match kind.kind.as_str() {
                 "EtcdCluster" => object.name_any() == name,
                 "Event" => object.data.pointer("/involvedObject/uid").is_some_and(|uid| uids.contains(uid)),
@@ -104,7 +99,7 @@ impl Bundle {
                         || object.data.pointer("/spec/clusterRef/name").is_some_and(|cluster| cluster == name)
                 }
             };
-            let objects: Vec<DynamicObject> = list.items.into_iter().filter(belongs).collect();
+            let objects: Vec<DynamicObject> = list.into_iter().filter(belongs).collect();
             uids.extend(objects.iter().filter_map(|object| object.uid().map(Value::from)));
             if kind.kind == "EtcdBackupSchedule" {
                 schedules.extend(objects.iter().filter_map(DynamicObject::uid));
@@ -153,15 +148,10 @@ impl Bundle {
         keep: impl Fn(&str) -> Option<String>,
     ) -> anyhow::Result<()> {
         let (name, namespace) = (pod.name_any(), pod.namespace().unwrap_or_default());
-        let (api, parameters) = (
-            Api::<Pod>::namespaced(host.client.clone(), &namespace),
-            LogParams { tail_lines: Some(LINES), limit_bytes: Some(BYTES), ..parameters },
-        );
-        let request =
-            Request { verb: "get", resource: "pods/log", name: Some(&name), namespace: Some(&namespace) };
-        let Some(log) = self.found(host.call(request, api.logs(&name, &parameters)).await) else {
-            return Ok(());
-        };
+        let parameters = LogParams { tail_lines: Some(LINES), limit_bytes: Some(BYTES), ..parameters };
+        let pods = host.objects_in::<Pod>(Some(&namespace)).subresource("log");
+        let log = pods.send("get", Some(&name), pods.api.logs(&name, &parameters)).await;
+        let Some(log) = self.found(log) else { return Ok(()) };
         let lines: String = log.lines().filter_map(keep).map(|line| line + "\n").collect();
         self.add(&format!("logs/{name}{}.log", if parameters.previous { "-previous" } else { "" }), &lines)
     }
@@ -184,9 +174,5 @@ impl Bundle {
 }
 
 pub(super) async fn pods(host: &Host, namespace: Option<&str>, labels: &str) -> Result<Vec<Pod>, Problem> {
-    let client = host.client.clone();
-    let api: Api<Pod> =
-        namespace.map_or_else(|| Api::all(client.clone()), |name| Api::namespaced(client.clone(), name));
-    let request = Request { verb: "list", resource: "pods", name: None, namespace };
-    Ok(host.call(request, api.list(&ListParams::default().labels(labels).limit(PODS))).await?.items)
+    host.objects_in(namespace).list(&ListParams::default().labels(labels).limit(PODS)).await
 }

@@ -1,6 +1,6 @@
 //! The line about a cluster's backups.
 
-use kube::api::{Api, ApiResource, DynamicObject, ListParams};
+use kube::api::ApiResource;
 use kube::{Resource, ResourceExt as _};
 use quorate_api::backup::BackupStatus;
 use quorate_api::condition::{PAUSED, STALLED, is_true};
@@ -8,7 +8,7 @@ use quorate_api::{EtcdBackup, EtcdBackupSchedule};
 use serde::de::DeserializeOwned;
 
 use crate::connect::Host;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::style::{Ink, Style, grouped, printable};
 
 /// The schedules of a cluster.
@@ -28,12 +28,8 @@ pub(crate) async fn single_backups(host: &Host, cluster: &str) -> Result<Vec<Etc
 }
 
 async fn list<K: Resource<DynamicType = ()> + DeserializeOwned>(host: &Host) -> Result<Vec<K>, Problem> {
-    let resource = ApiResource::erase::<K>(&());
-    let api: Api<DynamicObject> = Api::namespaced_with(host.client.clone(), &host.namespace, &resource);
-    let request =
-        Request { verb: "list", resource: &resource.plural, name: None, namespace: Some(&host.namespace) };
-    let found = host.call(request, api.list(&ListParams::default())).await?;
-    Ok(found.items.into_iter().filter_map(|found| found.try_parse().ok()).collect())
+    let found = host.untyped(&ApiResource::erase::<K>(&()), Some(&host.namespace)).labelled("").await?;
+    Ok(found.into_iter().filter_map(|found| found.try_parse().ok()).collect())
 }
 
 /// What the schedules and EtcdBackups of a cluster say.

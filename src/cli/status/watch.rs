@@ -14,7 +14,7 @@ use quorate_api::EtcdCluster;
 use super::render::{self, Related};
 use super::show::{Arguments, Output, json_text, name_text, plain, yaml_text};
 use super::summary::worst;
-use crate::clusters::{RESOURCE, api, missing, understand};
+use crate::clusters::{RESOURCE, missing, objects, understand};
 use crate::connect::Host;
 use crate::exit::Exit;
 use crate::problem::{Problem, Request, classify};
@@ -42,7 +42,7 @@ pub(super) async fn execute(host: &Host, arguments: &Arguments) -> anyhow::Resul
     if let Some(name) = &arguments.name {
         config = config.fields(&format!("metadata.name={name}"));
     }
-    let events = watcher(api(host, arguments.scope(host)), config).default_backoff();
+    let events = watcher(objects(host, arguments.scope(host)).api, config).default_backoff();
     let scene = follow(host, arguments, pin!(events)).await?;
     Ok(worst(&scene.clusters()?))
 }
