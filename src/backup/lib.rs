@@ -11,7 +11,7 @@ pub mod encryption;
 pub mod fetched;
 pub mod follow;
 pub mod inspect;
-
+pub mod jobs;
 pub mod manifest;
 pub mod metadata;
 pub mod rebuild;

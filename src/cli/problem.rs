@@ -1,6 +1,7 @@
 //! Errors between the user and the Kubernetes API, with messages that say what to do.
 
 use kube::client::AuthError;
+use quorate_backup::jobs::error::JobError;
 
 use crate::exit::Exit;
 
@@ -147,7 +148,7 @@ fn forbidden(request: &Request<'_>) -> Problem {
     ))
 }
 
-fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
+pub(crate) fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
     let mut deepest = error;
     while let Some(source) = deepest.source() {
         deepest = source;
@@ -157,6 +158,9 @@ fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
 
 /// The exit code for an error.
 pub(crate) fn exit(error: &anyhow::Error) -> Exit {
+    if matches!(error.downcast_ref(), Some(JobError::Late(_))) {
+        return Exit::Timeout;
+    }
     match error.chain().find_map(|cause| cause.downcast_ref::<Problem>()) {
         Some(Problem::Usage(_)) => Exit::Usage,
         Some(Problem::Forbidden(_)) => Exit::Forbidden,

@@ -64,8 +64,6 @@ pub(crate) struct Target {
 /// Members that can be asked. Forwarded ports are closed when this is dropped.
 pub(crate) struct Members {
     reached: Reached,
-    /// The difference between them that the operator has recorded.
-    pub(crate) dispute: Option<Dispute>,
     _forwards: Vec<Forward>,
 }
 
@@ -117,6 +115,7 @@ pub(crate) async fn forward(connection: &connect::Options, name: &str) -> anyhow
             Err(error) => refused = Some(error),
         }
     }
+    let dispute = cluster.status.as_ref().and_then(|status| status.dispute.as_ref());
     match refused {
         Some(_) if addresses.is_empty() && cluster.spec.state == ClusterState::Hibernated => {
             Err(hibernated(name).into())
@@ -125,9 +124,10 @@ pub(crate) async fn forward(connection: &connect::Options, name: &str) -> anyhow
         Some(_) | None => Ok(Members {
             reached: Reached {
                 discarded: discarded(&cluster),
+                differ: dispute.is_some(),
+                is_tie: dispute.is_some_and(Dispute::is_tie),
                 ..Reached::at(addresses, Dialer::new(identity.as_ref())).await
             },
-            dispute: cluster.status.and_then(|status| status.dispute),
             _forwards: forwards,
         }),
     }
@@ -158,7 +158,7 @@ impl Endpoints {
                 }
             }
         }
-        Ok(Members { reached: Reached::at(addresses, dialer).await, dispute: None, _forwards: Vec::new() })
+        Ok(Members { reached: Reached::at(addresses, dialer).await, _forwards: Vec::new() })
     }
 
     /// Reads the URLs and the certificates.
@@ -239,7 +239,7 @@ pub(crate) fn login(user: &str, password: &str) -> Login {
 }
 
 /// Addresses of client URLs.
-pub(crate) fn addresses(endpoints: &[String]) -> Result<BTreeMap<String, Address>, Problem> {
+fn addresses(endpoints: &[String]) -> Result<BTreeMap<String, Address>, Problem> {
     let address = |url: &String| {
         let wrong =
             || Problem::Usage(format!("{url} is not a client URL; use one such as https://10.0.0.1:2379"));

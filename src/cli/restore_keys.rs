@@ -12,6 +12,7 @@ use quorate_etcd::key::{Key, escaped};
 
 use crate::backup::location::StoreOptions;
 use crate::backup::schedule::{Schedule, ScheduleChoice};
+use crate::backup::state;
 use crate::backup::when::{ForCluster, When};
 use crate::exit::Exit;
 use crate::output::Output;
@@ -157,7 +158,7 @@ impl Sides {
         }
         let request = when.request(for_cluster);
         let request = Request { for_cluster: request.for_cluster.or_else(|| name.clone()), ..request };
-        access.open(from)?.snapshot(&request, output).await
+        state::snapshot(&access.open(from)?, &request, output).await
     }
 
     /// Begins to compare them.

@@ -148,6 +148,12 @@ impl Progress {
     }
 }
 
+/// A [`Progress`] for another crate.
+pub(crate) fn progress(what: &'static str) -> Box<dyn Fn(u64, u64)> {
+    let progress = Progress::new(what);
+    Box::new(move |done, all| progress.report(done, all))
+}
+
 fn update(line: &str) {
     let mut output = io::stderr().lock();
     let written = write!(output, "{line}").and_then(|()| output.flush());

@@ -15,6 +15,9 @@ pub struct Reached {
     pub survey: Survey,
     /// Those whose data were found wrong, and that have not left yet.
     pub discarded: BTreeSet<String>,
+    /// Whether the operator has recorded that their data differ, and that it is not decided whose are right.
+    pub differ: bool,
+    pub is_tie: bool,
 }
 
 /// It has the state of each member.
@@ -25,7 +28,7 @@ pub struct NoQuorum(String);
 impl Reached {
     pub async fn at(addresses: BTreeMap<String, Address>, dialer: Dialer) -> Self {
         let survey = survey(addresses.clone(), &dialer).await;
-        Self { addresses, dialer, survey, discarded: BTreeSet::new() }
+        Self { addresses, dialer, survey, discarded: BTreeSet::new(), differ: false, is_tie: false }
     }
 
     /// The members that read with quorum and are not discarded, followers first, since a command burdens the one that it asks.

@@ -1,37 +1,29 @@
-//! `backup fetch`: writes the snapshot of a state into a file, which appears only if it is whole and of use. Every restore, check and
-//! drill begins with it.
+//! The arguments and the report of `backup fetch`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Context as _;
 use quorate_api::quantity::format_bytes;
 use quorate_backup::catalog::Catalog;
-use quorate_backup::choose::{Choice, Refusal, Request, first_revision, highest_revision, passed_over};
+use quorate_backup::choose::{Choice, Refusal, Request, passed_over};
 use quorate_backup::fetched::{self, FetchReport, REPORT_VARIABLE};
-use quorate_backup::inspect::{InvalidSnapshot, Snapshot, inspect, inspect_member_file};
+use quorate_backup::inspect::Snapshot;
+use quorate_backup::jobs::error::JobError;
+use quorate_backup::jobs::fetch::{FetchJob, RestoredMember};
 use quorate_backup::manifest::Parent;
-use quorate_backup::metadata::Auth;
-use quorate_backup::rebuild::Edits;
-use quorate_backup::save::while_syncing;
-use quorate_backup::store::Store;
 use quorate_etcd::version::{InvalidVersion, Minor};
 use quorate_mirror::switchover::fenced_keys::fence_ids;
 use serde_json::json;
-use tempfile::NamedTempFile;
 
-use super::location::Location;
-use super::state::later;
+use super::location::Where;
+use super::state::{describe, describe_choice, later, refused};
 use super::time::utc;
 use super::when::{ForCluster, When};
-use super::{Where, describe};
 use crate::exit::Exit;
-use crate::problem::{Problem, sentences};
+use crate::problem::sentences;
 use crate::style::grouped;
 use crate::terminal;
-use crate::terminal::Progress;
 
-/// The first file of etcd's log.
-const LOG_BYTES: u64 = 64 << 20;
 /// A message names so many other clusters.
 const NAMED: usize = 5;
 
@@ -63,7 +55,7 @@ pub(super) struct Fetch {
 }
 
 /// What the operator says about the member that restores the file.
-#[derive(clap::Args, Debug)]
+#[derive(clap::Args, Clone, Debug)]
 struct Member {
     /// Its quota in bytes. With this flag the new file lies on its volume.
     #[arg(long, hide = true)]
@@ -112,21 +104,17 @@ pub(super) async fn execute(arguments: Fetch) -> anyhow::Result<Exit> {
 }
 
 impl Fetch {
-    /// Returns what was fetched, in words and as a report.
+    /// Returns what was fetched, as a message and as a report.
     async fn run(&self) -> anyhow::Result<(String, FetchReport)> {
         self.when.echo();
-        let from = self.from.open()?;
-        let directory = Store::folder(self.into.parent().unwrap_or(Path::new("")).to_owned());
-        let name = self.into.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        if self.member.quota.is_some() {
-            for left in Store::unfinished(&directory.list().await?) {
-                directory.delete(&left.name).await?;
-            }
-        }
-        let request = self.when.request(&self.for_cluster);
-        let (catalog, choice) = from.try_choose(&request).await?;
-        if self.member.or_empty && has_nothing(&catalog, &request, &choice) {
-            directory.write(&instructions(name), json!({"empty": true}).to_string().as_bytes()).await?;
+        let (from, request) = (&self.from.open()?, &self.when.request(&self.for_cluster));
+        let Member { quota, volume, auth_user, above, raise_to, or_empty } = self.member.clone();
+        let member = quota.map(|quota| RestoredMember { quota, volume, auth_user, above, raise_to });
+        let Self { version, drop_leases, member_file, .. } = *self;
+        let job = FetchJob { from, request, into: &self.into, version, drop_leases, member_file, member };
+        job.clean().await?;
+        let (catalog, choice) = from.try_choose(request).await?;
+        if or_empty && job.start_empty(&catalog, &choice).await? {
             let contents = match &choice {
                 Err(Refusal::OnlyOthers { wanted, others }) => format!(
                     "The store has no backup of {wanted}, so the cluster starts empty. For those of {}, set startFrom.cluster in a new EtcdCluster.",
@@ -136,128 +124,22 @@ impl Fetch {
             };
             return Ok((from.here(), FetchReport { contents, ..FetchReport::default() }));
         }
-        let choice = choice.map_err(|refusal| from.refused(&catalog, &request, refusal))?;
-        let proven_from =
-            if self.from_changes { from.prove_changes(&catalog, &choice.file).await? } else { None };
-        let proof = proven_from.map(|before| format!(", also made from {before} and the changes"));
-        let what = from.describe(&choice, &request) + &proof.unwrap_or_default();
-        let mut notes = origin(&catalog, &choice, &request);
-        let (part, snapshot) = self.write(&from, &choice, &directory, &mut notes).await?;
-        self.check_version(&snapshot, &what)?;
-        if self.member.quota.is_some() {
-            let known = highest_revision(&catalog, &request, &choice).max(self.member.above.unwrap_or(0));
-            let first = first_revision(known.max(snapshot.contents.revision), self.member.raise_to);
-            let bump = first.and_then(|first| first.checked_sub(snapshot.contents.last_record));
-            let (first, bump) = first.zip(bump).context("its revision is too high to be raised")?;
-            notes.extend(
-                self.member.raise_to.map(|_| format!("The revision is raised to {}.", grouped(first))),
-            );
-            directory.write(&instructions(name), json!({"bump": bump}).to_string().as_bytes()).await?;
-        }
-        directory.keep(part, name, true, |_, _| ()).await?;
+        let choice = choice.map_err(|refusal| refused(from, &catalog, request, refusal))?;
+        let before =
+            if self.from_changes { from.verify_changes(&catalog, &choice.file).await? } else { None };
+        let also = before.map(|before| format!(", also made from {before} and the changes"));
+        let what = describe_choice(from, &choice, request) + &also.unwrap_or_default();
+        let written = job.write(&catalog, &choice, &what).await.map_err(with_remedy)?;
+        let (snapshot, mut notes) = (written.snapshot(), origin(&catalog, &choice, request));
+        let unchecked = "It has no checksum, and may lack its member's last writes.";
+        notes.extend((!written.has_checksum).then(|| unchecked.to_owned()));
+        notes.extend(self.differences(&written.base, snapshot));
+        let raised = written.first_revision.filter(|_| raise_to.is_some());
+        notes.extend(raised.map(|first| format!("The revision is raised to {}.", grouped(first))));
         let revision = snapshot.contents.revision;
         let parent = choice.cluster_id.map(|cluster_id| Parent { cluster_id, revision });
-        let (file, contents) = (Some(choice.file), describe(&snapshot));
+        let (file, contents) = (Some(choice.file), describe(snapshot));
         Ok((what, FetchReport { file, revision: choice.revision, contents, parent, notes }))
-    }
-
-    /// Writes the snapshot under a temporary name: as a copy, unless it must differ from the one in the store.
-    async fn write(
-        &self,
-        from: &Location,
-        choice: &Choice,
-        directory: &Store,
-        notes: &mut Vec<String>,
-    ) -> anyhow::Result<(NamedTempFile, Snapshot)> {
-        let unwritten = || format!("could not write {}", self.into.display());
-        let (mut part, edits) = (directory.begin()?, self.edits());
-        let (base, has_checksum) = if choice.pieces.is_empty() {
-            let (synced, progress) = (part.as_file().try_clone()?, Progress::new("read"));
-            let copy = async {
-                from.store
-                    .copy(&choice.file, part.as_file_mut(), |done, all| progress.report(done, all))
-                    .await?;
-                self.inspect(part.path(), from, choice)
-            };
-            while_syncing(synced, copy).await.with_context(unwritten)??
-        } else {
-            self.inspect(&from.fetch(&choice.file).await?.path, from, choice)?
-        };
-        if let Some(revision) =
-            choice.revision.filter(|revision| choice.pieces.is_empty() && *revision != base.contents.revision)
-        {
-            anyhow::bail!(
-                "{} has revision {}, but its manifest says {revision}",
-                choice.file,
-                base.contents.revision
-            );
-        }
-        // Its history and free pages may be what fills it.
-        let is_large = self.member.quota.is_some_and(|quota| base.bytes > quota / 5 * 4);
-        if choice.pieces.is_empty() && has_checksum && !is_large && !edits.change(&base) {
-            self.check_size(base.bytes, base.bytes)?;
-            notes.extend(self.differences(&base, &base));
-            return Ok((part, base));
-        }
-        let (mut part, revision) = (directory.begin()?, choice.revision.unwrap_or(base.contents.revision));
-        let synced = part.as_file().try_clone()?;
-        let rebuilt = from.rebuild(&base, (&choice.pieces, revision), &edits, revision, part.as_file_mut());
-        while_syncing(synced, rebuilt).await.with_context(unwritten)??;
-        let snapshot = inspect(part.path()).context("the rebuilt snapshot cannot be used")?;
-        self.check_size(base.bytes, snapshot.bytes)?;
-        notes.extend(
-            (!has_checksum).then(|| "It has no checksum, and may lack its member's last writes.".to_owned()),
-        );
-        notes.extend(self.differences(&base, &snapshot));
-        Ok((part, snapshot))
-    }
-
-    /// Opens a snapshot, and says whether it has a checksum.
-    fn inspect(&self, path: &Path, from: &Location, choice: &Choice) -> anyhow::Result<(Snapshot, bool)> {
-        let found = match inspect(path) {
-            Err(InvalidSnapshot::MemberFile) if self.member_file => {
-                inspect_member_file(path).map(|found| (found, false))
-            }
-            found => found.map(|found| (found, true)),
-        };
-        found.with_context(|| format!("{} cannot be used", from.store.place(&choice.file)))
-    }
-
-    fn edits(&self) -> Edits {
-        let Member { quota, auth_user, .. } = &self.member;
-        let auth = quota.map(|_| auth_user.clone().map_or(Auth::Off, |user| Auth::On { user }));
-        Edits { drop_leases: self.drop_leases, drop_alarms: quota.is_some(), auth }
-    }
-
-    fn check_version(&self, snapshot: &Snapshot, what: &str) -> Result<(), Problem> {
-        let Some((wanted, has)) = self.version.zip(snapshot.contents.minor) else { return Ok(()) };
-        // A minor version that is not known yet is newer than all known ones.
-        if Minor::named(&format!("3.{has}")).is_none_or(|has| has > wanted) {
-            return Err(Problem::Other(format!("{what} needs etcd 3.{has} or newer")));
-        }
-        Ok(())
-    }
-
-    /// The member's volume holds the result together with the snapshot from the store, and then with the copy of `etcdutl`.
-    fn check_size(&self, base: u64, result: u64) -> Result<(), Problem> {
-        let mebibytes = |bytes: u64| format!("{}Mi", bytes.div_ceil(1 << 20));
-        if let Some(quota) = self.member.quota.filter(|quota| result > quota - quota / 50) {
-            return Err(Problem::Other(format!(
-                "its data take {}, so with a quota of {} etcd would refuse writes: raise spec.quotaBackend to at least {}",
-                format_bytes(result),
-                format_bytes(quota),
-                mebibytes(result + result / 4),
-            )));
-        }
-        let needed = result + base.max(result) + LOG_BYTES;
-        if let Some(volume) = self.member.volume.filter(|volume| needed > *volume) {
-            return Err(Problem::Other(format!(
-                "it does not fit a volume of {} while it is restored: raise spec.storage.size to at least {}",
-                format_bytes(volume),
-                mebibytes(needed + needed / 10),
-            )));
-        }
-        Ok(())
     }
 
     /// What the state has besides plain keys, and what is changed of that.
@@ -306,17 +188,20 @@ impl Fetch {
     }
 }
 
-/// Name of the file that tells the guard how to restore the snapshot (`src/guard/restore.rs`).
-fn instructions(snapshot: &str) -> String {
-    format!("{snapshot}.json")
-}
-
-/// Whether the store was read, and has no file that could be of the cluster.
-fn has_nothing(catalog: &Catalog, request: &Request, choice: &Result<Choice, Refusal>) -> bool {
-    let is_own = catalog.timelines.iter().any(|timeline| Some(&timeline.cluster) == request.cluster.as_ref());
-    !is_own
-        && catalog.foreign.is_empty()
-        && matches!(choice, Err(Refusal::Empty | Refusal::OnlyOthers { .. }))
+/// Adds the sizes, and the field to raise.
+fn with_remedy(error: JobError) -> anyhow::Error {
+    let mebibytes = |bytes: u64| format!("{}Mi", bytes.div_ceil(1 << 20));
+    if let JobError::OverQuota { bytes, quota } = error {
+        let (size, quota, least) = (format_bytes(bytes), format_bytes(quota), mebibytes(bytes + bytes / 4));
+        return anyhow::anyhow!(
+            "its data take {size}, so with a quota of {quota} etcd would refuse writes: raise spec.quotaBackend to at least {least}"
+        );
+    }
+    let JobError::OverVolume { needed, volume } = error else { return error.into() };
+    let (volume, least) = (format_bytes(volume), mebibytes(needed + needed / 10));
+    anyhow::anyhow!(
+        "it does not fit a volume of {volume} while it is restored: raise spec.storage.size to at least {least}"
+    )
 }
 
 /// Where a state comes from.

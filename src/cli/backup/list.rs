@@ -3,113 +3,95 @@
 use jiff::Timestamp;
 use quorate_api::quantity::format_bytes;
 use quorate_backup::catalog::Catalog;
-use quorate_backup::encryption::OpenError;
-use quorate_backup::rebuild::RebuildError;
+use quorate_backup::jobs::location::Location;
 use quorate_backup::recovery_chain::Window;
-use quorate_backup::store::{Kept, StoreError};
+use quorate_backup::store::Kept;
 use quorate_backup::timeline::{Backup, Timeline};
 use serde_json::{Value, json};
 
-use super::location::Location;
+use super::state::{UNDER_ALARM, describe, nothing};
 use super::time::utc;
-use super::{UNDER_ALARM, describe, timeline};
+use super::timeline;
 use crate::exit::Exit;
 use crate::output::Output;
+use crate::problem::innermost;
 use crate::style::{Cell, Ink, Style, grouped, printable, table};
 use crate::terminal;
 use crate::terminal::Color;
 
 const IN_A_TIE: &str = "was made while the members' data differed, and is restored only by its name";
 
-impl Location {
-    /// The whole store, if it has a snapshot.
-    async fn catalog(&self) -> anyhow::Result<Catalog> {
-        let catalog = Catalog::read(&self.store, |_| true).await?.complete()?;
-        let is_empty =
-            catalog.foreign.is_empty() && catalog.timelines.iter().all(|one| one.backups.is_empty());
-        if is_empty { Err(self.nothing()) } else { Ok(catalog) }
-    }
-
-    /// Shows what is kept, the newest first.
-    pub(super) async fn list(&self, output: Output) -> anyhow::Result<Exit> {
-        let catalog = self.catalog().await?;
-        if output.is_json() {
-            return output.json(&listing(&catalog)).map(|()| Exit::Done);
-        }
-        let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups);
-        let mut rows: Vec<_> =
-            backups.clone().map(row).chain(catalog.foreign.iter().map(foreign_row)).collect();
-        rows.sort_by_key(|(made, _)| std::cmp::Reverse(*made));
-        let head = ["TIME (UTC)", "REVISION", "KEYS", "SIZE", "VERIFIED", "ENCRYPTED", "FILE"];
-        let head: Vec<Cell> = head.map(|name| (name.to_owned(), Ink::Heading)).into();
-        let rows: Vec<Vec<Cell>> = [head].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
-        let style = Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() };
-        terminal::print(&table(&rows, &style))?;
-        let alarms = backups.clone().filter(|backup| corrupt_alarm(backup) == Some(true));
-        let ties = backups.filter(|backup| backup.is_from_tie()).map(|backup| (backup, IN_A_TIE));
-        for (backup, doubt) in alarms.map(|backup| (backup, UNDER_ALARM)).chain(ties) {
-            let warning = format!("{} {doubt}.", printable(&backup.file));
-            terminal::print(&format!("{}\n", style.paint(&warning, Ink::Warning)))?;
-        }
-        for one in catalog.timelines.iter().filter(|one| one.is_followed() && !one.backups.is_empty()) {
-            terminal::print(&timeline::describe(one, &style))?;
-        }
-        Ok(Exit::Done)
-    }
-
-    /// Checks the named snapshot, or all snapshots and the changes between them.
-    pub(super) async fn check(&self) -> anyhow::Result<Exit> {
-        if let Some(name) = &self.name {
-            let snapshot = self.open(name).await?;
-            terminal::print(&format!("{}: whole. {}\n", self.store.place(name), describe(&snapshot)))?;
-            return Ok(Exit::Done);
-        }
-        let (catalog, mut results) = (self.catalog().await?, Vec::new());
-        let backups =
-            catalog.timelines.iter().flat_map(|timeline| &timeline.backups).map(|backup| &backup.file);
-        for name in catalog.foreign.iter().map(|file| &file.name).chain(backups).rev() {
-            let found = self.open(name).await;
-            results.push(found.is_ok());
-            let found = match found {
-                Ok(snapshot) => format!("whole. {}", describe(&snapshot)),
-                Err(error) if is_unread(&error) => format!("not checked: {}.", error.root_cause()),
-                Err(error) => format!("DAMAGED: {}.", error.root_cause()),
-            };
-            terminal::print(&format!("{}: {found}\n", self.store.place(name)))?;
-        }
-        for stretch in catalog.timelines.iter().flat_map(Timeline::stretches) {
-            for ((from, before), (to, after)) in stretch.pairs() {
-                let found = self.leads_to(&before.file, &stretch.between(from, to), &after.file).await;
-                results.push(matches!(found, Ok(true)));
-                let wrong = "DAMAGED: the changes do not lead from one to the other";
-                let found = match found {
-                    Ok(true) => "the changes between them are whole".to_owned(),
-                    Ok(false) => wrong.to_owned(),
-                    Err(error) if is_unread(&error) => format!("not checked: {}", error.root_cause()),
-                    Err(error) => format!("{wrong}: {}", error.root_cause()),
-                };
-                terminal::print(&format!(
-                    "{} to {}: {found}.\n",
-                    self.store.place(&before.file),
-                    after.file
-                ))?;
-            }
-        }
-        Ok(match (results.contains(&true), results.contains(&false)) {
-            (false, _) => Exit::Unavailable,
-            (true, false) => Exit::Done,
-            (true, true) => Exit::Degraded,
-        })
-    }
+/// The whole store, if it has a snapshot.
+async fn catalog(place: &Location) -> anyhow::Result<Catalog> {
+    let catalog = Catalog::read(&place.store, |_| true).await?.complete()?;
+    let is_empty = catalog.foreign.is_empty() && catalog.timelines.iter().all(|one| one.backups.is_empty());
+    if is_empty { Err(nothing(place)) } else { Ok(catalog) }
 }
 
-/// Of a file that the store does not give, or for which the key is missing, nothing is known.
-fn is_unread(error: &anyhow::Error) -> bool {
-    let of_store = match error.downcast_ref() {
-        Some(RebuildError::Store(error)) => Some(error),
-        _ => error.downcast_ref(),
-    };
-    of_store.is_some_and(|error| !matches!(error, StoreError::Sealed { source: OpenError::Damaged, .. }))
+/// Shows what is kept, the newest first.
+pub(super) async fn list(place: &Location, output: Output) -> anyhow::Result<Exit> {
+    let catalog = catalog(place).await?;
+    if output.is_json() {
+        return output.json(&listing(&catalog)).map(|()| Exit::Done);
+    }
+    let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups);
+    let mut rows: Vec<_> = backups.clone().map(row).chain(catalog.foreign.iter().map(foreign_row)).collect();
+    rows.sort_by_key(|(made, _)| std::cmp::Reverse(*made));
+    let head = ["TIME (UTC)", "REVISION", "KEYS", "SIZE", "VERIFIED", "ENCRYPTED", "FILE"];
+    let head: Vec<Cell> = head.map(|name| (name.to_owned(), Ink::Heading)).into();
+    let rows: Vec<Vec<Cell>> = [head].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
+    let style = Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() };
+    terminal::print(&table(&rows, &style))?;
+    let alarms = backups.clone().filter(|backup| corrupt_alarm(backup) == Some(true));
+    let ties = backups.filter(|backup| backup.is_from_tie()).map(|backup| (backup, IN_A_TIE));
+    for (backup, doubt) in alarms.map(|backup| (backup, UNDER_ALARM)).chain(ties) {
+        let warning = format!("{} {doubt}.", printable(&backup.file));
+        terminal::print(&format!("{}\n", style.paint(&warning, Ink::Warning)))?;
+    }
+    for one in catalog.timelines.iter().filter(|one| one.is_followed() && !one.backups.is_empty()) {
+        terminal::print(&timeline::describe(one, &style))?;
+    }
+    Ok(Exit::Done)
+}
+
+/// Checks the named snapshot, or all snapshots and the changes between them.
+pub(super) async fn check(place: &Location) -> anyhow::Result<Exit> {
+    if let Some(name) = &place.name {
+        let snapshot = place.open(name).await?;
+        terminal::print(&format!("{}: whole. {}\n", place.store.place(name), describe(&snapshot)))?;
+        return Ok(Exit::Done);
+    }
+    let (catalog, mut results) = (catalog(place).await?, Vec::new());
+    let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups).map(|backup| &backup.file);
+    for name in catalog.foreign.iter().map(|file| &file.name).chain(backups).rev() {
+        let found = place.open(name).await;
+        results.push(found.is_ok());
+        let found = match found {
+            Ok(snapshot) => format!("whole. {}", describe(&snapshot)),
+            Err(error) if error.is_unread() => format!("not checked: {}.", innermost(&error)),
+            Err(error) => format!("DAMAGED: {}.", innermost(&error)),
+        };
+        terminal::print(&format!("{}: {found}\n", place.store.place(name)))?;
+    }
+    for stretch in catalog.timelines.iter().flat_map(Timeline::stretches) {
+        for ((from, before), (to, after)) in stretch.pairs() {
+            let found = place.leads_to(&before.file, &stretch.between(from, to), &after.file).await;
+            results.push(matches!(found, Ok(true)));
+            let wrong = "DAMAGED: the changes do not lead from one to the other";
+            let found = match found {
+                Ok(true) => "the changes between them are whole".to_owned(),
+                Ok(false) => wrong.to_owned(),
+                Err(error) if error.is_unread() => format!("not checked: {}", innermost(&error)),
+                Err(error) => format!("{wrong}: {}", innermost(&error)),
+            };
+            terminal::print(&format!("{} to {}: {found}.\n", place.store.place(&before.file), after.file))?;
+        }
+    }
+    Ok(match (results.contains(&true), results.contains(&false)) {
+        (false, _) => Exit::Unavailable,
+        (true, false) => Exit::Done,
+        (true, true) => Exit::Degraded,
+    })
 }
 
 /// The same as the table and the bars, for scripts.

@@ -4,11 +4,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use quorate_backup::catalog::looks_like_snapshot;
+use quorate_backup::jobs::location::Location;
 use quorate_backup::store::{Store, StoreSettings, WORKLOAD_IDENTITY};
 use quorate_mirror::client::credential_files::text;
 
 use crate::problem::Problem;
-use crate::reach::credential_file;
+use crate::reach::{Target, credential_file};
+use crate::terminal::progress;
 
 /// With these the names of environment variables for buckets and for encryption begin.
 const KNOWN: [&str; 4] = ["AWS_", "AZURE_", "GOOGLE_", "AGE_"];
@@ -24,12 +26,6 @@ pub(crate) struct StoreOptions {
     /// For gs:// without a key, ask Google's metadata service for the identity of this Pod or machine.
     #[arg(long, env = "QUORATE_WORKLOAD_IDENTITY")]
     workload_identity: bool,
-}
-
-/// A directory or bucket, and the name of a file in it if one was given.
-pub(crate) struct Location {
-    pub(crate) store: Store,
-    pub(crate) name: Option<String>,
 }
 
 impl StoreOptions {
@@ -51,7 +47,7 @@ impl StoreOptions {
             let directory = place.parent().unwrap_or(Path::new("")).to_string_lossy();
             (Store::open(&directory, &settings)?, Some(name.to_owned()))
         };
-        Ok(Location { store, name })
+        Ok(Location { store, name, progress })
     }
 
     /// The settings as they are now. The kubelet replaces the files of a Secret that was edited.
@@ -82,13 +78,32 @@ impl StoreOptions {
     }
 }
 
-impl Location {
-    /// The place without a slash at the end.
-    pub(crate) fn here(&self) -> String {
-        self.store.place("").trim_end_matches('/').to_owned()
-    }
+#[derive(clap::Args, Debug)]
+pub(super) struct Where {
+    /// The file or directory, or a URL such as s3://BUCKET/PREFIX.
+    #[arg(value_name = "FILE")]
+    place: PathBuf,
+    #[command(flatten)]
+    access: StoreOptions,
+}
 
-    pub(super) fn nothing(&self) -> anyhow::Error {
-        Problem::Other(format!("{} has no snapshots", self.here())).into()
+impl Where {
+    pub(super) fn open(&self) -> anyhow::Result<Location> {
+        self.access.open(&self.place)
     }
+}
+
+/// The name of an EtcdCluster, if one is given, and the place.
+pub(super) fn named(mut what: Vec<PathBuf>, target: &Target) -> anyhow::Result<(Option<String>, PathBuf)> {
+    let path = what.pop().unwrap_or_default();
+    let name = what.pop().and_then(|name| name.into_os_string().into_string().ok());
+    if let Some(more) = what.pop() {
+        let what = format!("{} is one argument too many: NAME and FILE are enough", more.display());
+        return Err(Problem::Usage(what).into());
+    }
+    if name.is_none() && !target.is_foreign() {
+        let what = "give the NAME of an EtcdCluster and a FILE, or a FILE and --endpoints";
+        return Err(Problem::Usage(what.to_owned()).into());
+    }
+    Ok((name, path))
 }

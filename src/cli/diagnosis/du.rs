@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_backup::choose::{Request, timelines};
+use quorate_backup::jobs::location::Location;
 use quorate_diagnosis::tree::{Row, RowKind};
 use quorate_diagnosis::usage::{Size, Usage};
 use quorate_etcd::key::escaped;
@@ -14,8 +15,9 @@ use serde_json::{Value, json};
 use super::Prefixes;
 use super::screen::{count, headings, name, paragraph, plain, row_json, section, share, size};
 use super::source::{Source, is_outage, metrics_of, parsed};
-use crate::backup::location::{Location, StoreOptions};
+use crate::backup::location::StoreOptions;
 use crate::backup::schedule::ScheduleChoice;
+use crate::backup::state::{newest, refused};
 use crate::backup::time::utc;
 use crate::exit::Exit;
 use crate::output::Output;
@@ -122,7 +124,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         _ => None,
     };
     let (source, quota) = match place.as_ref().filter(|_| !is_live) {
-        Some(place) => (Source::backup(place, &place.newest(&request).await?).await?, None),
+        Some(place) => (Source::backup(place, &newest(place, &request).await?).await?, None),
         None => running(&arguments).await?,
     };
     let grouping = prefixes.grouping();
@@ -172,7 +174,7 @@ async fn earlier_backup(place: &Location, request: &Request, age: Duration) -> a
     }
     let catalog = place.catalog_for(request).await?;
     let timelines =
-        timelines(&catalog, request).map_err(|refusal| place.refused(&catalog, request, refusal))?;
+        timelines(&catalog, request).map_err(|refusal| refused(place, &catalog, request, refusal))?;
     let backups = || timelines.iter().flat_map(|timeline| &timeline.backups);
     let then =
         Timestamp::now().as_millisecond().saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX));

@@ -13,6 +13,7 @@ use jiff::Timestamp;
 use quorate_api::cluster::ClusterState;
 use quorate_backup::change_log::Piece;
 use quorate_backup::choose::{Request, timelines};
+use quorate_backup::jobs::location::Location;
 use quorate_diagnosis::history::{Change, History};
 use quorate_diagnosis::text::difference;
 use quorate_etcd::key::{Key, escaped};
@@ -20,8 +21,9 @@ use serde_json::{Value, json};
 
 use super::screen::{WIDEST, cut, headings, lines, paragraph, plain, size};
 use super::source::{Source, answer, at_any, is_outage};
-use crate::backup::location::{Location, StoreOptions};
+use crate::backup::location::StoreOptions;
 use crate::backup::schedule::ScheduleChoice;
+use crate::backup::state::{newest, refused};
 use crate::backup::time::utc;
 use crate::exit::Exit;
 use crate::output::Output;
@@ -135,7 +137,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if let Some(place) =
         place.as_ref().filter(|place| place.name.is_some() || present.is_none() && !is_complete)
     {
-        Source::backup(place, &place.newest(&request).await?)
+        Source::backup(place, &newest(place, &request).await?)
             .await?
             .read(|file| history.add_database(file))?;
     }
@@ -211,7 +213,7 @@ async fn read_changes(
 ) -> anyhow::Result<()> {
     let catalog = place.catalog_for(request).await?;
     let timelines =
-        timelines(&catalog, request).map_err(|refusal| place.refused(&catalog, request, refusal))?;
+        timelines(&catalog, request).map_err(|refusal| refused(place, &catalog, request, refusal))?;
     // After a restore the cluster has another ID, and the later changes of the old one have not happened to it.
     let timeline = timelines
         .iter()

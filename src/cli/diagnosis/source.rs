@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use etcd_client::Client;
 use futures::future::join_all;
 use quorate_backup::bolt::Damage;
+use quorate_backup::jobs::location::Location;
 use quorate_backup::save::{SaveError, save};
 use quorate_client::error::{EtcdError, classify, error_message};
 use quorate_client::http::read_from;
@@ -15,7 +16,6 @@ use quorate_etcd::address::Address;
 use quorate_etcd::metrics::Metrics;
 use quorate_etcd::survey::Silence;
 
-use crate::backup::location::Location;
 use crate::problem::Problem;
 use crate::reach::Members;
 use crate::style::printable;

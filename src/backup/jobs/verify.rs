@@ -3,25 +3,25 @@
 use std::time::{Duration, Instant};
 
 use etcd_client::Client;
-use quorate_backup::bolt::Damage;
-use quorate_backup::inspect::Snapshot;
 use quorate_client::key_hash::hash_keys;
+use quorate_client::reached::Reached;
 use quorate_client::survey::{HASH_DEADLINE, PATIENCE as HASHING, hash, survey};
 use quorate_etcd::MemberId;
-use quorate_etcd::address::{Address, own_client_url};
+use quorate_etcd::address::Address;
 use quorate_etcd::flags::SMALL_DATABASE;
 
-use super::PATIENCE;
-use crate::reach::{Members, addresses};
+use super::source::{PATIENCE, advertised};
+use crate::bolt::Damage;
+use crate::inspect::Snapshot;
 
 /// The comparison transfers the data a second time, so a larger snapshot is not compared.
 const COMPARED: u64 = 2 << 30;
-/// A write or a compaction in the wrong moment prevents a comparison.
+/// A write or a compaction at the wrong time prevents a comparison.
 const TRIES: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// What is known of a snapshot that is whole, in words.
-pub(super) enum Proof {
+/// What is known of a snapshot that is whole, with a message.
+pub(super) enum Verification {
     /// Another member has the same data, or there is none to ask.
     Good(String),
     /// No other member could compare it.
@@ -41,21 +41,23 @@ enum MemberResult {
 }
 
 /// Asks one member after the other, the leader last, until one has the same data.
-pub(super) async fn prove(
-    members: &Members,
+pub(super) async fn verify(
+    members: &Reached,
     client: &mut Client,
     source: &str,
     snapshot: &Snapshot,
-) -> Result<Proof, Damage> {
+) -> Result<Verification, Damage> {
     if snapshot.bytes > COMPARED {
         let explanation = "It was not compared with another member, because it is larger than 2Gi.";
-        return Ok(Proof::Good(explanation.to_owned()));
+        return Ok(Verification::Good(explanation.to_owned()));
     }
     let others = match others(members, client, source).await {
         Some(others) if !others.is_empty() => others,
-        Some(_) => return Ok(Proof::Good("There is no other member to compare it with.".to_owned())),
+        Some(_) => return Ok(Verification::Good("There is no other member to compare it with.".to_owned())),
         None => {
-            return Ok(Proof::Unknown("No other member can be reached to compare it with.".to_owned()));
+            return Ok(Verification::Unknown(
+                "No other member can be reached to compare it with.".to_owned(),
+            ));
         }
     };
     let (mut unclear, method) = (Vec::new(), if is_large(snapshot) { "hash of all keys" } else { "HashKV" });
@@ -75,24 +77,24 @@ pub(super) async fn prove(
                         explanation =
                             format!("{explanation} But {others}: `quorate health` compares all members.");
                     }
-                    return Ok(Proof::Good(explanation));
+                    return Ok(Verification::Good(explanation));
                 }
                 MemberResult::Other(hash) => {
                     different.push(format!("{name} has other data ({method} {hash:08x})"));
                 }
                 // It may still compute and serve no client, so no further member is asked.
                 MemberResult::Unclear(why) if begun.elapsed() >= HASHING => {
-                    return Ok(Proof::Unknown(format!("It was not compared: {name}: {why}.")));
+                    return Ok(Verification::Unknown(format!("It was not compared: {name}: {why}.")));
                 }
                 MemberResult::Unclear(why) => unclear.push(format!("{name}: {why}")),
             }
         }
         if unclear.is_empty() {
-            return Ok(Proof::Bad(different.join(", ")));
+            return Ok(Verification::Bad(different.join(", ")));
         }
         unclear.extend(different);
     }
-    Ok(Proof::Unknown(format!("It was not compared: {}.", unclear.join("; "))))
+    Ok(Verification::Unknown(format!("It was not compared: {}.", unclear.join("; "))))
 }
 
 fn is_large(snapshot: &Snapshot) -> bool {
@@ -100,7 +102,7 @@ fn is_large(snapshot: &Snapshot) -> bool {
 }
 
 async fn ask(
-    members: &Members,
+    members: &Reached,
     (id, address): (MemberId, &Address),
     snapshot: &Snapshot,
 ) -> Result<MemberResult, Damage> {
@@ -145,7 +147,7 @@ struct Other {
 
 /// The other voters, by their IDs: an endpoint may be a Service with all of them behind it. `None` if there are some, but none can
 /// be reached, or the member does not tell.
-async fn others(members: &Members, client: &mut Client, source: &str) -> Option<Vec<Other>> {
+async fn others(members: &Reached, client: &mut Client, source: &str) -> Option<Vec<Other>> {
     let ask = async {
         let status = client.status().await.ok()?;
         let list = client.member_list().await.ok()?;
@@ -168,11 +170,7 @@ async fn others(members: &Members, client: &mut Client, source: &str) -> Option<
             others.push(Other { id, name: name.clone(), address: address.clone() });
             continue;
         }
-        let Some((url, address)) = own_client_url(member.peer_urls(), member.client_urls())
-            .and_then(|url| addresses(std::slice::from_ref(url)).ok()?.pop_first())
-        else {
-            continue;
-        };
+        let Some((url, address)) = advertised(member) else { continue };
         // A member may advertise an address that leads elsewhere from here, such as localhost.
         let found = survey([(url.clone(), address.clone())].into(), &members.dialer).await;
         if found.values().flatten().any(|answer| answer.member_id == id) {

@@ -1,0 +1,184 @@
+//! Writes the snapshot of a state into a file, which appears only if it is whole and of use. Every restore and restore test
+//! begins with it.
+
+use std::io;
+use std::path::Path;
+
+use quorate_etcd::version::Minor;
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+use super::error::{JobError, failed};
+use super::location::Location;
+use crate::catalog::Catalog;
+use crate::choose::{Choice, Refusal, Request, first_revision, highest_revision};
+use crate::inspect::{InvalidSnapshot, Snapshot, inspect, inspect_member_file};
+use crate::metadata::Auth;
+use crate::rebuild::Edits;
+use crate::save::while_syncing;
+use crate::store::Store;
+
+/// The first file of etcd's log.
+const LOG_BYTES: u64 = 64 << 20;
+
+pub struct FetchJob<'a> {
+    pub from: &'a Location,
+    pub request: &'a Request,
+    pub into: &'a Path,
+    /// The version that must be able to open it.
+    pub version: Option<Minor>,
+    pub drop_leases: bool,
+    /// Whether a database without a checksum is taken.
+    pub member_file: bool,
+    /// The member on whose volume the new file lies.
+    pub member: Option<RestoredMember>,
+}
+
+pub struct RestoredMember {
+    pub quota: u64,
+    pub volume: Option<u64>,
+    /// The user of applications, if auth is on.
+    pub auth_user: Option<String>,
+    /// The last revision of the data that are discarded.
+    pub above: Option<i64>,
+    pub raise_to: Option<i64>,
+}
+
+pub struct Written {
+    /// The snapshot in the store.
+    pub base: Snapshot,
+    rebuilt: Option<Snapshot>,
+    pub has_checksum: bool,
+    /// The revision at which the member starts.
+    pub first_revision: Option<i64>,
+}
+
+impl Written {
+    pub fn snapshot(&self) -> &Snapshot {
+        self.rebuilt.as_ref().unwrap_or(&self.base)
+    }
+}
+
+impl FetchJob<'_> {
+    /// Deletes what an earlier attempt has left on the member's volume.
+    pub async fn clean(&self) -> Result<(), JobError> {
+        let files = if self.member.is_some() { self.directory().list().await? } else { Vec::new() };
+        for left in Store::unfinished(&files) {
+            self.directory().delete(&left.name).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets the member start empty, if the store was read and has no file that could be of the cluster.
+    pub async fn start_empty(
+        &self,
+        catalog: &Catalog,
+        choice: &Result<Choice, Refusal>,
+    ) -> Result<bool, JobError> {
+        let is_own = catalog.timelines.iter().any(|one| Some(&one.cluster) == self.request.cluster.as_ref());
+        if is_own
+            || !catalog.foreign.is_empty()
+            || !matches!(choice, Err(Refusal::Empty | Refusal::OnlyOthers { .. }))
+        {
+            return Ok(false);
+        }
+        self.instruct(&json!({"empty": true})).await.map(|()| true)
+    }
+
+    /// `what` names the state in messages.
+    pub async fn write(&self, catalog: &Catalog, choice: &Choice, what: &str) -> Result<Written, JobError> {
+        let (part, mut written) = self.write_part(choice).await?;
+        let Snapshot { contents, bytes, .. } = written.snapshot();
+        self.member.iter().try_for_each(|member| member.check_size(written.base.bytes, *bytes))?;
+        // A minor version that is not known yet is newer than all known ones.
+        if let Some((wanted, has)) = self.version.zip(contents.minor)
+            && Minor::named(&format!("3.{has}")).is_none_or(|has| has > wanted)
+        {
+            return Err(JobError::Refused(format!("{what} needs etcd 3.{has} or newer")));
+        }
+        if let Some(member) = &self.member {
+            let known = highest_revision(catalog, self.request, choice).max(member.above.unwrap_or(0));
+            let first = first_revision(known.max(contents.revision), member.raise_to);
+            let bump = first.and_then(|first| first.checked_sub(contents.last_record));
+            let bump =
+                bump.ok_or_else(|| JobError::Refused("its revision is too high to be raised".to_owned()))?;
+            self.instruct(&json!({"bump": bump})).await?;
+            written.first_revision = first;
+        }
+        self.directory().keep(part, self.name(), true, |_, _| ()).await?;
+        Ok(written)
+    }
+
+    /// Writes the snapshot under a temporary name: as a copy, unless it must differ from the one in the store.
+    async fn write_part(&self, choice: &Choice) -> Result<(NamedTempFile, Written), JobError> {
+        let unwritten = || failed::<io::Error>(format!("could not write {}", self.into.display()));
+        let (from, member, mut part) = (self.from, self.member.as_ref(), self.directory().begin()?);
+        let (base, has_checksum) = if choice.pieces.is_empty() {
+            let synced = part.as_file().try_clone().map_err(unwritten())?;
+            let copy = async {
+                from.store.copy(&choice.file, part.as_file_mut(), (from.progress)("read")).await?;
+                self.inspect(part.path(), choice)
+            };
+            while_syncing(synced, copy).await.map_err(unwritten())??
+        } else {
+            self.inspect(&from.fetch(&choice.file).await?.path, choice)?
+        };
+        let (has, revision) = (base.contents.revision, choice.revision.unwrap_or(base.contents.revision));
+        if choice.pieces.is_empty() && revision != has {
+            let what = format!("{} has revision {has}, but its manifest says {revision}", choice.file);
+            return Err(JobError::Refused(what));
+        }
+        let auth = member.map(|member| member.auth_user.clone().map_or(Auth::Off, |user| Auth::On { user }));
+        let edits = Edits { drop_leases: self.drop_leases, drop_alarms: member.is_some(), auth };
+        // Its history and free pages may be what fills it.
+        let is_large = member.is_some_and(|member| base.bytes > member.quota / 5 * 4);
+        let mut rebuilt = None;
+        if !choice.pieces.is_empty() || !has_checksum || is_large || edits.change(&base) {
+            let mut new = self.directory().begin()?;
+            let synced = new.as_file().try_clone().map_err(unwritten())?;
+            let rebuild =
+                from.rebuild(&base, (&choice.pieces, revision), &edits, revision, new.as_file_mut());
+            while_syncing(synced, rebuild).await.map_err(unwritten())??;
+            rebuilt = Some(inspect(new.path()).map_err(failed("the rebuilt snapshot cannot be used"))?);
+            part = new;
+        }
+        Ok((part, Written { base, rebuilt, has_checksum, first_revision: None }))
+    }
+
+    /// Opens a snapshot, and says whether it has a checksum.
+    fn inspect(&self, path: &Path, choice: &Choice) -> Result<(Snapshot, bool), JobError> {
+        let found = match inspect(path) {
+            Err(InvalidSnapshot::MemberFile) if self.member_file => {
+                inspect_member_file(path).map(|found| (found, false))
+            }
+            found => found.map(|found| (found, true)),
+        };
+        found.map_err(failed(format!("{} cannot be used", self.from.store.place(&choice.file))))
+    }
+
+    /// Writes the file that tells the guard how to restore the snapshot (`src/guard/restore.rs`).
+    async fn instruct(&self, how: &Value) -> Result<(), JobError> {
+        Ok(self.directory().write(&format!("{}.json", self.name()), how.to_string().as_bytes()).await?)
+    }
+
+    fn directory(&self) -> Store {
+        Store::folder(self.into.parent().unwrap_or(Path::new("")).to_owned())
+    }
+
+    fn name(&self) -> &str {
+        self.into.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+    }
+}
+
+impl RestoredMember {
+    /// Its volume holds the result together with the snapshot from the store, and then with the copy of `etcdutl`.
+    fn check_size(&self, base: u64, bytes: u64) -> Result<(), JobError> {
+        let (quota, needed) = (self.quota, bytes + base.max(bytes) + LOG_BYTES);
+        if bytes > quota - quota / 50 {
+            return Err(JobError::OverQuota { bytes, quota });
+        }
+        self.volume
+            .filter(|volume| needed > *volume)
+            .map_or(Ok(()), |volume| Err(JobError::OverVolume { needed, volume }))
+    }
+}

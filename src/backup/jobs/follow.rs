@@ -1,0 +1,132 @@
+//! Keeps every change, and begins again after a failure.
+
+use std::cell::Cell;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::{Duration, Instant};
+
+use jiff::Timestamp;
+use quorate_client::reached::Reached;
+
+use super::error::JobError;
+use super::location::{Location, Progress};
+use super::save::{Event, SaveJob, Settings};
+use super::source::read;
+use crate::catalog::Catalog;
+use crate::follow::{FollowError, Follower, Start};
+use crate::store::{Store, StoreError};
+use crate::timeline::Timeline;
+use crate::watch_note::WatchNote;
+
+/// Pause before changes are kept again after a failure.
+const AGAIN: Duration = Duration::from_secs(5);
+/// After so many failures in a row it gives up. A try that has kept changes, or has watched etcd for longer than this, begins a
+/// new row.
+const FAILURES: u32 = 10;
+const LASTING: Duration = Duration::from_mins(1);
+
+pub struct FollowJob<'a> {
+    pub settings: &'a Settings,
+    /// The store with its current credentials and keys.
+    pub store: &'a dyn Fn() -> Result<Arc<Store>, StoreError>,
+    pub progress: Progress,
+    /// The time until which all changes are kept, in milliseconds since 1970.
+    pub kept_until: &'a AtomicI64,
+}
+
+impl FollowJob<'_> {
+    /// What fails is tried again for a while, each time with the members of `reach`. Then it ends, so that its supervisor reports it.
+    pub async fn run<M: Deref<Target = Reached>, E: From<JobError>>(
+        &self,
+        reach: impl AsyncFn() -> Result<M, E>,
+        on_failure: impl Fn(&E),
+        stop: &(impl Future<Output = ()> + Clone),
+    ) -> Result<(), E> {
+        let (mut gap, mut failures, has_kept) = (false, 0, Cell::new(false));
+        loop {
+            let (begun, is_after_gap, mut has_watched) = (Instant::now(), std::mem::take(&mut gap), false);
+            let error = match reach().await {
+                Ok(members) => {
+                    let Err(error) = self.follow(&members, is_after_gap, &has_kept, stop.clone()).await
+                    else {
+                        return Ok(());
+                    };
+                    gap = matches!(
+                        error,
+                        JobError::Follow(FollowError::Compacted(_) | FollowError::Skipped(_))
+                    );
+                    has_watched =
+                        begun.elapsed() > LASTING && matches!(error, JobError::Follow(FollowError::Etcd(_)));
+                    error.into()
+                }
+                Err(error) => error,
+            };
+            failures = if has_kept.take() || has_watched { 1 } else { failures + 1 };
+            if failures == FAILURES {
+                return Err(error);
+            }
+            on_failure(&error);
+            if tokio::time::timeout(AGAIN, stop.clone()).await.is_ok() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Keeps changes until that fails. They begin with a snapshot, and so does what comes after a gap.
+    async fn follow(
+        &self,
+        members: &Reached,
+        gap: bool,
+        has_kept: &Cell<bool>,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), JobError> {
+        let (member, address) = members.best()?;
+        let mut client = members.dialer.connect_to_watch(address).await?;
+        let (settings, (id, _)) = (self.settings, read(&mut client, member).await?);
+        let series = &settings.series(id);
+        let place = &Location { store: Store::clone(&*(self.store)()?), name: None, progress: self.progress };
+        let catalog = match place.catalog_of(series).await {
+            // Credentials may be for writing only.
+            Err(StoreError::Denied { .. }) => Catalog::default(),
+            catalog => catalog?,
+        };
+        let now = Timestamp::now().as_millisecond();
+        let (_, head) = read(&mut client, member).await?;
+        let timeline = catalog.timeline(series.begin());
+        let before = timeline.and_then(Timeline::continued).filter(|_| !gap);
+        if let Some(before) = before.filter(|before| before.last > head) {
+            let what = format!(
+                "{member} is at revision {head}, but {} is kept already: its data were rolled back, or those of another member \
+                 were discarded. If its data are right, make a new backup in the same place; otherwise use another directory",
+                before.last
+            );
+            return Err(JobError::Refused(what));
+        }
+        let (kept, since) = before.map_or((head, now), |before| (before.last, before.at));
+        let note = timeline.and_then(|timeline| timeline.notes.get(&WatchNote::name(series)));
+        (settings.report)(Event::Following { member, revision: kept, encrypts: place.store.encrypts() });
+        let on_progress = |revision: i64, until: i64| {
+            // A note alone does not show that the watch works.
+            has_kept.set(has_kept.get() || revision > kept);
+            self.kept_until.store(until, Ordering::Relaxed);
+        };
+        let follower = Follower { client: &client, series, store: self.store, on_progress: &on_progress };
+        let follows = follower.run(
+            Start { kept, since, head },
+            note.map(|(_, note)| note.clone()).unwrap_or_default(),
+            stop,
+        );
+        // Meanwhile, since etcd may discard its history before a large one is saved.
+        let snapshot = async {
+            if before.is_none() {
+                SaveJob { members, place, settings, retention: None, lasting: false }.run().await?;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            ended = follows => Ok(ended?),
+            failed = snapshot => failed,
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Finds a state in a store, makes its snapshot, and checks the changes between two snapshots.
+
+use std::fs::File;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::error::{JobError, failed};
+use crate::catalog::Catalog;
+use crate::change_log::Piece;
+use crate::choose::{Choice, Refusal, Request, Target, choose};
+use crate::follow::NOTE_INTERVAL;
+use crate::inspect::{Snapshot, inspect};
+use crate::rebuild::{Edits, Moment, Rebuild, has_all_leases};
+use crate::series::{self, Series};
+use crate::store::{Local, Store, StoreError};
+
+/// Pause before the store is read again for a follower's next note, and how late that may be.
+const AGAIN: Duration = Duration::from_secs(3);
+const NOTE_DELAY: Duration = Duration::from_secs(10);
+
+/// Begins to show how much of a file is "read", "saved" or "written". The result takes the bytes that are done, and all.
+pub type Progress = fn(&'static str) -> Box<dyn Fn(u64, u64)>;
+
+/// A directory or bucket, and the name of a file in it if one was given.
+pub struct Location {
+    pub store: Store,
+    pub name: Option<String>,
+    pub progress: Progress,
+}
+
+impl Location {
+    /// The place without a slash at the end.
+    pub fn here(&self) -> String {
+        self.store.place("").trim_end_matches('/').to_owned()
+    }
+
+    /// The state that is meant, or the refusal with the store's content.
+    pub async fn try_choose(
+        &self,
+        request: &Request,
+    ) -> Result<(Catalog, Result<Choice, Refusal>), JobError> {
+        let request =
+            &Request { file: self.name.clone().or_else(|| request.file.clone()), ..request.clone() };
+        loop {
+            let catalog = match self.catalog_for(request).await {
+                // A named file needs no permission for others.
+                Err(error)
+                    if error.is_denied() && request.file.is_some() && request.target == Target::Backup =>
+                {
+                    Catalog::default()
+                }
+                catalog => catalog?,
+            };
+            let now = Timestamp::now().as_millisecond();
+            let choice = choose(&self.store, &catalog, request, now).await;
+            // The follower of an idle etcd notes only once a minute that nothing has happened.
+            let is_noted = || catalog.timelines.iter().any(|timeline| !timeline.notes.is_empty());
+            let is_fresh = |until: i64| {
+                u128::try_from(now - until).is_ok_and(|age| age < (NOTE_INTERVAL + NOTE_DELAY).as_millis())
+            };
+            match choice {
+                Err(Refusal::AfterEnd { until, .. }) if is_noted() && is_fresh(until) => {
+                    tokio::time::sleep(AGAIN).await;
+                }
+                choice => return Ok((catalog, choice)),
+            }
+        }
+    }
+
+    /// What the store has of the clusters that may be meant.
+    pub async fn catalog_for(&self, request: &Request) -> Result<Catalog, StoreError> {
+        Catalog::read(&self.store, |cluster| request.concerns(cluster)).await?.complete()
+    }
+
+    /// What the store has of all timelines of a cluster.
+    pub async fn catalog_of(&self, series: &Series) -> Result<Catalog, StoreError> {
+        let name = series.begin().rsplit_once('-').map(|(name, _)| name);
+        Catalog::read(&self.store, |cluster| Some(cluster) == name).await
+    }
+
+    /// The snapshot of a state. Its file has no name any more.
+    pub async fn open_state(&self, choice: &Choice) -> Result<Snapshot, JobError> {
+        let base = self.open(&choice.file).await?;
+        let Some(revision) = choice.revision.filter(|_| !choice.pieces.is_empty()) else { return Ok(base) };
+        let mut file = self.store.scratch()?;
+        self.rebuild(&base, (&choice.pieces, revision), &Edits::default(), revision, file.as_file_mut())
+            .await?;
+        drop(base);
+        Ok(inspect(file.path())?)
+    }
+
+    pub async fn fetch(&self, name: &str) -> Result<Local, JobError> {
+        Ok(self.store.fetch(name, (self.progress)("read")).await?)
+    }
+
+    /// Fetches a snapshot, and checks that it is whole.
+    pub async fn open(&self, name: &str) -> Result<Snapshot, JobError> {
+        inspect(&self.fetch(name).await?.path)
+            .map_err(failed(format!("{} cannot be used", self.store.place(name))))
+    }
+
+    /// Writes the snapshot of a revision into an empty file. Returns the hash of all history after `compacted`.
+    pub(super) async fn rebuild(
+        &self,
+        base: &Snapshot,
+        (pieces, revision): (&[Piece], i64),
+        edits: &Edits,
+        compacted: i64,
+        into: &mut File,
+    ) -> Result<u32, JobError> {
+        let rebuild = Rebuild::plan(base, Moment::Revision(revision), self.store.pieces(pieces)).await?;
+        let reached = rebuild.revision;
+        if reached != revision {
+            return Err(JobError::Refused(format!(
+                "the files lead to revision {reached}, and their names to {revision}"
+            )));
+        }
+        Ok(rebuild.write(self.store.pieces(pieces), edits, compacted, into).await?)
+    }
+
+    /// Whether the changes lead from one snapshot to the other, by etcd's own hash.
+    pub async fn leads_to(&self, before: &str, pieces: &[Piece], after: &str) -> Result<bool, JobError> {
+        let base = self.open(before).await?;
+        let wanted = self.open(after).await?;
+        let compacted = base.contents.compacted.max(wanted.contents.compacted);
+        let (revision, keys) = (wanted.contents.revision, wanted.contents.keys());
+        let theirs = wanted.contents.hash(&wanted.database, compacted)?;
+        drop(wanted);
+        let mut file = self.store.scratch()?;
+        let ours =
+            self.rebuild(&base, (pieces, revision), &Edits::default(), compacted, file.as_file_mut()).await?;
+        drop(base);
+        let made = inspect(file.path())?;
+        // Without keys, the hash also covers what the later one has discarded.
+        Ok(made.contents.keys() == keys && (keys == 0 || ours == theirs) && has_all_leases(&made)?)
+    }
+
+    /// Checks that the changes lead to this snapshot from the one before. Returns that one, if there are such changes.
+    pub async fn verify_changes(&self, catalog: &Catalog, name: &str) -> Result<Option<String>, JobError> {
+        let timeline = series::parse(name).and_then(|name| catalog.timeline(name.cluster));
+        let revision =
+            timeline.and_then(|timeline| timeline.backups.iter().find(|one| one.file == name)?.revision());
+        for stretch in timeline.iter().flat_map(|timeline| timeline.stretches()) {
+            let found = stretch.pairs().into_iter().find(|(_, (after, _))| Some(*after) == revision);
+            let Some(((from, before), (to, _))) = found else { continue };
+            let wrong = || format!("the changes do not lead from {} to {name}", before.file);
+            if !self
+                .leads_to(&before.file, &stretch.between(from, to), name)
+                .await
+                .map_err(failed(wrong()))?
+            {
+                return Err(JobError::Refused(wrong()));
+            }
+            return Ok(Some(before.file.clone()));
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,272 @@
+//! Saves a snapshot, verifies it against another member, and deletes outdated ones.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use etcd_client::Client;
+use futures::{StreamExt as _, stream};
+use jiff::Timestamp;
+use quorate_client::error::chain;
+use quorate_client::reached::Reached;
+use quorate_etcd::ClusterId;
+use serde_json::json;
+use tempfile::NamedTempFile;
+
+use super::error::{JobError, failed};
+use super::location::Location;
+use super::source::{read, source};
+use super::verify::{Verification, verify};
+use crate::catalog::Catalog;
+use crate::inspect::{Snapshot, Sum, examine};
+use crate::manifest::{Manifest, Parent, beside};
+use crate::recovery_chain::Window;
+use crate::retention::{Outdated, Retention};
+use crate::save::{SaveError, save};
+use crate::series::Series;
+use crate::store::{AT_ONCE, StoreError};
+use crate::timeline::Timeline;
+
+/// So many windows are in a report, and so many characters of an error. Kubernetes keeps 4 KiB of it.
+const REPORTED: usize = 10;
+const REPORTED_ERROR: usize = 500;
+
+/// How the files of a cluster are named and written.
+pub struct Settings {
+    pub cluster: String,
+    pub schedule: Option<String>,
+    pub compress: bool,
+    /// The cluster ID that a restore has made, the one of its backup, and that backup's revision, with colons between them.
+    pub restored: Option<String>,
+    /// The members have different data, and it is not decided whose are right.
+    pub tie: bool,
+    pub report: fn(Event<'_>),
+}
+
+/// What has happened while a job runs.
+pub enum Event<'a> {
+    Saved { file: String, member: &'a str, manifest: &'a Manifest },
+    Deleted(String),
+    NotDeleted(JobError),
+    Following { member: &'a str, revision: i64, encrypts: bool },
+}
+
+pub struct SaveJob<'a> {
+    pub members: &'a Reached,
+    pub place: &'a Location,
+    pub settings: &'a Settings,
+    pub retention: Option<Retention>,
+    pub lasting: bool,
+}
+
+impl Settings {
+    /// The files of a cluster ID.
+    pub(super) fn series(&self, id: ClusterId) -> Series {
+        Series::new(&self.cluster, id).of_schedule(self.schedule.as_deref()).compressed(self.compress)
+    }
+
+    fn parent(&self, id: ClusterId) -> Option<Parent> {
+        let (cluster_id, revision) =
+            self.restored.as_deref()?.strip_prefix(&format!("{id}:"))?.split_once(':')?;
+        Some(Parent { cluster_id: cluster_id.to_owned(), revision: revision.parse().ok()? })
+    }
+}
+
+impl SaveJob<'_> {
+    /// Saves a snapshot, and deletes outdated ones if it is verified. Returns its series and its manifest.
+    pub async fn run(&self) -> Result<(Series, Manifest), JobError> {
+        let (series, mut about) = self.save().await?;
+        if let Some(retention) = self.retention().filter(|_| about.proven) {
+            let deleted = async {
+                self.delete_outdated(
+                    &self.place.catalog_of(&series).await?,
+                    &series,
+                    retention,
+                    Some(&about.file),
+                )
+                .await
+            };
+            if let Err(error) = deleted.await {
+                about.not_deleted = Some(chain(&error).chars().take(REPORTED_ERROR).collect());
+                (self.settings.report)(Event::NotDeleted(error));
+            }
+        }
+        Ok((series, about))
+    }
+
+    /// The last ranges of revisions that can be restored, where changes are kept.
+    pub async fn windows(&self, series: &Series) -> Vec<Window> {
+        let catalog = self.place.catalog_of(series).await.unwrap_or_default();
+        let followed = catalog.timeline(series.begin()).filter(|timeline| timeline.is_followed());
+        let windows = followed.iter().flat_map(|timeline| timeline.stretches()).map(|stretch| stretch.window);
+        let mut windows: Vec<_> = windows.filter(|window| window.first < window.last).collect();
+        windows.split_off(windows.len().saturating_sub(REPORTED))
+    }
+
+    /// Nothing is deleted while the members' data differ.
+    fn retention(&self) -> Option<Retention> {
+        self.retention.filter(|_| !self.members.differ)
+    }
+
+    async fn save(&self) -> Result<(Series, Manifest), JobError> {
+        let Self { members, place, settings, lasting, .. } = *self;
+        let (member, mut client, has_quorum) = source(members).await?;
+        let id =
+            ClusterId(client.status().await?.header().map_or(0, etcd_client::ResponseHeader::cluster_id));
+        let series = settings.series(id);
+        let began = self.free_space(&series).await?;
+        // Before the read, so that the snapshot has all that was written until then.
+        let now = Timestamp::now();
+        if has_quorum {
+            // The address may be a Service, so this member may lag behind the one that has reported its state.
+            read(&mut client, &member).await?;
+        }
+        let (part, sum, reached) = fetch(&mut client, &member, place).await?;
+        let snapshot =
+            examine(part.path(), sum).map_err(failed(format!("what {member} has sent cannot be used")))?;
+        let tie = settings.tie || members.is_tie;
+        let verification = if tie {
+            // A member with the same data may only be a copy of this one.
+            Verification::Unknown("The members' data differ, so it may have the wrong ones.".to_owned())
+        } else if has_quorum {
+            verify(members, &mut client, &member, &snapshot).await?
+        } else {
+            Verification::Unknown(
+                "No member reads with quorum, so the last writes may be missing.".to_owned(),
+            )
+        };
+        let (proven, explanation) = match verification {
+            Verification::Good(explanation) => (true, explanation),
+            Verification::Unknown(explanation) => (false, explanation),
+            Verification::Bad(explanation) => {
+                let what = format!(
+                    "the snapshot of {member} was thrown away: {explanation}. `quorate health` compares all members, and \
+                 `kubectl quorate status` says what is done about it"
+                );
+                return Err(JobError::Refused(what));
+            }
+        };
+        let Snapshot { contents, bytes, .. } = &snapshot;
+        let about = Manifest {
+            file: place.name.clone().unwrap_or_else(|| series.next(now, proven, lasting)),
+            revision: contents.revision,
+            keys: contents.keys(),
+            bytes: *bytes,
+            proof: explanation,
+            proven,
+            encrypted: Some(place.store.encrypts()),
+            corrupt_alarm: Some(snapshot.metadata.corrupt_alarm),
+            tie,
+            reached,
+            timeline_began: began,
+            parent: settings.parent(id),
+            ..Manifest::default()
+        };
+        // It holds the unencrypted file open.
+        drop(snapshot);
+        keep(place, part, &about).await?;
+        (settings.report)(Event::Saved {
+            file: place.store.place(&about.file),
+            member: &member,
+            manifest: &about,
+        });
+        Ok((series, about))
+    }
+
+    /// Deletes what is outdated already, so that a full volume has space, but not the last snapshot that may go only for a new one.
+    /// And a bucket that cannot be used is known before etcd sends all its data. Returns when the timeline began.
+    async fn free_space(&self, series: &Series) -> Result<Option<i64>, JobError> {
+        if self.place.name.is_some() {
+            return Ok(None);
+        }
+        let catalog = match self.place.catalog_of(series).await {
+            Ok(catalog) => catalog,
+            // Credentials may be for writing only.
+            Err(error) if matches!(error, StoreError::Denied { .. }) || self.retention().is_none() => {
+                Catalog::default()
+            }
+            Err(error) => return Err(error.into()),
+        };
+        if let Some(retention) = self.retention() {
+            let retention = Retention { count: retention.count + 1, ..retention };
+            if let Err(error) = self.delete_outdated(&catalog, series, retention, None).await {
+                (self.settings.report)(Event::NotDeleted(error));
+            }
+        }
+        let timeline = catalog.timeline(series.begin());
+        // Names have whole seconds.
+        if timeline
+            .and_then(|timeline| timeline.backups.last())
+            .is_some_and(|last| last.made / 1000 == Timestamp::now().as_second())
+        {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        Ok(timeline.and_then(Timeline::began))
+    }
+
+    /// One file that cannot be deleted keeps no other one. The first error is returned.
+    async fn delete_outdated(
+        &self,
+        catalog: &Catalog,
+        series: &Series,
+        retention: Retention,
+        new: Option<&str>,
+    ) -> Result<(), JobError> {
+        let Outdated { snapshots, others } = retention.outdated(catalog, series, new);
+        let (store, mut result) = (&self.place.store, Ok(()));
+        for name in snapshots {
+            let deleted = async {
+                store.delete(&name).await?;
+                store.delete(&beside(&name)).await?;
+                (self.settings.report)(Event::Deleted(store.place(&name)));
+                Ok::<_, StoreError>(())
+            };
+            result = result.and(deleted.await);
+        }
+        // A snapshot that is still there keeps its changes.
+        result?;
+        let deleted = stream::iter(others.iter().chain(&catalog.abandoned)).map(|name| store.delete(name));
+        Ok(deleted.buffered(AT_ONCE).fold(Ok(()), async |first, next| first.and(next)).await?)
+    }
+}
+
+/// A snapshot that is not verified replaces no file, which may be better.
+async fn keep(place: &Location, part: NamedTempFile, about: &Manifest) -> Result<(), JobError> {
+    match place.store.keep(part, &about.file, about.proven, (place.progress)("written")).await {
+        Err(StoreError::Exists(file)) => {
+            let what = format!(
+                "{file} exists, and is not replaced by a snapshot that is not verified. {}",
+                about.proof
+            );
+            return Err(JobError::Refused(what));
+        }
+        done => done?,
+    }
+    if place.name.is_some() {
+        return Ok(());
+    }
+    Ok(place.store.write(&beside(&about.file), json!(about).to_string().as_bytes()).await?)
+}
+
+/// Saves the snapshot under a name of its own. Only this user can read the file, since it has all keys. It goes if this command fails.
+/// Also returns when the first bytes came.
+async fn fetch(
+    client: &mut Client,
+    member: &str,
+    place: &Location,
+) -> Result<(NamedTempFile, Sum, Option<i64>), JobError> {
+    let (mut part, progress, first) = (place.store.begin()?, (place.progress)("saved"), Cell::new(None));
+    let on_progress = |written, missing| {
+        first.set(first.get().or_else(|| Some(Timestamp::now().as_millisecond())));
+        progress(written, written + missing);
+    };
+    match save(client, part.as_file_mut(), on_progress).await {
+        Ok(sum) => Ok((part, sum, first.get())),
+        Err(error @ SaveError::Silent) => Err(JobError::Late(format!("{member}: {error}"))),
+        Err(SaveError::Write(error)) => {
+            Err(failed(format!("could not write {}", part.path().display()))(error))
+        }
+        Err(error @ SaveError::Stream(_)) => {
+            Err(failed(format!("could not save a snapshot of {member}"))(error))
+        }
+    }
+}
