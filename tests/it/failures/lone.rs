@@ -4,16 +4,17 @@ use std::fs;
 use std::path::Path;
 
 use quorate_guard::identity::Identity;
+use quorate_pair::guarded::cluster::{Cluster, Guard, Member, copy, replace};
+use quorate_pair::guarded::http;
+use quorate_pair::guarded::programs::wait_until;
 use tempfile::TempDir;
 
-use super::cluster::{Cluster, Guard, Member, copy, replace};
-use super::programs::wait_until;
+use super::Reports;
 use super::provoke::{
     Disk, change, database, message, run, run_first_boot, run_unguarded, scribble, segment, snapshot_index,
     unresolved, used_pages,
 };
 use super::writer::{Writer, frames, hard};
-use super::{Reports, http};
 
 pub(super) fn provoke(reports: &Reports) {
     let cluster = Cluster::new(reports.minor, 1);

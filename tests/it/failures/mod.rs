@@ -4,15 +4,7 @@
 //! `UPDATE_EXPECT=1` writes these files. Without it the failures are provoked again, and each report must be classified
 //! like the fixture of that name. No fixture is written by hand.
 
-#[expect(dead_code, reason = "shared with the guard's own tests, which use the rest")]
-#[path = "../../../src/guard/tests/guard/cluster.rs"]
-mod cluster;
-#[path = "../../../src/guard/tests/guard/http.rs"]
-mod http;
 mod lone;
-#[expect(dead_code, reason = "shared with the guard's own tests, which use the rest")]
-#[path = "../../../src/guard/tests/guard/programs.rs"]
-mod programs;
 mod provoke;
 mod trio;
 #[expect(dead_code, reason = "shared with the guard's own tests, which use the rest")]
@@ -25,10 +17,9 @@ use std::sync::Mutex;
 use std::{env, fs, thread};
 
 use quorate_etcd::failure::{Exit, Failure, Remedy};
+use quorate_pair::guarded::programs::on_every_minor;
 use quorate_plan::observed::member_pod::GuardReport;
 use quorate_support::size::MINORS;
-
-use self::programs::on_every_minor;
 
 /// Failures without a fixture, with the reason.
 const UNPROVOKED: [(&str, &str); 1] =

@@ -13,11 +13,10 @@ use quorate_guard::lines::{Lines, pump};
 use quorate_guard::refusal::REFUSED;
 use quorate_guard::report::Report;
 use quorate_guard::resolve::{self, Patience, look_up};
+use quorate_pair::guarded::cluster::{Guard, Member};
+use quorate_pair::guarded::programs::wait_until;
 use quorate_pair::programs::Running;
 use tempfile::TempDir;
-
-use super::cluster::{Guard, Member};
-use super::programs::wait_until;
 
 /// Page size of the database, which is that of the machine's memory.
 const PAGE: usize = 4096;

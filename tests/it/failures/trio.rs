@@ -2,12 +2,13 @@
 
 use std::fs;
 
+use quorate_pair::guarded::cluster::{Cluster, Guard, Member, copy, replace};
+use quorate_pair::guarded::http;
+use quorate_pair::guarded::programs::wait_until;
 use tempfile::TempDir;
 
-use super::cluster::{Cluster, Guard, Member, copy, replace};
-use super::programs::wait_until;
+use super::Reports;
 use super::provoke::{change, database, message, replace_value, run, run_first_boot};
-use super::{Reports, http};
 
 /// Attempts, because the leader may change at the wrong moment.
 const TRIES: usize = 5;

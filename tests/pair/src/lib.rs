@@ -1,4 +1,4 @@
-//! Two real etcds with a simulated network between them, for the tests and benches of the mirror.
+//! Real etcds for tests and benches, and a simulated network between two of them.
 //!
 //! This is a package of its own because tests and benches share it. [`Etcd`] is a cluster of real processes of one
 //! minor on loopback, with addresses that no other process uses. [`Proxy`] stands in front of one member: it delays,
@@ -16,6 +16,7 @@
 mod certificates;
 pub mod etcd;
 pub mod gateway;
+pub mod guarded;
 pub mod pair;
 pub mod programs;
 pub mod proxy;

@@ -4,13 +4,13 @@ use std::process::Command;
 use std::time::Duration;
 use std::{fs, thread};
 
+use quorate_pair::guarded::cluster::{Cluster, Ended, write_sparse};
+use quorate_pair::guarded::http;
+use quorate_pair::guarded::programs::{on_every_minor, wait_until};
 use rustix::process::{Signal, kill_process};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::cluster::{Cluster, Ended, write_sparse};
-use crate::http;
-use crate::programs::{on_every_minor, wait_until};
 use crate::writer::frames;
 
 #[test]

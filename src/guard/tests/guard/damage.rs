@@ -4,14 +4,14 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use quorate_pair::guarded::cluster::{Cluster, Member, copy, replace, write_sparse};
+use quorate_pair::guarded::http;
+use quorate_pair::guarded::programs::on_every_minor;
 use quorate_pair::programs::quick_folder;
 use quorate_support::size::MINORS;
 use tempfile::TempDir;
 
-use crate::cluster::{Cluster, Member, copy, replace, write_sparse};
-use crate::http;
 use crate::logs::read;
-use crate::programs::on_every_minor;
 use crate::writer::{Writer, frames, hard, position};
 
 /// A change to the bytes of a segment.

@@ -4,10 +4,9 @@ use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, Command, Stdio};
 
+use quorate_pair::guarded::programs::wait_until;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-
-use crate::programs::wait_until;
 
 /// Replaces etcd: leaves orphans behind, and keeps running.
 const PROGRAM: &str = "#!/bin/sh

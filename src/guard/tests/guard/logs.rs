@@ -7,11 +7,11 @@ use quorate_guard::identity::{HexId, Identity};
 use quorate_guard::log::chain;
 use quorate_guard::tail::Tail;
 use quorate_guard::wal::Summary;
+use quorate_pair::guarded::cluster::{Cluster, Member};
+use quorate_pair::guarded::http;
+use quorate_pair::guarded::programs::{on_every_minor, wait_until};
 use tempfile::TempDir;
 
-use crate::cluster::{Cluster, Member};
-use crate::http;
-use crate::programs::{on_every_minor, wait_until};
 use crate::writer::{IDENTITY, Writer, hard, position};
 
 /// Reads a complete log that no etcd is writing.

@@ -8,15 +8,12 @@
 )]
 
 mod boots;
-mod cluster;
 mod crashes;
 mod damage;
 mod fuzz;
-mod http;
 mod init;
 mod logs;
 mod planted;
-mod programs;
 mod refusals;
 mod restores;
 mod rollback;

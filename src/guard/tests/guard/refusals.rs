@@ -3,12 +3,11 @@
 use std::fs;
 use std::path::Path;
 
+use quorate_pair::guarded::cluster::{Cluster, Member, copy, replace, swap};
+use quorate_pair::guarded::http;
+use quorate_pair::guarded::programs::{on_every_minor, wait_until};
 use serde_json::Value;
 use tempfile::TempDir;
-
-use crate::cluster::{Cluster, Member, copy, replace, swap};
-use crate::http;
-use crate::programs::{on_every_minor, wait_until};
 
 #[test]
 #[ignore = "needs etcd"]

@@ -3,13 +3,12 @@
 
 use std::fs;
 
+use quorate_pair::guarded::cluster::{Cluster, Guard, copy, replace};
+use quorate_pair::guarded::http;
+use quorate_pair::guarded::programs::wait_until;
 use quorate_support::size::quick_or_thorough;
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::cluster::{Cluster, Guard, copy, replace};
-use crate::http;
-use crate::programs::wait_until;
 
 const ACKNOWLEDGED: u32 = 200;
 

@@ -5,11 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use quorate_pair::guarded::cluster::{Cluster, Member};
+use quorate_pair::guarded::http;
+use quorate_pair::guarded::programs::{guard, on_every_minor, wait_until};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, Member};
-use crate::http;
-use crate::programs::{guard, on_every_minor, wait_until};
 use crate::writer::frames;
 
 fn inspect(member: &Member) -> Value {

@@ -6,21 +6,19 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
-pub(crate) use quorate_support::programs::program;
+pub use quorate_support::programs::program;
 use quorate_support::size::minors;
 use serde_json::Value;
 
 /// Longer than anything takes on a busy machine with two cores.
-pub(crate) const PATIENCE: Duration = Duration::from_mins(1);
+pub const PATIENCE: Duration = Duration::from_mins(1);
 
 /// The guard's program. cargo provides its path only to tests of its own package. Other tests get it from `cargo verify`, or build
 /// it.
-pub(crate) fn guard() -> &'static Path {
+pub fn guard() -> &'static Path {
     static GUARD: OnceLock<PathBuf> = OnceLock::new();
-    let named = || option_env!("CARGO_BIN_EXE_quorate-guard").map(PathBuf::from);
-    GUARD.get_or_init(|| {
-        named().or_else(|| env::var_os("QUORATE_GUARD").map(PathBuf::from)).unwrap_or_else(build_guard)
-    })
+    let named = || env::var_os("CARGO_BIN_EXE_quorate-guard").or_else(|| env::var_os("QUORATE_GUARD"));
+    GUARD.get_or_init(|| named().map_or_else(build_guard, PathBuf::from))
 }
 
 fn build_guard() -> PathBuf {
@@ -40,7 +38,7 @@ fn build_guard() -> PathBuf {
 }
 
 /// Runs a test on each of the [`minors`] at the same time.
-pub(crate) fn on_every_minor(test: impl Fn(&'static str) + Sync) {
+pub fn on_every_minor(test: impl Fn(&'static str) + Sync) {
     thread::scope(|scope| {
         let test = &test;
         let runs: Vec<_> = minors().map(|minor| (minor, scope.spawn(move || test(minor)))).collect();
@@ -51,7 +49,7 @@ pub(crate) fn on_every_minor(test: impl Fn(&'static str) + Sync) {
 }
 
 /// Waits for a condition, with a deadline.
-pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let end = Instant::now() + PATIENCE;
     while !condition() {
         assert!(Instant::now() < end, "waited in vain: {what}");

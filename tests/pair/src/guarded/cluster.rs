@@ -12,30 +12,30 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_guard::lock;
-use quorate_pair::programs::Running;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::http;
 use super::programs::{PATIENCE, guard, program, wait_until};
+use crate::programs::Running;
 
 /// A cluster and its folder, which is removed with this value.
-pub(crate) struct Cluster {
-    pub(crate) minor: &'static str,
-    pub(crate) members: Vec<Member>,
+pub struct Cluster {
+    pub minor: &'static str,
+    pub members: Vec<Member>,
     folder: TempDir,
 }
 
 /// A member with its volume, its emptyDir and its Pod's environment.
 #[derive(Clone)]
-pub(crate) struct Member {
-    pub(crate) name: String,
-    pub(crate) client: SocketAddr,
-    pub(crate) peer: SocketAddr,
-    pub(crate) volume: PathBuf,
-    pub(crate) state: PathBuf,
-    pub(crate) minor: &'static str,
+pub struct Member {
+    pub name: String,
+    pub client: SocketAddr,
+    pub peer: SocketAddr,
+    pub volume: PathBuf,
+    pub state: PathBuf,
+    pub minor: &'static str,
     folder: PathBuf,
     /// A script that is started instead of etcd.
     script: Option<PathBuf>,
@@ -44,7 +44,7 @@ pub(crate) struct Member {
 }
 
 /// A running guard. Dropping it kills the guard and its etcd.
-pub(crate) struct Guard {
+pub struct Guard {
     child: Child,
     ended: bool,
     volume: PathBuf,
@@ -53,18 +53,18 @@ pub(crate) struct Guard {
 
 /// How a guard ended.
 #[derive(Debug)]
-pub(crate) struct Ended {
-    pub(crate) code: Option<i32>,
-    pub(crate) signal: Option<i32>,
+pub struct Ended {
+    pub code: Option<i32>,
+    pub signal: Option<i32>,
     /// The termination message.
-    pub(crate) report: Value,
+    pub report: Value,
     /// The log of this container only.
-    pub(crate) log: String,
+    pub log: String,
 }
 
 impl Cluster {
     /// Members that are not started yet, set up for a static bootstrap.
-    pub(crate) fn new(minor: &'static str, size: usize) -> Self {
+    pub fn new(minor: &'static str, size: usize) -> Self {
         let folder = TempDir::new().unwrap();
         let mut members: Vec<_> = (0..size).map(|number| Member::new(minor, folder.path(), number)).collect();
         let all: Vec<_> = members.iter().map(Member::initial).collect();
@@ -75,12 +75,12 @@ impl Cluster {
     }
 
     /// An additional member, which is in no other member's flags.
-    pub(crate) fn spare(&self, number: usize) -> Member {
+    pub fn spare(&self, number: usize) -> Member {
         Member::new(self.minor, self.folder.path(), number)
     }
 
     /// Starts all members and waits until the cluster answers.
-    pub(crate) fn start(&self) -> Vec<Guard> {
+    pub fn start(&self) -> Vec<Guard> {
         let guards: Vec<_> = self.members.iter().map(Member::start).collect();
         for member in &self.members {
             member.wait_until_serving();
@@ -89,11 +89,11 @@ impl Cluster {
     }
 
     /// Runs etcdctl against one member.
-    pub(crate) fn ctl(&self, member: usize, arguments: &[&str]) -> Result<Value, String> {
+    pub fn ctl(&self, member: usize, arguments: &[&str]) -> Result<Value, String> {
         self.ctl_of(&self.members[member], arguments)
     }
 
-    pub(crate) fn ctl_of(&self, member: &Member, arguments: &[&str]) -> Result<Value, String> {
+    pub fn ctl_of(&self, member: &Member, arguments: &[&str]) -> Result<Value, String> {
         let Output { status, stdout, stderr } = Command::new(program(self.minor, "etcdctl"))
             .args(["--endpoints", &member.client.to_string(), "--command-timeout=10s", "-w", "json"])
             .args(arguments)
@@ -107,7 +107,7 @@ impl Cluster {
     }
 
     /// Retries a membership change, because etcd refuses it until enough members have been connected for five seconds.
-    pub(crate) fn ctl_until_accepted(&self, member: usize, arguments: &[&str]) -> Value {
+    pub fn ctl_until_accepted(&self, member: usize, arguments: &[&str]) -> Value {
         let mut accepted = None;
         wait_until("etcd accepts the membership change", || {
             accepted = self.ctl(member, arguments).ok();
@@ -124,7 +124,7 @@ impl Member {
         let (volume, state) = (folder.join("volume"), folder.join("state"));
         fs::create_dir_all(&volume).unwrap();
         fs::create_dir_all(&state).unwrap();
-        let bare = quorate_pair::etcd::Member::new(minor, &folder, &name);
+        let bare = crate::etcd::Member::new(minor, &folder, &name);
         let (client, peer, mut flags) = (bare.client, bare.peer, bare.flags());
         flags.extend([
             ("election-timeout", "500".to_owned()),
@@ -142,24 +142,27 @@ impl Member {
     }
 
     /// The member's entry in `--initial-cluster`.
-    pub(crate) fn initial(&self) -> String {
+    pub fn initial(&self) -> String {
         format!("{}=http://{}", self.name, self.peer)
     }
 
     /// Sets another variable in the member's Pod.
-    pub(crate) fn variable(mut self, name: &'static str, value: impl Display) -> Self {
+    #[must_use]
+    pub fn variable(mut self, name: &'static str, value: impl Display) -> Self {
         self.variables.insert(name, value.to_string());
         self
     }
 
     /// Sets another flag.
-    pub(crate) fn flag(mut self, name: &'static str, value: impl Display) -> Self {
+    #[must_use]
+    pub fn flag(mut self, name: &'static str, value: impl Display) -> Self {
         self.flags.insert(name, value.to_string());
         self
     }
 
     /// Starts this script instead of etcd; the script finds etcd in `$ETCD`.
-    pub(crate) fn through(mut self, script: &str) -> Self {
+    #[must_use]
+    pub fn through(mut self, script: &str) -> Self {
         let (path, etcd) = (self.folder.join("etcd"), program(self.minor, "etcd"));
         fs::write(&path, format!("#!/bin/bash\nETCD={}\n{script}\n", etcd.display())).unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
@@ -168,36 +171,38 @@ impl Member {
     }
 
     /// The member in a new Pod, with an empty emptyDir.
-    pub(crate) fn in_new_pod(self) -> Self {
+    #[must_use]
+    pub fn in_new_pod(self) -> Self {
         fs::remove_dir_all(&self.state).unwrap();
         fs::create_dir_all(&self.state).unwrap();
         self
     }
 
     /// The member with an additional, empty volume.
-    pub(crate) fn on_another_volume(mut self) -> Self {
+    #[must_use]
+    pub fn on_another_volume(mut self) -> Self {
         self.volume = self.folder.join("another-volume");
         fs::create_dir_all(&self.volume).unwrap();
         self.in_new_pod()
     }
 
     /// etcd's own directory.
-    pub(crate) fn data(&self) -> PathBuf {
+    pub fn data(&self) -> PathBuf {
         self.volume.join("data/member")
     }
 
     /// The stamp on the volume.
-    pub(crate) fn stamp(&self) -> Value {
+    pub fn stamp(&self) -> Value {
         read_json(&self.volume.join("quorate.json"))
     }
 
     /// The mark in the emptyDir.
-    pub(crate) fn mark(&self) -> Value {
+    pub fn mark(&self) -> Value {
         read_json(&self.state.join("mark.json"))
     }
 
     /// Starts the guard, which starts etcd.
-    pub(crate) fn start(&self) -> Guard {
+    pub fn start(&self) -> Guard {
         let (log, message) = (self.folder.join("log"), self.message());
         drop(fs::remove_file(&message));
         let log = File::create(log).unwrap();
@@ -221,12 +226,12 @@ impl Member {
     }
 
     /// Where the guard writes its termination message.
-    pub(crate) fn message(&self) -> PathBuf {
+    pub fn message(&self) -> PathBuf {
         self.folder.join("message")
     }
 
     /// The command with which the guard starts etcd.
-    pub(crate) fn etcd_command(&self) -> Command {
+    pub fn etcd_command(&self) -> Command {
         let etcd = self.script.clone().unwrap_or_else(|| program(self.minor, "etcd"));
         let mut command = Command::new(etcd);
         command.arg(format!("--data-dir={}", self.volume.join("data").display()));
@@ -235,12 +240,12 @@ impl Member {
     }
 
     /// Starts the guard and waits for its end.
-    pub(crate) fn run(&self) -> Ended {
+    pub fn run(&self) -> Ended {
         self.start().wait()
     }
 
     /// Checks that the guard refuses for this cause, and does not start etcd.
-    pub(crate) fn assert_refused(&self, cause: &str) {
+    pub fn assert_refused(&self, cause: &str) {
         let before = self.data_listing();
         let ended = self.run();
         assert_eq!(ended.report["cause"], cause, "{ended:#?}");
@@ -259,7 +264,7 @@ impl Member {
     }
 
     /// Whether etcd starts without a guard.
-    pub(crate) fn etcd_starts_alone(&self) -> bool {
+    pub fn etcd_starts_alone(&self) -> bool {
         let mut etcd = Running::start(self.etcd_command().stdout(Stdio::null()).stderr(Stdio::null()));
         let mut serves = false;
         wait_until("etcd starts or ends", || {
@@ -271,12 +276,12 @@ impl Member {
     }
 
     /// Waits until a linearizable read succeeds.
-    pub(crate) fn wait_until_serving(&self) {
+    pub fn wait_until_serving(&self) {
         wait_until(&format!("{} serves", self.name), || http::count(self.client, 'x').is_ok());
     }
 
     /// Starts and waits until it serves.
-    pub(crate) fn serve(&self) -> Guard {
+    pub fn serve(&self) -> Guard {
         let guard = self.start();
         wait_until(&format!("{} serves", self.name), || {
             assert!(guard.is_running(), "the guard ended: {}", guard.log());
@@ -286,14 +291,14 @@ impl Member {
     }
 
     /// Starts the member and waits until it answers serializable requests, as a learner does.
-    pub(crate) fn serve_as_learner(&self) -> Guard {
+    pub fn serve_as_learner(&self) -> Guard {
         let guard = self.start();
         wait_until(&format!("{} answers", self.name), || http::status(self.client).is_ok());
         guard
     }
 
     /// Writes keys `<prefix>0…`, each acknowledged.
-    pub(crate) fn put_many(&self, prefix: char, count: u32) {
+    pub fn put_many(&self, prefix: char, count: u32) {
         for number in 0..count {
             // Writes fail while a leader is elected.
             wait_until("a write is acknowledged", || {
@@ -305,17 +310,17 @@ impl Member {
 
 impl Guard {
     /// Sends a signal to the guard.
-    pub(crate) fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: Signal) {
         kill_process(self.pid(), signal).unwrap();
     }
 
     /// The guard's log so far.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.folder.join("log")).unwrap()).into_owned()
     }
 
     /// Process ID of etcd; waits until it is started.
-    pub(crate) fn etcd(&self) -> Pid {
+    pub fn etcd(&self) -> Pid {
         let id = self.child.id();
         let mut etcd = None;
         wait_until("the guard has started etcd", || {
@@ -331,30 +336,30 @@ impl Guard {
     }
 
     /// Kills etcd only; the guard reports it.
-    pub(crate) fn kill_etcd(self) -> Ended {
+    pub fn kill_etcd(self) -> Ended {
         kill_process(self.etcd(), Signal::KILL).unwrap();
         self.wait()
     }
 
     /// Stops etcd like the kubelet.
-    pub(crate) fn stop(self) -> Ended {
+    pub fn stop(self) -> Ended {
         self.signal(Signal::TERM);
         self.wait()
     }
 
     /// Kills the guard and etcd at the same time, like a crash of the node. Nothing is reported.
-    pub(crate) fn crash(self) {
+    pub fn crash(self) {
         drop(self);
     }
 
     /// Kills the guard alone.
-    pub(crate) fn kill_guard_only(&self) {
+    pub fn kill_guard_only(&self) {
         self.signal(Signal::KILL);
         wait_until("the guard is gone", || !self.is_running());
     }
 
     /// Waits for the guard's end.
-    pub(crate) fn wait(mut self) -> Ended {
+    pub fn wait(mut self) -> Ended {
         let mut status = None;
         let end = Instant::now() + PATIENCE;
         wait_until("the guard ends", || {
@@ -378,7 +383,7 @@ impl Guard {
         Pid::from_child(&self.child)
     }
 
-    pub(crate) fn is_running(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.stat().is_some_and(|state| state != 'Z')
     }
 
@@ -408,7 +413,7 @@ fn read_json(path: &Path) -> Value {
 }
 
 /// Copies a directory, without the zeros that etcd preallocates.
-pub(crate) fn copy(from: &Path, to: &Path) {
+pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         let (source, target) = (entry.path(), to.join(entry.file_name()));
@@ -423,20 +428,20 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 }
 
 /// Writes a file whose trailing zeros take no space.
-pub(crate) fn write_sparse(path: &Path, bytes: &[u8]) {
+pub fn write_sparse(path: &Path, bytes: &[u8]) {
     let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     fs::write(path, &bytes[..end]).unwrap();
     File::options().write(true).open(path).unwrap().set_len(bytes.len() as u64).unwrap();
 }
 
 /// Replaces a directory by another.
-pub(crate) fn replace(directory: &Path, by: &Path) {
+pub fn replace(directory: &Path, by: &Path) {
     fs::remove_dir_all(directory).unwrap();
     copy(by, directory);
 }
 
 /// Swaps two directories.
-pub(crate) fn swap(one: &Path, other: &Path) {
+pub fn swap(one: &Path, other: &Path) {
     let aside = one.with_extension("aside");
     fs::rename(one, &aside).unwrap();
     fs::rename(other, one).unwrap();
