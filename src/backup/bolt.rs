@@ -4,13 +4,10 @@
 
 use std::io;
 
-/// The file.
 pub trait Pages {
-    /// Reads `length` bytes at `offset`.
     fn part(&self, offset: u64, length: usize) -> io::Result<Vec<u8>>;
 }
 
-/// The file is no whole database.
 #[derive(Debug, thiserror::Error)]
 pub enum Damage {
     /// Neither of the two pages that describe a database is valid.
@@ -25,12 +22,10 @@ pub enum Damage {
     /// An entry that etcd would not have written.
     #[error("one of its records is damaged")]
     Record,
-    /// The file system has refused.
     #[error("it cannot be read")]
     Read(#[from] io::Error),
 }
 
-/// An open database.
 pub struct Database<P> {
     pages: P,
     length: u64,
@@ -171,7 +166,6 @@ impl<P: Pages> Database<P> {
     }
 }
 
-/// A bucket of a database.
 pub struct Bucket<'a, P> {
     database: &'a Database<P>,
     page: Vec<u8>,
@@ -206,7 +200,6 @@ impl<P: Pages> Bucket<'_, P> {
         Ok(first + (length / page_size - walk.left) * page_size)
     }
 
-    /// The value of a key.
     pub fn get(&self, wanted: &[u8]) -> Result<Option<Vec<u8>>, Damage> {
         let (mut page, mut number) = (self.page.clone(), self.number);
         for _ in 0..DEEPEST {

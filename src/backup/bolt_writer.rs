@@ -107,7 +107,6 @@ impl Writer {
         Ok(Self { file: BufWriter::with_capacity(1 << 20, file), next: FIRST, buckets: Vec::new() })
     }
 
-    /// Begins a bucket.
     pub fn bucket(&mut self, name: &[u8]) -> BucketWriter<'_> {
         let (name, rows) = (name.to_vec(), Rows::default());
         BucketWriter { writer: self, name, rows, pages: Vec::new(), last: Vec::new() }

@@ -19,7 +19,6 @@ const SUM: usize = 32;
 /// Digits of a revision in a name, so that names are in order.
 const DIGITS: usize = 19;
 
-/// An entry of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogEntry {
     /// What follows was seen at the first time, in milliseconds since 1970. The second one is 0, or an earlier time, since
@@ -35,7 +34,6 @@ pub enum LogEntry {
     Name(String),
 }
 
-/// The file is damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it was damaged or cut")]
 pub struct Damaged;
@@ -43,7 +41,6 @@ pub struct Damaged;
 /// A file by its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// Its name.
     pub name: String,
     /// The revisions whose changes it has.
     pub revisions: RangeInclusive<i64>,
@@ -70,7 +67,6 @@ impl Piece {
     }
 }
 
-/// The content of a file.
 pub fn text(entries: &[LogEntry]) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
     for entry in entries {
@@ -93,7 +89,6 @@ pub fn text(entries: &[LogEntry]) -> Vec<u8> {
     bytes
 }
 
-/// Reads the content of a file.
 pub fn parse(bytes: &[u8]) -> Result<Vec<LogEntry>, Damaged> {
     let (body, sum) = bytes.split_at_checked(bytes.len().saturating_sub(SUM)).ok_or(Damaged)?;
     if Sha256::digest(body).as_slice() != sum {

@@ -50,7 +50,6 @@ pub struct Request {
     pub for_cluster_id: Option<String>,
 }
 
-/// A state that can be restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Choice {
     /// The snapshot.

@@ -25,10 +25,8 @@ const VERSION: &[u8] = b"storageVersion";
 /// A key as etcd stores it (`mvccpb.KeyValue`).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct KeyValue {
-    /// The key.
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
-    /// Its value.
     #[prost(bytes = "vec", tag = "5")]
     pub value: Vec<u8>,
     /// Its lease; 0 if it has none.
@@ -86,7 +84,6 @@ impl Living {
     }
 }
 
-/// The keys of a database.
 pub struct Contents {
     /// The last revision.
     pub revision: i64,
@@ -144,7 +141,6 @@ pub(crate) fn add(hash: u32, name: &[u8], value: &[u8]) -> u32 {
 }
 
 impl Contents {
-    /// Reads all records.
     pub fn of<P: Pages>(database: &Database<P>) -> Result<Self, Damage> {
         let mut contents = Self {
             revision: 1,

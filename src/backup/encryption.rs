@@ -20,25 +20,20 @@ pub struct Recipient(x25519::Recipient);
 #[derive(Clone)]
 pub struct PrivateKey(x25519::Identity);
 
-/// The text is no such key.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("{0}")]
 pub struct InvalidKey(String);
 
-/// The file cannot be decrypted.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// It was encrypted for other keys.
     #[error("it is encrypted, and no key of AGE_IDENTITY fits")]
     NoKey,
     #[error(
         "it is encrypted, and AGE_IDENTITY is not set: add it to the store's Secret (--secret of `restore`), or to the environment of a command that reads the store itself"
     )]
     NoIdentity,
-    /// It was changed or cut.
     #[error("it was damaged or cut")]
     Damaged,
-    /// It cannot be read or written.
     #[error(transparent)]
     File(#[from] io::Error),
 }

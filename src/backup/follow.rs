@@ -47,10 +47,8 @@ pub enum FollowError {
     /// The watch has left a revision out, as after a restore that has raised the revision. A new snapshot is needed.
     #[error("etcd has not sent revision {0}")]
     Skipped(i64),
-    /// The watch has ended.
     #[error("the watch has ended")]
     Etcd(#[from] Error),
-    /// The store has refused.
     #[error("the changes could not be kept")]
     Store(#[from] StoreError),
 }

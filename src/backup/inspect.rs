@@ -56,9 +56,7 @@ impl Sum {
 
 /// A snapshot that is whole.
 pub struct Snapshot {
-    /// Its database.
     pub database: Database<File>,
-    /// Its keys.
     pub contents: Contents,
     /// All else that it holds.
     pub metadata: Metadata,
@@ -66,10 +64,8 @@ pub struct Snapshot {
     pub bytes: u64,
 }
 
-/// The file is no whole snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidSnapshot {
-    /// The checksum is missing.
     #[error("it does not end with a checksum: it was cut, or is no snapshot of etcd")]
     NoSum,
     /// The checksum is missing, but the database can be read.
@@ -77,10 +73,8 @@ pub enum InvalidSnapshot {
         "it does not end with a checksum, like a copy of member/snap/db, which may lack the last writes or be torn. To use it all the same, give --member-file, or memberFile: true in a manifest"
     )]
     MemberFile,
-    /// The checksum is wrong.
     #[error("its checksum is wrong: it was damaged or cut")]
     WrongSum,
-    /// The database is not whole.
     #[error(transparent)]
     Damaged(#[from] Damage),
 }

@@ -30,13 +30,10 @@ use crate::store::StoreError;
 /// The name and the content of a file with changes.
 pub type PieceFile = Result<(String, Vec<u8>), StoreError>;
 
-/// The snapshot could not be made.
 #[derive(Debug, thiserror::Error)]
 pub enum RebuildError {
-    /// The older snapshot cannot be read.
     #[error("the snapshot before it cannot be read")]
     Base(#[from] Damage),
-    /// A file with changes is damaged.
     #[error("{0}: {1}. Revision {2} is the last one before it")]
     Log(String, Damaged, i64),
     /// A file with changes was written under another name.
@@ -87,7 +84,6 @@ impl Edits {
 pub struct Rebuild<'a> {
     base: &'a Snapshot,
     start: Replay,
-    /// Its revision.
     pub revision: i64,
     /// Whether there are changes after the moment.
     pub(crate) passed: bool,

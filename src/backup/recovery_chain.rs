@@ -9,9 +9,7 @@ pub use crate::released::{Base, RecoveryChain, had_begun, recovery_chain, window
 /// Revisions without a gap, each of which can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Window {
-    /// The first one.
     pub first: i64,
-    /// The last one.
     pub last: i64,
     /// When the first one was current, in milliseconds since 1970.
     pub since: i64,
@@ -22,21 +20,17 @@ pub struct Window {
 /// Why a moment cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Missing {
-    /// No snapshot is old enough.
     #[error("it is before the oldest backup")]
     TooEarly,
     /// The revision is above all that are kept.
     #[error("etcd never had that revision, or it is not in the store yet")]
     TooLate,
-    /// There are only snapshots.
     #[error(
         "the store has only backups, without the changes between them; choose one by --revision, or leave the time out for the newest"
     )]
     NoChanges,
-    /// Changes before it are missing.
     #[error("changes before it are missing")]
     Gap,
-    /// Later revisions have earlier times.
     #[error("the clock jumped back, so that time occurred twice. Name a revision")]
     Twice,
 }

@@ -35,7 +35,6 @@ const SETTLED: i64 = 10_000;
 pub struct Base {
     /// Its file.
     pub name: String,
-    /// etcd's revision.
     pub revision: i64,
     /// When it was made, in milliseconds since 1970.
     pub made: i64,

@@ -22,7 +22,6 @@ const MOST_BYTES: usize = 1 << 20;
 /// A key to write.
 #[derive(Debug)]
 pub struct Wanted {
-    /// The key.
     pub key: Vec<u8>,
     /// The record in the snapshot with its value.
     pub record: Vec<u8>,
@@ -30,7 +29,6 @@ pub struct Wanted {
     pub seen: i64,
 }
 
-/// Not all keys were written.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     /// etcd has refused, or the connection has ended.

@@ -19,16 +19,13 @@ const PORTION: u64 = 4 << 20;
 /// Time between two syncs of a file that grows.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The snapshot could not be taken.
 #[derive(Debug, thiserror::Error)]
 pub enum SaveError {
     /// etcd has refused, or the connection has ended.
     #[error("the member did not send its whole database")]
     Stream(#[from] etcd_client::Error),
-    /// No more data have come.
     #[error("the member has sent nothing for {}s", SILENCE.as_secs())]
     Silent,
-    /// The file cannot be written.
     #[error("the file cannot be written")]
     Write(#[from] io::Error),
 }

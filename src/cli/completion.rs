@@ -10,7 +10,6 @@ use crate::{clusters, explain, terminal};
 /// The name under which kubectl looks for the completion of its plugin.
 pub(crate) const FOR_KUBECTL: &str = "kubectl_complete-quorate";
 
-/// Arguments of `completion`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// The shell. For `kubectl quorate`, link this program to kubectl_complete-quorate in your PATH instead.
@@ -121,7 +120,7 @@ mod tests {
     fn of(line: &str) -> String {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let (last, before) = words.split_last().unwrap();
-        match candidates(crate::command(), root, before, last) {
+        match candidates(crate::command(), before, last) {
             Candidates::Words(all) => {
                 all.into_iter().filter(|word| word.starts_with(last)).collect::<Vec<_>>().join(" ")
             }

@@ -7,11 +7,9 @@ use quorate_api::schema;
 use crate::exit::Exit;
 use crate::terminal;
 
-/// Arguments of `crds`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {}
 
-/// Prints all definitions.
 pub(crate) fn execute(Arguments {}: &Arguments) -> anyhow::Result<Exit> {
     terminal::print(&documents(&schema::all_crds())?)?;
     Ok(Exit::Done)

@@ -11,7 +11,6 @@ use crate::restore_keys::{Counts, Sides};
 use crate::style::grouped;
 use crate::terminal;
 
-/// Arguments of `diff`.
 #[derive(clap::Args, Debug)]
 #[command(mut_arg("prefix", |flag| flag.required_unless_present("members")))]
 pub(crate) struct Arguments {
@@ -76,10 +75,10 @@ fn item(state: &KeyState) -> Option<Value> {
 }
 
 fn sum(counts: &Counts, revision: i64) -> String {
-    let count = |number: usize| grouped(i64::try_from(number).unwrap_or(i64::MAX));
-    let [deleted, changed, new, same] = [counts.deleted, counts.changed, counts.new, counts.same].map(count);
+    let [deleted, changed, new, same] =
+        [counts.deleted, counts.changed, counts.new, counts.same].map(grouped);
     let with_leases = if counts.expired > 0 {
-        format!(" {} more had leases, and are gone.", count(counts.expired))
+        format!(" {} more had leases, and are gone.", grouped(counts.expired))
     } else {
         String::new()
     };

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 
 use anyhow::Context as _;
-use jiff::Timestamp;
 use quorate_client::compare::{Account, Differences, NotCompared, Record, differences};
 use quorate_diagnosis::doctor::agreement::{name_of, split};
 use quorate_etcd::MemberId;
@@ -20,7 +19,6 @@ use crate::problem::Problem;
 use crate::restore_keys::Sides;
 use crate::style::{Cell, Ink, Style, grouped, printable, table};
 use crate::terminal;
-use crate::terminal::Color;
 
 /// So many characters of a value are in the text.
 const SHOWN: usize = 200;
@@ -200,7 +198,7 @@ impl Report {
     }
 
     fn text(&self) -> String {
-        let style = Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() };
+        let style = terminal::style();
         let mut text: String = self.keys.iter().map(|key| key.text(&style)).collect();
         for Entry { kind, name, present, absent } in &self.entries {
             let [present, absent] = [present, absent].map(|names| Vec::from_iter(names.clone()).join(", "));

@@ -6,7 +6,6 @@ use std::process::ExitCode;
 pub(crate) const EXIT_CODES: &str = "\
 Exit codes: 0 healthy or done, 1 degraded, 2 unavailable or failed, 3 wrong usage, 4 forbidden, 5 timed out.";
 
-/// Result of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     /// Healthy, or done.

@@ -23,7 +23,6 @@ const OTHER_NAMES: &[(&str, &str)] = &[
     ("Denied", "PermissionDenied"),
 ];
 
-/// Arguments of `explain`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// A reason, alert, condition, state or phase, such as QuorumLost; default: list all.

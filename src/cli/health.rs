@@ -18,7 +18,6 @@ use crate::reach::Endpoints;
 use crate::status::fleet::Fleet;
 use crate::{clusters, connect, status, terminal};
 
-/// Arguments of `health`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of an EtcdCluster; default: all in the namespace.

@@ -56,7 +56,6 @@ struct Arguments {
     command: Command,
 }
 
-/// The subcommands.
 #[derive(Subcommand, Debug)]
 enum Command {
     /// Show the state of etcd clusters, and what to do about problems.

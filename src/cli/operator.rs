@@ -18,7 +18,6 @@ const CONTAINER: &str = "operator";
 /// Below the 30 s after which the liveness probe would end the operator without a message.
 const DEADLINE: Duration = Duration::from_secs(15);
 
-/// Arguments of `operator`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Namespaces to watch, separated by commas; default: all.

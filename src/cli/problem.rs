@@ -25,19 +25,13 @@ pub(crate) enum Problem {
         "the Kubernetes API at {address} did not answer within {seconds} s; check that it is the right one \
              (kubectl config current-context), or set a longer --timeout"
     )]
-    Timeout {
-        /// Address of the API server.
-        address: String,
-        /// The deadline.
-        seconds: f64,
-    },
+    Timeout { address: String, seconds: f64 },
     /// A member of etcd has not answered in time.
     #[error("{0}")]
     Late(String),
     /// There is no connection.
     #[error("the Kubernetes API at {address} cannot be reached: {cause}")]
     Unreachable {
-        /// Address of the API server.
         address: String,
         /// The innermost error, because the outer ones only say "client error".
         cause: String,
@@ -51,22 +45,10 @@ pub(crate) enum Problem {
     NotInstalled,
     /// Any other error of the API server.
     #[error("could not {request}: the Kubernetes API answered {code}, {message}")]
-    Refused {
-        /// The request, as [`Request`] formats it.
-        request: String,
-        /// HTTP status code.
-        code: u16,
-        /// Message of the API server.
-        message: String,
-    },
+    Refused { request: String, code: u16, message: String },
     /// There was no answer, or it cannot be read.
     #[error("could not {request}")]
-    Request {
-        /// The request, as [`Request`] formats it.
-        request: String,
-        /// The error of kube.
-        source: Box<kube::Error>,
-    },
+    Request { request: String, source: Box<kube::Error> },
 }
 
 /// A request to the Kubernetes API, in the terms of RBAC.

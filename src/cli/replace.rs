@@ -34,7 +34,6 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 /// Kubernetes' label for the name of a node.
 const NODE: &str = "kubernetes.io/hostname";
 
-/// Arguments of `replace`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.

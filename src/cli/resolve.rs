@@ -18,7 +18,6 @@ use crate::{clusters, connect, status, terminal};
 /// Time between two reads of the status.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Arguments of `resolve`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.

@@ -19,7 +19,6 @@ use crate::{clusters, connect, terminal};
 /// Time between two looks at the members.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Arguments of `restart`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.

@@ -23,7 +23,6 @@ use crate::terminal;
 /// How many keys of each kind are shown.
 const SHOWN: usize = 10;
 
-/// Arguments of `restore-keys`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     #[command(flatten)]

@@ -2,12 +2,9 @@
 
 use jiff::Timestamp;
 
-/// Settings of the output.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Style {
-    /// Whether to use colours.
     pub(crate) color: bool,
-    /// Whether to use only ASCII characters.
     pub(crate) ascii: bool,
     /// Columns of the terminal, to which sentences are wrapped.
     pub(crate) width: Option<usize>,
@@ -44,7 +41,6 @@ impl Ink {
 const NARROWEST: usize = 30;
 
 impl Style {
-    /// Colours text.
     pub(crate) fn paint(&self, text: &str, ink: Ink) -> String {
         match ink.code() {
             Some(code) if self.color && !text.is_empty() => format!("\x1b[{code}m{text}\x1b[0m"),
@@ -57,7 +53,6 @@ impl Style {
         if self.ascii { ascii } else { symbol }
     }
 
-    /// A progress bar.
     pub(crate) fn bar(&self, percent: u64, ink: Ink) -> String {
         const CELLS: u64 = 24;
         // Half a cell is rounded up, and a bar above 0 % has at least one full cell.
@@ -103,7 +98,6 @@ impl Style {
     }
 }
 
-/// A cell of a table.
 pub(crate) type Cell = (String, Ink);
 
 /// Formats a table with aligned columns, two spaces apart, without spaces at the end of a line. The last column may
@@ -143,7 +137,8 @@ pub(crate) fn printable(text: &str) -> String {
 }
 
 /// Formats a number as `18,233,412`.
-pub(crate) fn grouped(number: i64) -> String {
+pub(crate) fn grouped(number: impl TryInto<i64>) -> String {
+    let number = number.try_into().unwrap_or(i64::MAX);
     let digits = number.unsigned_abs().to_string();
     let mut text = String::new();
     for (place, digit) in digits.chars().enumerate() {

@@ -71,7 +71,11 @@ impl Appearance {
     }
 }
 
-/// Whether standard output is a terminal.
+/// For a command without the flags of [`Appearance`]. Its lines are not wrapped.
+pub(crate) fn style() -> Style {
+    Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() }
+}
+
 pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }

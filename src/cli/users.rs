@@ -1,6 +1,5 @@
 //! `users`: the EtcdUsers of a cluster, and whom auth would lock out.
 
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_api::cluster::{Plain, TlsMode};
@@ -46,12 +45,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             &json!({"auth": cluster.spec.auth.enabled, "users": users, "lockedOutByAuth": locked_out}),
         )?;
     } else {
-        let style = Style {
-            color: terminal::Color::Auto.wanted(),
-            ascii: true,
-            width: terminal::width(),
-            now: Timestamp::now(),
-        };
+        let style = Style { ascii: true, width: terminal::width(), ..terminal::style() };
         terminal::print(&render(&cluster, &users, &locked_out, &style))?;
     }
     Ok(if users.iter().all(is_ready) { Exit::Done } else { Exit::Degraded })

@@ -14,7 +14,6 @@ use crate::terminal;
 const OPERATORS: &str = "app.kubernetes.io/name=quorate,app.kubernetes.io/component=operator";
 const USUAL_NAMESPACE: &str = "quorate-system";
 
-/// Arguments of `version`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Show only the version of this program, without connecting to Kubernetes.

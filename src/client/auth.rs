@@ -24,14 +24,8 @@ const PROBE_USER: &str = "quorate-asks-whether-auth-is-on";
 pub enum AuthError {
     #[error("no member was reached")]
     Connect(#[from] ConnectError),
-    /// etcd refused.
     #[error("etcd refused to {what}")]
-    Refused {
-        /// What was tried.
-        what: &'static str,
-        source: etcd_client::Error,
-    },
-    /// No answer.
+    Refused { what: &'static str, source: etcd_client::Error },
     #[error("no answer within {}s", DEADLINE.as_secs())]
     Deadline,
 }

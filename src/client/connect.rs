@@ -24,19 +24,13 @@ const SESSION: Duration = Duration::from_secs(30);
 /// How long the check of an open connection's token may delay a request.
 const CHECK_DEADLINE: Duration = Duration::from_millis(500);
 
-/// A member could not be reached.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// No answer in time.
     #[error("no connection to {0} within 2s")]
     Deadline(String),
     /// Refused, or the handshake failed.
     #[error("cannot connect to {dial}")]
-    Refused {
-        /// What was dialled.
-        dial: String,
-        source: etcd_client::Error,
-    },
+    Refused { dial: String, source: etcd_client::Error },
 }
 
 /// The credentials with which members are dialled. It has no `Debug`, so that they are never logged.

@@ -27,7 +27,6 @@ pub enum Handshake {
     Failed(String),
 }
 
-/// Makes one handshake.
 pub async fn probe(address: &Address, identity: &ClientIdentity) -> Handshake {
     match tokio::time::timeout(DEADLINE, shake(address, identity)).await {
         Err(_) => Handshake::Failed(format!("no answer within {}s", DEADLINE.as_secs())),
@@ -51,7 +50,6 @@ async fn shake(address: &Address, identity: &ClientIdentity) -> std::io::Result<
     Ok(served.map(|leaf| leaf.to_vec()).unwrap_or_default())
 }
 
-/// Opens a TLS connection.
 pub(crate) async fn secure(address: &Address, config: ClientConfig) -> std::io::Result<TlsStream<TcpStream>> {
     let name = ServerName::try_from(address.name.clone()).map_err(std::io::Error::other)?;
     TlsConnector::from(Arc::new(config)).connect(name, open(address).await?).await

@@ -36,7 +36,6 @@ pub enum Pulse {
     },
     /// The connection or the request has failed.
     Refused,
-    /// No answer in time.
     Silent,
 }
 

@@ -211,7 +211,6 @@ async fn ask_quorum(client: &mut Client) -> Result<QuorumAnswer, etcd_client::Er
     Ok(QuorumAnswer { members, alarms })
 }
 
-/// Converts a member list.
 pub(crate) fn listed(list: &etcd_client::MemberListResponse) -> Vec<ListedMember> {
     let row = |member: &etcd_client::Member| ListedMember {
         id: MemberId(member.id()),

@@ -7,7 +7,6 @@ pub struct ClientIdentity {
     pub authority: Vec<u8>,
     /// Client certificate; empty if there is none.
     pub certificate: Vec<u8>,
-    /// Private key of the certificate.
     pub key: Vec<u8>,
 }
 

@@ -55,7 +55,6 @@ pub enum ChangeError {
     /// Not now: etcd refuses, or was not asked. The operator tries again later.
     #[error("the member list is not changed yet: {0}")]
     Wait(String),
-    /// etcd refuses.
     #[error("etcd refuses: {0}")]
     Refused(String),
     /// No answer: the change may have taken effect.

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::version::Minor;
 use crate::{ClusterId, MemberId};
 
-/// What one member answered.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
     pub cluster_id: ClusterId,
@@ -16,19 +15,16 @@ pub struct Answer {
     pub raft_term: u64,
     /// Raft index that it has applied.
     pub applied_index: u64,
-    /// Revision of its store.
     pub revision: i64,
     /// Size of its database file in bytes.
     pub db_size_bytes: i64,
     /// The part of it that data use. The rest is free pages.
     pub db_used_bytes: i64,
-    /// Its etcd version.
     pub version: String,
     /// The minor version in whose format its data are. etcd 3.5 does not tell it.
     pub format: Option<Minor>,
     /// The lower minor version for which the cluster keeps its data, if it was asked to. etcd 3.5 does not tell it.
     pub downgrade: Option<Minor>,
-    /// Errors in its status.
     pub errors: Vec<String>,
     /// Answers that need a leader and quorum, asked last; `None` if the member could not give them.
     pub quorum: Option<QuorumAnswer>,
@@ -42,7 +38,6 @@ pub struct QuorumAnswer {
     pub alarms: Vec<(MemberId, Alarm)>,
 }
 
-/// One entry of the member list.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListedMember {
     pub id: MemberId,

@@ -12,33 +12,25 @@ pub fn marked<'a>(roles: impl IntoIterator<Item = &'a String>) -> impl Iterator<
     roles.into_iter().filter_map(|role| role.strip_prefix(MARKER)).filter(|name| name.contains('/'))
 }
 
-/// What a permission allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PermissionKind {
-    /// To read.
     Read,
-    /// To write.
     Write,
-    /// Both.
     ReadWrite,
 }
 
 /// Key range of a permission in etcd's form: an empty end means a single key, the end `\0` means "to the last key".
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Range {
-    /// First key.
     pub key: Vec<u8>,
     /// End of the range, exclusive.
     pub end: Vec<u8>,
 }
 
-/// A permission of a role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// What it allows.
     pub kind: PermissionKind,
-    /// The keys that it applies to.
     pub range: Range,
 }
 

@@ -11,14 +11,12 @@ pub enum Minor {
     V3_7,
 }
 
-/// An etcd release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
     pub minor: Minor,
     pub patch: u32,
 }
 
-/// The version cannot be used.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum InvalidVersion {
     /// Not of the form 3.x or 3.x.y with a known x.
@@ -29,12 +27,7 @@ pub enum InvalidVersion {
         "version {version} is below {floor}, the oldest without known data loss or security holes: use {floor} or \
          newer"
     )]
-    BelowFloor {
-        /// The requested version.
-        version: Version,
-        /// The oldest allowed version.
-        floor: Version,
-    },
+    BelowFloor { version: Version, floor: Version },
 }
 
 impl Minor {

@@ -83,7 +83,6 @@ pub const METRICS: [Metric; 21] = [
     }),
 ];
 
-/// Encodes a scrape.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "these are whole numbers")]
 pub fn text(report: &Report) -> String {
     let mut registry = Registry::with_prefix("quorate_mirror");

@@ -57,9 +57,7 @@ const ANSWERS: usize = 16;
 pub struct RunRequest {
     /// Settings of the machine. The epoch is chosen here for each run.
     pub settings: RunSettings,
-    /// Access to the source.
     pub source: Access,
-    /// Access to the target.
     pub target: Access,
     /// Limits of the write rate.
     pub pace: Pace,

@@ -5,7 +5,6 @@
 
 use serde::{Deserialize, Deserializer, Serializer};
 
-/// Converts a key to text.
 pub fn shown(key: &[u8]) -> String {
     let mut text = String::with_capacity(key.len());
     for byte in key {

@@ -50,15 +50,11 @@ pub struct View {
 /// All but the view is shared by the reconciles of this process.
 #[derive(Clone)]
 pub struct Context {
-    /// Client of the apiserver.
     pub client: Client,
-    /// Client of etcd's members.
     pub etcd: Arc<dyn Members>,
-    /// Publishes events.
     pub recorder: Recorder,
     /// Settings of the installation, which apply to all objects.
     pub installation: Installation,
-    /// Counters and gauges.
     pub metrics: Arc<Metrics>,
     /// The function that plans: [`checked_plan`], or in tests one with a planted bug.
     pub planner: Planner,

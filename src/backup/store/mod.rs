@@ -51,12 +51,9 @@ enum Room {
     Bucket(Bucket),
 }
 
-/// A file in a store.
 #[derive(Clone, Debug)]
 pub struct Kept {
-    /// Its name.
     pub name: String,
-    /// Its size.
     pub bytes: u64,
     /// When it was last written.
     pub changed: SystemTime,
@@ -64,7 +61,6 @@ pub struct Kept {
 
 /// A file that can be read here. One that was fetched goes when this is dropped.
 pub struct Local {
-    /// Its path.
     pub path: PathBuf,
     _fetched: Option<TempPath>,
 }
@@ -80,34 +76,18 @@ pub enum StoreError {
     Exists(String),
     /// A file or directory cannot be used.
     #[error("{what}")]
-    File {
-        /// What was tried.
-        what: String,
-        /// Why it failed.
-        source: io::Error,
-    },
+    File { what: String, source: io::Error },
     /// An encrypted or compressed file cannot be read.
     #[error("{what}")]
-    Sealed {
-        /// What was tried.
-        what: String,
-        /// Why it failed.
-        source: OpenError,
-    },
+    Sealed { what: String, source: OpenError },
     /// The credentials lack the permission.
     #[error("{what}: {words}")]
     Denied { what: String, words: String },
     /// The bucket or the object does not exist.
     #[error("{what}: {words}")]
     NotFound { what: String, words: String },
-    /// The bucket has refused.
     #[error("{what}: {words}")]
-    Refused {
-        /// What was tried.
-        what: String,
-        /// The store's own words.
-        words: String,
-    },
+    Refused { what: String, words: String },
 }
 
 impl StoreError {
@@ -157,7 +137,6 @@ impl Store {
         self.compresses
     }
 
-    /// Whether what is written gets encrypted.
     pub fn encrypts(&self) -> bool {
         !self.recipients.is_empty()
     }

@@ -7,7 +7,6 @@ use clap::builder::Resettable::Reset;
 use crate::connect;
 use crate::reach::Endpoints;
 
-/// Arguments of `adopt`.
 #[derive(clap::Args, Debug)]
 #[command(group = clap::ArgGroup::new("source").required(true).args(["release", "statefulset", "endpoints"]))]
 #[command(mut_arg("user", |flag| flag.requires(Reset).requires("password_file").help("Name of an etcd user with the role root; default: root")))]

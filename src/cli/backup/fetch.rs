@@ -145,14 +145,13 @@ impl Fetch {
     /// What the state has besides plain keys, and what is changed of that.
     fn differences(&self, base: &Snapshot, result: &Snapshot) -> Vec<String> {
         let (before, after) = (&base.metadata, &result.metadata);
-        let count = |number: usize| grouped(i64::try_from(number).unwrap_or(i64::MAX));
         let leased = result.contents.leased_keys();
         let leases = if self.drop_leases {
             Some("Leases and their keys are left out.".to_owned())
         } else {
             (leased > 0).then(|| format!(
                 "Keys with leases: {}. Such locks and elections are held again for one time to live, unless --drop-leases or dropLeases is set.",
-                count(leased)
+                grouped(leased)
             ))
         };
         let state = match (before.auth_enabled, after.auth_enabled) {
@@ -164,12 +163,12 @@ impl Fetch {
         let auth = (after.users() + after.roles() > 0).then(|| {
             format!(
                 "{state}. Users: {}, roles: {}, as in the backup file.",
-                count(after.users()),
-                count(after.roles())
+                grouped(after.users()),
+                grouped(after.roles())
             )
         });
         let fate = if after.alarms == 0 { "which are left out" } else { "under which etcd refuses writes" };
-        let alarms = (before.alarms > 0).then(|| format!("Alarms: {}, {fate}.", count(before.alarms)));
+        let alarms = (before.alarms > 0).then(|| format!("Alarms: {}, {fate}.", grouped(before.alarms)));
         let granted =
             self.member.auth_user.as_ref().filter(|user| before.auth_enabled && !before.has_role(user));
         let granted = granted.map(|user| {

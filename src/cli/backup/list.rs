@@ -15,9 +15,8 @@ use super::timeline;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::innermost;
-use crate::style::{Cell, Ink, Style, grouped, printable, table};
+use crate::style::{Cell, Ink, grouped, printable, table};
 use crate::terminal;
-use crate::terminal::Color;
 
 const IN_A_TIE: &str = "was made while the members' data differed, and is restored only by its name";
 
@@ -40,7 +39,7 @@ pub(super) async fn list(place: &Location, output: Output) -> anyhow::Result<Exi
     let head = ["TIME (UTC)", "REVISION", "KEYS", "SIZE", "VERIFIED", "ENCRYPTED", "FILE"];
     let head: Vec<Cell> = head.map(|name| (name.to_owned(), Ink::Heading)).into();
     let rows: Vec<Vec<Cell>> = [head].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
-    let style = Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() };
+    let style = terminal::style();
     terminal::print(&table(&rows, &style))?;
     let alarms = backups.clone().filter(|backup| corrupt_alarm(backup) == Some(true));
     let ties = backups.filter(|backup| backup.is_from_tie()).map(|backup| (backup, IN_A_TIE));

@@ -19,14 +19,12 @@ use crate::output::Output;
 use crate::problem::Problem;
 use crate::restore::upload::{Receive, receive};
 
-/// Arguments of `backup`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
 
-/// The subcommands.
 #[derive(clap::Subcommand, Debug)]
 enum Command {
     /// Make a backup in the store of an EtcdCluster's schedule, without waiting for the next one.
@@ -57,7 +55,6 @@ enum Command {
     Receive(Receive),
 }
 
-/// Runs the subcommand.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     match arguments.command {
         Command::Now(cluster) => cluster.save().await,

@@ -32,7 +32,6 @@ use crate::exit::Exit;
 use crate::problem::Problem;
 use crate::{clusters, connect, terminal};
 
-/// Arguments of `ctl`.
 #[derive(clap::Args, Debug)]
 #[command(mut_arg("impersonated", |flag| flag.alias(None).long(connect::AS_USER)))]
 pub(crate) struct Arguments {

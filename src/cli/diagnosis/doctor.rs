@@ -31,7 +31,6 @@ use crate::style::{Ink, Style, printable};
 use crate::terminal::Appearance;
 use crate::{clusters, status, terminal};
 
-/// Arguments of `doctor`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster; left out with --endpoints.

@@ -13,7 +13,7 @@ use quorate_etcd::metrics::QUOTA;
 use serde_json::{Value, json};
 
 use super::Prefixes;
-use super::screen::{count, headings, name, paragraph, plain, row_json, section, share, size};
+use super::screen::{headings, name, paragraph, plain, row_json, section, share, size};
 use super::source::{Source, is_outage, metrics_of, parsed};
 use crate::backup::location::StoreOptions;
 use crate::backup::schedule::ScheduleChoice;
@@ -31,7 +31,6 @@ const NEEDS: &str = "A snapshot needs the role root. Log in as root, or read a b
 /// Rows of the keys with most history.
 const KEYS: usize = 5;
 
-/// Arguments of `du`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster. A follower sends a snapshot, which needs room in the temporary directory.
@@ -211,7 +210,7 @@ impl Report {
             &format!(
                 "{source} at revision {}: {} key{}",
                 grouped(usage.revision),
-                count(usage.all.keys),
+                grouped(usage.all.keys),
                 if usage.all.keys == 1 { "" } else { "s" }
             ),
             style,
@@ -249,7 +248,7 @@ impl Report {
             } else {
                 share(row.sum.bytes(), usage.prefixes.sum().bytes(), style)
             };
-            vec![first, plain(size(live)), plain(size(history)), plain(count(keys)), name(row)]
+            vec![first, plain(size(live)), plain(size(history)), plain(grouped(keys)), name(row)]
         };
         text += &section(&[head].into_iter().chain(self.rows.iter().map(row)).collect::<Vec<_>>(), style);
         let key = |bytes: u64, key: &[u8]| vec![plain(size(bytes)), plain(escaped(key))];

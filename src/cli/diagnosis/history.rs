@@ -36,7 +36,6 @@ use crate::{clusters, status, terminal};
 const NEEDS_KEY: &str = "This needs the permission to read the key";
 const NEEDS_ROOT: &str = "A key that does not exist, and --all, are searched in a snapshot, which needs the role root. Log in as root, or read only backups, with --from instead of the cluster";
 
-/// Arguments of `history`.
 #[derive(clap::Args, Debug)]
 #[command(
     override_usage = "quorate history [OPTIONS] <NAME> <KEY>\n       quorate history [OPTIONS] <--endpoints <URLS>|--from <FILE>> <KEY>"

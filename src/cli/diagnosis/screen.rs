@@ -6,7 +6,7 @@ use quorate_etcd::key::escaped;
 use serde_json::{Value, json};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
-use crate::style::{Cell, Ink, Style, grouped};
+use crate::style::{Cell, Ink, Style};
 
 /// Columns of a line without a terminal. A key may have megabytes.
 pub(super) const WIDEST: usize = 400;
@@ -21,10 +21,6 @@ pub(super) fn plain(text: String) -> Cell {
 
 pub(super) fn headings(names: &[&str]) -> Vec<Cell> {
     names.iter().map(|name| ((*name).to_owned(), Ink::Heading)).collect()
-}
-
-pub(super) fn count(number: u64) -> String {
-    grouped(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
 /// A bare number could be taken for a count.

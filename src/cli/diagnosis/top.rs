@@ -15,13 +15,13 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 
 use super::Prefixes;
-use super::screen::{count, cut, headings, lines, name, plain, row_json, share, size};
+use super::screen::{cut, headings, lines, name, plain, row_json, share, size};
 use super::source::{Failure, answer, at_any, metrics, parsed};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::sentences;
 use crate::reach::{Members, Target};
-use crate::style::{Cell, Ink, Style};
+use crate::style::{Cell, Ink, Style, grouped};
 use crate::terminal;
 use crate::terminal::Appearance;
 
@@ -32,7 +32,6 @@ const HOTTEST: usize = 5;
 /// The watch is behind if its last event of an interval is so many revisions older than the beginning.
 const BEHIND: i64 = 20;
 
-/// Arguments of `top`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster; left out with --endpoints.
@@ -292,8 +291,8 @@ impl Frame {
             line(
                 &format!(
                     "Per second: {} puts, {} deletes, {}, {:.1} new leases",
-                    count(puts),
-                    count(deletes),
+                    grouped(puts),
+                    grouped(deletes),
                     size(bytes),
                     self.leases()
                 ),
@@ -328,8 +327,8 @@ impl Frame {
             let [puts, deletes, bytes] = self.rates(row.sum);
             vec![
                 share(row.sum.weight(), self.all.weight(), bars),
-                plain(count(puts)),
-                plain(count(deletes)),
+                plain(grouped(puts)),
+                plain(grouped(deletes)),
                 plain(size(bytes)),
                 name(row),
             ]

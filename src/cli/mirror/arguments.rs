@@ -47,7 +47,6 @@ const IN_THE_FILE: [&str; 28] = [
     "bytes_per_second",
 ];
 
-/// Arguments of `mirror`.
 #[derive(clap::Args, Debug)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(crate) struct Arguments {
@@ -78,7 +77,6 @@ pub(super) enum Action {
     EtcdMirror(etcdmirror::Verb),
 }
 
-/// Arguments of `unfence`.
 #[derive(clap::Args, Debug)]
 pub(super) struct Unfence {
     /// Name of the EtcdCluster.
@@ -310,7 +308,6 @@ impl Target {
     }
 }
 
-/// The parsed arguments.
 pub(super) struct Resolved {
     pub(super) settings: RunSettings,
     pub(super) source: Access,

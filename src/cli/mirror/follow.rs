@@ -204,7 +204,6 @@ fn state(view: &View, lag: Option<Duration>, keys: Option<u64>) -> String {
     }
 }
 
-/// Prints the result of a comparison.
 fn print_result(verdict: &quorate_mirror::verify::VerifyResult) -> anyhow::Result<Exit> {
     let counts = verdict.counts;
     let mut text = format!(

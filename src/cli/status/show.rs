@@ -16,7 +16,6 @@ use crate::exit::Exit;
 use crate::fences::orphans;
 use crate::terminal::{self, Appearance};
 
-/// Arguments of `status`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of an EtcdCluster; default: all in the namespace.
@@ -68,7 +67,6 @@ impl Arguments {
         }
     }
 
-    /// Shows one cluster.
     pub(super) fn show(&self, object: &DynamicObject, related: &Related) -> anyhow::Result<Exit> {
         let cluster = understand(object)?;
         let text = match self.output {

@@ -17,7 +17,6 @@ pub(super) enum State {
     Stalled,
     /// Not serving.
     Unavailable,
-    /// Being deleted.
     Deleting,
     /// Not serving yet.
     Starting,
@@ -59,7 +58,6 @@ impl State {
     }
 }
 
-/// State of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Summary {
     /// The state in one word.
@@ -122,7 +120,6 @@ pub(super) fn votes(member: &MemberStatus) -> bool {
     member.role != "learner" && !member.joining
 }
 
-/// Finds a condition.
 pub(super) fn find<'a>(status: &'a EtcdClusterStatus, type_: &str) -> Option<&'a Condition> {
     status.conditions.iter().find(|condition| condition.type_ == type_)
 }
@@ -136,7 +133,6 @@ const KEPT_VOLUMES: &str = "volumes of an earlier cluster of this name exist: ad
 
 const PAUSED_EARLY: &str = "not started yet, the operator changes nothing";
 
-/// Determines the state of a cluster.
 pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
     let unknown = EtcdClusterStatus::default();
     let status = cluster.status.as_ref().unwrap_or(&unknown);

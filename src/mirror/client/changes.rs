@@ -24,7 +24,6 @@ const MOST_BYTES: usize = 64 << 20;
 /// Changes of mirrored keys, in order.
 #[derive(Clone, Debug)]
 pub struct Changes {
-    /// The changes.
     pub events: Vec<WatchEvent>,
     /// None up to this revision is missing.
     pub through: i64,

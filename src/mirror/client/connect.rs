@@ -64,7 +64,6 @@ struct Member {
     name: Option<String>,
 }
 
-/// No connection could be made.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{0}")]
 pub struct SideConnectError(pub String);

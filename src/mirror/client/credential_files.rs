@@ -1,23 +1,17 @@
 //! Certificates and passwords in files as editors save them.
 
-/// What is wrong with a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidCredentialFile {
-    /// Neither UTF-8 nor UTF-16.
     #[error("it is not a text file")]
     NoText,
-    /// A binary certificate or key.
     #[error("it is binary (DER), not PEM; convert the certificate with `openssl x509 -inform der`")]
     Binary,
-    /// No certificate.
     #[error("it has no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----")]
     NoCertificate,
-    /// No key.
     #[error(
         "it has no private key in PEM for the certificate, which begins with -----BEGIN PRIVATE KEY-----"
     )]
     NoKey,
-    /// A key with a passphrase.
     #[error("the key of the certificate has a passphrase; remove it with `openssl pkey`")]
     Encrypted,
 }

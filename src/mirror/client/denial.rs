@@ -3,7 +3,6 @@
 
 use quorate_etcd::error::EtcdError;
 
-/// What is denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denial {
     /// Writes, because the database is full.

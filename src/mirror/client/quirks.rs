@@ -9,9 +9,7 @@ pub(crate) const WITHOUT_QUIRKS: &str = "3.5.32, 3.6.12 or newer";
 struct Quirk {
     /// The patches of 3.4, 3.5 and 3.6 that have it.
     patches: [Range<u32>; 3],
-    /// What etcd does.
     does: &'static str,
-    /// What the mirror does.
     answer: &'static str,
 }
 

@@ -32,7 +32,6 @@ pub(crate) const PAGE_DEADLINE: Duration = Duration::from_secs(30);
 /// Owners that are read at the same time.
 const OWNERS: usize = 64;
 
-/// Access to the source.
 pub(crate) struct Source {
     access: Access,
     keyspace: Keyspace,

@@ -24,7 +24,6 @@ use crate::store::holding_leases::HoldingLeases;
 
 /// Longer than etcd's own timeout (5 s plus two election timeouts), so that most outcomes are known.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(12);
-/// Deadline of a page.
 const PAGE_DEADLINE: Duration = Duration::from_secs(30);
 /// The slowest line that is expected, in bytes a second: a transaction may take so much longer. A connection that is dead
 /// ends sooner, by its keep-alives.
@@ -34,7 +33,6 @@ const TOGETHER: usize = 32;
 /// The longest TTL that etcd grants: 285 years.
 const HOLDING_SECONDS: i64 = 9_000_000_000;
 
-/// Access to the target.
 pub(crate) struct Target {
     access: Access,
     id: MirrorId,

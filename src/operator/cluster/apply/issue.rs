@@ -16,17 +16,14 @@ use rcgen::{
 
 use crate::write::ApplyError;
 
-/// A certificate could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
-    /// rcgen has returned an error.
     #[error("cannot create the certificate {name}")]
     Certificate {
         /// Common name of the certificate.
         name: String,
         source: rcgen::Error,
     },
-    /// The certificate authority cannot be read.
     #[error("the CA {0}")]
     Signer(String),
 }
