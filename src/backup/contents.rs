@@ -6,8 +6,6 @@ use std::hash::{BuildHasher as _, RandomState};
 use quorate_client::compare::Record;
 
 use crate::bolt::{Damage, Database, Pages};
-#[doc(hidden)]
-pub use crate::released::Keys;
 
 /// The bucket with a record for each change of a key.
 pub const KEYS: &[u8] = b"key";

@@ -15,8 +15,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::change_log::{LogEntry, Piece, text};
 use crate::contents::KeyValue;
-#[doc(hidden)]
-pub use crate::released::follow;
 use crate::series::Series;
 use crate::store::{Store, StoreError};
 use crate::watch_note::WatchNote;

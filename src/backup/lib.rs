@@ -16,7 +16,8 @@ pub mod manifest;
 pub mod metadata;
 pub mod rebuild;
 pub mod recovery_chain;
-mod released;
+#[doc(hidden)]
+pub mod released;
 mod replay;
 pub mod restore;
 pub mod retention;

@@ -21,44 +21,9 @@ use crate::contents::{
 };
 use crate::inspect::Snapshot;
 use crate::metadata::{ALARMS, Auth, Entries, LEASES, Lease};
-#[doc(hidden)]
-pub use crate::released::{Rebuilt, rebuild};
-pub use crate::replay::Moment;
 use crate::replay::{Change, Replay};
-use crate::store::StoreError;
-
-/// The name and the content of a file with changes.
-pub type PieceFile = Result<(String, Vec<u8>), StoreError>;
-
-#[derive(Debug, thiserror::Error)]
-pub enum RebuildError {
-    #[error("the snapshot before it cannot be read")]
-    Base(#[from] Damage),
-    #[error("{0}: {1}. Revision {2} is the last one before it")]
-    Log(String, Damaged, i64),
-    /// A file with changes was written under another name.
-    #[error("{0} was written as {1}, so it has other revisions or those of another cluster")]
-    Renamed(String, String),
-    /// A file with changes continues another history.
-    #[error(
-        "{0} has another revision {1} than the files before it, because etcd's data were rolled back. Name that revision, an earlier one, or a later backup"
-    )]
-    Forked(String, i64),
-    /// A file with changes lacks the next revision.
-    #[error("{0} lacks the changes after revision {1}")]
-    Skipped(String, i64),
-    /// The store does not give a file.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// It is not known when the changes after this revision were made.
-    #[error(
-        "etcd was not watched at that time, so it is not known when the changes after revision {0} were made. Name a revision"
-    )]
-    Unwatched(i64),
-    /// A file cannot be read or written.
-    #[error("a file cannot be read or written")]
-    File(#[from] io::Error),
-}
+pub use crate::replay::{Moment, RebuildError};
+pub use crate::store::PieceFile;
 
 /// How the new snapshot differs from what etcd had.
 #[derive(Clone, Debug, Default)]

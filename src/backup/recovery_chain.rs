@@ -3,8 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use crate::change_log::Piece;
-#[doc(hidden)]
-pub use crate::released::{Base, RecoveryChain, had_begun, recovery_chain, windows};
 
 /// Revisions without a gap, each of which can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

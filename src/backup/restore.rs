@@ -9,8 +9,6 @@ use quorate_client::key_pages::KeyPages;
 
 use crate::bolt::Damage;
 use crate::inspect::Snapshot;
-#[doc(hidden)]
-pub use crate::released::{KeyDifferences, compare};
 use crate::sorted_keys::{Entry, SortedKeys};
 
 /// Keys that are compared at a time.

@@ -5,9 +5,6 @@
 use jiff::Timestamp;
 use quorate_etcd::ClusterId;
 
-#[doc(hidden)]
-pub use crate::released::successors;
-
 /// Ends the name of a snapshot.
 pub const END: &str = ".db";
 /// Stands before that if no other member has compared the snapshot, and if it stays when older ones are deleted.

@@ -7,7 +7,7 @@ use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
@@ -19,8 +19,8 @@ use object_store::{
     StaticCredentialProvider, WriteMultipart,
 };
 
+use super::error::StoreError;
 use super::settings::{StoreSettings, WORKLOAD_IDENTITY, of_cloud};
-use super::{Kept, StoreError};
 
 /// A file is sent and received in parts of this size. S3 takes 10,000 of them.
 const PART: usize = 8 << 20;
@@ -32,6 +32,15 @@ const SILENCE: Duration = Duration::from_mins(1);
 const UPLOAD_SILENCE: Duration = Duration::from_mins(10);
 /// So often a request is repeated, and for so much longer than one silence. S3's signatures end after 15 minutes.
 const TRIES: (usize, Duration) = (5, Duration::from_mins(3));
+
+/// A file in a store.
+#[derive(Clone, Debug)]
+pub struct Kept {
+    pub name: String,
+    pub bytes: u64,
+    /// When it was last written.
+    pub changed: SystemTime,
+}
 
 /// A bucket, and the part of it that is used.
 #[derive(Clone)]

@@ -4,15 +4,18 @@
 //! even for a moment.
 
 mod bucket;
+mod error;
 mod packing;
 mod settings;
 
 use std::fs::File;
 use std::io::{self, BufWriter, Cursor, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+pub use bucket::Kept;
 use bucket::{Bucket, refused};
+pub use error::StoreError;
 use futures::{Stream, StreamExt as _, stream};
 use packing::{is_packed, pack, unpack};
 pub use settings::{StoreSettings, WORKLOAD_IDENTITY};
@@ -21,7 +24,6 @@ use tempfile::{NamedTempFile, TempPath};
 use crate::change_log::Piece;
 use crate::encryption::{MAGIC, OpenError, PrivateKey, Recipient};
 use crate::manifest;
-use crate::rebuild::PieceFile;
 use crate::series::COMPRESSED;
 
 /// Begins the name of a file that is being written.
@@ -51,57 +53,13 @@ enum Room {
     Bucket(Bucket),
 }
 
-#[derive(Clone, Debug)]
-pub struct Kept {
-    pub name: String,
-    pub bytes: u64,
-    /// When it was last written.
-    pub changed: SystemTime,
-}
+/// The name and the content of a file with changes.
+pub type PieceFile = Result<(String, Vec<u8>), StoreError>;
 
 /// A file that can be read here. One that was fetched goes when this is dropped.
 pub struct Local {
     pub path: PathBuf,
     _fetched: Option<TempPath>,
-}
-
-/// The store has refused, or cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum StoreError {
-    /// The URL or its settings are wrong.
-    #[error("{0}")]
-    Unusable(String),
-    /// The file exists, and must not be replaced.
-    #[error("{0} exists")]
-    Exists(String),
-    /// A file or directory cannot be used.
-    #[error("{what}")]
-    File { what: String, source: io::Error },
-    /// An encrypted or compressed file cannot be read.
-    #[error("{what}")]
-    Sealed { what: String, source: OpenError },
-    /// The credentials lack the permission.
-    #[error("{what}: {words}")]
-    Denied { what: String, words: String },
-    /// The bucket or the object does not exist.
-    #[error("{what}: {words}")]
-    NotFound { what: String, words: String },
-    #[error("{what}: {words}")]
-    Refused { what: String, words: String },
-}
-
-impl StoreError {
-    pub(crate) fn is_not_found(&self) -> bool {
-        matches!(self, Self::NotFound { .. }) || self.has_kind(ErrorKind::NotFound)
-    }
-
-    pub fn is_denied(&self) -> bool {
-        matches!(self, Self::Denied { .. }) || self.has_kind(ErrorKind::PermissionDenied)
-    }
-
-    fn has_kind(&self, kind: ErrorKind) -> bool {
-        matches!(self, Self::File { source, .. } if source.kind() == kind)
-    }
 }
 
 impl Local {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use object_store::aws::AmazonS3ConfigKey;
 use object_store::azure::AzureConfigKey;
 
-use super::StoreError;
+use super::error::StoreError;
 use crate::encryption::{InvalidKey, PrivateKey, Recipient};
 
 /// Credentials, keys and other settings: the environment variables of the cloud and of `age`, in lower case. `ca.crt` has the

@@ -1,0 +1,43 @@
+//! Why a store has failed.
+
+use std::io::{self, ErrorKind};
+
+use crate::encryption::OpenError;
+
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    /// The URL or its settings are wrong.
+    #[error("{0}")]
+    Unusable(String),
+    /// The file exists, and must not be replaced.
+    #[error("{0} exists")]
+    Exists(String),
+    /// A file or directory cannot be used.
+    #[error("{what}")]
+    File { what: String, source: io::Error },
+    /// An encrypted or compressed file cannot be read.
+    #[error("{what}")]
+    Sealed { what: String, source: OpenError },
+    /// The credentials lack the permission.
+    #[error("{what}: {words}")]
+    Denied { what: String, words: String },
+    /// The bucket or the object does not exist.
+    #[error("{what}: {words}")]
+    NotFound { what: String, words: String },
+    #[error("{what}: {words}")]
+    Refused { what: String, words: String },
+}
+
+impl StoreError {
+    pub(crate) fn is_not_found(&self) -> bool {
+        matches!(self, Self::NotFound { .. }) || self.has_kind(ErrorKind::NotFound)
+    }
+
+    pub fn is_denied(&self) -> bool {
+        matches!(self, Self::Denied { .. }) || self.has_kind(ErrorKind::PermissionDenied)
+    }
+
+    fn has_kind(&self, kind: ErrorKind) -> bool {
+        matches!(self, Self::File { source, .. } if source.kind() == kind)
+    }
+}
