@@ -3019,7 +3019,7 @@ spec:
                           nodeSelector:
                             additionalProperties:
                               type: string
-                            description: "Labels that a node must have. Default: none."
+                            description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
                             maxProperties: 32
                             type: object
                           priorityClassName:
@@ -3109,7 +3109,7 @@ spec:
                     - message: a bucket needs credentials. Set secretRef or workloadIdentity together with url.
                       rule: "!has(self.url) || has(self.secretRef) || (has(self.workloadIdentity) && self.workloadIdentity)"
                   survivor:
-                    description: "Name of a member whose volume is copied instead of a backup, when quorum is lost permanently. It needs givesUp. kubectl quorate recover finds the best member and sets both. Default: none."
+                    description: "Name of a member whose volume is copied instead of a backup, when quorum is lost permanently. It needs givesUp. Prefer kubectl quorate recover, which finds the best member and creates an EtcdRestore. Default: none."
                     maxLength: 63
                     minLength: 1
                     nullable: true

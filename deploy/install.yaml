@@ -3019,7 +3019,7 @@ spec:
                           nodeSelector:
                             additionalProperties:
                               type: string
-                            description: "Labels that a node must have. Default: none."
+                            description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
                             maxProperties: 32
                             type: object
                           priorityClassName:
@@ -3109,7 +3109,7 @@ spec:
                     - message: a bucket needs credentials. Set secretRef or workloadIdentity together with url.
                       rule: "!has(self.url) || has(self.secretRef) || (has(self.workloadIdentity) && self.workloadIdentity)"
                   survivor:
-                    description: "Name of a member whose volume is copied instead of a backup, when quorum is lost permanently. It needs givesUp. kubectl quorate recover finds the best member and sets both. Default: none."
+                    description: "Name of a member whose volume is copied instead of a backup, when quorum is lost permanently. It needs givesUp. Prefer kubectl quorate recover, which finds the best member and creates an EtcdRestore. Default: none."
                     maxLength: 63
                     minLength: 1
                     nullable: true
@@ -5657,7 +5657,7 @@ spec:
                       nodeSelector:
                         additionalProperties:
                           type: string
-                        description: "Labels that a node must have. Default: none."
+                        description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
                         maxProperties: 32
                         type: object
                       priorityClassName:
@@ -6145,7 +6145,7 @@ spec:
                       nodeSelector:
                         additionalProperties:
                           type: string
-                        description: "Labels that a node must have. Default: none."
+                        description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
                         maxProperties: 32
                         type: object
                       priorityClassName:
@@ -6492,7 +6492,7 @@ spec:
                 - name
                 type: object
               from:
-                description: The backup.
+                description: The backup, or the volume of a surviving member.
                 properties:
                   backupRef:
                     description: "An EtcdBackup, whose store and file are taken. Default: none."
@@ -6595,7 +6595,7 @@ spec:
                           nodeSelector:
                             additionalProperties:
                               type: string
-                            description: "Labels that a node must have. Default: none."
+                            description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
                             maxProperties: 32
                             type: object
                           priorityClassName:
@@ -6684,6 +6684,13 @@ spec:
                       rule: has(self.url) != has(self.claimName)
                     - message: a bucket needs credentials. Set secretRef or workloadIdentity together with url.
                       rule: "!has(self.url) || has(self.secretRef) || (has(self.workloadIdentity) && self.workloadIdentity)"
+                  survivor:
+                    description: "Name of a member whose volume is copied instead of a backup, when quorum is lost permanently. Writes that only other members had are lost. It needs givesUp. kubectl quorate recover finds the best member and creates the EtcdRestore. Default: none."
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9][-a-z0-9]*-[0-9]+$
+                    type: string
                   time:
                     description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup."
                     maxLength: 64
@@ -6699,10 +6706,14 @@ spec:
                         UTC|[+-][0-9:]+))$')
                 type: object
                 x-kubernetes-validations:
-                - message: from names one source. Use exactly one of backupRef, scheduleRef and store.
-                  rule: "[has(self.backupRef), has(self.scheduleRef), has(self.store)].filter(set, set).size() == 1"
+                - message: >-
+                    from names one source. Use exactly one of backupRef, scheduleRef, store and
+                    survivor.
+                  rule: "[has(self.backupRef), has(self.scheduleRef), has(self.store), has(self.survivor)].filter(set, set).size() == 1"
                 - message: from names one state. Use either revision or time.
                   rule: "!has(self.revision) || !has(self.time)"
+                - message: from.survivor copies a volume as it is. Remove the other fields of from.
+                  rule: "!has(self.survivor) || !(has(self.file) || has(self.revision) || has(self.time) || has(self.cluster) || has(self.clusterID) || has(self.dropLeases) || has(self.memberFile))"
               givesUp:
                 description: "Current cluster ID, from status.clusterID; confirms that the cluster's data will be replaced. The old volumes are kept. The restored cluster has another ID, so the same EtcdRestore, created again, is rejected. Default: none, and then the backup is only checked."
                 maxLength: 16
@@ -6793,7 +6804,7 @@ spec:
                           nodeSelector:
                             additionalProperties:
                               type: string
-                            description: "Labels that a node must have. Default: none."
+                            description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
                             maxProperties: 32
                             type: object
                           priorityClassName:
@@ -6973,6 +6984,10 @@ spec:
             spec of an EtcdRestore cannot change, because it happens once. Create another
             EtcdRestore.
           rule: "!has(oldSelf.spec) || self.spec == oldSelf.spec"
+        - message: >-
+            from.survivor needs givesUp, and takes no raiseRevisionTo. Use kubectl quorate
+            recover.
+          rule: "!has(self.spec.from.survivor) || (has(self.spec.givesUp) && !has(self.spec.raiseRevisionTo))"
         - message: >-
             metadata.name must be at most 63 characters, because it becomes a label. Choose
             a shorter name.

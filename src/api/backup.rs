@@ -349,8 +349,8 @@ pub struct StartFrom {
     /// Where the backup is kept. Default: none, which needs survivor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<BackupStore>,
-    /// Name of a member whose volume is copied instead of a backup, when quorum is lost permanently. It needs givesUp. kubectl
-    /// quorate recover finds the best member and sets both. Default: none.
+    /// Name of a member whose volume is copied instead of a backup, when quorum is lost permanently. It needs givesUp. Prefer
+    /// kubectl quorate recover, which finds the best member and creates an EtcdRestore. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9][-a-z0-9]*-[0-9]+$"))]
     pub survivor: Option<String>,
@@ -440,7 +440,7 @@ pub struct StorePodTemplate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
-    /// Labels that a node must have. Default: none.
+    /// Labels that a node must have. Default: those of the cluster's members, unless tolerations is set.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub node_selector: BTreeMap<String, String>,

@@ -42,13 +42,14 @@ use crate::rules::name_fits_a_label;
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp", description = "Time since the EtcdRestore was created"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.summary", priority = 1, description = "What was seen, and what to do"),
     validation = stays(),
+    validation = a_survivor_needs_consent(),
     validation = name_fits_a_label()
 )]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdRestoreSpec {
     /// The EtcdCluster, in this namespace.
     pub cluster_ref: ClusterRef,
-    /// The backup.
+    /// The backup, or the volume of a surviving member.
     pub from: RestoreFrom,
     /// Current cluster ID, from status.clusterID; confirms that the cluster's data will be replaced. The old volumes are kept. The restored
     /// cluster has another ID, so the same EtcdRestore, created again, is rejected. Default: none, and then the backup is only checked.
@@ -67,6 +68,7 @@ pub struct EtcdRestoreSpec {
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = is_one_source())]
 #[x_kube(validation = names_one_state())]
+#[x_kube(validation = a_survivor_is_taken_whole())]
 pub struct RestoreFrom {
     /// An EtcdBackup, whose store and file are taken. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -77,6 +79,11 @@ pub struct RestoreFrom {
     /// A bucket or a volume with backups. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<BackupStore>,
+    /// Name of a member whose volume is copied instead of a backup, when quorum is lost permanently. Writes that only other members had
+    /// are lost. It needs givesUp. kubectl quorate recover finds the best member and creates the EtcdRestore. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9][-a-z0-9]*-[0-9]+$"))]
+    pub survivor: Option<String>,
     /// File name of the backup, as kubectl quorate backups shows it. Default: that of backupRef, or else the newest one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = "^[^/]+$"))]
@@ -217,6 +224,16 @@ fn names_one_state() -> Rule {
 }
 
 fn is_one_source() -> Rule {
-    Rule::new("[has(self.backupRef), has(self.scheduleRef), has(self.store)].filter(set, set).size() == 1")
-        .message("from names one source. Use exactly one of backupRef, scheduleRef and store.")
+    Rule::new("[has(self.backupRef), has(self.scheduleRef), has(self.store), has(self.survivor)].filter(set, set).size() == 1")
+        .message("from names one source. Use exactly one of backupRef, scheduleRef, store and survivor.")
+}
+
+fn a_survivor_is_taken_whole() -> Rule {
+    Rule::new("!has(self.survivor) || !(has(self.file) || has(self.revision) || has(self.time) || has(self.cluster) || has(self.clusterID) || has(self.dropLeases) || has(self.memberFile))")
+        .message("from.survivor copies a volume as it is. Remove the other fields of from.")
+}
+
+fn a_survivor_needs_consent() -> Rule {
+    Rule::new("!has(self.spec.from.survivor) || (has(self.spec.givesUp) && !has(self.spec.raiseRevisionTo))")
+        .message("from.survivor needs givesUp, and takes no raiseRevisionTo. Use kubectl quorate recover.")
 }

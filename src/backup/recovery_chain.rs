@@ -1,23 +1,10 @@
 //! The files with changes that lead on from a revision, and what can be missing.
 
-use serde::{Deserialize, Serialize};
+pub use quorate_report::backup::manifest::Window;
 
 use crate::change_log::Piece;
 #[doc(hidden)]
 pub use crate::released::{Base, RecoveryChain, had_begun, recovery_chain, windows};
-
-/// Revisions without a gap, each of which can be restored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Window {
-    /// The first one.
-    pub first: i64,
-    /// The last one.
-    pub last: i64,
-    /// When the first one was current, in milliseconds since 1970.
-    pub since: i64,
-    /// The time until which all changes are kept, in milliseconds since 1970.
-    pub at: i64,
-}
 
 /// Why a moment cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

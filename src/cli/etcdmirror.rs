@@ -17,8 +17,8 @@ use quorate_api::condition::SWITCHOVER_READY;
 use quorate_api::duration::parse_duration;
 use quorate_api::mirror::{EtcdMirrorStatus, FenceMode, GivesUp, PatternStatus, Revisions, SwitchStatus};
 use quorate_api::reason::Reason;
-use quorate_operator::mirror::self_heal::{GIT_HAS, git_has, overridden};
-use quorate_operator::mirror::writers::{COMMAND, WRITERS_STOPPED, is_left_over, said, stopped};
+use quorate_plan::mirror::self_heal::{GIT_HAS, git_has, overridden};
+use quorate_plan::mirror::writers::{COMMAND, WRITERS_STOPPED, is_left_over, said, stopped};
 use quorate_plan::names::{RESYNC, VERIFY};
 use serde_json::{Value, json};
 
@@ -510,7 +510,7 @@ fn details(object: &EtcdMirror) -> String {
             lines += &format!("  {name:<12}{fact}\n");
         }
     };
-    let number = |number: i64| quorate_operator::mirror::status::thousands(number.unsigned_abs());
+    let number = |number: i64| quorate_report::grouped(number.saturating_abs());
     line("Lag", lag(object, &status));
     line(
         "Checkpoint",

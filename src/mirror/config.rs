@@ -3,11 +3,11 @@
 //! [`Config`] maps the keys. It is stored as text in the checkpoint; a mirror that starts with another configuration
 //! scans both sides again.
 
+use quorate_report::mirror::leases::HoldingLeases;
+pub use quorate_report::mirror::leases::LeasePolicy;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::transaction::Lease;
 use crate::keyspace::{InvalidKeyspace, Keyspace, Mapping, OWN_KEYS, Side};
-use crate::store::holding_leases::HoldingLeases;
 
 /// The mirror's ID in etcd. It is never a UID or a hash, so an EtcdMirror that is deleted and created again is the same
 /// mirror.
@@ -52,39 +52,6 @@ impl MirrorId {
 /// The key that all mirrors into a target share.
 pub fn claims_key() -> Vec<u8> {
     [OWN_KEYS, b"claims"].concat()
-}
-
-/// How keys with a lease are copied.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum LeasePolicy {
-    /// Copied with a holding lease that never ends instead of their own, so that a promotion finds them.
-    #[default]
-    Strip,
-    /// Not copied.
-    Skip,
-    /// Copied with a lease of the same ID, which is kept alive as long as the source has it.
-    Recreate,
-}
-
-impl LeasePolicy {
-    /// The lease of a key's copy, by the key's own lease; 0 if it has none.
-    pub fn of(self, id: i64) -> Lease {
-        match (self, id) {
-            (_, 0) => Lease::None,
-            (Self::Recreate, id) => Lease::Same(id),
-            (Self::Strip | Self::Skip, _) => Lease::Parking,
-        }
-    }
-
-    /// Whether a copy has the right lease, by the key's own lease. 0 stands for none.
-    pub fn fits(self, id: i64, copy: i64, holding: HoldingLeases) -> bool {
-        match self.of(id) {
-            Lease::None => copy == 0,
-            Lease::Parking => holding.has(copy),
-            Lease::Same(id) => copy == id,
-        }
-    }
 }
 
 /// Mapping of the keys.

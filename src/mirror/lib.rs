@@ -32,6 +32,7 @@ pub mod config;
 pub mod engine;
 pub mod keyspace;
 pub mod metrics;
+pub mod release;
 pub mod run;
 pub mod serve;
 pub mod stop;

@@ -1,8 +1,8 @@
 //! The reasons why a mirror stops by itself. Each has one message that says what to do.
 
 use quorate_etcd::ClusterId;
+use quorate_report::mirror::status::Problem;
 
-use crate::agent::status::Problem;
 use crate::client::denial::Denial;
 use crate::client::quirks::WITHOUT_QUIRKS;
 use crate::config::claims_key;
@@ -11,11 +11,13 @@ use crate::store::origin::Origin;
 use crate::text::shown;
 
 /// Why it stopped.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stop {
     /// The target has caught up, and the mirror was asked to stop then.
+    #[error("the target has what the source had")]
     Done,
     /// Differences were counted, and nothing else was requested.
+    #[error("a scan would {}; nothing was written (plan {plan})", work(*.counts))]
     Counted {
         /// Number of differences.
         counts: Counts,
@@ -23,14 +25,29 @@ pub enum Stop {
         plan: String,
     },
     /// Another agent has taken over.
+    #[error(
+        "another agent of this mirror has taken over, so this one has stopped writing. Run only one agent per \
+         mirror"
+    )]
     Fenced,
     /// The target was promoted.
+    #[error(
+        "the target was promoted: clients write to it, and the mirror copies nothing into it. To mirror in the \
+         other direction, exchange --source and --target"
+    )]
     Promoted,
     /// The keys `site` of both sides do not allow this direction.
+    #[error("{}{}", .0, self.flags())]
     Site(SiteConflict),
     /// Source and target are the same cluster.
+    #[error("source and target are the same cluster, {0}; set two different clusters")]
     SameCluster(ClusterId),
     /// Another mirror writes to an overlapping key range.
+    #[error(
+        "the mirror {id:?} already writes keys below {prefix:?} in this target; map to another prefix, or use \
+         that mirror's --id to replace it. If that mirror was deleted: quorate mirror release --id {id} with \
+         this target"
+    )]
     Claimed {
         /// ID of the other mirror.
         id: String,
@@ -38,8 +55,18 @@ pub enum Stop {
         prefix: String,
     },
     /// Keys of the target would return to it through other mirrors.
+    #[error(
+        "mirrors form a replication loop: {0}, where keys below {from:?} come back below {to:?}. Old values would \
+         overwrite newer ones without end, so nothing is copied. Give each direction prefixes of its own; to \
+         swap the roles of two etcds, promote the target instead. If one of these mirrors was deleted, remove \
+         its claim: quorate mirror release --id with its name, and --target with the etcd that it copied into", from = .0.from, to = .0.to
+    )]
     Circle(Origin),
     /// One of the mirror's own keys has an invalid value.
+    #[error(
+        "the key {key} of the target has an invalid value: {problem}. Restore its former value, or delete the \
+         mirror's keys to begin with a first sync"
+    )]
     Unreadable {
         /// Name of the key.
         key: String,
@@ -47,12 +74,29 @@ pub enum Stop {
         problem: String,
     },
     /// The checkpoint has disappeared while the mirror was running.
+    #[error(
+        "the checkpoint in the target is gone: was the target emptied or restored? Nothing is written. \
+         To start with a first sync, delete the mirror's key `owner` there, if it exists, and restart the \
+         mirror"
+    )]
     CheckpointLost,
     /// The checkpoint was changed, but not by another agent.
+    #[error(
+        "the checkpoint in the target has changed: the target was restored, or another client wrote the key; \
+         the mirror continues from the new checkpoint in a few seconds"
+    )]
     CheckpointChanged,
     /// Before the first sync the target has keys that no mirror has written, and that differ from the source.
+    #[error(
+        "the target differs from the source (keys with other values: {}, only in the target: {}, missing \
+         there: {}). Nothing was changed. Check that source and target are not swapped; then allow the changes \
+         with --initial-sync overwrite (other values) and --prune (keys that only the target has)", .0.differing, .0.extra, .0.missing
+    )]
     TargetDiffers(Counts),
     /// The source is a different cluster than before.
+    #[error(
+        "the source is the cluster {seen}, but the target is a copy of {stored}. A scan would {}{}", work(*.counts), self.flags()
+    )]
     SourceChanged {
         /// Cluster ID in the checkpoint.
         stored: ClusterId,
@@ -64,6 +108,10 @@ pub enum Stop {
         plan: String,
     },
     /// The source's history is shorter than the part that was already copied.
+    #[error(
+        "the source was restored to an older state: {what}. The target may have the only copy of the lost \
+         data. A scan would {}{}", work(*.counts), self.flags()
+    )]
     SourceRewound {
         /// The value that has decreased.
         what: String,
@@ -73,6 +121,10 @@ pub enum Stop {
         plan: String,
     },
     /// A scan would delete too many keys.
+    #[error(
+        "a scan has deleted {deleted} keys and would {}: this is above the limit. Check that the source is the \
+         right one{}", work(*.counts), self.flags()
+    )]
     PruneGuard {
         /// Changes that are left to do.
         counts: Counts,
@@ -82,6 +134,7 @@ pub enum Stop {
         plan: String,
     },
     /// The target rejects a value because of its size.
+    #[error("{}", too_large(.key, *.bytes))]
     ValueTooLarge {
         /// Name of the key.
         key: Vec<u8>,
@@ -89,19 +142,35 @@ pub enum Stop {
         bytes: usize,
     },
     /// The key would have an empty name in the target.
+    #[error(
+        "the key {} would have an empty name in the target, which etcd refuses; delete it, ignore it, or map \
+         it to another prefix", shown(.0)
+    )]
     Nameless(Vec<u8>),
     /// The target's `--max-txn-ops` is too low.
+    #[error("the target allows too few operations in a transaction; raise its --max-txn-ops to at least 5")]
     TooFewOperations,
     /// Mirrored keys have more leases than one mirror can keep alive.
+    #[error(
+        "mirrored keys have {0} leases, more than one mirror can keep alive; ignore some of these keys, or \
+         do not recreate leases"
+    )]
     TooManyLeases(usize),
     /// A side denies what the mirror needs, so that a run that is to end cannot.
+    #[error("{0}")]
     Denied(String, Option<Denial>),
     /// The endpoints of one side belong to different clusters, and none is the recorded one.
+    #[error("{0}")]
     Strays(String),
     /// The user may watch the mapped ranges only one by one, and this release of the source does not tell whether the
     /// watches are level.
+    #[error(
+        "the user may not read the keys between the mapped prefixes, and the source, {0}, does not report whether several watches have caught up. Grant it READ on the whole range, run one mirror for each prefix, \
+         or upgrade the source to {WITHOUT_QUIRKS}"
+    )]
     Apart(String),
     /// An agent runs no engine: its file cannot be used, or a decision or the other site is missing.
+    #[error("{}", .0.message)]
     Agent(Problem),
 }
 
@@ -182,138 +251,40 @@ impl Stop {
                 | Self::PruneGuard { .. }
         )
     }
-}
 
-impl std::fmt::Display for Stop {
-    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.describe(to)?;
+    /// The message without its [`flags`](Self::flags). An agent names its own remedy.
+    pub(crate) fn description(&self) -> String {
+        let mut message = self.to_string();
+        message.truncate(message.len() - self.flags().len());
+        message
+    }
+
+    /// The end of a message that names the flags which approve a plan or reverse the direction.
+    fn flags(&self) -> String {
         if let Self::SourceChanged { plan, .. } | Self::SourceRewound { plan, .. } = self {
-            write!(to, "; if that is meant, permit it with --resync={plan}")
+            format!("; if that is meant, permit it with --resync={plan}")
         } else if let Self::PruneGuard { plan, .. } = self {
-            write!(to, "; then permit it with --resync={plan}")
+            format!("; then permit it with --resync={plan}")
         } else if let Self::Site(SiteConflict::TargetIsActive(_) | SiteConflict::SourceIsFollower(_)) = self {
-            write!(to, ". To mirror the other way, exchange --source and --target")
+            ". To mirror the other way, exchange --source and --target".to_owned()
         } else {
-            Ok(())
+            String::new()
         }
     }
 }
 
-impl Stop {
-    /// The message without the flags that approve a plan or reverse the direction. An agent names its own remedy.
-    pub(crate) fn description(&self) -> impl std::fmt::Display {
-        std::fmt::from_fn(|to| self.describe(to))
-    }
-
-    fn describe(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Done => write!(to, "the target has what the source had"),
-            Self::Counted { counts, plan } => {
-                write!(to, "a scan would {}; nothing was written (plan {plan})", work(*counts))
-            }
-            Self::Fenced => write!(
-                to,
-                "another agent of this mirror has taken over, so this one has stopped writing. Run only one agent per \
-                 mirror"
-            ),
-            Self::Promoted => write!(
-                to,
-                "the target was promoted: clients write to it, and the mirror copies nothing into it. To mirror in the \
-                 other direction, exchange --source and --target"
-            ),
-            Self::Site(why) => write!(to, "{why}"),
-            Self::SameCluster(id) => {
-                write!(to, "source and target are the same cluster, {id}; set two different clusters")
-            }
-            Self::Claimed { id, prefix } => write!(
-                to,
-                "the mirror {id:?} already writes keys below {prefix:?} in this target; map to another prefix, or use \
-                 that mirror's --id to replace it. If that mirror was deleted: quorate mirror release --id {id} with \
-                 this target"
-            ),
-            Self::Circle(origin) => write!(
-                to,
-                "mirrors form a replication loop: {origin}, where keys below {:?} come back below {:?}. Old values would \
-                 overwrite newer ones without end, so nothing is copied. Give each direction prefixes of its own; to \
-                 swap the roles of two etcds, promote the target instead. If one of these mirrors was deleted, remove \
-                 its claim: quorate mirror release --id with its name, and --target with the etcd that it copied into",
-                origin.from, origin.to
-            ),
-            Self::Unreadable { key, problem } => write!(
-                to,
-                "the key {key} of the target has an invalid value: {problem}. Restore its former value, or delete the \
-                 mirror's keys to begin with a first sync"
-            ),
-            Self::CheckpointLost => write!(
-                to,
-                "the checkpoint in the target is gone: was the target emptied or restored? Nothing is written. \
-                 To start with a first sync, delete the mirror's key `owner` there, if it exists, and restart the \
-                 mirror"
-            ),
-            Self::CheckpointChanged => write!(
-                to,
-                "the checkpoint in the target has changed: the target was restored, or another client wrote the key; \
-                 the mirror continues from the new checkpoint in a few seconds"
-            ),
-            Self::TargetDiffers(counts) => write!(
-                to,
-                "the target differs from the source (keys with other values: {}, only in the target: {}, missing \
-                 there: {}). Nothing was changed. Check that source and target are not swapped; then allow the changes \
-                 with --initial-sync overwrite (other values) and --prune (keys that only the target has)",
-                counts.differing, counts.extra, counts.missing
-            ),
-            Self::SourceChanged { stored, seen, counts, .. } => write!(
-                to,
-                "the source is the cluster {seen}, but the target is a copy of {stored}. A scan would {}",
-                work(*counts)
-            ),
-            Self::SourceRewound { what, counts, .. } => write!(
-                to,
-                "the source was restored to an older state: {what}. The target may have the only copy of the lost \
-                 data. A scan would {}",
-                work(*counts)
-            ),
-            Self::PruneGuard { counts, deleted, .. } => write!(
-                to,
-                "a scan has deleted {deleted} keys and would {}: this is above the limit. Check that the source is the \
-                 right one",
-                work(*counts)
-            ),
-            Self::ValueTooLarge { key, bytes } if *key == claims_key() => write!(
-                to,
-                "the target refuses the list of all mirrors, {}, because of its {bytes} bytes; raise its \
-                 --max-request-bytes, or map fewer prefixes",
-                shown(key)
-            ),
-            Self::ValueTooLarge { key, bytes } => write!(
-                to,
-                "the target refuses the key {} because of its {bytes} bytes; raise its --max-request-bytes to 64 KiB more \
-                 than that of the source, or ignore the key",
-                shown(key)
-            ),
-            Self::Nameless(key) => write!(
-                to,
-                "the key {} would have an empty name in the target, which etcd refuses; delete it, ignore it, or map \
-                 it to another prefix",
-                shown(key)
-            ),
-            Self::TooFewOperations => write!(
-                to,
-                "the target allows too few operations in a transaction; raise its --max-txn-ops to at least 5"
-            ),
-            Self::TooManyLeases(count) => write!(
-                to,
-                "mirrored keys have {count} leases, more than one mirror can keep alive; ignore some of these keys, or \
-                 do not recreate leases"
-            ),
-            Self::Denied(problem, _) | Self::Strays(problem) => write!(to, "{problem}"),
-            Self::Agent(Problem { message, .. }) => write!(to, "{message}"),
-            Self::Apart(version) => write!(
-                to,
-                "the user may not read the keys between the mapped prefixes, and the source, {version}, does not report whether several watches have caught up. Grant it READ on the whole range, run one mirror for each prefix, \
-                 or upgrade the source to {WITHOUT_QUIRKS}"
-            ),
-        }
+fn too_large(key: &[u8], bytes: usize) -> String {
+    let name = shown(key);
+    if key == claims_key() {
+        format!(
+            "the target refuses the list of all mirrors, {name}, because of its {bytes} bytes; raise its \
+             --max-request-bytes, or map fewer prefixes"
+        )
+    } else {
+        format!(
+            "the target refuses the key {name} because of its {bytes} bytes; raise its --max-request-bytes to 64 KiB more \
+             than that of the source, or ignore the key"
+        )
     }
 }
 
@@ -342,7 +313,7 @@ mod tests {
                 "; if that is meant, permit it with --resync=ab",
             ),
         ] {
-            let description = stop.description().to_string();
+            let description = stop.description();
             assert!(!description.contains("--"), "{description}");
             assert_eq!(stop.to_string(), description + remedy);
         }

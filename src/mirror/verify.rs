@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use etcd_client::{Client, Error, GetOptions};
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::error::{EtcdError, classify};
+use quorate_report::mirror::leases::HoldingLeases;
 
 use crate::client::connect::{Access, describe_error, reach};
 use crate::client::error::{ErrorKind, RequestError};
@@ -20,7 +21,6 @@ use crate::engine::batch::KeyChange;
 use crate::engine::resync::{Compared, Counts, Differing, Nameless, Page, PageEntry, compare};
 use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
 use crate::store::checkpoint::{Checkpoint, Position};
-use crate::store::holding_leases::HoldingLeases;
 use crate::text::shown;
 
 /// Keys of the first page, while their size is unknown.

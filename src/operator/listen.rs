@@ -3,10 +3,8 @@
 use std::io::{Error, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
+pub use quorate_report::PORT;
 use tokio::net::TcpListener;
-
-/// The default port.
-pub const PORT: u16 = 8080;
 
 /// The address cannot be used.
 #[derive(Debug, thiserror::Error)]

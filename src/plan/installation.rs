@@ -1,5 +1,6 @@
 //! Settings of the installation, which apply to all objects unless their spec sets something else.
 
+use k8s_openapi::api::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodSpec};
 use serde_json::{Value, json};
 
 use crate::manifests::common::USER;
@@ -9,9 +10,6 @@ pub const ETCD_REPOSITORY: &str = "gcr.io/etcd-development/etcd";
 
 /// The label with the architecture of a node.
 const ARCHITECTURE: &str = "kubernetes.io/arch";
-/// Where the spec of a Pod has the terms of which its node must match one.
-const TERMS: [&str; 4] =
-    ["affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution", "nodeSelectorTerms"];
 
 /// The settings of an installation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,46 +43,64 @@ impl Installation {
 
     /// Gives the spec of a Pod the groups of the installation, and keeps it to nodes that can run Quorate's image. Neither
     /// belongs into the hash of a member's template, which must stay that of earlier releases.
-    pub fn fit(&self, mut spec: Value) -> Value {
-        if let Some(security) = spec.get_mut("securityContext").and_then(Value::as_object_mut) {
+    pub(crate) fn apply_to(&self, spec: &mut PodSpec) {
+        if let Some(security) = &mut spec.security_context {
             for &(field, group) in &self.groups {
-                security.remove(field);
-                security.extend(group.map(|group| (field.to_owned(), Value::from(group))));
+                match field {
+                    "runAsGroup" => security.run_as_group = group,
+                    "fsGroup" => security.fs_group = group,
+                    _ => {}
+                }
             }
         }
         // An operator that runs on another architecture comes from an image of the user's own.
         let is_usual = matches!(std::env::consts::ARCH, "x86_64" | "aarch64");
-        if is_usual && spec.get("nodeSelector").and_then(|labels| labels.get(ARCHITECTURE)).is_none() {
-            keep_to_architectures(&mut spec);
+        if is_usual && !spec.node_selector.as_ref().is_some_and(|labels| labels.contains_key(ARCHITECTURE)) {
+            keep_to_architectures(spec);
         }
-        spec
+    }
+
+    /// The same for a spec in JSON. Only the released library needs it, and a method cannot stand in `src/released`.
+    pub fn fit(&self, spec: Value) -> Value {
+        let Ok(mut typed) = serde_json::from_value(spec.clone()) else { return spec };
+        self.apply_to(&mut typed);
+        let (Value::Object(mut spec), Value::Object(typed)) = (spec, json!(typed)) else {
+            return Value::Null;
+        };
+        spec.extend(typed.into_iter().filter(|(field, _)| field == "securityContext" || field == "affinity"));
+        spec.into()
     }
 }
 
-fn keep_to_architectures(spec: &mut Value) {
-    let rule = json!({"key": ARCHITECTURE, "operator": "In", "values": ["amd64", "arm64"]});
-    let terms = TERMS.into_iter().try_fold(spec, |value, field| {
-        Some(value.as_object_mut()?.entry(field).or_insert_with(|| json!({})))
-    });
-    match terms {
-        Some(Value::Array(terms)) => {
-            for term in terms.iter_mut().filter_map(Value::as_object_mut) {
-                // A term without rules matches no node, and with one it would.
-                if term.values().filter_map(Value::as_array).any(|rules| !rules.is_empty())
-                    && let Value::Array(rules) = term.entry("matchExpressions").or_insert_with(|| json!([]))
-                {
-                    rules.push(rule.clone());
-                }
+fn keep_to_architectures(spec: &mut PodSpec) {
+    let values = Some(vec!["amd64".to_owned(), "arm64".to_owned()]);
+    let rule = NodeSelectorRequirement { key: ARCHITECTURE.to_owned(), operator: "In".to_owned(), values };
+    let nodes = spec.affinity.get_or_insert_default().node_affinity.get_or_insert_default();
+    match &mut nodes.required_during_scheduling_ignored_during_execution {
+        Some(own) => {
+            for term in own.node_selector_terms.iter_mut().filter(|term| has_rules(term)) {
+                term.match_expressions.get_or_insert_default().push(rule.clone());
             }
         }
-        Some(missing) => *missing = json!([{"matchExpressions": [rule]}]),
-        None => {}
+        missing @ None => {
+            let term = NodeSelectorTerm { match_expressions: Some(vec![rule]), match_fields: None };
+            *missing = Some(NodeSelector { node_selector_terms: vec![term] });
+        }
     }
+}
+
+/// A term without rules matches no node, so it must not get one.
+pub(crate) fn has_rules(term: &NodeSelectorTerm) -> bool {
+    [&term.match_fields, &term.match_expressions].into_iter().flatten().any(|rules| !rules.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Where the spec of a Pod has the terms of which its node must match one.
+    const TERMS: [&str; 4] =
+        ["affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution", "nodeSelectorTerms"];
 
     #[test]
     fn groups_are_set_or_left_out_apart_from_the_user() {

@@ -1,5 +1,5 @@
 //! Decides what the operator does with an EtcdCluster: [`desired`] + [`observed`] → [`rules`] → a plan, which [`invariants`]
-//! checks, and the [`status`].
+//! checks, and the [`status`]. [`backup`], [`restore`], [`mirror`] and [`users`] do the same for the other kinds.
 //!
 //! Everything here is a function of its arguments: the crate has no client, no runtime and no clock.
 //!
@@ -23,6 +23,7 @@
 //!   names.
 //! - A volume with another EtcdCluster's UID is never mounted, changed or deleted.
 
+pub mod backup;
 mod consistency_status;
 pub mod desired;
 mod handover_status;
@@ -30,10 +31,12 @@ pub mod installation;
 pub mod invariants;
 pub mod kind;
 pub mod manifests;
+pub mod mirror;
 pub mod names;
 pub mod observed;
 pub mod ownership;
 mod repair_status;
+pub mod restore;
 pub mod rules;
 pub mod status;
 pub mod tls;

@@ -38,11 +38,11 @@ pub mod machine { pub use quorate_mirror::engine::machine::{Command, Event, GapC
 pub mod metrics { pub use quorate_mirror::metrics::{METRICS, text}; }
 pub mod origin { pub use quorate_mirror::store::origin::{Hop, Origin}; }
 pub mod pace { pub use quorate_mirror::engine::pace::Pace; }
-pub mod parking { pub use quorate_mirror::store::holding_leases::HoldingLeases as Parking; }
+pub mod parking { pub use quorate_report::mirror::leases::HoldingLeases as Parking; }
 pub mod promote { pub use quorate_mirror::switchover::promote::{PromoteError, Promoted, promote}; }
 pub mod ranges { pub use quorate_mirror::engine::ranges::Ranges; }
 pub mod read { pub use quorate_mirror::client::changes::{Changes, changes}; }
-pub mod release { pub use quorate_mirror::store::release::{ReleaseError, release}; }
+pub mod release { pub use quorate_mirror::release::{ReleaseError, release}; }
 pub mod resync { pub use quorate_mirror::engine::resync::{Compared, Counts, Difference, Differing, Nameless, Owned, Page, PageEntry,
     PageEntry as Entry, behind, compare, owned_after, remedy}; }
 pub mod run { pub use quorate_mirror::run::{Ended, Report, RunRequest, RunRequest as Order, SharedReport, SharedReport as Board, Trouble,

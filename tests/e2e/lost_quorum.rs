@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use etcd_client::{GetOptions, KeyValue};
+use quorate_api::EtcdRestore;
+use quorate_api::restore::RestorePhase;
 use quorate_history::check::{Violation, check};
 use quorate_history::history::{Call, Effect, History, Operation, Outcome, Stored, Watched};
 use quorate_history::record;
@@ -20,6 +22,10 @@ fn recover(story: &Story, flags: &[&str]) -> (Option<i32>, String) {
     let (code, said, wrong) = quorate(&[&["recover", "main", "-n", &story.namespace], flags].concat());
     println!("{said}{wrong}");
     (code, said + &wrong)
+}
+
+async fn restores(story: &Story) -> Vec<EtcdRestore> {
+    story.api::<EtcdRestore>().list(&kube::api::ListParams::default()).await.unwrap().items
 }
 
 /// Asks for the plan, and runs the command that it ends with. Returns the plan.
@@ -39,6 +45,9 @@ async fn consent(story: &Story, lost: &[String]) -> String {
         let (code, said, wrong) = quorate(&command);
         assert!(code == Some(0) && said.contains(words), "{said}{wrong}");
     }
+    assert_eq!(story.cluster().await.metadata.generation, generation, "the spec was edited");
+    let phases: Vec<_> = restores(story).await.into_iter().map(|one| one.status.unwrap().phase).collect();
+    assert_eq!(phases, [Some(RestorePhase::Complete)]);
     plan
 }
 
@@ -122,7 +131,7 @@ async fn a_majority_behind_a_cut_is_not_given_up(story: &Story, members: &[Strin
     let flags = ["--lost=main-2,main-3,main-4", "--gives-up", id];
     let refused = async || recover(story, &flags).1.contains("could still live").then_some(());
     eventually("the command refuses", refused).await;
-    assert_eq!(story.cluster().await.spec.start_from, None);
+    assert_eq!(restores(story).await, []);
     for link in links {
         link.heal();
     }

@@ -119,6 +119,27 @@ fn a_survivor_needs_consent_and_excludes_a_backup() {
 }
 
 #[test]
+fn a_restore_from_a_survivor_needs_consent_and_takes_nothing_else() {
+    let refused = |mut spec: Value| {
+        spec["clusterRef"] = json!({"name": "main"});
+        let restore = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdRestore", "metadata": {"name": "main"}, "spec": spec});
+        refusals(&restore, None).concat()
+    };
+    assert_eq!(refused(json!({"from": {"survivor": "main-0"}, "givesUp": "a1"})), "");
+    for (spec, text) in [
+        (json!({"from": {"survivor": "main-0"}}), "needs givesUp"),
+        (
+            json!({"from": {"survivor": "main-0"}, "givesUp": "a1", "raiseRevisionTo": 7}),
+            "no raiseRevisionTo",
+        ),
+        (json!({"from": {"survivor": "main-0", "revision": 7}, "givesUp": "a1"}), "as it is"),
+        (json!({"from": {"survivor": "main-0", "store": {"claimName": "a"}}, "givesUp": "a1"}), "one source"),
+    ] {
+        assert!(refused(spec).contains(text), "{text}");
+    }
+}
+
+#[test]
 fn mutable_fields_can_change() {
     let before = cluster(&json!({}));
     let changes = [

@@ -151,7 +151,7 @@ fn the_example_with_all_fields_has_them_all_and_they_are_accepted() {
     // A bucket and a volume exclude each other, too.
     assert!(read("cluster-from-backup.yaml").contains("      claimName:"));
     missing.retain(|path| path != "spec.startFrom.store.claimName");
-    // `kubectl quorate recover` sets this in place of a store.
+    // `kubectl quorate recover` of earlier releases sets this in place of a store.
     missing.retain(|path| path != "spec.startFrom.survivor");
     // `kubectl quorate adopt` writes this, and it excludes `startFrom.givesUp`.
     missing.retain(|path| path != "spec.handover");

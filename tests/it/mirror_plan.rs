@@ -12,14 +12,14 @@ use quorate_mirror::agent::config::{AgentConfig, Fence, Requests};
 use quorate_mirror::agent::status::{
     AgentPhase, AgentStatus, Problem, ProblemReason, SiteSeen, Switch, SwitchStep, Verification,
 };
-use quorate_operator::mirror::desired::Desired;
-use quorate_operator::mirror::observed::{AgentPod, Cluster, ClusterSeen, Fields, MirrorOutline, Observed};
-use quorate_operator::mirror::plan::{MirrorWrite, Plan, plan};
-use quorate_operator::mirror::status::{differs, status, thousands};
-use quorate_operator::mirror::writers::{WRITERS_STOPPED, said};
 use quorate_plan::installation::Installation;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::common::says_all;
+use quorate_plan::mirror::desired::Desired;
+use quorate_plan::mirror::observed::{AgentPod, Cluster, ClusterSeen, Fields, MirrorOutline, Observed};
+use quorate_plan::mirror::plan::{MirrorWrite, Plan, plan};
+use quorate_plan::mirror::status::{differs, status};
+use quorate_plan::mirror::writers::{WRITERS_STOPPED, said};
 use quorate_standins::gitops::{argo, kstatus};
 use quorate_standins::schema::refusals;
 use serde_json::{Value, json};
@@ -606,7 +606,7 @@ fn a_cluster_of_another_namespace_is_used_only_with_consent_and_through_a_copy_o
 
 #[test]
 fn consent_is_given_to_named_namespaces() {
-    use quorate_operator::mirror::observed::consents;
+    use quorate_plan::mirror::observed::consents;
     let cluster = |allowed: Option<&str>| {
         let annotations = allowed.map(|allowed| json!({"quorate.dev/allow-mirrors-from": allowed}));
         let object = json!({
@@ -1161,7 +1161,7 @@ fn every_reason_of_the_agent_is_a_reason_of_the_api() {
 
 #[test]
 fn large_numbers_are_grouped() {
-    let texts: Vec<String> = [0, 999, 1000, 1_204_331].into_iter().map(thousands).collect();
+    let texts: Vec<String> = [0, 999, 1000, 1_204_331].into_iter().map(quorate_report::grouped).collect();
     assert_eq!(texts, ["0", "999", "1,000", "1,204,331"]);
 }
 

@@ -78,7 +78,7 @@ fn planner_and_engine_are_pure() {
         "rand::",
     ];
     let mut complaints = Vec::new();
-    for directory in ["src/api/", "src/etcd/", "src/plan/", "src/mirror/engine/"] {
+    for directory in ["src/api/", "src/etcd/", "src/report/", "src/plan/", "src/mirror/engine/"] {
         let files = sources(directory);
         assert!(!files.is_empty(), "there is no directory {directory}");
         for (path, text) in files {
@@ -109,12 +109,8 @@ fn no_document_is_compiled_in() {
 #[test]
 fn only_an_agents_reports_use_the_time_of_day() {
     const WORDS: [&str; 5] = ["jiff", "Timestamp", "SystemTime", "OffsetDateTime", "UNIX_EPOCH"];
-    const TELLING: [&str; 4] = [
-        "src/mirror/agent/transitions.rs",
-        "src/mirror/agent/run.rs",
-        "src/mirror/agent/status.rs",
-        "src/mirror/agent/report.rs",
-    ];
+    const TELLING: [&str; 3] =
+        ["src/mirror/agent/transitions.rs", "src/mirror/agent/run.rs", "src/mirror/agent/report.rs"];
     let knows = |text: &str| WORDS.into_iter().find(|word| mentions(&code(text), word));
     let mut complaints = Vec::new();
     for (path, text) in sources("src/mirror/") {

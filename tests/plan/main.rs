@@ -6,12 +6,25 @@
     reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
 )]
 
+mod backups;
+mod etcd_restores;
 mod handover;
 mod harm;
 mod plan;
+mod pods;
 mod replacements;
 mod rollout;
 mod spread;
 mod status;
 mod user_certificates;
 mod users;
+
+use k8s_openapi::serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+/// The custom resource `main`, whose UID is its kind.
+fn object<K: DeserializeOwned>(kind: &str, spec: &Value, status: &Value) -> K {
+    let metadata = json!({"name": "main", "namespace": "default", "uid": kind});
+    let object = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec, "status": status});
+    serde_json::from_value(object).unwrap()
+}

@@ -1,4 +1,5 @@
-//! Restores by an EtcdRestore, with the real reconciles of both kinds. Each ends with the former data or with the checked backup.
+//! Restores by an EtcdRestore, with the real reconciles of both kinds. Each ends with the former data or with the checked backup
+//! or survivor.
 
 use std::sync::{Arc, Mutex};
 
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 use super::apiserver::policy::Policy;
 use super::apiserver::{name_of, text};
 use super::operator::{Fault, Moment, Operator, Shared, lock};
-use super::story::{formed, key, spec};
+use super::story::{Act, formed, key, run_story_from, spec};
 use super::{CLUSTER, World, invariants, kubelet, rest};
 
 const NAME: &str = "undo";
@@ -37,14 +38,33 @@ struct Story {
     world: Shared,
     operators: [Operator; 2],
     former: Option<String>,
+    /// What the first new member must start from.
+    source: &'static str,
 }
 
 /// A cluster whose spec still names the backup from which it once started, and an EtcdRestore for it.
 fn run_story(story: impl AsyncFnOnce(&mut Story)) {
-    let mut world = formed(3, "3.6", false);
+    let from = json!({"store": {"claimName": "backups"}});
+    run_with(formed(3, "3.6", false), &from, "/backups/checked.db", story);
+}
+
+/// The same for a recovery from main-0, after these faults.
+fn run_recovery(faults: &[Act], story: impl AsyncFnOnce(&mut Story)) {
+    let acts = [&[Act::Put], faults, &[Act::Wait(3000), Act::Work(30)]].concat();
+    let (report, world) = run_story_from(formed(3, "3.6", false), &acts, checked_plan);
+    assert_eq!(report.violation, None, "{}", report.journal.join("\n"));
+    let world = lock(&world).clone();
+    run_with(world, &json!({"survivor": "main-0"}), r#"{"claimName":"main-0","readOnly":true}"#, story);
+}
+
+fn majority_wiped() -> [Act; 2] {
+    ["main-1", "main-2"].map(|member| Act::Wipe(member.to_owned()))
+}
+
+fn run_with(mut world: World, from: &Value, source: &'static str, story: impl AsyncFnOnce(&mut Story)) {
     let (former, now) = (id(&world), world.clock());
     spec(&mut world, "startFrom", json!({"store": {"claimName": "backups"}, "file": "ancient.db"}));
-    let asked = json!({"clusterRef": {"name": CLUSTER}, "from": {"store": {"claimName": "backups"}}, "givesUp": former});
+    let asked = json!({"clusterRef": {"name": CLUSTER}, "from": from, "givesUp": former});
     world.api.create(&key("EtcdRestore", NAME), json!({"metadata": {}, "spec": asked}), &now);
     invariants::data_are_given_up(&mut world);
     let runtime =
@@ -52,7 +72,7 @@ fn run_story(story: impl AsyncFnOnce(&mut Story)) {
     runtime.block_on(async {
         let world = Arc::new(Mutex::new(world));
         let operators = ["A", "B"].map(|name| Operator::new(name, &world, checked_plan));
-        story(&mut Story { world, operators, former }).await;
+        story(&mut Story { world, operators, former, source }).await;
     });
 }
 
@@ -80,7 +100,7 @@ impl Story {
             kubelet::wait(world, 500);
             let bootstraps_otherwise = |pod: &Value| {
                 let is_new = names::serial(CLUSTER, name_of(pod)).is_some_and(|serial| serial >= 3);
-                is_new && !pod.to_string().contains("/backups/checked.db")
+                is_new && !pod.to_string().contains(self.source)
             };
             if id(world).is_none() && world.api.all("Pod").any(bootstraps_otherwise) {
                 world.violate("restore", "a member founds the cluster without the checked backup");
@@ -273,5 +293,53 @@ fn a_complete_restore_names_the_mirrors_of_its_cluster() {
         story.until(false, |world| phase(world) == "Complete").await;
         let status = lock(&story.world).api.get("EtcdRestore", NAME).unwrap()["status"].to_string();
         assert!(status.contains("/ours.") && !status.contains("theirs"), "{status}");
+    });
+}
+
+#[test]
+fn a_recovery_starts_from_its_survivor_also_if_the_operator_crashes_after_every_effect() {
+    for crashes in [false, true] {
+        run_recovery(&majority_wiped(), async |story| {
+            story.ends(crashes, "Complete", true).await;
+            assert!(story.has_reported("the volume main-0") && !story.has_reported("spec.state"));
+        });
+    }
+}
+
+#[test]
+fn a_deleted_recovery_wakes_the_cluster_until_a_member_has_the_survivors_data() {
+    for (moment, is_restored) in MOMENTS.into_iter().zip([false, false, false, true]) {
+        run_recovery(&majority_wiped(), async |story| {
+            story.until(true, moment).await;
+            story.delete();
+            story.ends(false, "Deleted", is_restored).await;
+        });
+    }
+}
+
+#[test]
+fn a_survivor_that_etcd_cannot_serve_leaves_the_cluster_its_data() {
+    run_recovery(&majority_wiped(), async |story| {
+        lock(&story.world).backup_is_lost = true;
+        story.ends(false, "Failed", false).await;
+        assert!(story.has_reported("The volume main-0 cannot be restored"));
+    });
+}
+
+#[test]
+fn a_recovery_of_a_cluster_with_quorum_stops_no_member() {
+    run_recovery(&[], async |story| {
+        story.ends(false, "Rejected", false).await;
+        assert!(story.has_reported("has quorum") && !story.has_reported("DELETE Pod main-"));
+    });
+}
+
+#[test]
+fn a_recovery_fails_if_quorum_returns_before_the_members_stop() {
+    run_recovery(&["main-1", "main-2"].map(|member| Act::Stop(member.to_owned())), async |story| {
+        story.until(false, |world| phase(world) == "Stopping").await;
+        rest::settle(&story.world, &mut story.operators).await;
+        story.ends(false, "Failed", false).await;
+        assert!(story.has_reported("has quorum") && !story.has_reported("DELETE Pod main-"));
     });
 }

@@ -8,24 +8,24 @@ use futures::{AsyncBufReadExt as _, TryStreamExt as _};
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
-use kube::api::{Api, DeleteParams, LogParams};
+use kube::api::{Api, LogParams};
 use quorate_api::backup::BackupMade;
 use quorate_api::cluster::ClusterState;
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster};
 use quorate_backup::manifest::Manifest;
-use quorate_operator::backup::manifests::{
+use quorate_plan::backup::manifests::{
     CONTAINER, LONGEST_SECONDS, endpoints, member_endpoints, pod_for_command, tie_flag,
 };
-use quorate_operator::backup::observed::stuck;
-use quorate_operator::backup::task::{Asks as _, Task};
+use quorate_plan::backup::task::{HasTask as _, Task};
 use quorate_plan::manifests::backup_store::access;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::connect::{Host, Options};
 use crate::output::Output;
-use crate::problem::{Problem, Request, sentences};
+use crate::problem::{Problem, Request};
 use crate::reach::hibernated;
+use crate::restore::pod::{CommandPod, end, phase};
 use crate::{Exit, status, terminal};
 
 /// The Pod may wait so long for a node, its volume and its image.
@@ -213,9 +213,13 @@ impl Schedule {
         let arguments: Vec<String> =
             verb.chain(access(&task.store, None, true).arguments).chain(flags).collect();
         let jobs: Api<CronJob> = Api::namespaced(host.client.clone(), &host.namespace);
-        let job = host
-            .call(self.request("get", "cronjobs.batch", Some(&task.name)), jobs.get_opt(&task.name))
-            .await?;
+        let request = Request {
+            verb: "get",
+            resource: "cronjobs.batch",
+            name: Some(&task.name),
+            namespace: Some(&host.namespace),
+        };
+        let job = host.call(request, jobs.get_opt(&task.name)).await?;
         let pod = pod_for_command(task, &json!(job), &arguments).ok_or_else(|| {
             Problem::Other(format!(
                 "{0} makes no backups yet: `kubectl get ebs {0} -o wide` says why",
@@ -228,23 +232,17 @@ impl Schedule {
         {
             CONTAINER.clone_into(&mut container.name);
         }
-        let (pods, name) = (self.pods(), host.create_pod(&pod).await?);
-        let exit = tokio::select! {
-            exit = timeout(Duration::from_secs(LONGEST_SECONDS.into()), self.show(&name, print)) => {
-                exit.unwrap_or_else(|_| Err(Problem::Late(format!("the Pod {name} does not end")).into()))
+        let pod = CommandPod::create(host, &pod).await?;
+        let work = async {
+            let shown = timeout(Duration::from_secs(LONGEST_SECONDS.into()), self.show(&pod, print)).await;
+            let (exit, report) =
+                shown.map_err(|_| Problem::Late(format!("the Pod {} does not end", pod.name)))??;
+            if role == Role::Backup && matches!(exit, Exit::Program(0)) {
+                self.wait_for_status(&report).await;
             }
-            _ = tokio::signal::ctrl_c() => Err(Problem::Other("the command was interrupted".to_owned()).into()),
+            Ok(exit)
         };
-        if let (Role::Backup, Ok((Exit::Program(0), report))) = (role, &exit) {
-            self.wait_for_status(report).await;
-        }
-        let at_once = DeleteParams::default().grace_period(1);
-        if let Err(problem) =
-            host.call(self.request("delete", "pods", Some(&name)), pods.delete(&name, &at_once)).await
-        {
-            terminal::print_error(&sentences(&problem.into()));
-        }
-        Ok(exit?.0)
+        pod.run(1, work).await
     }
 
     /// Leaves the operator some time to read a backup's report from its Pod.
@@ -267,50 +265,26 @@ impl Schedule {
     /// Returns the Pod's exit code and termination message.
     async fn show(
         &self,
-        name: &str,
+        pod: &CommandPod<'_>,
         mut print: impl FnMut(&str) -> anyhow::Result<()>,
     ) -> anyhow::Result<(Exit, String)> {
-        self.wait(name, "start", |pod| (pod.status.as_ref()?.phase.as_deref()? != "Pending").then_some(()))
-            .await?;
-        let (pods, all) = (self.pods(), LogParams { follow: true, ..LogParams::default() });
-        let log =
-            self.host.call(self.request("get", "pods/log", Some(name)), pods.log_stream(name, &all)).await?;
+        let name = &pod.name;
+        let late =
+            |verb| Problem::Late(format!("the Pod {name} does not {verb}: `kubectl get events` says why"));
+        pod.wait(PATIENCE, |pod| (phase(pod)? != "Pending").then_some(()))
+            .await?
+            .map_err(|_| late("start"))?;
+        let (pods, all) = (pod.api(), LogParams { follow: true, ..LogParams::default() });
+        let log = self.host.call(pod.request("get", "pods/log"), pods.log_stream(name, &all)).await?;
         let mut lines = log.lines();
         while let Some(line) = lines.try_next().await.context("the output of the Pod was cut")? {
             print(&format!("{line}\n"))?;
         }
-        let end =
-            |pod: &Pod| pod.status.as_ref()?.container_statuses.as_ref()?.first()?.state.clone()?.terminated;
-        let end = self.wait(name, "end", end).await?;
+        let end = pod.wait(PATIENCE, end).await?.map_err(|_| late("end"))?;
         // Higher codes are signals, and the command has said nothing of them.
         let own = u8::try_from(end.exit_code).ok().filter(|code| *code < 128);
         let killed = || format!("the Pod {name} was killed ({})", end.reason.clone().unwrap_or_default());
         let exit = Exit::Program(own.ok_or_else(|| Problem::Other(killed()))?);
         Ok((exit, end.message.unwrap_or_default()))
-    }
-
-    /// Waits until the Pod shows something, and says what holds it up.
-    async fn wait<T>(&self, name: &str, verb: &str, shown: impl Fn(&Pod) -> Option<T>) -> Result<T, Problem> {
-        let (end, mut reported) = (Instant::now() + PATIENCE, None);
-        while Instant::now() < end {
-            let pod = self.host.call(self.request("get", "pods", Some(name)), self.pods().get(name)).await?;
-            if let Some(shown) = shown(&pod) {
-                return Ok(shown);
-            }
-            if let Some(why) = stuck(&pod).filter(|why| reported.as_ref() != Some(why)) {
-                terminal::print_error(&format!("The Pod {name} waits: {why}"));
-                reported = Some(why);
-            }
-            sleep(PAUSE).await;
-        }
-        Err(Problem::Late(format!("the Pod {name} does not {verb}: `kubectl get events` says why")))
-    }
-
-    fn pods(&self) -> Api<Pod> {
-        Api::namespaced(self.host.client.clone(), &self.host.namespace)
-    }
-
-    fn request<'a>(&'a self, verb: &'a str, resource: &'a str, name: Option<&'a str>) -> Request<'a> {
-        Request { verb, resource, name, namespace: Some(&self.host.namespace) }
     }
 }

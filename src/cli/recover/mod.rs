@@ -1,26 +1,27 @@
 //! `recover`: a cluster whose quorum is lost for good goes on from the volume of one member.
 //!
-//! **Invariant:** the spec is edited only if the evidence of this very run leaves no majority that could live, and the user has
-//! named exactly the lost members and the ID of the current data. From there on it is a restore (`restore.rs`).
+//! **Invariant:** an EtcdRestore is created only if the evidence of this very run leaves no majority that could live, and the user has
+//! named exactly the lost members and the ID of the current data. The operator does the rest (`quorate_plan::restore`).
 
-pub(crate) mod inspect;
-mod plan;
+mod inspect;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_api::EtcdCluster;
-use quorate_api::backup::StartFrom;
-use quorate_api::cluster::ClusterState;
+use jiff::Timestamp;
 use quorate_api::condition::{READY, is_true};
+use quorate_api::restore::RestoreFrom;
+use quorate_api::{EtcdCluster, EtcdRestore};
+use quorate_plan::restore::recovery::{self, Voter};
 use serde_json::json;
 
 use crate::connect::{Options, positive};
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::restore::in_place::{InPlace, consequences, wrong_id};
+use crate::restore::in_place::{InPlace, consequences, has_failed, requested, wrong_id};
+use crate::style::{Ink, Style, printable, table};
 use crate::terminal::quoted;
-use crate::{Exit, restart, status};
+use crate::{Exit, status};
 
 /// Arguments of `recover`.
 #[derive(clap::Args, Debug)]
@@ -58,19 +59,22 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { name, lost, gives_up, survivor, image, patience, wait, output, connection } = &arguments;
     let target = InPlace::open(name, *wait, connection, *output).await?;
     let InPlace { host, found, place, .. } = &target;
+    let mut earlier = None;
     if let Some(given) = gives_up.as_deref() {
         let is_present = found.cluster_id() == Some(given);
-        // A cluster that was woken meanwhile may have its quorum again.
-        let is_under_way = !is_present
-            || found.spec.state == ClusterState::Hibernated
-            || restart::pods(host, name).await?.is_empty();
-        let begun = found.spec.start_from.as_ref().filter(|from| {
-            from.gives_up == *gives_up
-                && from.survivor.is_some()
-                && (survivor.is_none() || from.survivor == *survivor)
-        });
-        if let Some(from) = begun.filter(|_| is_under_way) {
-            return target.go_on(given, from).await;
+        let is_meant =
+            |member: &Option<String>| member.is_some() && (survivor.is_none() || member == survivor);
+        // The command of an earlier release has edited the spec.
+        let begun = requested(found).filter(|from| from.gives_up == *gives_up && is_meant(&from.survivor));
+        if let Some(from) = begun.filter(|_| !is_present) {
+            return target.follow_spec(given, from).await;
+        }
+        earlier = target.earlier(given).await?;
+        // After a failure the members run again, and the evidence must be new.
+        let goes_on =
+            |one: &EtcdRestore| is_meant(&one.spec.from.survivor) && !(has_failed(one) && is_present);
+        if let Some(begun) = earlier.clone().filter(goes_on) {
+            return recover(&target, target.object(begun.spec.from, given, None), earlier).await;
         }
         if !is_present {
             return Err(wrong_id(name, given).into());
@@ -85,16 +89,14 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if has_quorum(&target.cluster().await?) {
         return needs_nothing(name, *output);
     }
-    output.text(&format!("\n{}\n", plan::evidence(&members)))?;
-    let plan = plan::plan(name, &members, survivor.as_deref()).map_err(Problem::Other)?;
-    // A missing right to list them does not hold up a recovery.
+    output.text(&format!("\n{}\n", evidence(&members)))?;
+    let plan = recovery::plan(name, &members, survivor.as_deref()).map_err(Problem::Other)?;
+    // A missing permission to list them does not hold up a recovery.
     let schedules = status::backups::schedules(host, name).await.unwrap_or_default();
     let backup = schedules.into_iter().filter_map(|one| one.status?.last).max_by_key(|last| last.revision);
-    output.text(&plan.words(name, backup.as_ref()))?;
+    output.text(&plan.message(name, backup.as_ref()))?;
     output.text(&consequences(found, &target.mirrors().await))?;
-    output.text(&format!(
-        "GitOps    suspend it for {name}: it must not revert spec.state or spec.startFrom meanwhile\n\n"
-    ))?;
+    output.text("\n")?;
     let (source, names) = (&plan.source.status.name, plan.lost.join(","));
     if gives_up.is_none() {
         let image = image.as_ref().map(|image| format!(" --image={}", quoted(image))).unwrap_or_default();
@@ -111,12 +113,36 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if lost.iter().map(String::as_str).collect::<BTreeSet<_>>()
         != plan.lost.iter().copied().collect::<BTreeSet<_>>()
     {
-        let words = format!("--lost must name exactly {names}, so nothing was changed: read the plan above");
-        return Err(Problem::Usage(words).into());
+        let message =
+            format!("--lost must name exactly {names}, so nothing was changed: read the plan above");
+        return Err(Problem::Usage(message).into());
     }
-    let from =
-        StartFrom { survivor: Some(source.clone()), gives_up: gives_up.clone(), ..StartFrom::default() };
-    target.finish(&from).await
+    let from = RestoreFrom { survivor: Some(source.clone()), ..RestoreFrom::default() };
+    recover(&target, target.object(from, present, None), earlier).await
+}
+
+async fn recover(
+    target: &InPlace,
+    wanted: EtcdRestore,
+    earlier: Option<EtcdRestore>,
+) -> anyhow::Result<Exit> {
+    let survivor = wanted.spec.from.survivor.clone().unwrap_or_default();
+    let name = wanted.spec.cluster_ref.name.clone();
+    target.restore(wanted, earlier).await?;
+    let cluster = target.cluster().await?;
+    let id = cluster.cluster_id().unwrap_or_default();
+    target.output.text(&format!(
+        "{name} serves, restored from the volume {survivor}. Its cluster ID is {id}.\n\
+         Its members have new names, and the old volumes are kept.\n"
+    ))?;
+    target.output.json(&json!({"changed": true, "clusterID": id}))?;
+    Ok(Exit::Done)
+}
+
+fn evidence(members: &[Voter]) -> String {
+    let cells = |row: [String; 6]| row.map(|text| (printable(&text), Ink::Plain)).to_vec();
+    let rows: Vec<_> = recovery::evidence(members).into_iter().map(cells).collect();
+    table(&rows, &Style { color: false, ascii: true, width: None, now: Timestamp::UNIX_EPOCH })
 }
 
 fn has_quorum(cluster: &EtcdCluster) -> bool {

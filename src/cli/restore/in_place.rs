@@ -1,31 +1,33 @@
-//! Replaces a cluster's data by the edits of the spec that a user could make: for `recover`, and for a restore that was begun so.
+//! Replaces a cluster's data by an EtcdRestore, for `restore` and `recover`.
 //!
-//! All progress is in the EtcdCluster, so the same command goes on after an interruption.
+//! The EtcdRestore is named after the cluster ID that it discards, so the same command goes on after an interruption.
 
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use kube::ResourceExt as _;
-use kube::api::{Api, ListParams, Patch, PatchParams};
+use kube::api::{Api, DeleteParams, ListParams, PostParams};
 use quorate_api::backup::StartFrom;
 use quorate_api::cluster::{ClusterState, OnDelete};
 use quorate_api::condition::{READY, is_true};
 use quorate_api::reason::Reason;
-use quorate_api::{EtcdCluster, EtcdClusterStatus, EtcdMirror};
-use quorate_operator::mirror::observed::using;
-use serde_json::{Value, json};
+use quorate_api::reference::ClusterRef;
+use quorate_api::restore::{EtcdRestoreSpec, RestoreFrom, RestorePhase, RestoreStatus};
+use quorate_api::{EtcdCluster, EtcdClusterStatus, EtcdMirror, EtcdRestore};
+use quorate_plan::mirror::observed::using;
+use serde_json::json;
 
+use super::pod::interruptible;
 use crate::connect::{Host, Options};
 use crate::output::Output;
 use crate::problem::{Problem, Request};
-use crate::{Exit, git, problem, restart, status, terminal};
+use crate::{Exit, status, terminal};
 
-/// Time between two looks at the cluster.
-pub(super) const LOOK: Duration = Duration::from_millis(500);
-/// The members may take so long to stop.
-const STOPPING: Duration = Duration::from_mins(10);
+/// Time between two observations.
+const PAUSE: Duration = Duration::from_millis(500);
 
-/// A cluster whose data are replaced, by this command or by `recover`.
+/// A cluster whose data are replaced.
 pub(crate) struct InPlace {
     name: String,
     wait: Duration,
@@ -60,12 +62,6 @@ impl InPlace {
         })
     }
 
-    /// Finishes what an earlier run has begun.
-    pub(crate) async fn go_on(&self, given: &str, from: &StartFrom) -> anyhow::Result<Exit> {
-        self.output.text(&format!("The restore of {given} was started already, from {}.\n", backup(from)))?;
-        self.finish(from).await
-    }
-
     /// The EtcdMirrors that use the cluster, in words. A missing right to list them does not hold up a restore.
     pub(crate) async fn mirrors(&self) -> String {
         let Host { client, namespace, timeout, .. } = &self.host;
@@ -84,74 +80,123 @@ impl InPlace {
         "not known, because EtcdMirrors cannot be listed".to_owned()
     }
 
-    /// Restores, and after any failure says where that leaves the cluster.
-    pub(crate) async fn finish(&self, from: &StartFrom) -> anyhow::Result<Exit> {
-        let restored = tokio::select! {
-            restored = self.restore(from) => restored,
-            _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("the command was interrupted")),
-        };
-        match restored {
-            Ok(cluster) => {
-                let (name, new, backup) =
-                    (cluster.name_any(), cluster.cluster_id().unwrap_or_default(), backup(from));
-                self.output
-                    .text(&format!("{name} serves, restored from {backup}. Its cluster ID is {new}.\n"))?;
-                if from.survivor.is_some() {
-                    self.output.text("Its members have new names, and the old volumes are kept. Now remove spec.startFrom, and resume GitOps.\n")?;
-                }
-                self.output.json(&json!({"changed": true, "clusterID": new}))?;
-                Ok(Exit::Done)
-            }
-            Err(error) => {
-                terminal::print_error(&problem::sentences(&error));
-                let now = self.cluster().await.ok();
-                terminal::print_error(&recovery_advice(&self.name, now.as_ref(), from, &self.place));
-                Ok(problem::exit(&error))
-            }
-        }
-    }
-
-    async fn restore(&self, from: &StartFrom) -> anyhow::Result<EtcdCluster> {
-        let Self { name, wait, .. } = self;
-        // The check may have taken minutes.
-        let runs = !restart::pods(&self.host, name).await?.is_empty();
-        let cluster = self.cluster().await?;
-        let has_former_data = cluster.cluster_id() == from.gives_up.as_deref();
-        if requested(&cluster) != Some(from) || (has_former_data && runs) {
-            anyhow::ensure!(has_former_data, "the cluster ID of {name} has changed meanwhile");
-            if let Some(warning) = git::warning(&cluster.metadata, &edit("Running", from)) {
-                terminal::print_error(warning.trim_end());
-            }
-            self.patch(&edit("Hibernated", from)).await?;
-            self.follow("the members have not stopped", STOPPING.min(*wait), sleeps).await?;
-            self.patch(&edit("Running", from)).await?;
-        }
-        self.follow("the restore has not ended", *wait, |cluster, _| serves(cluster, from)).await
-    }
-
-    /// Tells each new summary until the cluster has reached a state. `reached` is also told whether a member has a Pod.
-    async fn follow(
+    /// An EtcdRestore without a name.
+    pub(crate) fn object(
         &self,
-        late: &str,
-        longest: Duration,
-        reached: impl Fn(&EtcdCluster, bool) -> anyhow::Result<bool>,
-    ) -> anyhow::Result<EtcdCluster> {
-        let (begun, mut shown) = (Instant::now(), String::new());
-        while begun.elapsed() < longest {
-            let cluster = self.cluster().await?;
-            let runs = !restart::pods(&self.host, &self.name).await?.is_empty();
-            if reached(&cluster, runs)? {
-                return Ok(cluster);
-            }
-            let summary = current(&cluster).and_then(|status| status.summary.clone());
-            if let Some(summary) = summary.filter(|summary| *summary != shown) {
-                // Not on standard output: a closed pipe must not leave the cluster asleep.
-                terminal::print_error(&summary);
-                shown = summary;
-            }
-            tokio::time::sleep(LOOK).await;
+        from: RestoreFrom,
+        gives_up: &str,
+        raise_revision_to: Option<i64>,
+    ) -> EtcdRestore {
+        let (cluster_ref, gives_up) = (ClusterRef { name: self.name.clone() }, gives_up.to_owned());
+        let spec = EtcdRestoreSpec { cluster_ref, from, gives_up, raise_revision_to };
+        EtcdRestore { metadata: kube::api::ObjectMeta::default(), spec, status: None }
+    }
+
+    fn object_name(&self, given: &str) -> String {
+        format!("{}-{}", self.name, given.to_lowercase())
+    }
+
+    /// The EtcdRestore of an earlier run with this cluster ID. Without one, the ID must be the present one.
+    pub(crate) async fn earlier(&self, given: &str) -> Result<Option<EtcdRestore>, Problem> {
+        if given.len() > 16 || !given.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+            return Err(wrong_id(&self.name, given));
         }
-        Err(Problem::Late(format!("{late} in {} s", longest.as_secs())).into())
+        match self.get(&self.object_name(given)).await? {
+            None if self.found.cluster_id() != Some(given) => Err(wrong_id(&self.name, given)),
+            found => Ok(found),
+        }
+    }
+
+    /// Creates the `wanted` EtcdRestore, unless it is the `earlier` one, and waits until it is complete.
+    pub(crate) async fn restore(
+        &self,
+        mut wanted: EtcdRestore,
+        earlier: Option<EtcdRestore>,
+    ) -> anyhow::Result<RestoreStatus> {
+        let given = wanted.spec.gives_up.clone();
+        let (object, is_present) = (self.object_name(&given), self.found.cluster_id() == Some(&given));
+        wanted.metadata.name = Some(object.clone());
+        match earlier {
+            Some(found) if has_failed(&found) && is_present && found.spec.gives_up == given => {
+                self.delete(&object).await?;
+                self.create(&wanted).await?;
+            }
+            Some(found) if found.spec == wanted.spec => {
+                self.output.text(&format!(
+                    "The restore of {given} was started already, by the EtcdRestore {object}.\n"
+                ))?;
+            }
+            Some(_) if is_present => {
+                let what = format!(
+                    "the EtcdRestore {object} restores another state: wait for its end, or delete it to cancel it"
+                );
+                return Err(Problem::Usage(what).into());
+            }
+            Some(_) => return Err(wrong_id(&self.name, &given).into()),
+            None => drop(self.create(&wanted).await?),
+        }
+        let place = &self.place;
+        let status = self.follow(&object).await.with_context(|| format!(
+            "the restore continues without this command. Repeat the command to wait for it, or cancel it with `kubectl delete etcdrestores.quorate.dev {object} {place}`"
+        ))?;
+        Ok(succeeded(status)?)
+    }
+
+    /// Waits until the EtcdRestore has ended.
+    pub(super) async fn follow(&self, name: &str) -> anyhow::Result<RestoreStatus> {
+        let observe = async || {
+            let found =
+                self.get(name).await?.with_context(|| format!("the EtcdRestore {name} was deleted"))?;
+            let status = found.status.unwrap_or_default();
+            Ok(if status.phase.is_some_and(RestorePhase::is_over) {
+                Break(status)
+            } else {
+                Continue(status.summary)
+            })
+        };
+        self.wait(&format!("the EtcdRestore {name}"), observe).await
+    }
+
+    /// Waits for a restore that `spec.startFrom` asks for, as the commands of earlier releases have written it.
+    pub(crate) async fn follow_spec(&self, given: &str, from: &StartFrom) -> anyhow::Result<Exit> {
+        let (name, backup) = (&self.name, backup(from));
+        self.output.text(&format!("The restore of {given} was started already, from {backup}.\n"))?;
+        let observe = async || {
+            let cluster = self.cluster().await?;
+            let summary = current(&cluster).and_then(|status| status.summary.clone());
+            Ok(if serves(&cluster, from)? { Break(cluster) } else { Continue(summary) })
+        };
+        let cluster = self.wait("the restore", observe).await?;
+        let new = cluster.cluster_id().unwrap_or_default();
+        self.output.text(&format!(
+            "{name} serves, restored from {backup}. Its cluster ID is {new}. Now remove spec.startFrom.\n"
+        ))?;
+        self.output.json(&json!({"changed": true, "clusterID": new}))?;
+        Ok(Exit::Done)
+    }
+
+    /// Prints each new summary until `observe` has a result.
+    async fn wait<T>(
+        &self,
+        what: &str,
+        observe: impl AsyncFn() -> anyhow::Result<ControlFlow<T, Option<String>>>,
+    ) -> anyhow::Result<T> {
+        interruptible(async {
+            let (begun, mut shown) = (Instant::now(), String::new());
+            while begun.elapsed() < self.wait {
+                match observe().await? {
+                    Break(result) => return Ok(result),
+                    Continue(Some(summary)) if summary != shown => {
+                        terminal::print_error(&summary);
+                        shown = summary;
+                    }
+                    Continue(_) => {}
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+            Err(Problem::Late(format!("{what} has not ended in {} s", self.wait.as_secs())).into())
+        })
+        .await
     }
 
     pub(crate) async fn cluster(&self) -> anyhow::Result<EtcdCluster> {
@@ -161,19 +206,63 @@ impl InPlace {
         Ok(cluster)
     }
 
-    async fn patch(&self, spec: &Value) -> Result<(), Problem> {
-        let (host, name) = (&self.host, self.name.as_str());
-        let api: Api<EtcdCluster> = Api::namespaced(host.client.clone(), &host.namespace);
-        let patch = Patch::Merge(json!({"metadata": {"uid": self.found.uid()}, "spec": spec}));
-        let request = Request {
-            verb: "patch",
-            resource: status::RESOURCE,
-            name: Some(name),
-            namespace: Some(&host.namespace),
+    pub(super) async fn create(&self, object: &EtcdRestore) -> Result<EtcdRestore, Problem> {
+        let create = async |dry_run| {
+            let parameters = PostParams { dry_run, ..PostParams::default() };
+            self.host.call(self.request("create", None), self.api().create(&parameters, object)).await
         };
-        host.call(request, api.patch(name, &PatchParams::default(), &patch)).await?;
-        Ok(())
+        let outdated = |what: &str| {
+            Problem::Usage(format!(
+                "the installed CRD does not know {what}, so nothing was changed: upgrade the operator and its CRDs"
+            ))
+        };
+        // The apiserver silently drops a field that its CRD lacks.
+        if object.spec.raise_revision_to.is_some() && create(true).await?.spec.raise_revision_to.is_none() {
+            return Err(outdated("--raise-revision-to"));
+        }
+        match create(false).await {
+            Err(Problem::Refused { message, .. })
+                if object.spec.from.survivor.is_some() && message.contains("from names one source") =>
+            {
+                Err(outdated("from.survivor"))
+            }
+            created => created,
+        }
     }
+
+    pub(super) async fn delete(&self, name: &str) -> Result<(), Problem> {
+        let parameters = DeleteParams::background();
+        self.host
+            .call(self.request("delete", Some(name)), self.api().delete(name, &parameters))
+            .await
+            .map(drop)
+    }
+
+    async fn get(&self, name: &str) -> Result<Option<EtcdRestore>, Problem> {
+        self.host.call(self.request("get", Some(name)), self.api().get_opt(name)).await
+    }
+
+    fn api(&self) -> Api<EtcdRestore> {
+        Api::namespaced(self.host.client.clone(), &self.host.namespace)
+    }
+
+    fn request<'a>(&'a self, verb: &'a str, name: Option<&'a str>) -> Request<'a> {
+        Request { verb, resource: "etcdrestores.quorate.dev", name, namespace: Some(&self.host.namespace) }
+    }
+}
+
+pub(crate) fn has_failed(restore: &EtcdRestore) -> bool {
+    let phase = restore.status.as_ref().and_then(|status| status.phase);
+    matches!(phase, Some(RestorePhase::Rejected | RestorePhase::Failed))
+}
+
+/// The status of an EtcdRestore that has ended well, or else its message.
+pub(super) fn succeeded(status: RestoreStatus) -> Result<RestoreStatus, Problem> {
+    if matches!(status.phase, Some(RestorePhase::Complete | RestorePhase::Checked)) {
+        return Ok(status);
+    }
+    let ready = status.conditions.iter().find(|one| one.type_ == READY);
+    Err(Problem::Other(ready.map(|one| format!("{}: {}", one.reason, one.message)).unwrap_or_default()))
 }
 
 pub(crate) fn wrong_id(name: &str, given: &str) -> Problem {
@@ -182,13 +271,13 @@ pub(crate) fn wrong_id(name: &str, given: &str) -> Problem {
     ))
 }
 
-/// The status, unless it tells of an earlier spec.
+/// The status, unless it is about an earlier spec.
 fn current(cluster: &EtcdCluster) -> Option<&EtcdClusterStatus> {
     cluster.status.as_ref().filter(|status| status.observed_generation == cluster.metadata.generation)
 }
 
 /// The backup on which the operator may act.
-pub(super) fn requested(cluster: &EtcdCluster) -> Option<&StartFrom> {
+pub(crate) fn requested(cluster: &EtcdCluster) -> Option<&StartFrom> {
     cluster.spec.start_from.as_ref().filter(|_| cluster.spec.state == ClusterState::Running)
 }
 
@@ -212,37 +301,6 @@ pub(crate) fn consequences(cluster: &EtcdCluster, mirrors: &str) -> String {
     )
 }
 
-/// An edit of the spec. Its nulls remove what an earlier `startFrom` has left.
-fn edit(state: &str, from: &StartFrom) -> Value {
-    const FIELDS: [&str; 10] = [
-        "survivor",
-        "file",
-        "revision",
-        "time",
-        "cluster",
-        "clusterID",
-        "dropLeases",
-        "memberFile",
-        "orEmpty",
-        "store",
-    ];
-    let mut start = json!(from);
-    for (at, fields) in [("", FIELDS.as_slice()), ("/store", &["url", "secretRef", "claimName"])] {
-        if let Some(object) = start.pointer_mut(at).and_then(Value::as_object_mut) {
-            for field in fields {
-                object.entry(*field).or_insert(Value::Null);
-            }
-        }
-    }
-    json!({"state": state, "startFrom": start})
-}
-
-fn sleeps(cluster: &EtcdCluster, runs: bool) -> anyhow::Result<bool> {
-    let is_kept = cluster.spec.state == ClusterState::Hibernated;
-    anyhow::ensure!(is_kept, "spec.state was reverted meanwhile, perhaps by a GitOps tool");
-    Ok(!runs && current(cluster).is_some())
-}
-
 fn serves(cluster: &EtcdCluster, from: &StartFrom) -> anyhow::Result<bool> {
     let is_kept = requested(cluster) == Some(from);
     anyhow::ensure!(is_kept, "spec.state or spec.startFrom was changed meanwhile, perhaps by a GitOps tool");
@@ -254,28 +312,6 @@ fn serves(cluster: &EtcdCluster, from: &StartFrom) -> anyhow::Result<bool> {
     Ok(status.cluster_id.is_some()
         && status.cluster_id != from.gives_up
         && is_true(&status.conditions, READY))
-}
-
-/// The state after a failure, and the command that wakes the cluster with its former data while there is one.
-fn recovery_advice(name: &str, cluster: Option<&EtcdCluster>, from: &StartFrom, place: &str) -> String {
-    let summary = cluster.and_then(|cluster| cluster.status.as_ref()?.summary.as_deref());
-    let state = format!("State of {name}: {}\n", summary.unwrap_or("not known"));
-    let limit = match cluster.and_then(EtcdCluster::cluster_id) {
-        Some(now) if from.gives_up.as_deref() == Some(now) => "It still has its data, and this",
-        Some(now) => {
-            return format!(
-                "{state}It has the new cluster ID {now} already. See:\n  kubectl quorate status {name} {place}"
-            );
-        }
-        None => {
-            "Unless a new member has begun to restore the backup (if its Pod cannot start, delete that afterwards), this"
-        }
-    };
-    let patch = r#"{"spec":{"state":"Running","startFrom":null}}"#;
-    format!(
-        "{state}{limit} restarts the cluster with its former data:\n  kubectl patch etcdclusters.quorate.dev {name} {place} --type=merge -p '{patch}'\n\
-         To continue the restore instead, repeat your command."
-    )
 }
 
 #[cfg(test)]
@@ -300,18 +336,6 @@ mod tests {
     }
 
     #[test]
-    fn no_field_of_an_earlier_start_stays() {
-        let patch = edit("Running", &from());
-        for field in ["revision", "time", "survivor", "store/url", "store/secretRef"] {
-            assert_eq!(patch.pointer(&format!("/startFrom/{field}")), Some(&Value::Null), "{field}");
-        }
-        assert_eq!(
-            (&patch["startFrom"]["file"], &patch["startFrom"]["givesUp"]),
-            (&json!("main.db"), &json!("a1"))
-        );
-    }
-
-    #[test]
     fn a_restore_is_done_when_another_cluster_is_ready() {
         for (id, done) in [(Some("a1"), false), (None, false), (Some("b2"), true)] {
             assert_eq!(serves(&cluster(id, READY, "Healthy"), &from()).unwrap(), done);
@@ -321,18 +345,6 @@ mod tests {
         failed.metadata.generation = Some(4);
         assert!(!serves(&failed, &from()).unwrap(), "that is the failure of an earlier spec");
         failed.spec.start_from = None;
-        assert!(
-            serves(&failed, &from()).is_err() && sleeps(&failed, false).is_err(),
-            "the spec was reverted"
-        );
-    }
-
-    #[test]
-    fn the_way_back_is_offered_until_the_cluster_has_a_new_id() {
-        for (id, offered) in [(Some("a1"), true), (None, true), (Some("b2"), false)] {
-            let said =
-                recovery_advice("main", Some(&cluster(id, "Stalled", "RestoreFailed")), &from(), "-n prod");
-            assert_eq!(said.contains("main -n prod --type=merge"), offered, "{said}");
-        }
+        assert!(serves(&failed, &from()).is_err(), "the spec was reverted");
     }
 }

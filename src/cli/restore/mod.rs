@@ -1,29 +1,25 @@
 //! `restore`: puts a backup instead of a cluster's data, by an EtcdRestore. One without `givesUp` makes the plan.
 //!
-//! **Invariant:** nothing changes before the user has named the ID of the current data. The EtcdRestore is named after that ID, so the
-//! same command goes on after an interruption.
+//! **Invariant:** nothing changes before the user has named the ID of the current data.
 
 pub(crate) mod in_place;
+pub(crate) mod pod;
 mod source;
 pub(crate) mod upload;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context as _;
-use in_place::{InPlace, LOOK, consequences, requested, wrong_id};
-use kube::api::{Api, DeleteParams, PostParams};
+use in_place::{InPlace, consequences, requested, succeeded, wrong_id};
 use kube::{Resource as _, ResourceExt as _};
-use quorate_api::EtcdRestore;
-use quorate_api::condition::READY;
-use quorate_api::reference::ClusterRef;
-use quorate_api::restore::{CheckedBackup, EtcdRestoreSpec, RestoreFrom, RestorePhase, RestoreStatus};
+use quorate_api::restore::{CheckedBackup, RestoreFrom, RestoreStatus};
 use serde_json::json;
 use source::Source;
 
 use crate::backup::when::When;
 use crate::connect::{Options, positive};
 use crate::output::Output;
-use crate::problem::{Problem, Request, sentences};
+use crate::problem::sentences;
 use crate::terminal::quoted;
 use crate::{Exit, terminal};
 
@@ -82,17 +78,17 @@ impl Restore {
     async fn plan(&self) -> anyhow::Result<Exit> {
         let (name, present) = (&self.arguments.name, self.target.present()?);
         let from = self.from().await?;
-        let mut check = self.object(from.clone(), "");
+        let mut check = self.target.object(from.clone(), "", self.arguments.raise_revision_to);
         check.metadata.generate_name = Some(format!("{name}-check-"));
         // If this command is killed, the object goes with the cluster.
         check.metadata.owner_references = self.target.found.owner_ref(&()).map(|owner| vec![owner]);
-        let check = self.create(&check).await?.name_any();
+        let check = self.target.create(&check).await?.name_any();
         self.target.output.text("First etcd tries the backup, in a Pod of its own.\n")?;
-        let status = self.follow(&check).await;
-        if let Err(problem) = self.delete(&check).await {
+        let status = self.target.follow(&check).await;
+        if let Err(problem) = self.target.delete(&check).await {
             terminal::print_error(&sentences(&problem.into()));
         }
-        let backup = passed(status?)?;
+        let backup = backup_of(succeeded(status?)?)?;
         self.target.output.text(&format!(
             "\n{}{}\n",
             restores(&backup),
@@ -112,7 +108,7 @@ impl Restore {
     }
 
     async fn restore(&self, given: &str) -> anyhow::Result<Exit> {
-        let Arguments { name, when, .. } = &self.arguments;
+        let Arguments { name, when, raise_revision_to, .. } = &self.arguments;
         let is_present = self.target.found.cluster_id() == Some(given);
         // The command of v0.1.0 has edited the spec.
         if let Some(from) = requested(&self.target.found)
@@ -122,52 +118,15 @@ impl Restore {
                 && when.revision.is_none_or(|one| Some(one) == from.revision)
                 && (when.file.is_none() || when.file == from.file);
             return if is_same {
-                self.target.go_on(given, from).await
+                self.target.follow_spec(given, from).await
             } else {
                 Err(wrong_id(name, given).into())
             };
         }
-        if given.len() > 16 || !given.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            return Err(wrong_id(name, given).into());
-        }
-        let object = format!("{name}-{}", given.to_lowercase());
-        let host = &self.target.host;
-        let found = host.call(self.request("get", Some(&object)), self.api().get_opt(&object)).await?;
-        if found.is_none() && !is_present {
-            return Err(wrong_id(name, given).into());
-        }
-        let mut wanted = self.object(self.from().await?, given);
-        wanted.metadata.name = Some(object.clone());
-        let has_failed = |found: &EtcdRestore| {
-            matches!(
-                found.status.as_ref().and_then(|status| status.phase),
-                Some(RestorePhase::Rejected | RestorePhase::Failed)
-            )
-        };
-        match found {
-            Some(found) if has_failed(&found) && is_present && found.spec.gives_up == given => {
-                self.delete(&object).await?;
-                self.create(&wanted).await?;
-            }
-            Some(found) if found.spec == wanted.spec => {
-                self.target.output.text(&format!(
-                    "The restore of {given} was started already, by the EtcdRestore {object}.\n"
-                ))?;
-            }
-            Some(_) if is_present => {
-                let what = format!(
-                    "the EtcdRestore {object} restores another state: wait for its end, or delete it to cancel it"
-                );
-                return Err(Problem::Usage(what).into());
-            }
-            Some(_) => return Err(wrong_id(name, given).into()),
-            None => drop(self.create(&wanted).await?),
-        }
-        let place = &self.target.place;
-        let status = self.follow(&object).await.with_context(|| format!(
-            "the restore continues without this command. Repeat the command to wait for it, or cancel it with `kubectl delete etcdrestores.quorate.dev {object} {place}`"
-        ))?;
-        let (backup, cluster) = (passed(status)?, self.target.cluster().await?);
+        let earlier = self.target.earlier(given).await?;
+        let wanted = self.target.object(self.from().await?, given, *raise_revision_to);
+        let backup = backup_of(self.target.restore(wanted, earlier).await?)?;
+        let cluster = self.target.cluster().await?;
         let (id, mirrors) = (cluster.cluster_id().unwrap_or_default(), self.target.mirrors().await);
         self.target.output.text(&format!(
             "\n{}Mirrors   {mirrors}\n\n{name} serves, restored from {}. Its cluster ID is {id}.\n",
@@ -192,93 +151,10 @@ impl Restore {
             ..from
         })
     }
-
-    fn object(&self, from: RestoreFrom, gives_up: &str) -> EtcdRestore {
-        let cluster_ref = ClusterRef { name: self.arguments.name.clone() };
-        let spec = EtcdRestoreSpec {
-            cluster_ref,
-            from,
-            gives_up: gives_up.to_owned(),
-            raise_revision_to: self.arguments.raise_revision_to,
-        };
-        EtcdRestore { metadata: kube::api::ObjectMeta::default(), spec, status: None }
-    }
-
-    /// Prints each new summary until the EtcdRestore has ended.
-    async fn follow(&self, name: &str) -> anyhow::Result<RestoreStatus> {
-        let ended = async {
-            let (begun, mut shown) = (Instant::now(), None);
-            while begun.elapsed() < self.arguments.wait {
-                let found =
-                    self.target.host.call(self.request("get", Some(name)), self.api().get_opt(name)).await?;
-                let status = found
-                    .with_context(|| format!("the EtcdRestore {name} was deleted"))?
-                    .status
-                    .unwrap_or_default();
-                if status.phase.is_some_and(RestorePhase::is_over) {
-                    return Ok(status);
-                }
-                if let Some(summary) = status.summary.filter(|summary| shown.as_ref() != Some(summary)) {
-                    terminal::print_error(&summary);
-                    shown = Some(summary);
-                }
-                tokio::time::sleep(LOOK).await;
-            }
-            Err(Problem::Late(format!(
-                "the EtcdRestore {name} has not ended in {} s",
-                self.arguments.wait.as_secs()
-            ))
-            .into())
-        };
-        tokio::select! {
-            ended = ended => ended,
-            _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("the command was interrupted")),
-        }
-    }
-
-    async fn create(&self, object: &EtcdRestore) -> Result<EtcdRestore, Problem> {
-        let create = async |dry_run| {
-            let parameters = PostParams { dry_run, ..PostParams::default() };
-            self.target.host.call(self.request("create", None), self.api().create(&parameters, object)).await
-        };
-        // The apiserver silently drops a field that its CRD lacks.
-        if object.spec.raise_revision_to.is_some() && create(true).await?.spec.raise_revision_to.is_none() {
-            return Err(Problem::Usage(
-                "the installed CRD does not know --raise-revision-to, so nothing was changed: upgrade the operator and its CRDs".to_owned(),
-            ));
-        }
-        create(false).await
-    }
-
-    async fn delete(&self, name: &str) -> Result<(), Problem> {
-        let parameters = DeleteParams::background();
-        self.target
-            .host
-            .call(self.request("delete", Some(name)), self.api().delete(name, &parameters))
-            .await
-            .map(drop)
-    }
-
-    fn api(&self) -> Api<EtcdRestore> {
-        Api::namespaced(self.target.host.client.clone(), &self.target.host.namespace)
-    }
-
-    fn request<'a>(&'a self, verb: &'a str, name: Option<&'a str>) -> Request<'a> {
-        Request {
-            verb,
-            resource: "etcdrestores.quorate.dev",
-            name,
-            namespace: Some(&self.target.host.namespace),
-        }
-    }
 }
 
-/// The backup of an EtcdRestore that has ended well, or else its message.
-fn passed(status: RestoreStatus) -> Result<CheckedBackup, Problem> {
-    let is_good = matches!(status.phase, Some(RestorePhase::Complete | RestorePhase::Checked));
-    let ready = status.conditions.into_iter().find(|one| one.type_ == READY);
-    let why = || ready.map(|one| format!("{}: {}", one.reason, one.message)).unwrap_or_default();
-    status.backup.filter(|_| is_good).ok_or_else(|| Problem::Other(why()))
+fn backup_of(status: RestoreStatus) -> anyhow::Result<CheckedBackup> {
+    status.backup.context("the EtcdRestore names no backup")
 }
 
 fn named(backup: &CheckedBackup) -> String {

@@ -8,29 +8,26 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
+use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Resource as _, ResourceExt as _};
 use quorate_api::EtcdCluster;
 use quorate_backup::store::Store;
 use quorate_etcd::flags::CLIENT_PORT;
-use quorate_operator::backup::manifests::LONGEST_SECONDS;
-use quorate_operator::backup::observed::stuck;
-use quorate_plan::manifests::backup_store::{access, gather};
 use quorate_plan::observed::member_pod::MemberPod;
-use serde_json::{Value, json};
+use quorate_plan::restore::pods::Model;
+use serde_json::json;
 
-use super::in_place::LOOK;
+use super::pod::{CommandPod, end, member_pods, newest, phase};
+use crate::Exit;
 use crate::connect::Host;
 use crate::ctl::Forward;
 use crate::output::Output;
-use crate::problem::{Problem, Request, sentences};
-use crate::recover::inspect::{member_pods, pod_like};
+use crate::problem::{Problem, Request};
 use crate::terminal::Progress;
-use crate::{Exit, terminal};
 
 /// Name of the file on the volume.
 const FILE: &str = "uploaded.db";
@@ -110,17 +107,8 @@ pub(super) async fn upload(
         host.call(request("create"), claims.create(&PostParams::default(), &serde_json::from_value(claim)?))
             .await?;
     }
-    let (pods, pod) =
-        (Api::<Pod>::namespaced(host.client.clone(), &host.namespace), host.create_pod(&pod).await?);
-    let sent = tokio::select! {
-        sent = send(host, &pods, &pod, path, bytes) => sent,
-        _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("the command was interrupted")),
-    };
-    let at_once = DeleteParams::default().grace_period(1);
-    let deletion = Request { resource: "pods", name: Some(&pod), ..request("delete") };
-    if let Err(problem) = host.call(deletion, pods.delete(&pod, &at_once)).await {
-        terminal::print_error(&sentences(&problem.into()));
-    }
+    let pod = CommandPod::create(host, &pod).await?;
+    let sent = pod.run(1, send(host, &pod, path, bytes)).await;
     sent.with_context(|| format!("could not copy {} to the volume {name}", path.display()))?;
     let done = Patch::Merge(json!({"metadata": {"annotations": {UPLOADED: "true"}}}));
     host.call(request("patch"), claims.patch(&name, &PatchParams::default(), &done)).await?;
@@ -150,70 +138,25 @@ fn fingerprint(path: &Path) -> io::Result<(u64, u64)> {
 /// The Pod, with the user, limits and image of a member's.
 async fn receiver(host: &Host, cluster: &EtcdCluster, claim: &str, bytes: u64) -> anyhow::Result<Pod> {
     let members = member_pods(host, cluster).await?;
-    let newest = members.iter().max_by_key(|pod| pod.creation_timestamp().map(|at| at.0));
+    let newest = newest(&members);
     let image = newest.and_then(|pod| MemberPod::of(pod, jiff::Timestamp::now()).guard_image);
-    let (model, image) = newest.map(|pod| json!(pod)).zip(image).context(
+    let (member, image) = newest.and_then(|pod| pod.spec.clone()).zip(image).context(
         "no member has a Pod that shows Quorate's image: set spec.state to Running, or put the file into a bucket or on a volume",
     )?;
-    let store = quorate_api::backup::BackupStore { claim_name: Some(claim.to_owned()), ..Default::default() };
-    let place = access(&store, None, true);
-    let arguments = ["backup".to_owned(), "receive".to_owned(), format!("--bytes={bytes}")]
-        .into_iter()
-        .chain(place.arguments);
-    let container = json!({
-        "name": "receive",
-        "image": image,
-        "args": arguments.collect::<Value>(),
-        "resources": model.pointer("/spec/containers/0/resources"),
-        "volumeMounts": place.mounts,
-    });
-    let mut pod = pod_like(
-        &model,
-        cluster,
-        &format!("{}-upload-", cluster.name_any()),
-        LONGEST_SECONDS.into(),
-        container,
-        &place.volumes,
-    );
-    gather(&mut pod, &store);
-    // The volume may be bound to this node or zone, where a member must mount it.
-    let (mut pod, model): (Pod, Pod) = (serde_json::from_value(pod)?, serde_json::from_value(model)?);
-    if let Some((own, member)) = pod.spec.as_mut().zip(model.spec) {
-        own.node_selector = member.node_selector;
-        own.affinity.get_or_insert_default().node_affinity =
-            member.affinity.and_then(|all| all.node_affinity);
-    }
-    Ok(pod)
+    Ok(Model { cluster, member, image }.upload(claim, bytes))
 }
 
-async fn send(host: &Host, pods: &Api<Pod>, name: &str, path: &Path, bytes: u64) -> anyhow::Result<()> {
-    let request =
-        Request { verb: "get", resource: "pods", name: Some(name), namespace: Some(&host.namespace) };
-    let begun = Instant::now();
-    loop {
-        let pod = host.call(request, pods.get(name)).await?;
-        let status = pod.status.clone().unwrap_or_default();
-        let end = status.container_statuses.into_iter().flatten().find_map(|one| one.state?.terminated);
-        if let Some(end) = end {
-            anyhow::bail!(
-                "the Pod {name} has ended: {}",
-                end.message.or(end.reason).unwrap_or_default().trim()
-            );
-        }
-        if status.phase.as_deref() == Some("Running") {
-            break;
-        }
-        if begun.elapsed() > PATIENCE {
-            return Err(Problem::Late(format!(
-                "the Pod {name} does not start: {}",
-                stuck(&pod).unwrap_or_default()
-            ))
-            .into());
-        }
-        tokio::time::sleep(LOOK).await;
+async fn send(host: &Host, pod: &CommandPod<'_>, path: &Path, bytes: u64) -> anyhow::Result<()> {
+    let name = &pod.name;
+    let started = |pod: &Pod| end(pod).map(Some).or_else(|| (phase(pod)? == "Running").then_some(None));
+    let late = |why: Option<String>| {
+        Problem::Late(format!("the Pod {name} does not start: {}", why.unwrap_or_default()))
+    };
+    if let Some(end) = pod.wait(PATIENCE, started).await?.map_err(late)? {
+        anyhow::bail!("the Pod {name} has ended: {}", end.message.or(end.reason).unwrap_or_default().trim());
     }
     // The Pod runs a moment before it listens.
-    tokio::time::sleep(LOOK * 2).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
     let forward = Forward::open(host, name).await?;
     let (port, mut file) = (forward.port, BufReader::with_capacity(1 << 20, File::open(path)?.take(bytes)));
     let copy = move || {

@@ -5,16 +5,16 @@ use std::time::{Duration, Instant};
 
 use super::config::{AgentConfig, Revisions};
 use super::duty::Records;
-use super::engine_settings::{site_access, strongest_access, writers};
+use super::engine_settings::{site_access, writers};
 use super::next_action::kept_out;
 use super::run::{Agent, RECORDS_AGAIN, RunOutcome};
 use super::sites::{Reader, SILENCE, records};
-use super::status::{Problem, ProblemReason};
+use super::status::Problem;
 use super::transitions::{ASK_FOLLOWER, let_expire, pair, raise, welcome};
 use crate::config::MirrorId;
 use crate::store::checkpoint::Opening;
 use crate::switchover::loss::{self, Unsent};
-use crate::switchover::permissions::{self, FenceError, Writers};
+use crate::switchover::permissions;
 use crate::switchover::revisions::MARGIN;
 use crate::switchover::steps::{KEPT_OUT, take_back};
 
@@ -143,27 +143,4 @@ impl Agent {
         );
         Ok(loss::forget(&root, &pair.id, "unsent").await?)
     }
-}
-
-/// Keeps writers out of a site that must not be written to, if the file has a fence of roles.
-pub(super) async fn withdraw(config: &AgentConfig, id: &MirrorId, site: &str) -> Result<(), Problem> {
-    let failed = |problem: Problem| Problem {
-        reason: ProblemReason::FenceRefused,
-        message: format!(
-            "Writers can still write to {site}, which is no longer active: {}. Stop them. The agent keeps retrying.",
-            problem.message
-        ),
-    };
-    let writers: Option<Writers> = writers(config, site).map_err(failed)?;
-    // Otherwise this fence would look like that of a switch which can be cancelled.
-    loss::forget(&strongest_access(config, site), id, "unsent")
-        .await
-        .map_err(|error| failed(error.into()))?;
-    let Some(writers) = writers else { return Ok(()) };
-    let mut fenced = permissions::fence(&writers).await;
-    // Both agents of a pair fence it at the same moment. The second try finds the other one's record.
-    if matches!(fenced, Err(FenceError::Failed(_))) {
-        fenced = permissions::fence(&writers).await;
-    }
-    fenced.map_err(|error| failed(error.into()))
 }

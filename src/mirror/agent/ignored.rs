@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use super::config::AgentConfig;
+use super::config::{AgentConfig, likely_mistake};
 use super::engine_settings::run_request;
 use super::run::{Agent, RECORDS_AGAIN};
 use super::status::AgentPhase;
@@ -65,34 +65,4 @@ async fn count(request: &RunRequest) -> Result<BTreeMap<String, u64>, String> {
         }
     }
     Ok(config.ignore.iter().cloned().zip(counts).collect())
-}
-
-/// Why a pattern probably does not mean what its author thinks.
-pub fn likely_mistake(pattern: &str) -> Option<String> {
-    if let Some(directory) = pattern.strip_suffix("/*").or_else(|| pattern.strip_suffix("/**")) {
-        return Some(format!(
-            "looks like a glob, but is a regular expression: write {directory}/.* for the keys below it"
-        ));
-    }
-    if pattern.contains("/*") {
-        return Some("looks like a glob, but is a regular expression: write .* for any text".to_owned());
-    }
-    pattern.ends_with('/').then(|| format!("must match a whole key: write {pattern}.* for the keys below it"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::likely_mistake;
-
-    #[test]
-    fn globs_and_bare_prefixes_are_named_with_their_correction() {
-        for (pattern, correction) in
-            [("/locks/*", "/locks/.*"), ("/tmp/", "/tmp/.*"), ("/a/*/lock", "write .*")]
-        {
-            assert!(likely_mistake(pattern).unwrap().contains(correction), "{pattern}");
-        }
-        for pattern in ["/locks/.*", "/locks(/.*)?", "/one-key", "/a/[^/]*"] {
-            assert_eq!(likely_mistake(pattern), None, "{pattern}");
-        }
-    }
 }

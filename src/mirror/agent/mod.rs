@@ -4,16 +4,17 @@
 //! with the new file, and the engine continues from the checkpoint in the target. An invalid file does not end the
 //! agent: `/status` reports the problem, so that the file's author sees it.
 
-pub mod config;
 pub mod duty;
 pub mod engine_settings;
 mod failover;
-pub mod ignored;
+mod ignored;
 pub mod next_action;
 mod observer;
 mod readiness;
 pub mod report;
 pub mod run;
 pub mod sites;
-pub mod status;
 mod transitions;
+mod withdraw;
+
+pub use quorate_report::mirror::{config, status};

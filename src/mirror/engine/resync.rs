@@ -6,12 +6,13 @@
 
 use std::collections::BTreeSet;
 
+use quorate_report::mirror::leases::HoldingLeases;
+
 use super::batch::KeyChange;
 use super::transaction::Op;
 use crate::config::{Config, InitialSyncPolicy, LeasePolicy};
 use crate::keyspace::{Fate, InvalidKeyspace, Keyspace};
 use crate::store::checkpoint::{Area, Scan};
-use crate::store::holding_leases::HoldingLeases;
 
 /// A key in a page.
 #[derive(Clone, Debug, PartialEq, Eq)]

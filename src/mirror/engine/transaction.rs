@@ -3,6 +3,8 @@
 //! etcd applies `--max-txn-ops` to each level: a transaction nested in a level of `n` operations may have `max - n`. So
 //! nested transactions hold thousands of operations with the default limit of 128, and are still a single revision.
 
+pub use quorate_report::mirror::leases::Lease;
+
 /// A condition of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Guard {
@@ -15,17 +17,6 @@ pub enum Guard {
     /// No key exists between the first key and the second, exclusive. etcd compares every key of a range, or an
     /// all-zero one if there is none (server/etcdserver/apply, `applyCompare`).
     Vacant(Vec<u8>, Vec<u8>),
-}
-
-/// The lease for a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lease {
-    /// No lease.
-    None,
-    /// The mirror's holding lease.
-    Parking,
-    /// The lease with the same ID as in the source.
-    Same(i64),
 }
 
 /// One operation.

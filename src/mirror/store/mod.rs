@@ -2,7 +2,9 @@
 
 pub mod checkpoint;
 pub(crate) mod hex;
-pub mod holding_leases;
 pub mod loop_detection;
 pub mod origin;
-pub mod release;
+
+pub use quorate_report::mirror::leases as holding_leases;
+
+pub use crate::release;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use etcd_client::{Client, Compare, CompareOp, Error, LeaseTimeToLiveOptions, PutOptions, Txn, TxnOp};
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::error::{EtcdError, classify};
+use quorate_report::mirror::leases::HoldingLeases;
 
 use super::permissions::give_back;
 use crate::client::connect::{Access, describe_error, reach};
@@ -15,7 +16,6 @@ use crate::engine::machine::Own;
 use crate::engine::resync::PageEntry;
 use crate::keyspace::{Side, Span, next_key};
 use crate::store::checkpoint::{Checkpoint, Owner, Role, SiteRecord, SiteRole};
-use crate::store::holding_leases::HoldingLeases;
 
 /// TTL after a promotion of keys that had a lease in the source, unless a client renews it. Otherwise stale locks and
 /// heartbeats would stay for ever.

@@ -8,16 +8,18 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, ResourceExt as _};
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
+use quorate_plan::backup::manifests::{changes, first};
+use quorate_plan::backup::observed::{
+    Observed, RestoreTestPod, Run, is_of, keeps_changes, makes_backup, refused, stuck,
+};
+use quorate_plan::backup::restore_test;
+use quorate_plan::backup::task::Task;
 use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use quorate_plan::observed::record::Record;
 use serde_json::Value;
 
-use super::drill;
-use super::manifests::{changes, first};
-use super::observed::{DrillPod, Observed, Run, is_of, keeps_changes, makes_backup, refused, stuck};
-use super::task::Task;
 use crate::cache::cached;
 use crate::context::Context;
 use crate::read::{ObserveError, child, list, read};
@@ -29,7 +31,7 @@ pub async fn observe(context: &Context, task: &Task) -> Result<Observed, Observe
         jobs(context, task),
         deployment(context, task),
         runs(context, task),
-        drilled(context, task)
+        restore_test_pod(context, task)
     )?;
     let (runs, stuck) = runs;
     let stuck = stuck.or_else(|| refused(changes.as_ref()?));
@@ -90,12 +92,12 @@ async fn deployment(context: &Context, task: &Task) -> Result<Option<Value>, Obs
 }
 
 /// The Pod in which a backup is restored as a test.
-async fn drilled(context: &Context, task: &Task) -> Result<Option<DrillPod>, ObserveError> {
+async fn restore_test_pod(context: &Context, task: &Task) -> Result<Option<RestoreTestPod>, ObserveError> {
     if task.rhythm.is_none() {
         return Ok(None);
     }
-    let found = child::<Pod>(context, &task.namespace, ObjectKind::Pod, drill::name(task)).await?;
-    Ok(found.and_then(|(.., found)| DrillPod::of(found, context.now())))
+    let found = child::<Pod>(context, &task.namespace, ObjectKind::Pod, restore_test::name(task)).await?;
+    Ok(found.and_then(|(.., found)| RestoreTestPod::of(found, context.now())))
 }
 
 /// The Pods that make backups, and why the changes between them are not kept.

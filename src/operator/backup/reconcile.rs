@@ -11,21 +11,22 @@ use kube::ResourceExt;
 use quorate_api::backup::BackupStatus;
 use quorate_api::condition::{READY, STALLED};
 use quorate_api::reason::Reason;
-use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster};
+use quorate_api::{EtcdBackup, EtcdBackupSchedule};
+use quorate_plan::backup::manifests::extra_job;
+use quorate_plan::backup::observed::RestoreTestPod;
+use quorate_plan::backup::plan::{extra_job_name, has_formed, wanted};
+use quorate_plan::backup::restore_test::RestoreTestStep;
+use quorate_plan::backup::status::BackupFinding;
+use quorate_plan::backup::task::{HasTask, Task};
+use quorate_plan::backup::{restore_test, status};
 use quorate_plan::kind::ObjectKind;
-use quorate_plan::manifests::common::{digest, is_as_sealed, is_controlled_by, judged, name_of};
+use quorate_plan::manifests::common::{is_as_sealed, is_controlled_by, judged, name_of};
 use quorate_plan::names;
 use serde_json::{Value, json};
 
-use super::drill::DrillStep;
-use super::manifests::{cron_job, deployment, extra_job, first, job};
 use super::metrics::Measured;
 use super::observe::observe;
-use super::observed::{DrillPod, Observed, is_of};
-use super::status::BackupFinding;
-use super::task::{Asks, Rhythm, Task};
 use super::watch::watch;
-use super::{drill, status};
 use crate::context::Context;
 use crate::failure::ReconcileError;
 use crate::read::child;
@@ -95,7 +96,7 @@ kind!(EtcdBackupSchedule, names::BACKUP_SCHEDULE, json!({"clusterRef": {"name": 
 
 async fn pass<K>(context: &Context, object: &K) -> Result<Pass, ReconcileError>
 where
-    K: Kind<Status = BackupStatus, Sample = <K as Measured>::Sample> + Asks + Measured,
+    K: Kind<Status = BackupStatus, Sample = <K as Measured>::Sample> + HasTask + Measured,
 {
     let (task, before) = (object.task(), object.status().cloned().unwrap_or_default());
     if task.deleting {
@@ -104,10 +105,10 @@ where
     }
     let observed = observe(context, &task).await?;
     let (mut changed, mut finding) = (false, None);
-    let step = drill::next(&task, &observed, &before, &context.installation, context.now());
+    let step = restore_test::next(&task, &observed, &before, &context.installation, context.now());
     let mut done = Vec::new();
-    if let Some(DrillStep::End { uid }) = &step {
-        done.push(match end_trial(context, &task.namespace, &drill::name(&task), uid).await {
+    if let Some(RestoreTestStep::End { uid }) = &step {
+        done.push(match end_trial(context, &task.namespace, &restore_test::name(&task), uid).await {
             Err(error) if !error.is_overtaken() => Err(refused(error)),
             Ok(()) | Err(_) => Ok(true),
         });
@@ -127,7 +128,7 @@ where
         Some(cluster) => {
             // A backup that has just ended is not in the stored status yet.
             let known = status::status(&before, &task, &observed, None, context.now());
-            for (kind, manifest, found) in wanted(context, &task, &observed, cluster, &known) {
+            for (kind, manifest, found) in wanted(&context.installation, &task, &observed, cluster, &known) {
                 done.push(apply(context, &task, kind, manifest, found).await);
             }
             if let Some(name) = extra_job_name(&task, cluster, &known)
@@ -136,8 +137,8 @@ where
                 let job = extra_job(&task, cluster, &context.installation, &name);
                 done.push(apply(context, &task, ObjectKind::Job, job, None).await);
             }
-            if let Some(DrillStep::Begin(pods)) = step {
-                done.push(begin_drill(context, &task, observed.drill.as_ref(), pods).await);
+            if let Some(RestoreTestStep::Begin(pods)) = step {
+                done.push(begin_restore_test(context, &task, observed.drill.as_ref(), pods).await);
             }
         }
     }
@@ -156,10 +157,10 @@ where
     Ok(if changed { Pass::Again } else { Pass::Done(action) })
 }
 
-pub(super) async fn begin_drill(
+pub(super) async fn begin_restore_test(
     context: &Context,
     task: &Task,
-    found: Option<&DrillPod>,
+    found: Option<&RestoreTestPod>,
     [little, larger]: [Value; 2],
 ) -> Result<bool, Refused> {
     let found = found.map(|drill| &drill.found);
@@ -169,60 +170,6 @@ pub(super) async fn begin_drill(
         }
         done => done,
     }
-}
-
-fn has_formed(cluster: &EtcdCluster) -> bool {
-    cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some())
-}
-
-/// The Jobs that should exist, with those that do.
-fn wanted<'a>(
-    context: &Context,
-    task: &Task,
-    observed: &'a Observed,
-    cluster: &EtcdCluster,
-    before: &BackupStatus,
-) -> Vec<(ObjectKind, Value, Option<&'a Value>)> {
-    let installation = &context.installation;
-    let has_ended = before.last.is_some() || observed.last_end().is_some();
-    let one = |name: &str, found: &'a Option<Value>| {
-        // A Job cannot be changed, and one that has ended is not made again.
-        let missing = found.as_ref().is_none_or(|found| !is_controlled_by(&task.uid, found));
-        (missing && !has_ended && !observed.is_stopped())
-            .then(|| (ObjectKind::Job, job(task, cluster, installation, name), found.as_ref()))
-    };
-    let Some(rhythm) = &task.rhythm else { return one(&task.name, &observed.job).into_iter().collect() };
-    let paused = |paused: bool| Rhythm { paused: rhythm.paused || paused, ..rhythm.clone() };
-    let regular = cron_job(task, &paused(observed.is_stopped()), cluster, installation);
-    let begins = if rhythm.paused { None } else { one(&first(task), &observed.first) };
-    // The follower gets the last changes of members that stop. And it would make a backup of its own beside the first one.
-    let serves = cluster.status.as_ref().is_some_and(|status| status.ready_replicas > 0);
-    let has_base = before.last.as_ref().is_some_and(|last| is_of(last, cluster.cluster_id()));
-    let has_failed =
-        observed.last_end().is_some_and(|end| !end.result.as_ref().is_ok_and(|made| made.proven));
-    let waits = (observed.is_stopped() && !serves) || !(has_base || has_failed);
-    let changes = (rhythm.continuous || observed.changes.is_some()).then(|| {
-        (
-            ObjectKind::Deployment,
-            deployment(task, &paused(waits), cluster, installation),
-            observed.changes.as_ref(),
-        )
-    });
-    std::iter::once((ObjectKind::CronJob, regular, observed.job.as_ref()))
-        .chain(begins)
-        .chain(changes)
-        .collect()
-}
-
-/// Name of the Job for a backup that cannot wait: the first one of a new cluster ID, or the one before a minor upgrade.
-fn extra_job_name(task: &Task, cluster: &EtcdCluster, status: &BackupStatus) -> Option<String> {
-    task.rhythm.as_ref().filter(|rhythm| !rhythm.paused)?;
-    let of_cluster = cluster.status.as_ref().filter(|status| status.ready_replicas > 0)?;
-    let (id, last) = (cluster.cluster_id()?, status.last.as_ref()?);
-    let awaited = of_cluster.roll_out.as_ref().and_then(|roll_out| roll_out.backup.as_ref());
-    let awaited = awaited.filter(|backup| backup.schedule == task.name && backup.revision > last.revision);
-    let occasion = if is_of(last, Some(id)) { format!("{id} {}", awaited?.revision) } else { id.to_owned() };
-    Some(format!("{}-{}", task.name, digest(&occasion).get(..8)?))
 }
 
 pub(super) enum Refused {

@@ -3,12 +3,12 @@
 use kube::api::{Patch, PatchParams};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::common::name_of;
+use quorate_plan::mirror::desired::Desired;
+use quorate_plan::mirror::observed::Observed;
+use quorate_plan::mirror::plan::{MirrorWrite, Plan};
 use quorate_plan::names;
 use serde_json::json;
 
-use super::desired::Desired;
-use super::observed::Observed;
-use super::plan::{MirrorWrite, Plan};
 use crate::context::Context;
 use crate::write::{ApplyError, api, put, write};
 

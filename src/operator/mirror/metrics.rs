@@ -2,10 +2,10 @@
 
 use quorate_api::condition::{READY, is_true};
 use quorate_api::mirror::{EtcdMirror, EtcdMirrorStatus, MirrorState};
-use quorate_mirror::agent::status::AgentPhase;
+use quorate_plan::mirror::desired::Desired;
+use quorate_plan::mirror::observed::Observed;
+use quorate_report::mirror::status::AgentPhase;
 
-use super::desired::Desired;
-use super::observed::Observed;
 use crate::metrics::{Amount, ConditionLabels, ObjectGauge, Sample, conditions, labels, one, truth};
 
 /// State of a mirror when it was last observed.

@@ -1,32 +1,13 @@
-//! EtcdMirror: the operator runs an agent, which does the copying.
+//! Reads and writes for an EtcdMirror. `quorate_plan::mirror` decides.
 //!
-//! `observe` reads Kubernetes and asks the agent for its status by HTTP, `plan` decides, `apply` writes the objects
-//! with the agent's configuration file, and `status` reports. The operator never connects to the etcds of a mirror:
-//! which site is active and how far the target is are recorded in etcd and reported by the agent. So an EtcdMirror that
-//! is deleted and recreated continues where it was.
-//!
-//! **Invariants:**
-//! - At most one agent runs for an EtcdMirror (strategy Recreate). If two overlap all the same, it is not Kubernetes
-//!   but the engine's fence in etcd that prevents damage.
-//! - No agent runs for an EtcdMirror that would form a replication loop, or into the range of another one, as far as the
-//!   operator can see.
-//! - `<mirror>-active` names the site that is active by etcd's records, and never the one that is only requested.
-//! - A Secret in another namespace is read only after its EtcdCluster has consented.
-//! - An object that has a needed name, but does not belong to this EtcdMirror, is never changed, nor used by an agent.
-//!   Each write has the resourceVersion that was checked, so it is refused if the object was created or changed since.
+//! `observe` reads Kubernetes and asks the agent for its status by HTTP, and `apply` writes the objects with the agent's
+//! configuration file.
 
 pub mod apply;
-pub mod desired;
-pub mod manifests;
 pub mod metrics;
 pub mod observe;
-pub mod observed;
-pub mod overlap;
-pub mod plan;
 pub mod probe;
-mod readiness;
 pub mod reconcile;
-pub mod self_heal;
-pub mod status;
 pub mod watch;
-pub mod writers;
+
+pub use quorate_plan::mirror::observed;

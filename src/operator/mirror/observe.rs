@@ -9,13 +9,15 @@ use kube::{Api, ResourceExt};
 use quorate_api::EtcdCluster;
 use quorate_api::mirror::{EtcdMirror, MirrorSite};
 use quorate_api::reference::SecretRef;
-use quorate_mirror::agent::status::AgentStatus;
 use quorate_plan::kind::ObjectKind;
+use quorate_plan::mirror::desired::Desired;
+use quorate_plan::mirror::observed::{
+    AgentPod, Cluster, ClusterSeen, Fields, MirrorOutline, Observed, consents, is_agent,
+};
 use quorate_plan::names;
+use quorate_report::mirror::status::AgentStatus;
 use serde_json::Value;
 
-use super::desired::Desired;
-use super::observed::{AgentPod, Cluster, ClusterSeen, Fields, MirrorOutline, Observed, consents, is_agent};
 use super::probe::probe;
 use crate::context::Context;
 use crate::read::{Child, ObserveError, child, read};

@@ -1,9 +1,8 @@
 //! Asks an agent for its status.
 
 use quorate_client::http::read;
-use quorate_mirror::agent::status::AgentStatus;
-
-use super::manifests::AGENT_PORT;
+use quorate_plan::mirror::manifests::AGENT_PORT;
+use quorate_report::mirror::status::AgentStatus;
 
 /// The status of the agent at `ip`, or why it cannot be read.
 pub async fn probe(ip: &str) -> Result<AgentStatus, String> {

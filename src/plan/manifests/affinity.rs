@@ -11,9 +11,9 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use quorate_api::cluster::{Spread, Zones};
 use quorate_etcd::quorum::quorum;
-use serde_json::{Value, json};
 
 use crate::desired::Desired;
+use crate::installation::has_rules;
 use crate::names;
 use crate::observed::ZONE;
 use crate::observed::topology::Places;
@@ -38,7 +38,7 @@ pub(super) struct Scheduling<'a> {
 }
 
 /// The affinity of a member's Pod.
-pub(super) fn all(desired: &Desired, Scheduling { avoids, replaces, .. }: Scheduling) -> Value {
+pub(super) fn all(desired: &Desired, Scheduling { avoids, replaces, .. }: Scheduling) -> Affinity {
     let mut affinity = desired.spec.placement.affinity.clone().unwrap_or_default();
     let Spreading { required, preferred } = spread(desired, replaces);
     if !required.is_empty() {
@@ -55,7 +55,7 @@ pub(super) fn all(desired: &Desired, Scheduling { avoids, replaces, .. }: Schedu
         rules.required_during_scheduling_ignored_during_execution =
             Some(NodeSelector { node_selector_terms: elsewhere(own, avoids) });
     }
-    json!(affinity)
+    affinity
 }
 
 /// The node must match one of the terms, so each of them excludes the zones.
@@ -70,16 +70,11 @@ fn elsewhere(own: Option<NodeSelector>, avoids: &Places) -> Vec<NodeSelectorTerm
     };
     match own {
         None => vec![exclude(NodeSelectorTerm::default())],
-        // A term without rules matches no node, and with one it would.
         Some(own) => {
             let terms = own.node_selector_terms.into_iter();
             terms.map(|term| if has_rules(&term) { exclude(term) } else { term }).collect()
         }
     }
-}
-
-fn has_rules(term: &NodeSelectorTerm) -> bool {
-    [&term.match_fields, &term.match_expressions].into_iter().flatten().any(|rules| !rules.is_empty())
 }
 
 fn required(affinity: &Affinity) -> Option<&NodeSelector> {
@@ -171,7 +166,7 @@ fn without(mut selector: LabelSelector, leaver: Option<&str>) -> LabelSelector {
 }
 
 /// Quorate's constraints and the user's. The member that leaves counts in none of them.
-pub(super) fn spread_constraints(desired: &Desired, pod: Scheduling) -> Vec<Value> {
+pub(super) fn spread_constraints(desired: &Desired, pod: Scheduling) -> Vec<TopologySpreadConstraint> {
     let own = &desired.spec.placement.topology_spread_constraints;
     // The apiserver refuses two constraints with the same key and action.
     let is_free = |ours: &TopologySpreadConstraint| {
@@ -184,7 +179,7 @@ pub(super) fn spread_constraints(desired: &Desired, pod: Scheduling) -> Vec<Valu
     let all = required_zones(desired, pod).into_iter().chain(for_a_replacement).chain(own.iter().cloned());
     all.map(|mut constraint| {
         constraint.label_selector = constraint.label_selector.map(|selector| without(selector, pod.replaces));
-        json!(constraint)
+        constraint
     })
     .collect()
 }
@@ -234,6 +229,8 @@ fn limit_for_nodes(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadC
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
     use crate::desired::tests;
 
@@ -263,7 +260,7 @@ mod tests {
         let avoids =
             Places { nodes: ["n1".to_owned(), "n2".to_owned()].into(), zones: ["a".to_owned()].into() };
         let pod = Scheduling { avoids: &avoids, replaces: None, is_placed: false, has_own_nodes: false };
-        let affinity = all(&own, pod);
+        let affinity = json!(all(&own, pod));
         let keys = |rules: &Value| {
             let rules = rules.as_array().unwrap().iter();
             rules.map(|rule| rule["podAffinityTerm"]["topologyKey"].clone()).collect::<Vec<_>>()
@@ -281,7 +278,7 @@ mod tests {
         let of = |is_placed| {
             spread_constraints(&own, Scheduling { is_placed, ..pod })
                 .into_iter()
-                .map(|rule| rule["topologyKey"].clone())
+                .map(|rule| rule.topology_key)
         };
         assert_eq!(of(false).collect::<Vec<_>>(), [ZONE, HOST, "rack"]);
         assert_eq!(of(true).collect::<Vec<_>>(), [HOST, "rack"]);

@@ -1,9 +1,10 @@
 //! Helpers for manifests, and the comparison of a manifest with the existing object.
 
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use kube::Resource;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::names;
@@ -23,9 +24,13 @@ pub const USER: i64 = 65532;
 /// Labels of all objects of a custom resource: `name` and `uid` are the labels of its kind with their values.
 /// `app.kubernetes.io/instance` is not among them, because Argo CD may track its own objects by it. A volume, for example,
 /// has no owner, so an Argo CD application with the name of the cluster would take it for its own, and delete it.
-pub fn labels(application: &str, name: (&str, &str), uid: (&str, &str)) -> Map<String, Value> {
-    let pairs = [("app.kubernetes.io/name", application), (names::MANAGED_BY, names::MANAGER), name, uid];
-    pairs.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
+pub fn labels(application: &str, name: (&str, &str), uid: (&str, &str)) -> BTreeMap<String, String> {
+    strings([("app.kubernetes.io/name", application), (names::MANAGED_BY, names::MANAGER), name, uid])
+}
+
+/// Labels or annotations.
+pub(crate) fn strings<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> BTreeMap<String, String> {
+    pairs.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
 /// The owner reference by which Kubernetes deletes an object together with its custom resource.
@@ -65,21 +70,6 @@ pub fn sealed(mut manifest: Value) -> Value {
         metadata.insert("annotations".to_owned(), json!({names::TEMPLATE: hash}));
     }
     manifest
-}
-
-/// `imagePullSecrets` with these names.
-pub fn secrets(names: &[String]) -> Value {
-    names.iter().map(|name| json!({"name": name})).collect()
-}
-
-/// The security context of a Pod: its user, and the group of its volumes' files. `None` if admission sets them, as on
-/// OpenShift, where each namespace has its own user IDs.
-pub fn run_as(user: Option<i64>) -> Value {
-    let mut context = json!({"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}});
-    if let (Some(user), Some(context)) = (user, context.as_object_mut()) {
-        context.extend(["runAsUser", "runAsGroup", "fsGroup"].map(|field| (field.to_owned(), user.into())));
-    }
-    context
 }
 
 /// The controller in the owner references of an object.

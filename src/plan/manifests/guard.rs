@@ -1,9 +1,12 @@
 //! How the guard gets into the etcd container, whose image has no shell: it is mounted from Quorate's image, or copied
 //! by an init container if the node cannot mount images.
 
-use serde_json::{Value, json};
+use k8s_openapi::api::core::v1::{
+    Container, ImageVolumeSource, PodSpec, ResourceRequirements, Volume, VolumeMount,
+};
+use serde_json::Value;
 
-use super::locked_down;
+use super::base::{self, PodManifest, container, empty_dir, if_any, read_only_mount, resources};
 use crate::desired::Desired;
 
 /// Name of the init container that copies the guard.
@@ -23,88 +26,80 @@ pub const PROGRAM: &str = "/usr/local/bin/quorate-guard";
 pub(super) const COPY: &str = "/quorate/quorate-guard";
 
 /// The volume with the guard's notes.
-pub(super) fn volume() -> Value {
-    json!({"name": VOLUME, "emptyDir": {"sizeLimit": "64Mi"}})
+pub(super) fn volume() -> Volume {
+    empty_dir(VOLUME, Some("64Mi"))
 }
 
 /// Mounts this volume into a container.
-pub(super) fn mount() -> Value {
-    json!({"name": VOLUME, "mountPath": FOLDER})
+pub(super) fn mount() -> VolumeMount {
+    base::mount(VOLUME, FOLDER)
 }
 
 /// The init container that copies the guard.
-pub(super) fn copied(desired: &Desired) -> Value {
-    json!({
-        "name": CONTAINER,
-        "image": desired.installation.image,
-        "imagePullPolicy": "IfNotPresent",
-        "command": [PROGRAM, "install", FOLDER],
-        "securityContext": locked_down(),
-        "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "64Mi"}},
-        "volumeMounts": [mount()],
-    })
+pub(super) fn copied(desired: &Desired) -> Container {
+    Container {
+        command: Some([PROGRAM, "install", FOLDER].map(str::to_owned).into()),
+        resources: Some(resources(&[("cpu", "10m"), ("memory", "16Mi")], &[("memory", "64Mi")])),
+        volume_mounts: Some(vec![mount()]),
+        termination_message_policy: None,
+        ..container(CONTAINER, &desired.installation.image)
+    }
 }
 
 /// Gives the init containers the resources of the etcd container. Then every quota or LimitRange that allows the etcd
 /// container allows all. The Pod needs no more for it, because they never run at the same time.
-pub(super) fn with_resources_of_etcd(mut spec: Value) -> Value {
-    let etcd = spec.pointer("/containers/0/resources").cloned().unwrap_or_default();
-    let before = spec.get_mut("initContainers").and_then(Value::as_array_mut).filter(|_| etcd != json!({}));
-    for resources in before.into_iter().flatten().filter_map(|container| container.get_mut("resources")) {
-        resources.clone_from(&etcd);
+pub(super) fn share_resources_of_etcd(spec: &mut PodSpec) {
+    let Some(etcd) = spec.containers.first().and_then(|etcd| if_any(etcd.resources.as_ref()?)) else {
+        return;
+    };
+    for container in spec.init_containers.iter_mut().flatten() {
+        container.resources = Some(etcd.clone());
     }
-    spec
 }
 
 /// The same Pod with the guard mounted from its image. Its member starts a second sooner, because no init container
 /// runs first.
 pub fn mounted(pod: &Value) -> Value {
-    let mut pod = pod.clone();
-    let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) else { return pod };
-    let Some(Value::Array(containers)) = spec.get_mut("initContainers") else { return pod };
-    let Some(at) = containers.iter().position(|container| container["name"] == CONTAINER) else { return pod };
-    let copy = containers.remove(at);
-    if containers.is_empty() {
-        spec.remove("initContainers");
-    }
-    let image = json!({"reference": copy.get("image"), "pullPolicy": copy.get("imagePullPolicy")});
-    let mut add = |list: &str, item: Value| {
-        if let Some(items) = pod.pointer_mut(list).and_then(Value::as_array_mut) {
-            items.push(item);
+    PodManifest::edited(pod, |PodManifest { spec, .. }| {
+        let Some((containers, etcd)) = spec.init_containers.as_mut().zip(spec.containers.first_mut()) else {
+            return;
+        };
+        let Some(at) = containers.iter().position(|container| container.name == CONTAINER) else { return };
+        let copy = containers.remove(at);
+        spec.init_containers.take_if(|others| others.is_empty());
+        let image = Some(ImageVolumeSource { reference: copy.image, pull_policy: copy.image_pull_policy });
+        spec.volumes.get_or_insert_default().push(Volume { image, ..base::volume(IMAGE_VOLUME) });
+        etcd.volume_mounts.get_or_insert_default().push(read_only_mount(IMAGE_VOLUME, IMAGE_FOLDER));
+        if let Some(program) = etcd.command.iter_mut().flatten().next() {
+            *program = format!("{IMAGE_FOLDER}{PROGRAM}");
         }
-    };
-    add("/spec/volumes", json!({"name": IMAGE_VOLUME, "image": image}));
-    add(
-        "/spec/containers/0/volumeMounts",
-        json!({"name": IMAGE_VOLUME, "mountPath": IMAGE_FOLDER, "readOnly": true}),
-    );
-    if let Some(program) = pod.pointer_mut("/spec/containers/0/command/0") {
-        *program = format!("{IMAGE_FOLDER}{PROGRAM}").into();
-    }
-    // A Pod without requests is the first that the kubelet evicts when memory runs out.
-    let resources =
-        pod.pointer_mut("/spec/containers/0/resources").filter(|resources| **resources == json!({}));
-    if let Some(resources) = resources {
-        *resources = json!({"requests": copy.pointer("/resources/requests")});
-    }
-    pod
+        // A Pod without requests is the first that the kubelet evicts when memory runs out.
+        if let Some(resources) =
+            etcd.resources.as_mut().filter(|own| **own == ResourceRequirements::default())
+        {
+            resources.requests = copy.resources.and_then(|copy| copy.requests);
+        }
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
     fn a_mounted_guard_needs_no_container_of_its_own() {
         let pod = json!({"spec": {
             "initContainers": [{"name": CONTAINER, "image": "quorate:1", "imagePullPolicy": "IfNotPresent", "resources": {"requests": {"cpu": "10m"}}}],
-            "containers": [{"command": [COPY, "--", "etcd"], "resources": {}, "volumeMounts": [mount()]}],
+            "containers": [{"name": "etcd", "command": [COPY, "--", "etcd"], "resources": {}, "volumeMounts": [mount()]}],
             "volumes": [volume()],
         }});
         let image = json!({"reference": "quorate:1", "pullPolicy": "IfNotPresent"});
         let image_mount = json!({"name": IMAGE_VOLUME, "mountPath": "/guard", "readOnly": true});
         let mounted_pod = json!({"spec": {
             "containers": [{
+                "name": "etcd",
                 "command": ["/guard/usr/local/bin/quorate-guard", "--", "etcd"],
                 "resources": {"requests": {"cpu": "10m"}},
                 // The guard's notes stay in the emptyDir.

@@ -2,6 +2,7 @@
 
 pub mod affinity;
 pub mod backup_store;
+pub mod base;
 pub mod common;
 pub mod guard;
 pub mod network;
@@ -9,6 +10,8 @@ pub mod pod;
 pub mod restore;
 pub mod trial;
 pub mod volume;
+
+use std::collections::BTreeMap;
 
 use quorate_api::EtcdCluster;
 use serde_json::{Value, json};
@@ -18,7 +21,7 @@ pub use crate::manifests::common::says_all;
 use crate::names;
 
 /// Labels of all objects.
-pub fn labels(desired: &Desired) -> serde_json::Map<String, Value> {
+pub fn labels(desired: &Desired) -> BTreeMap<String, String> {
     common::labels("etcd", (names::CLUSTER, &desired.name), (names::CLUSTER_UID, &desired.uid))
 }
 
@@ -34,14 +37,5 @@ pub fn metadata(desired: &Desired, name: &str) -> Value {
         "namespace": desired.namespace,
         "labels": labels(desired),
         "ownerReferences": owner(desired),
-    })
-}
-
-/// What Pod Security `restricted` demands of a container, and a read-only root file system.
-fn locked_down() -> Value {
-    json!({
-        "allowPrivilegeEscalation": false,
-        "readOnlyRootFilesystem": true,
-        "capabilities": {"drop": ["ALL"]},
     })
 }

@@ -2,6 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::api::core::v1::{
+    Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EnvVar, EnvVarSource, KeyToPath,
+    ObjectFieldSelector, PodSpec, ProjectedVolumeSource, ResourceFieldSelector, SecretProjection, Volume,
+    VolumeProjection,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use quorate_api::backup::StartFrom;
 use quorate_api::cluster::{PodTemplateSpec, PullPolicy, TlsSecrets};
 use quorate_api::duration::parse_duration;
@@ -11,8 +17,12 @@ use quorate_etcd::flags::{
 use quorate_etcd::{ClusterId, MemberId};
 use serde_json::{Value, json};
 
-use super::common::{NO_LINKERD, NO_MESH, digest, run_as, secrets};
-use super::{affinity, guard, labels, locked_down, owner, restore};
+use super::base::{
+    self, COMPONENT, PodManifest, SECRET_MODE, claim_volume, container, if_any, mount, port, probe,
+    read_only_mount, secret_volume, variable, volume,
+};
+use super::common::{digest, strings};
+use super::{affinity, guard, labels, owner, restore};
 use crate::desired::{Desired, settings};
 use crate::names;
 use crate::observed::member_pod::MemberPod;
@@ -113,57 +123,41 @@ pub fn template_hash(desired: &Desired) -> String {
 }
 
 fn hash_of_template(desired: &Desired) -> String {
-    digest(&spec(desired, &PodIdentity { is_template: true, ..PodIdentity::any("") }).to_string())
+    // As a `Value`, whose fields are sorted by name.
+    digest(&json!(spec(desired, &PodIdentity { is_template: true, ..PodIdentity::any("") })).to_string())
 }
 
 /// The Pod of `member`.
 pub fn pod(desired: &Desired, member: &PodIdentity) -> Value {
+    typed(desired, member).into_json()
+}
+
+pub(super) fn typed(desired: &Desired, member: &PodIdentity) -> PodManifest {
+    let metadata = ObjectMeta {
+        name: Some(member.name.to_owned()),
+        namespace: Some(desired.namespace.clone()),
+        owner_references: base::owners(owner(desired)),
+        ..base::outside_mesh()
+    };
+    let mut pod =
+        PodManifest { metadata, spec: base::finished(&desired.installation, spec(desired, member)) };
+    guard::share_resources_of_etcd(&mut pod.spec);
     let user = template(desired).metadata.unwrap_or_default();
-    // etcd compares the address of a connecting peer with the names in its certificate, and a proxy has another address.
-    let mut all_labels = with_defaults(&NO_MESH, user.labels);
-    all_labels.extend(labels(desired));
-    all_labels.insert("app.kubernetes.io/component".to_owned(), "member".into());
-    all_labels.insert(names::MEMBER.to_owned(), member.name.into());
-    if member.votes {
-        all_labels.insert(names::IN_BUDGET.to_owned(), "true".into());
-    }
-    if member.serves {
-        all_labels.insert(names::ROLE.to_owned(), names::VOTER.into());
-    }
-    let mut annotations = with_defaults(&NO_LINKERD, user.annotations);
-    annotations.insert(names::TEMPLATE.to_owned(), template_hash(desired).into());
-    annotations.insert(names::SETTINGS.to_owned(), settings::hash(desired).into());
-    annotations.insert(names::RESOURCES.to_owned(), json!(desired.spec.resources).to_string().into());
-    let mut pod = json!({
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {
-            "name": member.name,
-            "namespace": desired.namespace,
-            "labels": all_labels,
-            "annotations": annotations,
-            "ownerReferences": owner(desired),
-        },
-        "spec": desired.installation.fit(guard::with_resources_of_etcd(on_linux(spec(desired, member)))),
-    });
+    pod.label(user.labels);
+    pod.label(labels(desired));
+    pod.label(strings([(COMPONENT, "member"), (names::MEMBER, member.name)]));
+    pod.label(strings(member.votes.then_some((names::IN_BUDGET, "true"))));
+    pod.label(strings(member.serves.then_some((names::ROLE, names::VOTER))));
+    pod.annotate(user.annotations);
+    pod.annotate(strings([
+        (names::TEMPLATE, template_hash(desired).as_str()),
+        (names::SETTINGS, &settings::hash(desired)),
+        (names::RESOURCES, &json!(desired.spec.resources).to_string()),
+    ]));
     if let Some(from) = member.starts_from {
         restore::add(&mut pod, desired, from);
     }
     pod
-}
-
-/// Keeps the Pod off Windows nodes, which may have no taint.
-fn on_linux(mut spec: Value) -> Value {
-    if let Some(selector) = spec.get_mut("nodeSelector").and_then(Value::as_object_mut) {
-        selector.entry("kubernetes.io/os").or_insert_with(|| "linux".into());
-    }
-    spec
-}
-
-/// Merges the user's labels or annotations with the defaults; the user's have priority.
-fn with_defaults(ours: &[(&str, &str)], user: BTreeMap<String, String>) -> serde_json::Map<String, Value> {
-    let ours = ours.iter().map(|(key, value)| ((*key).to_owned(), Value::from(*value)));
-    ours.chain(user.into_iter().map(|(key, value)| (key, value.into()))).collect()
 }
 
 /// A merge patch that sets or removes the labels by which the client Service and the PodDisruptionBudget select a Pod. It
@@ -197,110 +191,80 @@ fn template(desired: &Desired) -> PodTemplateSpec {
     desired.spec.pod_template.clone().unwrap_or_default()
 }
 
-fn spec(desired: &Desired, member: &PodIdentity) -> Value {
-    let template = template(desired);
-    let mut security = run_as(template.run_as_user.or(desired.installation.user));
-    if let Some(security) = security.as_object_mut().filter(|security| security.contains_key("fsGroup")) {
-        security.insert("fsGroupChangePolicy".to_owned(), "OnRootMismatch".into());
+fn spec(desired: &Desired, member: &PodIdentity) -> PodSpec {
+    let (template, mut spec) = (template(desired), base::of_cluster(&desired.installation, &desired.spec));
+    if let Some(security) = spec.security_context.as_mut().filter(|security| security.fs_group.is_some()) {
+        security.fs_group_change_policy = Some("OnRootMismatch".to_owned());
     }
-    let placement = &desired.spec.placement;
-    let mut node_selector = placement.node_selector.clone();
-    node_selector.extend(member.node_selector.clone());
-    let containers: Vec<Value> =
-        std::iter::once(etcd(desired, member)).chain(values(&template.sidecars)).collect();
-    let volumes: Vec<Value> = volumes(desired, member).into_iter().chain(values(&template.volumes)).collect();
+    spec.node_selector.get_or_insert_default().extend(member.node_selector.clone());
+    // The hashes of released versions include these empty lists.
+    spec.tolerations.get_or_insert_default();
+    if desired.spec.image.is_some() {
+        spec.image_pull_secrets.get_or_insert_default();
+    }
     let scheduling = affinity::Scheduling {
         avoids: member.avoids,
         replaces: member.replaces,
         is_placed: member.placed,
         has_own_nodes: !member.node_selector.is_empty(),
     };
-    let mut spec = json!({
-        "hostname": member.name,
-        "subdomain": names::peers(&desired.name),
-        "restartPolicy": "Always",
-        "automountServiceAccountToken": false,
-        "enableServiceLinks": false,
-        "terminationGracePeriodSeconds": grace_seconds(desired),
-        "securityContext": security,
-        "initContainers": [guard::copied(desired)],
-        "containers": containers,
-        "volumes": volumes,
-        "affinity": affinity::all(desired, scheduling),
-        "nodeSelector": node_selector,
-        "tolerations": placement.tolerations,
-    });
-    if let Some(spec) = spec.as_object_mut() {
-        let spread = affinity::spread_constraints(desired, scheduling);
-        if !spread.is_empty() {
-            spec.insert("topologySpreadConstraints".to_owned(), spread.into());
-        }
-        if let Some(class) = template.priority_class_name {
-            spec.insert("priorityClassName".to_owned(), class.into());
-        }
-        if let Some(account) = template.service_account_name {
-            spec.insert("serviceAccountName".to_owned(), account.into());
-        }
-        let own = desired.spec.image.as_ref().map(|image| &image.pull_secrets);
-        let general = &desired.installation.pull_secrets;
-        if own.is_none_or(Vec::is_empty) && !general.is_empty() {
-            spec.insert("imagePullSecrets".to_owned(), secrets(general));
-        } else if let Some(own) = own {
-            spec.insert("imagePullSecrets".to_owned(), json!(own));
-        }
+    PodSpec {
+        hostname: Some(member.name.to_owned()),
+        subdomain: Some(names::peers(&desired.name)),
+        restart_policy: Some("Always".to_owned()),
+        termination_grace_period_seconds: Some(grace_seconds(desired)),
+        init_containers: Some(vec![guard::copied(desired)]),
+        containers: std::iter::once(etcd(desired, member)).chain(template.sidecars).collect(),
+        volumes: Some(volumes(desired, member).into_iter().chain(template.volumes).collect()),
+        affinity: Some(affinity::all(desired, scheduling)),
+        topology_spread_constraints: if_any(&affinity::spread_constraints(desired, scheduling)),
+        priority_class_name: template.priority_class_name,
+        service_account_name: template.service_account_name,
+        ..spec
     }
-    spec
-}
-
-fn values(items: &[impl serde::Serialize]) -> impl Iterator<Item = Value> {
-    items.iter().map(|item| json!(item))
 }
 
 fn grace_seconds(desired: &Desired) -> i64 {
     template(desired).termination_grace_period_seconds.unwrap_or(DEFAULT_GRACE_SECONDS)
 }
 
-fn etcd(desired: &Desired, member: &PodIdentity) -> Value {
+fn etcd(desired: &Desired, member: &PodIdentity) -> Container {
     let mut command = vec![guard::COPY.to_owned(), "--".to_owned(), "/usr/local/bin/etcd".to_owned()];
     command.extend(arguments(desired, member));
-    let mut mounts = vec![guard::mount(), json!({"name": "data", "mountPath": "/var/lib/etcd"})];
+    let mut mounts = vec![guard::mount(), mount("data", "/var/lib/etcd")];
     if desired.tls() {
-        mounts.push(json!({"name": "tls", "mountPath": TLS_DIR, "readOnly": true}));
+        mounts.push(read_only_mount("tls", TLS_DIR));
     }
     if desired.spec.auth.jwt.is_some() {
-        mounts.push(json!({"name": "quorate-jwt", "mountPath": JWT_DIR, "readOnly": true}));
+        mounts.push(read_only_mount("quorate-jwt", JWT_DIR));
     }
     if member.incarnation > 0 {
-        mounts.push(json!({"name": HOLD_VOLUME, "mountPath": HOLD_DIR, "readOnly": true}));
+        mounts.push(read_only_mount(HOLD_VOLUME, HOLD_DIR));
     }
     let template = template(desired);
-    mounts.extend(values(&template.volume_mounts));
+    mounts.extend(template.volume_mounts);
     let mut variables = environment(desired, member);
     if !member.is_template {
         let is_set = |name: &str| template.env.iter().any(|variable| variable.name == name);
         variables.extend(later_environment(desired, is_set));
     }
-    variables.extend(values(&template.env));
-    let port = |name: &str, port: u16| json!({"name": name, "containerPort": port, "protocol": "TCP"});
-    json!({
-        "name": "etcd",
-        "image": desired.image,
-        "imagePullPolicy": pull_policy(desired),
-        "command": command,
-        "env": variables,
-        "ports": [port("client", CLIENT_PORT), port("peer", PEER_PORT), port("metrics", METRICS_PORT)],
-        "readinessProbe": {
-            "httpGet": {"path": "/readyz", "port": METRICS_PORT},
-            "periodSeconds": 1,
-            "timeoutSeconds": 2,
-            // An election takes about two seconds, and must not remove all members from the Service.
-            "failureThreshold": 5,
-        },
-        "resources": desired.spec.resources,
-        "securityContext": locked_down(),
-        "terminationMessagePolicy": "File",
-        "volumeMounts": mounts,
-    })
+    variables.extend(template.env);
+    Container {
+        image_pull_policy: Some(pull_policy(desired).to_owned()),
+        command: Some(command),
+        env: Some(variables),
+        ports: Some(vec![
+            port("client", CLIENT_PORT),
+            port("peer", PEER_PORT),
+            port("metrics", METRICS_PORT),
+        ]),
+        // An election takes about two seconds, and must not remove all members from the Service.
+        readiness_probe: Some(probe("/readyz", METRICS_PORT, 1, Some(5))),
+        resources: Some(desired.spec.resources.clone()),
+        termination_message_policy: Some("File".to_owned()),
+        volume_mounts: Some(mounts),
+        ..container("etcd", &desired.image)
+    }
 }
 
 fn pull_policy(desired: &Desired) -> &'static str {
@@ -348,7 +312,7 @@ fn arguments(desired: &Desired, member: &PodIdentity) -> Vec<String> {
 }
 
 /// The variables that earlier releases did not set, unless the user sets them.
-fn later_environment(desired: &Desired, is_set: impl Fn(&str) -> bool) -> Vec<Value> {
+fn later_environment(desired: &Desired, is_set: impl Fn(&str) -> bool) -> Vec<EnvVar> {
     let mut all =
         vec![(DRAIN, DRAIN_SECONDS.to_string()), ("QUORATE_CHECKED_BYTES", SMALL_DATABASE.to_string())];
     if desired.tls() {
@@ -363,17 +327,24 @@ fn later_environment(desired: &Desired, is_set: impl Fn(&str) -> bool) -> Vec<Va
     if desired.secrets().is_some() {
         all.push(("ETCDCTL_ENDPOINTS", url(true, "localhost", CLIENT_PORT)));
     }
-    let all = all
-        .into_iter()
-        .filter(|(name, _)| !is_set(name))
-        .map(|(name, value)| json!({"name": name, "value": value}));
-    let limit = json!({"name": "QUORATE_MEMORY_LIMIT", "valueFrom": {"resourceFieldRef": {"resource": "limits.memory"}}});
-    all.chain((!is_set("GOMEMLIMIT")).then_some(limit)).collect()
+    let all = all.into_iter().filter(|(name, _)| !is_set(name)).map(|(name, value)| variable(name, value));
+    let limit =
+        ResourceFieldSelector { resource: "limits.memory".to_owned(), ..ResourceFieldSelector::default() };
+    let limit = EnvVarSource { resource_field_ref: Some(limit), ..EnvVarSource::default() };
+    all.chain((!is_set("GOMEMLIMIT")).then(|| variable_from("QUORATE_MEMORY_LIMIT", limit))).collect()
+}
+
+fn variable_from(name: &str, source: EnvVarSource) -> EnvVar {
+    EnvVar { name: name.to_owned(), value: None, value_from: Some(source) }
+}
+
+fn field(path: &str) -> ObjectFieldSelector {
+    ObjectFieldSelector { field_path: path.to_owned(), api_version: None }
 }
 
 /// The guard's settings (`src/guard/config.rs`).
-fn environment(desired: &Desired, member: &PodIdentity) -> Vec<Value> {
-    let variable = |name: &str, value: String| json!({"name": name, "value": value});
+fn environment(desired: &Desired, member: &PodIdentity) -> Vec<EnvVar> {
+    let address = EnvVarSource { field_ref: Some(field("status.podIP")), ..EnvVarSource::default() };
     let mut environment = vec![
         variable("QUORATE_CLUSTER_UID", desired.uid.clone()),
         variable("QUORATE_MEMBER", member.name.to_owned()),
@@ -381,7 +352,7 @@ fn environment(desired: &Desired, member: &PodIdentity) -> Vec<Value> {
         variable("QUORATE_EXPECT_STAMP", member.has_data.to_string()),
         variable("QUORATE_GRACE_SECONDS", grace_seconds(desired).to_string()),
         variable("QUORATE_ADDRESS", desired.address(member.name)),
-        json!({"name": "QUORATE_POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}),
+        variable_from("QUORATE_POD_IP", address),
     ];
     if let Some((cluster, id)) = member.identity {
         environment.push(variable("QUORATE_CLUSTER_ID", cluster.to_string()));
@@ -405,39 +376,43 @@ fn environment(desired: &Desired, member: &PodIdentity) -> Vec<Value> {
     environment
 }
 
-fn volumes(desired: &Desired, member: &PodIdentity) -> Vec<Value> {
-    let mut volumes =
-        vec![guard::volume(), json!({"name": "data", "persistentVolumeClaim": {"claimName": member.name}})];
+fn volumes(desired: &Desired, member: &PodIdentity) -> Vec<Volume> {
+    let mut volumes = vec![guard::volume(), claim_volume("data", member.name, None)];
     if let Some(jwt) = &desired.spec.auth.jwt {
-        volumes.push(json!({"name": "quorate-jwt", "secret": {"secretName": jwt.secret_ref.name, "defaultMode": 0o440}}));
+        volumes.push(secret_volume("quorate-jwt", &jwt.secret_ref.name));
     }
     if member.incarnation > 0 {
-        let annotation = format!("metadata.annotations['{}']", names::HOLD_OLD_DATA);
-        let items = [json!({"path": "old-data", "fieldRef": {"fieldPath": annotation}})];
-        volumes.push(json!({"name": HOLD_VOLUME, "downwardAPI": {"items": items}}));
+        let field_ref = Some(field(&format!("metadata.annotations['{}']", names::HOLD_OLD_DATA)));
+        let file = DownwardAPIVolumeFile { path: "old-data".to_owned(), field_ref, ..Default::default() };
+        let files = DownwardAPIVolumeSource { items: Some(vec![file]), default_mode: None };
+        volumes.push(Volume { downward_api: Some(files), ..volume(HOLD_VOLUME) });
     }
     if let Some(secrets) = desired.secrets() {
         volumes.push(user_secrets_volume(secrets));
     } else if desired.tls() {
-        let secret = names::member_certificate(member.name);
-        volumes.push(json!({"name": "tls", "secret": {"secretName": secret, "defaultMode": 0o440}}));
+        volumes.push(secret_volume("tls", &names::member_certificate(member.name)));
     }
     volumes
 }
 
 /// Mounts the user's Secrets with the file names of the operator's own ones.
-fn user_secrets_volume(secrets: &TlsSecrets) -> Value {
+fn user_secrets_volume(secrets: &TlsSecrets) -> Volume {
     let source = |secret: &str, use_: &str, trust: &str| {
-        let item = |key: &str, path: String| json!({"key": key, "path": path});
-        let items = [
+        let item = |key: &str, path: String| KeyToPath { key: key.to_owned(), path, mode: None };
+        let items = vec![
             item("tls.crt", format!("{use_}.crt")),
             item("tls.key", format!("{use_}.key")),
             item("ca.crt", format!("{trust}-ca.crt")),
         ];
-        json!({"secret": {"name": secret, "items": items}})
+        let secret = SecretProjection { name: secret.to_owned(), items: Some(items), optional: None };
+        VolumeProjection { secret: Some(secret), ..VolumeProjection::default() }
     };
-    let sources = [source(&secrets.server, "server", "client"), source(&secrets.peer, "peer", "peer")];
-    json!({"name": "tls", "projected": {"defaultMode": 0o440, "sources": sources}})
+    let sources =
+        Some(vec![source(&secrets.server, "server", "client"), source(&secrets.peer, "peer", "peer")]);
+    Volume {
+        projected: Some(ProjectedVolumeSource { default_mode: Some(SECRET_MODE), sources }),
+        ..volume("tls")
+    }
 }
 
 #[cfg(test)]

@@ -2,34 +2,38 @@
 //! member's volume, and the guard fills the volume from it (`src/guard/restore.rs`). A survivor's volume is mounted instead, and the
 //! guard copies it.
 
+use k8s_openapi::api::core::v1::{Container, EnvVar, Volume, VolumeMount};
 use quorate_api::backup::{BackupStore, StartFrom};
 use quorate_api::quantity::parse_bytes;
-use serde_json::{Value, json};
+use quorate_report::backup::fetched::REPORT_VARIABLE;
 
-use super::backup_store::{StoreAccess, access, gather, identify, literal, mark, variable};
-use super::locked_down;
+use super::backup_store::{StoreAccess, access, gather, identify, mark};
+use super::base::{
+    PodManifest, SMALL, claim_volume, container, if_any, literal, mount, read_only_mount, resources, variable,
+};
+use super::common::strings;
 use crate::desired::Desired;
 use crate::names;
 
 /// Name of the init container.
 pub const CONTAINER: &str = "restore";
-/// Makes `backup fetch` write its report or its error into a file.
-const REPORT_VARIABLE: &str = "QUORATE_FETCH_REPORT";
 /// Path of the backup on the member's volume.
 const FILE: &str = "/var/lib/etcd/restore.db";
 /// Where the volume of a survivor is mounted.
 pub const SURVIVOR: &str = "/survivor";
 
 /// A member's volume for a Pod that only reads it, and its mount.
-pub fn read_only(member: &str) -> (Value, Value) {
-    (
-        json!({"name": "survivor", "persistentVolumeClaim": {"claimName": member, "readOnly": true}}),
-        json!({"name": "survivor", "mountPath": SURVIVOR, "readOnly": true}),
-    )
+pub fn read_only(member: &str) -> (Volume, VolumeMount) {
+    (claim_volume("survivor", member, Some(true)), read_only_mount("survivor", SURVIVOR))
+}
+
+/// Makes `backup fetch` write its report or its error as the termination message.
+pub(crate) fn fetch_report() -> EnvVar {
+    variable(REPORT_VARIABLE, "/dev/termination-log")
 }
 
 /// Adds the backup to the first member's Pod.
-pub(super) fn add(pod: &mut Value, desired: &Desired, from: &StartFrom) {
+pub(super) fn add(pod: &mut PodManifest, desired: &Desired, from: &StartFrom) {
     if let Some(store) = &from.store {
         fetch(pod, desired, from, store);
         gather(pod, store);
@@ -37,17 +41,10 @@ pub(super) fn add(pod: &mut Value, desired: &Desired, from: &StartFrom) {
     } else {
         // Without any source Kubernetes refuses the Pod, so no member starts empty.
         let (volume, mount) = read_only(from.survivor.as_deref().unwrap_or_default());
-        extend(pod, "/spec/volumes", vec![volume]);
-        extend(pod, "/spec/containers/0/volumeMounts", vec![mount]);
-        let variables = vec![
-            json!({"name": "QUORATE_SURVIVOR", "value": SURVIVOR}),
-            json!({"name": "QUORATE_GIVES_UP", "value": from.gives_up}),
-        ];
-        extend(pod, "/spec/containers/0/env", variables);
+        let gives_up = variable("QUORATE_GIVES_UP", from.gives_up.clone().unwrap_or_default());
+        pod.add(vec![volume], vec![mount], vec![variable("QUORATE_SURVIVOR", SURVIVOR), gives_up]);
     }
-    if let Some(annotations) = pod.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut) {
-        annotations.insert(names::START_FROM.to_owned(), mark(from).into());
-    }
+    pod.annotate(strings([(names::START_FROM, mark(from).as_str())]));
 }
 
 /// The flags of `backup fetch` that name the state, and that describe the member.
@@ -78,7 +75,7 @@ fn flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Vec<Stri
         .collect()
 }
 
-fn fetch(pod: &mut Value, desired: &Desired, from: &StartFrom, store: &BackupStore) {
+fn fetch(pod: &mut PodManifest, desired: &Desired, from: &StartFrom, store: &BackupStore) {
     // In a URL only its ending tells a file from a prefix.
     let is_in_path = |file: &&String| file.ends_with(".db");
     let in_path = from.file.as_ref().filter(is_in_path).map(String::as_str);
@@ -88,32 +85,14 @@ fn fetch(pod: &mut Value, desired: &Desired, from: &StartFrom, store: &BackupSto
     command.push(FILE.to_owned());
     command.extend(flags(desired, from, from.file.as_ref().filter(|file| !is_in_path(file))));
     // The snapshot from the store may lie there while the new one is written.
-    variables
-        .extend([variable("TMPDIR", "/var/lib/etcd"), variable(REPORT_VARIABLE, "/dev/termination-log")]);
-    let mut all_mounts = vec![json!({"name": "data", "mountPath": "/var/lib/etcd"})];
-    all_mounts.extend(mounts);
-    let resources = match pod.pointer("/spec/containers/0/resources") {
-        Some(etcd) if *etcd != json!({}) => etcd.clone(),
-        Some(_) | None => json!({"requests": {"cpu": "10m", "memory": "64Mi"}}),
+    variables.extend([variable("TMPDIR", "/var/lib/etcd"), fetch_report()]);
+    let container = Container {
+        args: Some(literal(&command)),
+        env: Some(variables),
+        resources: Some(if_any(&desired.spec.resources).unwrap_or_else(|| resources(&SMALL, &[]))),
+        volume_mounts: Some([mount("data", "/var/lib/etcd")].into_iter().chain(mounts).collect()),
+        ..container(CONTAINER, &desired.installation.image)
     };
-    let container = json!({
-        "name": CONTAINER,
-        "image": desired.installation.image,
-        "imagePullPolicy": "IfNotPresent",
-        "args": literal(&command),
-        "env": variables,
-        "securityContext": locked_down(),
-        "resources": resources,
-        "terminationMessagePolicy": "FallbackToLogsOnError",
-        "volumeMounts": all_mounts,
-    });
-    extend(pod, "/spec/initContainers", vec![container]);
-    extend(pod, "/spec/volumes", volumes);
-    extend(pod, "/spec/containers/0/env", vec![json!({"name": "QUORATE_RESTORE", "value": FILE})]);
-}
-
-pub(super) fn extend(pod: &mut Value, list: &str, more: Vec<Value>) {
-    if let Some(items) = pod.pointer_mut(list).and_then(Value::as_array_mut) {
-        items.extend(more);
-    }
+    pod.spec.init_containers.get_or_insert_default().push(container);
+    pod.add(volumes, Vec::new(), vec![variable("QUORATE_RESTORE", FILE)]);
 }

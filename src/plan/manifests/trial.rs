@@ -1,158 +1,124 @@
-//! The Pod in which an edited spec is tried before any member is restarted for it: a member's Pod with an empty volume,
+//! The canary Pod, in which an edited spec is tried before any member is restarted for it: a member's Pod with an empty volume,
 //! whose etcd is a cluster of its own and listens only to itself.
 
+use k8s_openapi::api::core::v1::{Affinity, Container, Probe, ResourceRequirements, TCPSocketAction};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use quorate_api::backup::StartFrom;
 use quorate_etcd::flags::{CLIENT_PORT, METRICS_PORT, alone, url};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::backup_store::{gather, variable};
+use super::backup_store::gather;
+use super::base::{
+    COMPONENT, PodManifest, SMALL, empty_dir, read_only_mount, resources, secret_volume, variable,
+};
+use super::common::strings;
 use super::guard;
-use super::pod::{DRAIN, PodIdentity, pod};
-use super::restore::extend;
+use super::pod::{DRAIN, PodIdentity, typed};
 use crate::desired::Desired;
 use crate::names;
 
-/// What a container needs that starts etcd without data. So full nodes have room for it.
-const REQUESTS: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "64Mi")];
 /// The Pod ends after this time, even if no operator runs.
-const LONGEST_SECONDS: u32 = 600;
+const LONGEST_SECONDS: i64 = 600;
+/// The same time if it restores a backup.
+const LONGEST_RESTORE_SECONDS: i64 = 3 * 3600;
 
 /// The guard opens this port when a backup has passed its check, for which it has the operator's certificate in this directory.
 const CHECK_PORT: u16 = 2382;
 const ROOT_TLS: &str = "/root-tls";
 
-/// The same time if it restores a backup.
-const LONGEST_RESTORE_SECONDS: u32 = 3 * 3600;
-
 /// The Pod. It uses the certificates of `member`, and differs from that member's Pod in nothing that can be wrong. With `from` it
 /// tries a backup.
 pub fn trial(desired: &Desired, member: &str, from: Option<&StartFrom>) -> Value {
-    let mut trial = pod(desired, &PodIdentity { starts_from: from, ..PodIdentity::any(member) });
-    let name = names::trial(&desired.name);
-    if let Some(labels) = trial.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
-        // By these labels members keep apart from each other, serve clients and are counted.
-        for label in [names::CLUSTER, names::MEMBER, names::IN_BUDGET] {
-            labels.remove(label);
-        }
-        labels.insert("app.kubernetes.io/component".to_owned(), "trial".into());
+    canary(desired, member, from).into_json()
+}
+
+pub(crate) fn canary(desired: &Desired, member: &str, from: Option<&StartFrom>) -> PodManifest {
+    let mut pod = typed(desired, &PodIdentity { starts_from: from, ..PodIdentity::any(member) });
+    pod.metadata.name = Some(names::trial(&desired.name));
+    // By these labels members keep apart from each other, serve clients and are counted.
+    for label in [names::CLUSTER, names::MEMBER, names::IN_BUDGET] {
+        pod.metadata.labels.get_or_insert_default().remove(label);
     }
-    if let Some(metadata) = trial.pointer_mut("/metadata").and_then(Value::as_object_mut) {
-        metadata.insert("name".to_owned(), name.into());
+    pod.label(strings([(COMPONENT, "trial")]));
+    let spec = &mut pod.spec;
+    (spec.hostname, spec.subdomain, spec.topology_spread_constraints) = (None, None, None);
+    // Rules about other Pods could keep it off the nodes of all members; those about nodes can be wrong.
+    let nodes = spec.affinity.take().and_then(|affinity| affinity.node_affinity);
+    spec.affinity = nodes.map(|nodes| Affinity { node_affinity: Some(nodes), ..Affinity::default() });
+    spec.restart_policy = Some("Never".to_owned());
+    spec.active_deadline_seconds = Some(from.map_or(LONGEST_SECONDS, |_| LONGEST_RESTORE_SECONDS));
+    if let Some(data) = spec.volumes.iter_mut().flatten().find(|volume| volume.name == "data") {
+        *data = empty_dir("data", None);
     }
-    if let Some(spec) = trial.pointer_mut("/spec").and_then(Value::as_object_mut) {
-        for field in ["hostname", "subdomain", "affinity", "topologySpreadConstraints"] {
-            spec.remove(field);
-        }
-        // Rules about other Pods could keep it off the nodes of all members; those about nodes can be wrong.
-        let own = desired.spec.placement.affinity.as_ref();
-        if let Some(nodes) = own.and_then(|own| own.node_affinity.as_ref()) {
-            spec.insert("affinity".to_owned(), json!({"nodeAffinity": nodes}));
-        }
-        spec.insert("restartPolicy".to_owned(), "Never".into());
-        spec.insert(
-            "activeDeadlineSeconds".to_owned(),
-            from.map_or(LONGEST_SECONDS, |_| LONGEST_RESTORE_SECONDS).into(),
-        );
+    if let Some(etcd) = spec.containers.first_mut() {
+        isolate(desired, member, etcd);
     }
-    if let Some(spec) = trial.get_mut("spec") {
-        *spec = desired.installation.fit(spec.take());
-    }
+    spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()).for_each(lower_requests);
     if let Some(store) = from.and_then(|from| from.store.as_ref()) {
-        gather(&mut trial, store);
+        gather(&mut pod, store);
+        add_check(&mut pod, desired);
     }
-    let volumes = trial.pointer_mut("/spec/volumes").and_then(Value::as_array_mut);
-    if let Some(data) = volumes.into_iter().flatten().find(|volume| is_named(volume, "data")) {
-        *data = json!({"name": "data", "emptyDir": {}});
-    }
-    if let Some(etcd) = trial.pointer_mut("/spec/containers/0") {
-        alter(desired, member, etcd);
-    }
-    if from.is_some_and(|from| from.store.is_some()) {
-        add_check(&mut trial, desired);
-    }
-    for containers in ["/spec/containers", "/spec/initContainers"] {
-        let containers = trial.pointer_mut(containers).and_then(Value::as_array_mut);
-        containers.into_iter().flatten().for_each(lower_requests);
-    }
-    trial
+    pod
 }
 
 /// Makes the Pod ready only when etcd has taken a write and has compacted the backup (`src/guard/check.rs`).
-fn add_check(trial: &mut Value, desired: &Desired) {
-    let mut variables = vec![
+fn add_check(pod: &mut PodManifest, desired: &Desired) {
+    let variables = vec![
         variable("QUORATE_CHECK_PORT", CHECK_PORT.to_string()),
         variable("QUORATE_CHECK_ENDPOINT", url(desired.tls(), "localhost", CLIENT_PORT)),
         variable("QUORATE_CHECK_METRICS_PORT", METRICS_PORT.to_string()),
     ];
+    pod.add(Vec::new(), Vec::new(), variables);
     if desired.tls() {
         let secret = desired
             .secrets()
             .map_or_else(|| names::operator_certificate(&desired.name), |own| own.operator.clone());
-        extend(
-            trial,
-            "/spec/volumes",
-            vec![json!({"name": "root-tls", "secret": {"secretName": secret, "defaultMode": 0o440}})],
-        );
-        let mount = json!({"name": "root-tls", "mountPath": ROOT_TLS, "readOnly": true});
-        extend(trial, "/spec/containers/0/volumeMounts", vec![mount]);
-        variables.push(variable("QUORATE_CHECK_TLS", ROOT_TLS));
+        let (volume, mount) = (secret_volume("root-tls", &secret), read_only_mount("root-tls", ROOT_TLS));
+        pod.add(vec![volume], vec![mount], vec![variable("QUORATE_CHECK_TLS", ROOT_TLS)]);
     }
-    extend(trial, "/spec/containers/0/env", variables);
-    if let Some(probe) = trial.pointer_mut("/spec/containers/0/readinessProbe") {
-        *probe = json!({"tcpSocket": {"port": CHECK_PORT}, "periodSeconds": 1});
+    if let Some(etcd) = pod.spec.containers.first_mut() {
+        let tcp_socket = Some(TCPSocketAction { port: IntOrString::Int(CHECK_PORT.into()), host: None });
+        etcd.readiness_probe = Some(Probe { tcp_socket, period_seconds: Some(1), ..Probe::default() });
     }
 }
 
 /// The same Pod with the resources of a member: for an edit that needs more of them than members have, and where Kubernetes
 /// refuses less.
 pub fn with_resources_of_member(desired: &Desired, trial: &Value) -> Value {
-    let mut trial = trial.clone();
-    if let Some(etcd) = trial.pointer_mut("/spec/containers/0/resources") {
-        *etcd = json!(desired.spec.resources);
-    }
-    if let Some(spec) = trial.get_mut("spec") {
-        *spec = guard::with_resources_of_etcd(spec.take());
-    }
-    trial
+    PodManifest::edited(trial, |pod| {
+        if let Some(etcd) = pod.spec.containers.first_mut() {
+            etcd.resources = Some(desired.spec.resources.clone());
+        }
+        guard::share_resources_of_etcd(&mut pod.spec);
+    })
 }
 
-fn is_named(object: &Value, name: &str) -> bool {
-    object.get("name").is_some_and(|found| found == name)
-}
-
-fn alter(desired: &Desired, member: &str, etcd: &mut Value) {
-    if let Some(command) = etcd.get_mut("command").and_then(Value::as_array_mut) {
-        // Of a flag that is given twice, etcd takes the last value.
-        command.extend(alone(desired.tls(), member).into_iter().map(Value::from));
-    }
-    if let Some(environment) = etcd.get_mut("env").and_then(Value::as_array_mut) {
-        // The guard would wait until DNS knows the Pod.
-        environment.retain(|variable| {
-            !is_named(variable, "QUORATE_ADDRESS") && !is_named(variable, "QUORATE_POD_IP")
-        });
-        // It has no clients, and the guard gives etcdctl other credentials.
-        environment.retain(|variable| {
-            let name = variable.get("name").and_then(Value::as_str).unwrap_or_default();
-            name != DRAIN && !name.starts_with("ETCDCTL_")
-        });
-        // etcd of another minor version would start on the empty volume, too.
-        environment.push(json!({"name": "QUORATE_EXPECT_VERSION", "value": desired.version.minor.text()}));
-    }
+fn isolate(desired: &Desired, member: &str, etcd: &mut Container) {
+    // Of a flag that is given twice, etcd takes the last value.
+    etcd.command.get_or_insert_default().extend(alone(desired.tls(), member));
+    let environment = etcd.env.get_or_insert_default();
+    // The guard would wait until DNS knows the Pod.
+    environment.retain(|variable| variable.name != "QUORATE_ADDRESS" && variable.name != "QUORATE_POD_IP");
+    // It has no clients, and the guard gives etcdctl other credentials.
+    environment.retain(|variable| variable.name != DRAIN && !variable.name.starts_with("ETCDCTL_"));
+    // etcd of another minor version would start on the empty volume, too.
+    environment.push(variable("QUORATE_EXPECT_VERSION", desired.version.minor.text()));
 }
 
 /// Without requests, Kubernetes would take the limits for them.
-fn lower_requests(container: &mut Value) {
-    let resources = container.get_mut("resources").and_then(Value::as_object_mut);
-    let Some(resources) = resources.filter(|resources| !resources.is_empty()) else { return };
-    if let Some(requests) = resources.entry("requests").or_insert_with(|| json!({})).as_object_mut() {
-        requests.extend(REQUESTS.map(|(name, amount)| (name.to_owned(), amount.into())));
+fn lower_requests(container: &mut Container) {
+    if let Some(own) = container.resources.as_mut().filter(|own| **own != ResourceRequirements::default()) {
+        own.requests.get_or_insert_default().extend(resources(&SMALL, &[]).requests.into_iter().flatten());
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::desired::tests::desired;
+    use crate::manifests::pod::pod;
 
     #[test]
     fn no_service_budget_or_rule_for_members_concerns_a_trial() {
@@ -209,8 +175,9 @@ mod tests {
             json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": "pool", "operator": "Exists"}]}]});
         let affinity = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}});
         let desired = desired(&json!({"placement": {"affinity": affinity}}), "quorate:v0.1.0");
-        let wanted = desired.installation.fit(json!({"affinity": affinity}));
-        assert_eq!(trial(&desired, "main-0", None)["spec"]["affinity"], wanted["affinity"]);
+        let mut wanted = serde_json::from_value(json!({"affinity": affinity})).unwrap();
+        desired.installation.apply_to(&mut wanted);
+        assert_eq!(canary(&desired, "main-0", None).spec.affinity, wanted.affinity);
     }
 
     /// A member's Pod is told no version, so that it stays as it is.

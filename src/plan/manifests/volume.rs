@@ -74,11 +74,11 @@ pub(crate) fn metadata_hash(desired: &Desired) -> Option<String> {
 
 fn add_metadata<'a>(
     desired: &'a Desired,
-    labels: &mut serde_json::Map<String, Value>,
+    labels: &mut BTreeMap<String, String>,
     annotations: &mut BTreeMap<&'a str, String>,
 ) {
     let Some(own) = &desired.spec.storage.metadata else { return };
-    labels.extend(own.labels.iter().map(|(key, value)| (key.clone(), value.as_str().into())));
+    labels.extend(own.labels.clone());
     annotations.extend(own.annotations.iter().map(|(key, value)| (key.as_str(), value.clone())));
     annotations.extend(metadata_hash(desired).map(|hash| (names::METADATA, hash)));
 }

@@ -160,7 +160,7 @@ spec:
                       nodeSelector:
                         additionalProperties:
                           type: string
-                        description: "Labels that a node must have. Default: none."
+                        description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
                         maxProperties: 32
                         type: object
                       priorityClassName:

@@ -6,18 +6,18 @@ use kube::{Api, ResourceExt};
 use quorate_api::restore::RestorePhase;
 use quorate_api::{EtcdCluster, EtcdRestore};
 use quorate_client::error::chain;
+use quorate_plan::backup::observed::RestoreTestPod;
+use quorate_plan::backup::task::Task;
 use quorate_plan::desired::restore_order::RestoreOrder;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::restore::CONTAINER;
+use quorate_plan::mirror::observed::using;
 use quorate_plan::names;
+use quorate_plan::restore::plan::{Observed, is_checked, pod_name};
 
-use super::plan::{Observed, pod_name};
-use crate::backup::observed::DrillPod;
-use crate::backup::task::Task;
 use crate::cluster::restore_order::has_orphan;
 use crate::context::Context;
 use crate::mirror::observe::mirrors;
-use crate::mirror::observed::using;
 use crate::read::{ObserveError, child, read};
 use crate::reconcile::Kind;
 
@@ -30,7 +30,7 @@ pub(super) async fn observe(
 ) -> Result<Observed, ObserveError> {
     let (status, pod) = (restore.status.clone().unwrap_or_default(), pod_name(task));
     let check = child::<Pod>(context, &task.namespace, ObjectKind::Pod, pod.clone()).await?;
-    let check = check.and_then(|(.., found)| DrillPod::of(found, context.now()));
+    let check = check.and_then(|(.., found)| RestoreTestPod::of(found, context.now()));
     let mut observed = Observed { check, ..Observed::default() };
     if status.phase.is_some_and(RestorePhase::is_over) {
         return Ok(observed);
@@ -43,7 +43,7 @@ pub(super) async fn observe(
     }
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &task.namespace);
     let selector = ListParams::default().labels(&format!("{}={}", names::CLUSTER, task.cluster));
-    if status.backup.is_some() {
+    if is_checked(restore) {
         let found = read("Pods", pods.list(&selector)).await?.items;
         let found = found.iter().map(ResourceExt::name_any);
         observed.members = found.filter(|name| names::serial(&task.cluster, name).is_some()).collect();
@@ -53,16 +53,19 @@ pub(super) async fn observe(
             .and_then(EtcdCluster::cluster_id)
             .is_some_and(|id| id != restore.spec.gives_up)
         {
-            // They are only told, so a failed list does not hold up the end.
+            // They are only reported, so a failed list does not hold up the end.
             let all = mirrors(context, scope).await.unwrap_or_default();
             observed.mirrors = using(&all, &task.namespace, &task.cluster);
         }
         return Ok(observed);
     }
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &task.namespace);
-    let claims = read("volumes", claims.list(&selector)).await?.into_iter();
-    let deleted = claims.filter(|claim| claim.metadata.deletion_timestamp.is_some());
-    observed.deleted_volumes = deleted.map(|claim| claim.name_any()).collect();
+    let claims = read("volumes", claims.list(&selector)).await?.items;
+    let deleted = claims.iter().filter(|claim| claim.metadata.deletion_timestamp.is_some());
+    observed.deleted_volumes = deleted.map(ResourceExt::name_any).collect();
+    let uid = observed.cluster.as_ref().and_then(ResourceExt::uid);
+    let own = claims.iter().filter(|claim| claim.labels().get(names::CLUSTER_UID) == uid.as_ref());
+    observed.volumes = own.map(ResourceExt::name_any).collect();
     if let Some(source) = &restore.spec.from.backup_ref {
         observed.backup = named(context, task, &source.name).await?;
     }

@@ -11,15 +11,15 @@ use quorate_api::EtcdRestore;
 use quorate_api::condition::{READY, STALLED};
 use quorate_api::reason::Reason;
 use quorate_api::restore::{RestorePhase, RestoreStatus};
+use quorate_plan::backup::task::HasTask as _;
 use quorate_plan::names;
+use quorate_plan::restore::plan::{Next, next, pod_name};
+use quorate_plan::restore::status::{in_phase, with_condition};
 use serde_json::{Value, json};
 
 use super::observe::observe;
-use super::plan::{Next, next, pod_name};
-use super::status::{in_phase, with_condition};
 use crate::backup::metrics::RestoreSample;
-use crate::backup::reconcile::{Refused, begin_drill, refused};
-use crate::backup::task::Asks as _;
+use crate::backup::reconcile::{Refused, begin_restore_test, refused};
 use crate::cluster::restore_order::put_order;
 use crate::context::Context;
 use crate::failure::ReconcileError;
@@ -102,7 +102,9 @@ async fn pass(context: &Context, restore: &EtcdRestore, scope: Option<&str>) -> 
             Ok(())
         }
         Next::Stall(reason, message) => Err(Refused::Reported((reason, message))),
-        Next::Check(pods) => begin_drill(context, &task, observed.check.as_ref(), pods).await.map(drop),
+        Next::Check(pods) => {
+            begin_restore_test(context, &task, observed.check.as_ref(), pods).await.map(drop)
+        }
         Next::EndCheck(uid) => match end_trial(context, &task.namespace, &pod_name(&task), &uid).await {
             // It is not told, since a final status must stay.
             Err(error) if !error.is_overtaken() => Err(Refused::Other(error)),

@@ -5,13 +5,14 @@ use std::time::Duration;
 use kube::ResourceExt;
 use quorate_api::duration::parse_duration;
 use quorate_api::mirror::{EtcdMirror, EtcdMirrorSpec, MirrorSite, RequestsDone, VerifyMode};
-use quorate_mirror::agent::config::{ActiveSite, Fence, Requests};
-use quorate_plan::installation::Installation;
-use quorate_plan::names;
+use quorate_report::mirror::config::{ActiveSite, Fence, Requests};
 
 use super::observed::MirrorOutline;
 use super::self_heal::{committed, is_reverted};
 use super::writers::{is_left_over, stopped};
+use crate::desired::InvalidSpec;
+use crate::installation::Installation;
+use crate::names;
 
 /// An EtcdMirror with a valid spec.
 #[derive(Clone, Debug)]
@@ -52,16 +53,6 @@ pub struct Desired {
     pub deleting: bool,
     /// Settings of the installation, which apply unless the spec sets something else.
     pub installation: Installation,
-}
-
-/// An invalid field.
-#[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("spec.{field}: {message}")]
-pub struct InvalidSpec {
-    /// Path below `spec`.
-    pub field: &'static str,
-    /// What is wrong, and the solution.
-    pub message: String,
 }
 
 impl Desired {

@@ -7,7 +7,7 @@ use quorate_api::restore::{RestorePhase as Phase, RestoreStatus};
 use quorate_api::{EtcdRestore, condition};
 
 /// The status in a phase.
-pub(super) fn in_phase(restore: &EtcdRestore, phase: Phase, message: &str, now: Timestamp) -> RestoreStatus {
+pub fn in_phase(restore: &EtcdRestore, phase: Phase, message: &str, now: Timestamp) -> RestoreStatus {
     let (type_, reason) = match phase {
         Phase::Checking | Phase::Stopping | Phase::Restoring => (RECONCILING, Reason::RestoreRunning),
         Phase::Complete => (READY, Reason::RestoreDone),
@@ -19,7 +19,7 @@ pub(super) fn in_phase(restore: &EtcdRestore, phase: Phase, message: &str, now: 
 }
 
 /// The status in which the condition `type_` is true. Phase and backup stay.
-pub(super) fn with_condition(
+pub fn with_condition(
     restore: &EtcdRestore,
     type_: &'static str,
     reason: Reason,

@@ -1,16 +1,61 @@
-//! The leases to which copies of leased keys are attached, so that a promotion finds them. They never end.
-//!
-//! With auth on, a put that names a lease makes etcd check all keys of that lease (`checkLeasePutsKeys`), unless the
-//! user is root. So the copies are spread over many leases.
+//! Which lease the copy of a leased key gets.
 
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// Number of leases. With 100,000 leased keys, a put checks 400 of them, which takes etcd half a millisecond.
 const LEASES: i64 = 256;
 
-/// The holding leases of one mirror.
+/// How keys with a lease are copied.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LeasePolicy {
+    /// Copied with a holding lease that never ends instead of their own, so that a promotion finds them.
+    #[default]
+    Strip,
+    /// Not copied.
+    Skip,
+    /// Copied with a lease of the same ID, which is kept alive as long as the source has it.
+    Recreate,
+}
+
+impl LeasePolicy {
+    /// The lease of a key's copy, by the key's own lease; 0 if it has none.
+    pub fn of(self, id: i64) -> Lease {
+        match (self, id) {
+            (_, 0) => Lease::None,
+            (Self::Recreate, id) => Lease::Same(id),
+            (Self::Strip | Self::Skip, _) => Lease::Parking,
+        }
+    }
+
+    /// Whether a copy has the right lease, by the key's own lease. 0 stands for none.
+    pub fn fits(self, id: i64, copy: i64, holding: HoldingLeases) -> bool {
+        match self.of(id) {
+            Lease::None => copy == 0,
+            Lease::Parking => holding.has(copy),
+            Lease::Same(id) => copy == id,
+        }
+    }
+}
+
+/// The lease for a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lease {
+    /// No lease.
+    None,
+    /// The mirror's holding lease.
+    Parking,
+    /// The lease with the same ID as in the source.
+    Same(i64),
+}
+
+/// The leases to which one mirror attaches copies of leased keys, so that a promotion finds them. They never end.
+///
+/// With auth on, a put that names a lease makes etcd check all keys of that lease (`checkLeasePutsKeys`), unless the
+/// user is root. So the copies are spread over many leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HoldingLeases {
     /// The first ID; the others follow.
@@ -21,7 +66,7 @@ pub struct HoldingLeases {
 
 impl HoldingLeases {
     /// The IDs depend on the mirror's ID only.
-    pub(crate) fn of_mirror(id: &str) -> Self {
+    pub fn of_mirror(id: &str) -> Self {
         let hash = |name: &str| {
             let hash = Sha256::digest([name.as_bytes(), id.as_bytes()].concat());
             // The sign bit is clear, as in etcd's own lease IDs.

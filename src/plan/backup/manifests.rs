@@ -1,30 +1,32 @@
 //! The Jobs that make backups.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::SignedDuration;
+use k8s_openapi::api::core::v1::{Container, EnvVar, PodSpec, Probe};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use quorate_api::EtcdCluster;
 use quorate_api::cluster::TlsMode;
-use quorate_backup::fetched::REPORT_VARIABLE;
 use quorate_etcd::flags::CLIENT_PORT;
-use quorate_plan::installation::Installation;
-use quorate_plan::manifests::backup_store::{StoreAccess, access, gather, identify, literal, variable};
-use quorate_plan::manifests::common::{
-    NO_LINKERD, NO_MESH, is_controlled_by, labels, run_as, sealed, secrets,
-};
-use quorate_plan::names;
+use quorate_report::PORT;
 use serde_json::{Value, json};
 
-use super::task::{Rhythm, Task};
-use crate::listen::PORT;
+use super::task::{Schedule, Task};
+use crate::installation::Installation;
+use crate::manifests::backup_store::{StoreAccess, access, gather, identify};
+use crate::manifests::base::{
+    self, COMPONENT, PodManifest, container, empty_dir, if_any, literal, mount, port, probe, read_only_mount,
+    resources, secret_volume, variable,
+};
+use crate::manifests::common::{is_controlled_by, labels, sealed, strings};
+use crate::manifests::restore::fetch_report;
+use crate::names;
 
 /// Name of the container.
 pub const CONTAINER: &str = "backup";
 /// Name of the container that keeps changes.
 pub const CHANGES: &str = "changes";
-/// The label that tells them apart.
-const COMPONENT: &str = "app.kubernetes.io/component";
-/// Folder of the client certificate in the container.
+/// Directory of the client certificate in the container.
 const TLS: &str = "/tls";
 /// A backup that takes longer, or whose Pod waits for so long, has failed. Otherwise it would hold up all later ones.
 pub const LONGEST_SECONDS: u32 = 3 * 3600;
@@ -53,12 +55,7 @@ pub fn job(task: &Task, cluster: &EtcdCluster, installation: &Installation, name
 }
 
 /// A Job beside the schedule, for a backup that cannot wait.
-pub(super) fn extra_job(
-    task: &Task,
-    cluster: &EtcdCluster,
-    installation: &Installation,
-    name: &str,
-) -> Value {
+pub fn extra_job(task: &Task, cluster: &EtcdCluster, installation: &Installation, name: &str) -> Value {
     let mut job = job(task, cluster, installation, name);
     if let Some(spec) = job.get_mut("spec").and_then(Value::as_object_mut) {
         spec.insert("ttlSecondsAfterFinished".to_owned(), EXTRA_JOB_SECONDS.into());
@@ -67,7 +64,7 @@ pub(super) fn extra_job(
 }
 
 /// The CronJob of a schedule.
-pub fn cron_job(task: &Task, rhythm: &Rhythm, cluster: &EtcdCluster, installation: &Installation) -> Value {
+pub fn cron_job(task: &Task, rhythm: &Schedule, cluster: &EtcdCluster, installation: &Installation) -> Value {
     sealed(json!({
         "apiVersion": "batch/v1",
         "kind": "CronJob",
@@ -89,11 +86,11 @@ pub fn cron_job(task: &Task, rhythm: &Rhythm, cluster: &EtcdCluster, installatio
     }))
 }
 
-fn all_labels(task: &Task) -> Value {
-    labels("quorate", (task.label, &task.name), (names::BACKUP_UID, &task.uid)).into()
+fn all_labels(task: &Task) -> BTreeMap<String, String> {
+    labels("quorate", (task.label, &task.name), (names::BACKUP_UID, &task.uid))
 }
 
-pub(super) fn metadata(task: &Task, name: &str) -> Value {
+fn metadata(task: &Task, name: &str) -> Value {
     json!({
         "name": name,
         "namespace": task.namespace,
@@ -108,20 +105,19 @@ pub fn changes(task: &Task) -> String {
 }
 
 /// That Deployment. It has no Pod while nothing is to be kept.
-pub fn deployment(task: &Task, rhythm: &Rhythm, cluster: &EtcdCluster, installation: &Installation) -> Value {
+pub fn deployment(
+    task: &Task,
+    rhythm: &Schedule,
+    cluster: &EtcdCluster,
+    installation: &Installation,
+) -> Value {
     let replicas = i32::from(rhythm.continuous && !rhythm.paused);
     let mut template = template(task, cluster, installation, &Work::Changes);
-    if let Some(container) = template.pointer_mut("/spec/containers/0").and_then(Value::as_object_mut) {
-        let probe =
-            json!({"httpGet": {"path": "/readyz", "port": PORT}, "periodSeconds": 2, "timeoutSeconds": 5});
-        container.insert("readinessProbe".to_owned(), probe);
-        container.insert(
-            "ports".to_owned(),
-            json!([{"name": "metrics", "containerPort": PORT, "protocol": "TCP"}]),
-        );
-    }
-    if let Some(policy) = template.pointer_mut("/spec/restartPolicy") {
-        *policy = "Always".into();
+    template.spec.restart_policy = Some("Always".to_owned());
+    if let Some(container) = template.spec.containers.first_mut() {
+        container.readiness_probe =
+            Some(Probe { timeout_seconds: Some(5), ..probe("/readyz", PORT, 2, None) });
+        container.ports = Some(vec![port("metrics", PORT)]);
     }
     sealed(json!({
         "apiVersion": "apps/v1",
@@ -208,46 +204,34 @@ fn connection(cluster: &EtcdCluster, hosts: impl Iterator<Item = String>) -> Vec
 /// A Pod like those of the schedule's own CronJob, for a user's command. By its container's name it does not count as a backup.
 pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> Option<Value> {
     let template = cron_job.pointer("/spec/jobTemplate/spec/template");
-    let mut pod = template.filter(|_| is_controlled_by(&task.uid, cron_job))?.clone();
-    let mut set = |at: &str, field: &str, value: Value| {
-        pod.pointer_mut(at)?.as_object_mut()?.insert(field.to_owned(), value);
-        Some(())
-    };
-    set("/metadata", "generateName", format!("{}-command-", task.name).into())?;
-    set("/metadata", "ownerReferences", task.owner.clone())?;
-    // That would take a further right on OpenShift.
-    set("/metadata/ownerReferences/0", "blockOwnerDeletion", false.into())?;
-    set("/spec", "activeDeadlineSeconds", LONGEST_SECONDS.into())?;
-    set("/spec/containers/0", "name", "command".into())?;
-    set("/spec/containers/0", "args", literal(arguments))?;
-    request_fetch_report(pod.pointer_mut("/spec/containers/0")?);
+    let template = template.filter(|_| is_controlled_by(&task.uid, cron_job))?;
+    let mut pod: PodManifest = serde_json::from_value(template.clone()).ok()?;
+    pod.metadata.generate_name = Some(format!("{}-command-", task.name));
+    pod.metadata.owner_references = base::owners(task.owner.clone());
+    // That would take a further RBAC permission on OpenShift.
+    pod.metadata.owner_references.as_mut()?.first_mut()?.block_owner_deletion = Some(false);
+    pod.spec.active_deadline_seconds = Some(LONGEST_SECONDS.into());
+    let container = pod.spec.containers.first_mut()?;
+    (container.name, container.args) = ("command".to_owned(), Some(literal(arguments)));
+    container.env.get_or_insert_default().push(fetch_report());
     // The certificate goes with the EtcdCluster, and then its backups are needed most.
-    let volumes = pod.pointer_mut("/spec/volumes")?.as_array_mut()?;
-    for volume in volumes.iter_mut().filter(|volume| volume["name"] == "tls") {
-        volume.get_mut("secret")?.as_object_mut()?.insert("optional".to_owned(), true.into());
+    for volume in pod.spec.volumes.iter_mut().flatten().filter(|volume| volume.name == "tls") {
+        volume.secret.as_mut()?.optional = Some(true);
     }
-    Some(pod)
-}
-
-/// Makes `backup fetch` in this container write its report as the termination message.
-fn request_fetch_report(container: &mut Value) {
-    let variables = container.as_object_mut().map(|fields| fields.entry("env").or_insert_with(|| json!([])));
-    if let Some(Value::Array(variables)) = variables {
-        variables.push(json!({"name": REPORT_VARIABLE, "value": "/dev/termination-log"}));
-    }
+    Some(json!(pod))
 }
 
 /// The Pod without a name.
-fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, work: &Work) -> Value {
+fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, work: &Work) -> PodManifest {
     let tls = cluster.served_tls() != TlsMode::Disabled;
     let secret = match &cluster.spec.tls.secrets {
         Some(secrets) if cluster.served_tls() == TlsMode::Secrets => secrets.operator.clone(),
         Some(_) | None => names::operator_certificate(&task.cluster),
     };
     let StoreAccess { arguments, mut volumes, mut mounts, mut variables } = access(&task.store, None, true);
-    let verb = match work {
-        Work::Backup => "save",
-        Work::Changes => "follow",
+    let (name, verb) = match work {
+        Work::Backup => (CONTAINER, "save"),
+        Work::Changes => (CHANGES, "follow"),
     };
     let mut command: Vec<String> = ["backup", verb].map(str::to_owned).into();
     command.extend(arguments);
@@ -270,63 +254,44 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
         command.push("--lasting".to_owned());
     }
     // The snapshot is checked here before it goes into a bucket.
-    volumes.push(json!({"name": "tmp", "emptyDir": {}}));
-    mounts.push(json!({"name": "tmp", "mountPath": "/tmp"}));
+    volumes.push(empty_dir("tmp", None));
+    mounts.push(mount("tmp", "/tmp"));
     if tls {
-        volumes.push(json!({"name": "tls", "secret": {"secretName": secret, "defaultMode": 0o440}}));
-        mounts.push(json!({"name": "tls", "mountPath": TLS, "readOnly": true}));
+        volumes.push(secret_volume("tls", &secret));
+        mounts.push(read_only_mount("tls", TLS));
     }
-    let members = cluster.spec.pod_template.clone().unwrap_or_default();
-    let mut own = task.store.pod_template.clone().unwrap_or_default();
-    own.node_selector.entry("kubernetes.io/os".to_owned()).or_insert_with(|| "linux".to_owned());
-    let tolerations =
-        if own.tolerations.is_empty() { &cluster.spec.placement.tolerations } else { &own.tolerations };
-    let mut pod = json!({
-        "restartPolicy": "Never",
-        "automountServiceAccountToken": false,
-        "enableServiceLinks": false,
-        // On a volume that ignores fsGroup, members can read only the files of their own user.
-        "securityContext": run_as(members.run_as_user.or(installation.user)),
-        "nodeSelector": own.node_selector,
-        "containers": [{
-            "name": match work {
-                Work::Backup => CONTAINER,
-                Work::Changes => CHANGES,
-            },
-            "image": installation.image,
-            "imagePullPolicy": "IfNotPresent",
-            "args": literal(&command),
-            "env": variables,
-            "resources": task.resources.as_ref().map_or_else(usual_resources, |resources| json!(resources)),
-            "securityContext": {
-                "allowPrivilegeEscalation": false,
-                "readOnlyRootFilesystem": true,
-                "capabilities": {"drop": ["ALL"]},
-            },
-            "terminationMessagePolicy": "FallbackToLogsOnError",
-            "volumeMounts": mounts,
-        }],
-        "volumes": volumes,
-    });
-    let optional = [
-        (
-            "imagePullSecrets",
-            (!installation.pull_secrets.is_empty()).then(|| secrets(&installation.pull_secrets)),
-        ),
-        ("tolerations", (!tolerations.is_empty()).then(|| json!(tolerations))),
-        ("priorityClassName", own.priority_class_name.clone().map(Value::from)),
-    ];
-    if let Some(pod) = pod.as_object_mut() {
-        pod.extend(optional.into_iter().filter_map(|(field, value)| Some((field.to_owned(), value?))));
-    }
-    let mut pod = json!({"metadata": marks(task, work.component()), "spec": installation.fit(pod)});
+    let usual = || resources(&[("cpu", "50m"), ("memory", "128Mi")], &[("cpu", "1"), ("memory", "1Gi")]);
+    let container = Container {
+        args: Some(literal(&command)),
+        env: Some(variables),
+        resources: Some(task.resources.clone().unwrap_or_else(usual)),
+        volume_mounts: Some(mounts),
+        ..container(name, &installation.image)
+    };
+    let own = task.store.pod_template.clone().unwrap_or_default();
+    let members = base::of_cluster(installation, &cluster.spec);
+    // With the store's own tolerations, the members' nodes may not take the Pod.
+    let inherited = members.node_selector.filter(|_| own.tolerations.is_empty());
+    let spec = PodSpec {
+        restart_policy: Some("Never".to_owned()),
+        containers: vec![container],
+        volumes: Some(volumes),
+        node_selector: if_any(&own.node_selector).or(inherited),
+        tolerations: if_any(&own.tolerations).or(members.tolerations),
+        priority_class_name: own.priority_class_name,
+        ..members
+    };
+    let mut pod = PodManifest {
+        metadata: pod_metadata(task, work.component()),
+        spec: base::finished(installation, spec),
+    };
     gather(&mut pod, &task.store);
     identify(&mut pod, &task.store);
     pod
 }
 
 /// What holds for every command in such a Pod, also for those that a plugin starts with arguments of its own.
-fn environment(task: &Task, cluster: &EtcdCluster) -> Vec<Value> {
+fn environment(task: &Task, cluster: &EtcdCluster) -> Vec<EnvVar> {
     let from = cluster.status.as_ref().and_then(|status| status.restored_from.as_ref());
     let restored = from.and_then(|from| {
         let parent = from.parent.as_ref()?;
@@ -342,17 +307,10 @@ fn environment(task: &Task, cluster: &EtcdCluster) -> Vec<Value> {
     all.into_iter().filter_map(|(name, value)| Some(variable(name, value?))).collect()
 }
 
-fn usual_resources() -> Value {
-    json!({"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"cpu": "1", "memory": "1Gi"}})
-}
-
-/// Labels and annotations of a Pod. With the proxy of a mesh beside it, it would not end.
-pub(super) fn marks(task: &Task, component: &str) -> Value {
-    let mut labels = all_labels(task);
-    if let Some(labels) = labels.as_object_mut() {
-        labels.insert(COMPONENT.to_owned(), component.into());
-        labels.extend(NO_MESH.map(|(name, value)| (name.to_owned(), value.into())));
-    }
-    let annotations: Value = NO_LINKERD.into_iter().collect();
-    json!({"labels": labels, "annotations": annotations})
+/// Labels and annotations of a Pod.
+pub(super) fn pod_metadata(task: &Task, component: &str) -> ObjectMeta {
+    let mut metadata = base::outside_mesh();
+    let labels = all_labels(task).into_iter().chain(strings([(COMPONENT, component)]));
+    metadata.labels.get_or_insert_default().extend(labels);
+    metadata
 }

@@ -3,21 +3,16 @@
 use jiff::Timestamp;
 use quorate_api::EtcdRestore;
 use quorate_api::restore::RestorePhase as Phase;
+use quorate_plan::backup::observed::RestoreTestPod;
 use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
 use quorate_plan::installation::Installation;
+use quorate_plan::restore::plan::{Next, Observed, next};
 use serde_json::{Value, json};
 
-use super::plan::{Next, Observed, next};
-use crate::backup::observed::DrillPod;
+use crate::object;
 
 fn at(minute: i64) -> Timestamp {
     Timestamp::from_second(1_790_000_000 + minute * 60).unwrap()
-}
-
-fn object<K: serde::de::DeserializeOwned>(kind: &str, spec: &Value, status: &Value) -> K {
-    let metadata = json!({"name": "main", "namespace": "default", "uid": kind});
-    let object = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec, "status": status});
-    serde_json::from_value(object).unwrap()
 }
 
 fn store() -> Value {
@@ -104,7 +99,8 @@ fn a_time_is_pinned_by_its_revision() {
     pod["metadata"]["creationTimestamp"] = json!(at(0));
     pod["status"] = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": at(1)}]});
     let log = "Revision 7, the last one that is kept, from /backups/a.db: whole. Revision 7, 3 keys, 20Ki.\n";
-    let observed = Observed { check: DrillPod::of(pod, at(1)), log: Some(Ok(log.to_owned())), ..usual() };
+    let observed =
+        Observed { check: RestoreTestPod::of(pod, at(1)), log: Some(Ok(log.to_owned())), ..usual() };
     let Next::Pin(backup) = step(&asked, &observed, 1) else { panic!("not pinned") };
     assert_eq!((backup.file, backup.revision), (None, Some(7)));
     let moved = restore(&json!({"store": {"claimName": "other"}}), &json!({}));
@@ -115,7 +111,9 @@ fn a_time_is_pinned_by_its_revision() {
 fn a_backup_is_pinned_by_the_termination_message_without_the_log() {
     let asked = restore(&json!({"store": store()}), &json!({}));
     let Next::Check([mut pod, _]) = step(&asked, &usual(), 0) else { panic!("no Pod") };
-    assert!(pod["spec"]["initContainers"].to_string().contains(quorate_backup::fetched::REPORT_VARIABLE));
+    assert!(
+        pod["spec"]["initContainers"].to_string().contains(quorate_report::backup::fetched::REPORT_VARIABLE)
+    );
     let report = json!({"file": "a.db", "contents": "Revision 7, 3 keys, 20Ki."}).to_string();
     pod["metadata"]["creationTimestamp"] = json!(at(0));
     pod["status"] = json!({
@@ -126,7 +124,7 @@ fn a_backup_is_pinned_by_the_termination_message_without_the_log() {
             "state": {"terminated": {"exitCode": 0, "message": report}},
         }],
     });
-    let observed = Observed { check: DrillPod::of(pod, at(1)), ..usual() };
+    let observed = Observed { check: RestoreTestPod::of(pod, at(1)), ..usual() };
     let Next::Pin(backup) = step(&asked, &observed, 1) else { panic!("not pinned") };
     assert_eq!((backup.file.as_deref(), backup.revision), (Some("a.db"), None));
 }
@@ -143,4 +141,57 @@ fn members_that_do_not_stop_and_a_restore_by_other_means_are_failures() {
     assert_reports(&step(&checked, &stuck, 10), Phase::Stopping, "main-0");
     assert_reports(&step(&checked, &stuck, 11), Phase::Failed, "main-0");
     assert_reports(&step(&checked, &running(&json!({}), Some("b2")), 1), Phase::Failed, "b2");
+}
+
+/// A cluster whose voter main-0 has a volume, and whose learner is main-1.
+fn recoverable(id: &str, ready: &str) -> Observed {
+    let ready =
+        json!({"type": "Ready", "status": ready, "reason": "", "message": "", "lastTransitionTime": at(0)});
+    let members = json!([{"name": "main-0"}, {"name": "main-1", "joining": true}, {"name": "main-2"}]);
+    let cluster = object(
+        "EtcdCluster",
+        &json!({}),
+        &json!({"clusterID": id, "members": members, "conditions": [ready]}),
+    );
+    Observed {
+        cluster: Some(cluster),
+        volumes: ["main-0", "main-1", "other-0"].map(str::to_owned).into(),
+        ..usual()
+    }
+}
+
+#[test]
+fn only_the_volume_of_a_voter_of_a_cluster_without_quorum_is_a_survivor() {
+    let from = |member: &str| restore(&json!({"survivor": member}), &json!({}));
+    let lost = || recoverable("a1", "False");
+    assert_reports(&step(&from("main-0"), &lost(), 0), Phase::Stopping, "the volume main-0");
+    let mut without_consent = from("main-0");
+    without_consent.spec.gives_up.clear();
+    let rejects = |restore: EtcdRestore, observed: Observed, text| {
+        assert_reports(&step(&restore, &observed, 0), Phase::Rejected, text);
+    };
+    rejects(from("main-0"), recoverable("a1", "True"), "has quorum");
+    rejects(from("main-0"), recoverable("b2", "False"), "has the cluster ID b2");
+    rejects(
+        from("main-0"),
+        Observed { deleted_volumes: vec!["main-0".to_owned()], ..lost() },
+        "is being deleted",
+    );
+    rejects(from("main-1"), lost(), "not a voter");
+    rejects(from("other-0"), lost(), "not a voter");
+    rejects(from("main-2"), lost(), "has no volume main-2");
+    rejects(without_consent, lost(), "needs spec.givesUp");
+}
+
+#[test]
+fn a_recovery_orders_its_survivor_until_quorum_is_back_or_the_members_do_not_stop() {
+    let mut checked = restore(&json!({"survivor": "main-0"}), &json!({"phase": "Stopping"}));
+    checked.metadata.creation_timestamp = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(at(0)));
+    let Next::Order(stop) = step(&checked, &recoverable("a1", "False"), 0) else { panic!("no order") };
+    assert_eq!(json!([stop.stage, stop.from]), json!(["Stop", {"survivor": "main-0", "givesUp": "a1"}]));
+    for order in [None, Some(stop.clone()), Some(RestoreOrder { stage: RestoreStage::Start, ..stop })] {
+        let with = |ready| Observed { order: order.clone(), ..recoverable("a1", ready) };
+        assert_reports(&step(&checked, &with("True"), 1), Phase::Failed, "has quorum");
+        assert_reports(&step(&checked, &with("False"), 11), Phase::Failed, "still there");
+    }
 }

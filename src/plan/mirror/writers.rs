@@ -10,7 +10,7 @@
 
 use kube::ResourceExt;
 use quorate_api::mirror::{EtcdMirror, FenceMode};
-use quorate_mirror::agent::config::Fence;
+use quorate_report::mirror::config::Fence;
 use serde_json::Value;
 
 /// Annotation on an EtcdMirror: the switch for which the user has stopped the writers; see [`said`].

@@ -9,10 +9,11 @@ use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_api::cluster::TlsMode;
 use quorate_api::mirror::{EtcdMirror, MirrorSite, MirrorState};
-use quorate_mirror::agent::status::AgentStatus;
-use quorate_plan::kind::ObjectKind;
-use quorate_plan::names;
+use quorate_report::mirror::status::AgentStatus;
 use serde_json::Value;
+
+use crate::kind::ObjectKind;
+use crate::names;
 
 /// The mirrors that have this EtcdCluster as a site, as a list for users.
 pub fn using(mirrors: &[EtcdMirror], namespace: &str, cluster: &str) -> String {

@@ -1,4 +1,4 @@
-//! From the evidence to a plan or a refusal. Pure.
+//! The decision of the command `recover`: from the evidence to a plan or a refusal.
 //!
 //! | a voter | counts as |
 //! |---|---|
@@ -15,10 +15,9 @@ use quorate_api::backup::BackupMade;
 use quorate_api::cluster::MemberStatus;
 use quorate_etcd::failure::Failure;
 use quorate_etcd::quorum::quorum;
-use quorate_plan::observed::member_pod::MemberPod;
 use serde::Deserialize;
 
-use crate::style::{Ink, Style, printable, table};
+use crate::observed::member_pod::MemberPod;
 
 /// A Pod on a dead node looks like one behind a cut, and Kubernetes never ends it.
 const DEAD_NODES: &str = "If a node is dead, make sure that it is switched off, and let Kubernetes end its Pods: \
@@ -26,7 +25,7 @@ const DEAD_NODES: &str = "If a node is dead, make sure that it is switched off, 
 
 /// The guard's answer.
 #[derive(Deserialize, Debug)]
-pub(super) struct Data {
+pub struct Data {
     #[serde(rename = "clusterID")]
     cluster_id: Option<String>,
     term: i64,
@@ -37,7 +36,7 @@ pub(super) struct Data {
 }
 
 #[derive(Debug)]
-pub(super) enum VolumeEvidence {
+pub enum VolumeEvidence {
     /// It has a database of this cluster.
     Read(Data),
     /// Why nothing can come from it.
@@ -48,23 +47,23 @@ pub(super) enum VolumeEvidence {
 
 /// What is known of a voter.
 #[derive(Debug)]
-pub(super) struct Voter {
-    pub(super) status: MemberStatus,
+pub struct Voter {
+    pub status: MemberStatus,
     /// The default if it has none.
-    pub(super) pod: MemberPod,
-    pub(super) volume: VolumeEvidence,
+    pub pod: MemberPod,
+    pub volume: VolumeEvidence,
 }
 
 #[derive(Debug)]
-pub(super) struct RecoveryPlan<'a> {
-    pub(super) source: &'a Voter,
+pub struct RecoveryPlan<'a> {
+    pub source: &'a Voter,
     /// Those that cannot vote again. A source with a damaged log is among them.
-    pub(super) lost: Vec<&'a str>,
+    pub lost: Vec<&'a str>,
     all: &'a [Voter],
 }
 
 impl VolumeEvidence {
-    pub(super) fn of(data: Data, cluster_id: Option<&str>) -> Self {
+    pub fn of(data: Data, cluster_id: Option<&str>) -> Self {
         if !data.database {
             Self::Useless("its volume has no database")
         } else if data.cluster_id.as_deref() == cluster_id {
@@ -129,8 +128,8 @@ impl Voter {
     }
 }
 
-/// The table of what was found.
-pub(super) fn evidence(members: &[Voter]) -> String {
+/// The rows of the table of what was found.
+pub fn evidence(members: &[Voter]) -> Vec<[String; 6]> {
     let heading = ["MEMBER", "NODE", "TERM", "LAST INDEX", "UNCOMMITTED", "STATE"].map(str::to_owned);
     let row = |member: &Voter| {
         let numbers =
@@ -140,17 +139,11 @@ pub(super) fn evidence(members: &[Voter]) -> String {
         let node = member.pod.node.as_deref().or(member.status.node.as_deref()).unwrap_or("-");
         [member.status.name.clone(), node.to_owned(), term, index, above, member.state()]
     };
-    let rows = std::iter::once(heading).chain(members.iter().map(row));
-    let rows: Vec<_> = rows.map(|row| row.map(|text| (printable(&text), Ink::Plain)).to_vec()).collect();
-    table(&rows, &Style { color: false, ascii: true, width: None, now: Timestamp::UNIX_EPOCH })
+    std::iter::once(heading).chain(members.iter().map(row)).collect()
 }
 
 /// The plan for the cluster `name`, or why there is none. `chosen` is the user's own choice of the source.
-pub(super) fn plan<'a>(
-    name: &str,
-    all: &'a [Voter],
-    chosen: Option<&str>,
-) -> Result<RecoveryPlan<'a>, String> {
+pub fn plan<'a>(name: &str, all: &'a [Voter], chosen: Option<&str>) -> Result<RecoveryPlan<'a>, String> {
     let alive = names(all, Voter::is_alive);
     if alive.len() >= quorum(all.len()) {
         return Err(format!(
@@ -178,7 +171,7 @@ fn names(all: &[Voter], wanted: impl Fn(&Voter) -> bool) -> Vec<&str> {
 
 impl RecoveryPlan<'_> {
     /// The plan for the user. `backup` is the last verified one.
-    pub(super) fn words(&self, name: &str, backup: Option<&BackupMade>) -> String {
+    pub fn message(&self, name: &str, backup: Option<&BackupMade>) -> String {
         let MemberStatus { name: source, unhealthy_since, .. } = &self.source.status;
         let taken = match self.source.data() {
             Some(Data { damage: None, index, .. }) => format!(
@@ -187,46 +180,44 @@ impl RecoveryPlan<'_> {
             Some(_) => "its database, and what can be read of its log".to_owned(),
             None => "what its volume holds, which was not read".to_owned(),
         };
-        let mut words = format!("Source    {source}: {taken}\nLost      {}\n", self.lost.join(", "));
+        let mut text = format!("Source    {source}: {taken}\nLost      {}\n", self.lost.join(", "));
         if self.all.len() > 1 {
             let since = unhealthy_since.as_ref().map(|time| format!(", which is unhealthy since {time}"));
-            words += &format!(
+            text += &format!(
                 "Missing   any write that the others have acknowledged without {source}{}\n",
                 since.unwrap_or_default()
             );
         }
         if !self.source.is_whole() || self.source.pod.fatal_failure().is_some() {
-            words += &format!(
+            text += &format!(
                 "Missing   any write that {source} has lost from its log and lacks in its database\n"
             );
         }
         let newer = names(self.all, |member| member.position() > self.source.position());
         if !newer.is_empty() {
-            words += &format!("Newer     {} had newer data than {source}\n", newer.join(", "));
+            text += &format!("Newer     {} had newer data than {source}\n", newer.join(", "));
         }
         if let Some(BackupMade { file, time, .. }) = backup {
-            let moment = |text: &str| text.parse::<Timestamp>().ok();
-            let failed = unhealthy_since.as_deref().and_then(moment);
-            let is_newer = failed.is_some() && moment(time) > failed;
+            let parsed = |text: &str| text.parse::<Timestamp>().ok();
+            let failed = unhealthy_since.as_deref().and_then(parsed);
+            let is_newer = failed.is_some() && parsed(time) > failed;
             let age =
                 if is_newer { "is NEWER than the source's last healthy state" } else { "is the last one" };
-            words += &format!("Backup    {file} of {time} {age}: see `kubectl quorate restore {name}`\n");
+            text += &format!("Backup    {file} of {time} {age}: see `kubectl quorate restore {name}`\n");
         }
         let unsure =
             names(self.all, |one| matches!(one.volume, VolumeEvidence::Unread(_)) && one.pod.node.is_some());
         if !unsure.is_empty() {
-            words +=
-                &format!("Nodes     all Pods must end first, also {}. {DEAD_NODES}\n", unsure.join(", "));
+            text += &format!("Nodes     all Pods must end first, also {}. {DEAD_NODES}\n", unsure.join(", "));
         }
-        words
+        text
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_plan::observed::member_pod::GuardReport;
-
     use super::*;
+    use crate::observed::member_pod::GuardReport;
 
     fn data(term: i64, index: i64) -> Data {
         Data {
@@ -263,9 +254,8 @@ mod tests {
         let best = plan("main", &all, None).unwrap();
         assert_eq!(best.source.status.name, "main-0");
         assert_eq!(best.lost, ["main-2", "main-3", "main-4"]);
-        let table = evidence(&all);
-        assert!(table.lines().nth(1).unwrap().split_whitespace().take(5).eq(["main-0", "-", "3", "50", "3"]));
-        let own = plan("main", &all, Some("main-1")).unwrap().words("main", None);
+        assert_eq!(evidence(&all)[1][..5], ["main-0", "-", "3", "50", "3"]);
+        let own = plan("main", &all, Some("main-1")).unwrap().message("main", None);
         assert!(own.contains("main-0 had newer data than main-1"), "{own}");
         assert!(plan("main", &all, Some("main-2")).is_err());
     }
@@ -293,8 +283,8 @@ mod tests {
     fn a_single_member_with_a_damaged_log_is_lost_and_the_source() {
         let all =
             members(vec![VolumeEvidence::Read(Data { damage: Some("damaged".to_owned()), ..data(2, 9) })]);
-        let words = plan("main", &all, None).unwrap().words("main", None);
-        assert!(words.contains("Lost      main-0") && words.contains("has lost from its log"), "{words}");
+        let text = plan("main", &all, None).unwrap().message("main", None);
+        assert!(text.contains("Lost      main-0") && text.contains("has lost from its log"), "{text}");
         assert!(plan("main", &members(vec![wiped()]), None).unwrap_err().contains("quorate restore main"));
     }
 
@@ -305,7 +295,10 @@ mod tests {
         for (time, newer) in [("2026-12-24T02:00:00Z", false), ("2026-12-24T04:00:00Z", true)] {
             let made = serde_json::json!({"file": "a.db", "time": time, "revision": 7, "keys": 3, "size": "", "proof": ""});
             let made: BackupMade = serde_json::from_value(made).unwrap();
-            assert_eq!(plan("main", &all, None).unwrap().words("main", Some(&made)).contains("NEWER"), newer);
+            assert_eq!(
+                plan("main", &all, None).unwrap().message("main", Some(&made)).contains("NEWER"),
+                newer
+            );
         }
     }
 }

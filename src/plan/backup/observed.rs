@@ -7,15 +7,15 @@ use quorate_api::EtcdCluster;
 use quorate_api::backup::BackupMade;
 use quorate_api::condition::ALL_MEMBERS_HEALTHY;
 use quorate_api::reason::Reason;
-use quorate_backup::fetched::FetchReport;
-use quorate_backup::manifest::Manifest;
-use quorate_backup::series;
-use quorate_plan::manifests::backup_store::words;
-use quorate_plan::manifests::restore;
-use quorate_plan::observed::member_pod::MemberPod;
+use quorate_report::backup::fetched::FetchReport;
+use quorate_report::backup::manifest::Manifest;
+use quorate_report::backup::name;
 use serde_json::Value;
 
 use super::manifests::{CHANGES, CONTAINER};
+use crate::manifests::backup_store::words;
+use crate::manifests::restore;
+use crate::observed::member_pod::MemberPod;
 
 /// A Pod may wait so long before it is called a failure.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(15);
@@ -39,12 +39,12 @@ pub struct Observed {
     /// Why the changes between them are not kept.
     pub stuck: Option<String>,
     /// The Pod in which a backup is restored as a test.
-    pub drill: Option<DrillPod>,
+    pub drill: Option<RestoreTestPod>,
 }
 
 /// The Pod in which a backup is restored as a test.
 #[derive(Clone, Debug)]
-pub struct DrillPod {
+pub struct RestoreTestPod {
     /// The Pod as Kubernetes has it.
     pub found: Value,
     /// What is known of its containers.
@@ -55,7 +55,7 @@ pub struct DrillPod {
     pub ended: Option<Timestamp>,
 }
 
-impl DrillPod {
+impl RestoreTestPod {
     /// Reads the Pod.
     pub fn of(found: Value, now: Timestamp) -> Option<Self> {
         let pod: Pod = serde_json::from_value(found.clone()).ok()?;
@@ -71,7 +71,7 @@ impl DrillPod {
     }
 
     /// Which backup the Pod has fetched. A Pod of v0.1.0 only logs that.
-    pub(super) fn fetch_report(&self) -> Option<FetchReport> {
+    pub fn fetch_report(&self) -> Option<FetchReport> {
         let containers = self.found.pointer("/status/initContainerStatuses")?.as_array()?;
         let fetch = containers.iter().find(|container| container["name"] == restore::CONTAINER)?;
         serde_json::from_str(fetch.pointer("/state/terminated/message")?.as_str()?).ok()
@@ -79,8 +79,8 @@ impl DrillPod {
 }
 
 /// Whether a backup is of this cluster ID.
-pub(super) fn is_of(backup: &BackupMade, id: Option<&str>) -> bool {
-    let own = series::parse(&backup.file).and_then(|name| Some(name.cluster.rsplit_once('-')?.1));
+pub fn is_of(backup: &BackupMade, id: Option<&str>) -> bool {
+    let own = name::parse(&backup.file).and_then(|name| Some(name.cluster.rsplit_once('-')?.1));
     id.is_some() && own == id
 }
 
@@ -245,7 +245,7 @@ impl Observed {
         self.runs.iter().filter_map(|run| run.end.as_ref()).max_by_key(|end| end.at)
     }
 
-    /// The newest backup that was made and proven.
+    /// The newest backup that was made and verified.
     pub fn last_proven(&self) -> Option<(&End, &Manifest)> {
         let proven = |end: &'_ End| end.result.as_ref().is_ok_and(|made| made.proven);
         let ends = self.runs.iter().filter_map(|run| run.end.as_ref()).filter(|end| proven(end));
@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_without_a_pod_is_told_after_a_minute() {
+    fn a_job_without_a_pod_is_reported_after_a_minute() {
         let at = |second: i64| Timestamp::from_second(1_790_000_000 + second).unwrap();
         let told = |job: Value, second| {
             let observed = Observed { job: Some(job), ..Observed::default() };

@@ -16,13 +16,10 @@ use quorate_api::mirror::{
 use quorate_api::reason::Reason;
 use quorate_api::reference::SecretRef;
 use quorate_etcd::flags::{CLIENT_PORT, url};
-use quorate_mirror::agent::config as agent_config;
-use quorate_mirror::agent::config::{
+use quorate_report::mirror::config as agent_config;
+use quorate_report::mirror::config::{
     AgentConfig, CredentialFiles, Fence, RateLimits, RunState, Site, Verify,
 };
-use quorate_plan::kind::ObjectKind;
-use quorate_plan::manifests::common::{is_as_sealed, judged, name_of};
-use quorate_plan::names;
 use serde_json::Value;
 
 use super::desired::Desired;
@@ -31,6 +28,9 @@ use super::manifests::{CONFIG_FILE, Mount, config_map, deployment, is_of_namesak
 use super::observed::{Cluster, ClusterSeen, Fields, Observed};
 use super::overlap::conflict;
 use super::self_heal::GIT_HAS;
+use crate::kind::ObjectKind;
+use crate::manifests::common::{is_as_sealed, judged, name_of};
+use crate::names;
 
 /// Interval at which the kubelet is notified again while the agent uses an older configuration file.
 const HAND_OVER_AGAIN_SECONDS: i64 = 10;

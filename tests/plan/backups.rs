@@ -3,22 +3,17 @@
 use jiff::Timestamp;
 use quorate_api::backup::BackupStatus;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
+use quorate_plan::backup::observed::{End, Observed, Run};
+use quorate_plan::backup::task::{HasTask as _, Task};
+use quorate_plan::backup::{manifests, restore_test, status};
 use quorate_plan::installation::Installation;
 use serde_json::{Value, json};
 
-use super::observed::{End, Observed, Run};
-use super::task::{Asks as _, Task};
-use super::{drill, manifests, status};
+use crate::object;
 
 /// From a full hour.
 fn at(minute: i64) -> Timestamp {
     Timestamp::from_second(1_789_948_800 + minute * 60).unwrap()
-}
-
-fn object<K: serde::de::DeserializeOwned>(kind: &str, spec: &Value, status: &Value) -> K {
-    let metadata = json!({"name": "main", "namespace": "default", "uid": kind});
-    let object = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec, "status": status});
-    serde_json::from_value(object).unwrap()
 }
 
 fn hourly(mut spec: Value) -> Task {
@@ -34,7 +29,7 @@ fn hourly(mut spec: Value) -> Task {
 fn backed_up(minute: i64, reason: &str) -> Observed {
     let condition = json!({"type": "AllMembersHealthy", "status": "True", "reason": reason, "message": "", "lastTransitionTime": at(0)});
     let cluster = object("EtcdCluster", &json!({}), &json!({"clusterID": "a", "conditions": [condition]}));
-    let made = quorate_backup::manifest::Manifest {
+    let made = quorate_report::backup::manifest::Manifest {
         file: format!("{minute}.db"),
         proven: true,
         ..Default::default()
@@ -94,9 +89,14 @@ fn every_pod_that_touches_a_store_has_its_identity_and_the_members_user() {
     let task =
         hourly(json!({"store": {"url": "gs://backups", "workloadIdentity": true, "podTemplate": template}}));
     let (installation, rhythm) = (Installation::of("quorate:1"), task.rhythm.as_ref().unwrap());
-    let [check, _] =
-        drill::pods(&task, "check", &cluster, &installation, &drill::backup(task.store.clone(), None))
-            .unwrap();
+    let [check, _] = restore_test::pods(
+        &task,
+        "check",
+        &cluster,
+        &installation,
+        &restore_test::backup(task.store.clone(), None),
+    )
+    .unwrap();
     let (job, follower) = (
         manifests::job(&task, &cluster, &installation, "first"),
         manifests::deployment(&task, rhythm, &cluster, &installation),

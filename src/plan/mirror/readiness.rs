@@ -4,12 +4,12 @@ use jiff::SignedDuration;
 use quorate_api::condition::{CERTIFICATES_VALID, SWITCHOVER_READY, Statement};
 use quorate_api::mirror::Revisions;
 use quorate_api::reason::Reason;
-use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
-use quorate_plan::tls::credentials::end_of;
+use quorate_report::mirror::status::{AgentPhase, AgentStatus, ProblemReason};
 
 use super::desired::Desired;
 use super::observed::Observed;
-use super::status::api_reason;
+use super::reason::api_reason;
+use crate::tls::credentials::end_of;
 
 /// A certificate that was copied from another Kubernetes cluster is not renewed with its original.
 const WARNING: SignedDuration = SignedDuration::from_hours(30 * 24);

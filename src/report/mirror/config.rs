@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-pub use crate::config::LeasePolicy;
+pub use super::leases::LeasePolicy;
 
 /// Bytes of a fingerprint, which is written in hex.
 const FINGERPRINT_BYTES: usize = 8;
@@ -46,7 +46,7 @@ pub struct AgentConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_active: Option<ActiveSite>,
     /// The last term in which etcd's records and `active` named the same site, as far as the file's writer knows. Only
-    /// a change of `active` after that term requests a switch: see [`next_action`](super::next_action).
+    /// a change of `active` after that term requests a switch: see `src/mirror/agent/next_action.rs`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agreed_term: Option<u64>,
     /// Prefixes that correspond to each other, by site name. Empty: the whole keyspace.
@@ -317,12 +317,13 @@ impl AgentConfig {
     }
 
     /// Of two things in the order of the sites, that of this site.
-    pub(super) fn of_site<T>(&self, site: &str, [first, second]: [T; 2]) -> T {
+    pub fn of_site<T>(&self, site: &str, [first, second]: [T; 2]) -> T {
         if self.sites[0].name == site { first } else { second }
     }
 
     /// The same configuration with another active site.
-    pub(super) fn with_active(&self, site: &str) -> Self {
+    #[must_use]
+    pub fn with_active(&self, site: &str) -> Self {
         Self { active: site.to_owned(), ..self.clone() }
     }
 
@@ -349,6 +350,19 @@ impl AgentConfig {
     pub fn digest(&self) -> String {
         digest(self)
     }
+}
+
+/// Why a pattern probably does not mean what its author thinks.
+pub fn likely_mistake(pattern: &str) -> Option<String> {
+    if let Some(directory) = pattern.strip_suffix("/*").or_else(|| pattern.strip_suffix("/**")) {
+        return Some(format!(
+            "looks like a glob, but is a regular expression: write {directory}/.* for the keys below it"
+        ));
+    }
+    if pattern.contains("/*") {
+        return Some("looks like a glob, but is a regular expression: write .* for any text".to_owned());
+    }
+    pattern.ends_with('/').then(|| format!("must match a whole key: write {pattern}.* for the keys below it"))
 }
 
 fn digest(config: &AgentConfig) -> String {
@@ -476,5 +490,17 @@ mod tests {
     fn a_misspelt_field_is_refused() {
         let text = serde_json::to_string(&config()).unwrap().replace("\"active\"", "\"activ\"");
         assert!(serde_json::from_str::<AgentConfig>(&text).is_err());
+    }
+
+    #[test]
+    fn globs_and_bare_prefixes_are_named_with_their_correction() {
+        for (pattern, correction) in
+            [("/locks/*", "/locks/.*"), ("/tmp/", "/tmp/.*"), ("/a/*/lock", "write .*")]
+        {
+            assert!(likely_mistake(pattern).unwrap().contains(correction), "{pattern}");
+        }
+        for pattern in ["/locks/.*", "/locks(/.*)?", "/one-key", "/a/[^/]*"] {
+            assert_eq!(likely_mistake(pattern), None, "{pattern}");
+        }
     }
 }

@@ -4,9 +4,10 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube::{Resource, ResourceExt};
 use quorate_api::backup::{BackupStore, EtcdBackupSpec};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdRestore};
-use quorate_plan::manifests::common;
-use quorate_plan::names;
 use serde_json::Value;
+
+use crate::manifests::common;
+use crate::names;
 
 /// The common part of both kinds.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,12 +35,12 @@ pub struct Task {
     /// Whether files are compressed.
     pub compress: bool,
     /// When they are made; `None` for once.
-    pub rhythm: Option<Rhythm>,
+    pub rhythm: Option<Schedule>,
 }
 
 /// Regular backups.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Rhythm {
+pub struct Schedule {
     /// As in a CronJob.
     pub schedule: String,
     /// Name of the time zone.
@@ -57,19 +58,19 @@ pub struct Rhythm {
 }
 
 /// A kind that asks for backups.
-pub trait Asks {
+pub trait HasTask {
     /// What it asks for.
     fn task(&self) -> Task;
 }
 
-impl Asks for EtcdBackup {
+impl HasTask for EtcdBackup {
     fn task(&self) -> Task {
         let EtcdBackupSpec { cluster_ref, store, compress, resources } = &self.spec;
         Task { compress: *compress, ..task(self, names::BACKUP, &cluster_ref.name, (store, resources), None) }
     }
 }
 
-impl Asks for EtcdBackupSchedule {
+impl HasTask for EtcdBackupSchedule {
     fn task(&self) -> Task {
         let spec = &self.spec;
         let keep_also = [
@@ -78,7 +79,7 @@ impl Asks for EtcdBackupSchedule {
             ("weekly", spec.keep_weekly),
             ("monthly", spec.keep_monthly),
         ];
-        let rhythm = Rhythm {
+        let rhythm = Schedule {
             keep_also: keep_also.into_iter().filter_map(|(flag, count)| Some((flag, count?))).collect(),
             schedule: spec.schedule.clone().unwrap_or_else(|| hourly(&self.uid().unwrap_or_default())),
             time_zone: spec.time_zone.clone(),
@@ -95,8 +96,8 @@ impl Asks for EtcdBackupSchedule {
     }
 }
 
-/// Only for the Pod of its drill, which gets the store with the backup.
-impl Asks for EtcdRestore {
+/// Only for the Pod of its restore test, which gets the store with the backup.
+impl HasTask for EtcdRestore {
     fn task(&self) -> Task {
         task(self, names::RESTORE, &self.spec.cluster_ref.name, (&BackupStore::default(), &None), None)
     }
@@ -107,7 +108,7 @@ fn task<K>(
     label: &'static str,
     cluster: &str,
     (store, resources): (&BackupStore, &Option<ResourceRequirements>),
-    rhythm: Option<Rhythm>,
+    rhythm: Option<Schedule>,
 ) -> Task
 where
     K: Resource<DynamicType = ()>,

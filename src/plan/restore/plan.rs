@@ -8,44 +8,46 @@ use quorate_api::condition::{PAUSED, READY, STALLED, is_true};
 use quorate_api::reason::Reason;
 use quorate_api::restore::{CheckedBackup, EtcdRestoreSpec, RestoreFrom, RestorePhase as Phase};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
-use quorate_backup::fetched::{FetchReport, Fetched};
-use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
-use quorate_plan::installation::Installation;
-use quorate_plan::manifests::backup_store::mark;
-use quorate_plan::manifests::common::is_controlled_by;
-use quorate_plan::rules::trial::failure;
+use quorate_report::backup::fetched::{FetchReport, Fetched};
 use serde_json::Value;
 
-use crate::backup::drill;
-use crate::backup::observed::DrillPod;
-use crate::backup::task::{Asks as _, Task};
+use crate::backup::observed::RestoreTestPod;
+use crate::backup::restore_test;
+use crate::backup::task::{HasTask as _, Task};
+use crate::desired::restore_order::{RestoreOrder, RestoreStage};
+use crate::installation::Installation;
+use crate::manifests::backup_store::mark;
+use crate::manifests::common::is_controlled_by;
+use crate::rules::trial::failure;
 
 /// The members may take so long to stop.
 const STOPPING: SignedDuration = SignedDuration::from_mins(10);
 
 /// Everything that a decision depends on.
 #[derive(Debug, Default)]
-pub(super) struct Observed {
-    pub(super) cluster: Option<EtcdCluster>,
+pub struct Observed {
+    pub cluster: Option<EtcdCluster>,
     /// The order on the cluster, if its EtcdRestore runs.
-    pub(super) order: Option<RestoreOrder>,
+    pub order: Option<RestoreOrder>,
     /// The members that have a Pod.
-    pub(super) members: Vec<String>,
+    pub members: Vec<String>,
     /// During the check: the volumes that go as soon as no Pod uses them.
-    pub(super) deleted_volumes: Vec<String>,
+    pub deleted_volumes: Vec<String>,
+    /// During the check: the volumes of this EtcdCluster, by its UID.
+    pub volumes: Vec<String>,
     /// Once the cluster has a new ID: the EtcdMirrors that are known to use it.
-    pub(super) mirrors: String,
-    pub(super) backup: Option<EtcdBackup>,
-    pub(super) schedule: Option<EtcdBackupSchedule>,
+    pub mirrors: String,
+    pub backup: Option<EtcdBackup>,
+    pub schedule: Option<EtcdBackupSchedule>,
     /// The Pod with the name of the one that checks the backup.
-    pub(super) check: Option<DrillPod>,
+    pub check: Option<RestoreTestPod>,
     /// Once etcd serves there, unless the Pod has a report: the log of the container that has fetched the backup, or why it cannot be read.
-    pub(super) log: Option<Result<String, String>>,
+    pub log: Option<Result<String, String>>,
 }
 
-/// The one write of a pass.
+/// The one write of a reconcile.
 #[derive(Debug, PartialEq)]
-pub(super) enum Next {
+pub enum Next {
     /// Creates the Pod that checks the backup, in one of two sizes.
     Check([Value; 2]),
     /// Deletes that Pod, which has this UID.
@@ -54,50 +56,92 @@ pub(super) enum Next {
     Pin(CheckedBackup),
     Order(RestoreOrder),
     Report(Phase, String),
-    /// Tells what a user has to solve; then the restore goes on.
+    /// Reports what a user has to solve; then the restore goes on.
     Stall(Reason, String),
     Rest,
 }
 
 /// Name of the Pod that checks the backup.
-pub(super) fn pod_name(task: &Task) -> String {
+pub fn pod_name(task: &Task) -> String {
     format!("{}-restore", task.name)
 }
 
-pub(super) fn next(
-    restore: &EtcdRestore,
-    observed: &Observed,
-    installation: &Installation,
-    now: Timestamp,
-) -> Next {
+pub fn next(restore: &EtcdRestore, observed: &Observed, installation: &Installation, now: Timestamp) -> Next {
     let (task, status) = (restore.task(), restore.status.clone().unwrap_or_default());
     let is_over = status.phase.is_some_and(Phase::is_over);
     let own = observed.check.as_ref().filter(|check| is_controlled_by(&task.uid, &check.found));
     if let Some(check) = own.filter(|check| !check.pod.deleting && (is_over || status.backup.is_some())) {
         return Next::EndCheck(check.pod.uid.clone());
     }
-    match &status.backup {
-        _ if is_over => Next::Rest,
-        None => check(restore, observed, own, installation, now).unwrap_or_else(|why| {
-            Next::Report(
-                Phase::Rejected,
-                format!("{why}. Nothing was changed. To try again, repeat the command or create the EtcdRestore again."),
-            )
-        }),
-        Some(backup) if restore.spec.gives_up.is_empty() => Next::Report(
+    if is_over {
+        return Next::Rest;
+    }
+    let ends = |phase, why: String| {
+        Next::Report(
+            phase,
+            format!("{why}. To try again, repeat the command or create the EtcdRestore again."),
+        )
+    };
+    match (&status.backup, Source::checked(restore)) {
+        (Some(backup), _) if restore.spec.gives_up.is_empty() => Next::Report(
             Phase::Checked,
             format!(
                 "The backup can be restored. {}. Nothing was changed, because spec.givesUp is not set.",
                 described(backup)
             ),
         ),
-        Some(backup) => carry_out(restore, observed, backup, now).unwrap_or_else(|why| {
-            Next::Report(Phase::Failed, format!("{why}. To try again, repeat the command or create the EtcdRestore again."))
-        }),
+        (_, Some(source)) => {
+            carry_out(restore, observed, &source, now).unwrap_or_else(|why| ends(Phase::Failed, why))
+        }
+        (_, None) => check(restore, observed, own, installation, now)
+            .unwrap_or_else(|why| ends(Phase::Rejected, format!("{why}. Nothing was changed"))),
     }
 }
 
-/// The cluster, if it has the data that are given up and no other restore.
+/// Whether the backup or the survivor has passed the check.
+pub fn is_checked(restore: &EtcdRestore) -> bool {
+    Source::checked(restore).is_some()
+}
+
+/// What has passed the check.
+struct Source {
+    from: StartFrom,
+    /// Its name in messages.
+    name: String,
+    /// What it holds.
+    contents: String,
+    /// From this time on the members have [`STOPPING`].
+    since: Option<Timestamp>,
+}
+
+impl Source {
+    fn checked(restore: &EtcdRestore) -> Option<Self> {
+        let (status, gives_up) = (restore.status.as_ref()?, Some(restore.spec.gives_up.clone()));
+        if let Some(member) = &restore.spec.from.survivor {
+            return status.phase.map(|_| Self {
+                from: StartFrom { survivor: Some(member.clone()), gives_up, ..StartFrom::default() },
+                name: format!("the volume {member}"),
+                contents: format!("It has the data of {member}"),
+                // The user's evidence is from that time.
+                since: restore.creation_timestamp().map(|at| at.0),
+            });
+        }
+        let backup = status.backup.as_ref()?;
+        let (file, revision) = (backup.file.clone(), backup.revision);
+        Some(Self {
+            from: StartFrom { file, revision, gives_up, ..in_store(backup.store.clone(), &restore.spec) },
+            name: "the backup".to_owned(),
+            contents: described(backup),
+            since: backup.checked.parse().ok(),
+        })
+    }
+}
+
+fn is_ready(cluster: &EtcdCluster) -> bool {
+    cluster.status.as_ref().is_some_and(|status| is_true(&status.conditions, READY))
+}
+
+/// The cluster, if it has the data that are discarded and no other restore.
 fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdCluster, String> {
     let (name, given) = (&restore.spec.cluster_ref.name, &restore.spec.gives_up);
     let cluster = observed.cluster.as_ref().filter(|cluster| cluster.metadata.deletion_timestamp.is_none());
@@ -122,7 +166,31 @@ fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdC
             "spec.startFrom of {name} asks for another restore. Finish that one, or remove it"
         ));
     }
+    if restore.spec.from.survivor.is_some() && is_ready(cluster) {
+        return Err(format!("{name} has quorum, so it needs no recovery and keeps its data"));
+    }
     Ok(cluster)
+}
+
+/// The check of a survivor. Whether etcd can serve its data shows only after the members have stopped.
+fn check_survivor(
+    restore: &EtcdRestore,
+    observed: &Observed,
+    cluster: &EtcdCluster,
+    member: &String,
+) -> Result<Next, String> {
+    let name = cluster.name_any();
+    if restore.spec.gives_up.is_empty() {
+        return Err("spec.from.survivor needs spec.givesUp".to_owned());
+    }
+    let mut members = cluster.status.iter().flat_map(|status| &status.members);
+    if !members.any(|one| one.name == *member && !one.joining) {
+        return Err(format!("{member} is not a voter of {name}. Correct spec.from.survivor"));
+    }
+    if !observed.volumes.contains(member) {
+        return Err(format!("{name} has no volume {member}. Choose another survivor, or restore a backup"));
+    }
+    Ok(Next::Report(Phase::Stopping, format!("{name} has no quorum, and restarts from the volume {member}.")))
 }
 
 /// A store, with what the spec says about the data.
@@ -131,7 +199,7 @@ fn in_store(store: BackupStore, spec: &EtcdRestoreSpec) -> StartFrom {
         drop_leases: spec.from.drop_leases,
         member_file: spec.from.member_file,
         raise_revision_to: spec.raise_revision_to,
-        ..drill::backup(store, None)
+        ..restore_test::backup(store, None)
     }
 }
 
@@ -147,7 +215,7 @@ fn source(spec: &EtcdRestoreSpec, observed: &Observed) -> Result<StartFrom, Stri
         (&schedule.spec.store, Some(&schedule.spec.cluster_ref.name))
     } else if let Some(named) = &from.backup_ref {
         let backup = observed.backup.as_ref().ok_or_else(|| missing("EtcdBackup", &named.name))?;
-        if file.is_none() && !is_moment(from) {
+        if file.is_none() && !is_point_in_time(from) {
             let made = backup.status.as_ref().and_then(|status| status.last.as_ref()).ok_or_else(|| {
                 format!("The EtcdBackup {} has no verified backup. Wait for it, or name its unverified one in spec.from.file", named.name)
             })?;
@@ -167,7 +235,7 @@ fn source(spec: &EtcdRestoreSpec, observed: &Observed) -> Result<StartFrom, Stri
     })
 }
 
-fn is_moment(from: &RestoreFrom) -> bool {
+fn is_point_in_time(from: &RestoreFrom) -> bool {
     from.revision.is_some() || from.time.is_some()
 }
 
@@ -175,7 +243,7 @@ fn is_moment(from: &RestoreFrom) -> bool {
 fn check(
     restore: &EtcdRestore,
     observed: &Observed,
-    own: Option<&DrillPod>,
+    own: Option<&RestoreTestPod>,
     installation: &Installation,
     now: Timestamp,
 ) -> Result<Next, String> {
@@ -193,10 +261,13 @@ fn check(
             "The volume {member} is being deleted and would go when the members stop, so {name} could not wake as it was. Wait until that member is replaced, or delete its Pod"
         ));
     }
+    if let Some(member) = &asked.survivor {
+        return check_survivor(restore, observed, cluster, member);
+    }
     let from = source(&restore.spec, observed)?;
     let store = from.store.clone().unwrap_or_default();
     let Some(own) = own else {
-        let pods = drill::pods(&task, &pod, cluster, installation, &from);
+        let pods = restore_test::pods(&task, &pod, cluster, installation, &from);
         return pods
             .map(Next::Check)
             .ok_or_else(|| format!("The spec of {name} is invalid. Correct it as its status says"));
@@ -214,9 +285,9 @@ fn check(
     if own.pod.starts_from != Some(mark(&from)) {
         return Ok(Next::EndCheck(own.pod.uid.clone()));
     }
-    let Some(shown) = drill::shown(own, now) else { return Ok(tries) };
+    let Some(shown) = restore_test::shown(own, now) else { return Ok(tries) };
     if let Some(why) = shown.problem {
-        return Err(unusable(&why));
+        return Err(unusable(&from, &why));
     }
     if let Some(report) = own.fetch_report() {
         return Ok(Next::Pin(checked(report, store, now)));
@@ -228,7 +299,7 @@ fn check(
             Ok(Next::Stall(Reason::ReconcileError, format!("{unknown}: {why}. It is read again.")))
         }
         Some(Ok(log)) => {
-            let fetched = Fetched::read(log, is_moment(asked)).ok_or(unknown)?;
+            let fetched = Fetched::read(log, is_point_in_time(asked)).ok_or(unknown)?;
             Ok(Next::Pin(checked(fetched.into(), store, now)))
         }
     }
@@ -240,8 +311,10 @@ fn described(backup: &CheckedBackup) -> String {
     sentences.map(|sentence| sentence.trim_end_matches('.')).collect::<Vec<_>>().join(". ")
 }
 
-fn unusable(why: &str) -> String {
-    format!("The backup cannot be restored: {}", why.trim_end_matches('.'))
+fn unusable(from: &StartFrom, why: &str) -> String {
+    let what =
+        from.survivor.as_ref().map_or_else(|| "backup".to_owned(), |member| format!("volume {member}"));
+    format!("The {what} cannot be restored: {}", why.trim_end_matches('.'))
 }
 
 fn checked(report: FetchReport, store: BackupStore, now: Timestamp) -> CheckedBackup {
@@ -250,54 +323,56 @@ fn checked(report: FetchReport, store: BackupStore, now: Timestamp) -> CheckedBa
     CheckedBackup { store, file, revision, contents, notes, checked: now.to_string() }
 }
 
-/// After the backup has passed the check.
+/// After the check.
 fn carry_out(
     restore: &EtcdRestore,
     observed: &Observed,
-    backup: &CheckedBackup,
+    source: &Source,
     now: Timestamp,
 ) -> Result<Next, String> {
     let (name, given, uid) =
         (&restore.spec.cluster_ref.name, &restore.spec.gives_up, restore.uid().unwrap_or_default());
     let stage = observed.order.as_ref().filter(|order| order.uid == uid).map(|order| &order.stage);
     let order = |stage| {
-        let (file, revision, gives_up) = (backup.file.clone(), backup.revision, Some(given.clone()));
-        let from = StartFrom { file, revision, gives_up, ..in_store(backup.store.clone(), &restore.spec) };
-        Next::Order(RestoreOrder { name: restore.name_any(), uid: uid.clone(), stage, from })
+        Next::Order(RestoreOrder {
+            name: restore.name_any(),
+            uid: uid.clone(),
+            stage,
+            from: source.from.clone(),
+        })
     };
     let restoring =
-        |cluster| progress(cluster, Phase::Restoring, format!("{name} restarts from the backup."));
+        |cluster| progress(cluster, Phase::Restoring, format!("{name} restarts from {}.", source.name));
     let has_begun = |cluster: &&EtcdCluster| {
         let record = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
         cluster.cluster_id() != Some(given.as_str()) && record.is_some_and(|record| record.uid == uid)
     };
     if let Some(cluster) = observed.cluster.as_ref().filter(has_begun) {
-        let serves = cluster.status.as_ref().is_some_and(|status| is_true(&status.conditions, READY));
         let mirrors = match observed.mirrors.as_str() {
             "" => "If mirrors use it, check their status.".to_owned(),
             known => format!("Check the status of the EtcdMirrors that use it: {known}."),
         };
         return Ok(match cluster.cluster_id() {
-            Some(new) if serves || cluster.spec.state == ClusterState::Hibernated => Next::Report(
+            Some(new) if is_ready(cluster) || cluster.spec.state == ClusterState::Hibernated => Next::Report(
                 Phase::Complete,
-                format!("{name} is restored, and has the cluster ID {new}. {}. {mirrors}", described(backup)),
+                format!("{name} is restored, and has the cluster ID {new}. {}. {mirrors}", source.contents),
             ),
             None if observed.order.is_none() => order(RestoreStage::Start),
             // Also if the order has failed: only the next ID shows which data the cluster has.
-            Some(_) | None => stall(cluster).unwrap_or_else(|| restoring(cluster)),
+            Some(_) | None => stall(cluster, source).unwrap_or_else(|| restoring(cluster)),
         });
     }
     let cluster = target(restore, observed)?;
     let (runs, members) = (!observed.members.is_empty(), observed.members.join(", "));
-    let is_late = backup.checked.parse::<Timestamp>().is_ok_and(|at| now.duration_since(at) > STOPPING);
+    let is_late = source.since.is_some_and(|at| now.duration_since(at) > STOPPING);
     match (stage, runs) {
         (Some(RestoreStage::Failed(why)), _) => {
-            Err(format!("{}. {name} continues with its former data", unusable(why)))
+            Err(format!("{}. {name} continues with its former data", unusable(&source.from, why)))
         }
         (_, true) if is_late => Err(format!(
             "The Pods {members} are still there ten minutes after the check. {name} continues with its former data. Check these Pods and their nodes"
         )),
-        // A delayed pass may have started a member again.
+        // A delayed reconcile may have started a member again.
         (None, _) | (Some(RestoreStage::Start), true) => Ok(order(RestoreStage::Stop)),
         (Some(RestoreStage::Stop), true) => {
             Ok(progress(cluster, Phase::Stopping, format!("The members of {name} stop: {members}.")))
@@ -308,13 +383,13 @@ fn carry_out(
 }
 
 /// What a user has to solve in a cluster that has begun anew.
-fn stall(cluster: &EtcdCluster) -> Option<Next> {
+fn stall(cluster: &EtcdCluster, source: &Source) -> Option<Next> {
     let stalled = cluster.status.as_ref()?.conditions.iter().find(|one| one.type_ == STALLED)?;
-    let message = format!("{} does not start from the backup. {}", cluster.name_any(), stalled.message);
+    let message = format!("{} does not start from {}. {}", cluster.name_any(), source.name, stalled.message);
     Some(Next::Stall(Reason::parse(&stalled.reason)?, message))
 }
 
-/// Tells the phase, and what holds the cluster up. That is not `Stalled`, since it may be the very trouble that the restore ends.
+/// Reports the phase, and what holds the cluster up. That is not `Stalled`, since it may be the very trouble that the restore ends.
 fn progress(cluster: &EtcdCluster, phase: Phase, mut message: String) -> Next {
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     let refused = Reason::ReconcileError.to_string();

@@ -11,8 +11,9 @@ use quorate_api::mirror::{
     ResyncStatus, SiteStatus, SwitchStatus, SwitchStepStatus, VerificationStatus,
 };
 use quorate_api::reason::Reason;
-use quorate_mirror::agent::ignored::likely_mistake;
-use quorate_mirror::agent::status::{
+use quorate_report::grouped;
+use quorate_report::mirror::config::likely_mistake;
+use quorate_report::mirror::status::{
     AgentPhase, AgentStatus, ProblemReason, Switch, SwitchResult, Verification,
 };
 
@@ -20,6 +21,7 @@ use super::desired::Desired;
 use super::observed::Observed;
 use super::plan::{MirrorFinding, Plan, active};
 use super::readiness;
+use super::reason::api_reason;
 
 /// Minimum interval between writes that only update numbers.
 const NUMBERS_PAUSE: SignedDuration = SignedDuration::from_secs(10);
@@ -181,7 +183,7 @@ fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
         switch.step == DONE && agent.active.as_ref().is_some_and(|active| *active != switch.to)
     });
     if !agent.sites.is_empty() {
-        let site = |seen: &quorate_mirror::agent::status::SiteSeen| SiteStatus {
+        let site = |seen: &quorate_report::mirror::status::SiteSeen| SiteStatus {
             name: seen.name.clone(),
             cluster_id: seen.cluster_id.clone(),
             reachable: seen.reachable,
@@ -192,7 +194,7 @@ fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
     status.measured_at = Some(now.to_string());
 }
 
-fn gives_up(failover: &quorate_mirror::agent::config::GivesUp) -> GivesUp {
+fn gives_up(failover: &quorate_report::mirror::config::GivesUp) -> GivesUp {
     GivesUp {
         site: failover.site.clone(),
         term: count(failover.term),
@@ -228,16 +230,7 @@ fn synced(agent: &AgentStatus) -> Option<String> {
         let done = scan.done.min(scan.total).saturating_mul(100).checked_div(scan.total).unwrap_or(0);
         return Some(format!("{done} %"));
     }
-    agent.keys.map(|keys| format!("{} keys", thousands(keys)))
-}
-
-/// Formats 1204331 as 1,204,331.
-pub fn thousands(number: u64) -> String {
-    let digits = number.to_string();
-    let comma = |index: usize| index > 0 && (digits.len() - index).is_multiple_of(3);
-    digits.char_indices().fold(String::new(), |text, (index, digit)| {
-        if comma(index) { format!("{text},{digit}") } else { format!("{text}{digit}") }
-    })
+    agent.keys.map(|keys| format!("{} keys", grouped(count(keys))))
 }
 
 fn verified(verification: &Verification) -> VerificationStatus {
@@ -400,46 +393,6 @@ fn reason_and_message(finding: &MirrorFinding) -> (Reason, String) {
     (finding.reason, finding.message.clone())
 }
 
-/// The reason in the API for a problem of the agent.
-pub(super) fn api_reason(reason: ProblemReason) -> Reason {
-    match reason {
-        ProblemReason::SameCluster => Reason::SameCluster,
-        ProblemReason::MappingInvalid => Reason::MappingInvalid,
-        ProblemReason::PatternInvalid => Reason::PatternInvalid,
-        ProblemReason::UnknownSite => Reason::UnknownSite,
-        ProblemReason::SourceUnreachable => Reason::SourceUnreachable,
-        ProblemReason::TargetUnreachable => Reason::TargetUnreachable,
-        ProblemReason::CertificateRefused => Reason::CertificateRefused,
-        ProblemReason::CredentialsRefused => Reason::CredentialsRefused,
-        ProblemReason::PermissionDenied => Reason::PermissionDenied,
-        ProblemReason::TargetDiffers => Reason::TargetDiffers,
-        ProblemReason::SourceEmpty => Reason::SourceEmpty,
-        ProblemReason::SourceChanged => Reason::SourceChanged,
-        ProblemReason::SourceRewound => Reason::SourceRewound,
-        ProblemReason::ClaimOverlaps => Reason::ClaimOverlaps,
-        ProblemReason::MirrorLoop => Reason::MirrorLoop,
-        ProblemReason::ActiveMismatch => Reason::ActiveMismatch,
-        ProblemReason::ValueTooLarge => Reason::ValueTooLarge,
-        ProblemReason::TargetNoSpace => Reason::TargetNoSpace,
-        ProblemReason::TooFewOperations => Reason::TooFewOperations,
-        ProblemReason::TooManyLeases => Reason::TooManyLeases,
-        ProblemReason::CheckpointDamaged => Reason::CheckpointDamaged,
-        ProblemReason::PruneRefused => Reason::PruneRefused,
-        ProblemReason::FenceMissing => Reason::FenceMissing,
-        ProblemReason::FenceRefused => Reason::FenceRefused,
-        ProblemReason::SwitchRefused => Reason::SwitchRefused,
-        ProblemReason::SwitchUnfinished => Reason::SwitchUnfinished,
-        ProblemReason::WritersKeptOut => Reason::WritersKeptOut,
-        ProblemReason::SiteReturned => Reason::SiteReturned,
-        ProblemReason::AnotherAgent => Reason::AnotherAgent,
-        ProblemReason::ForeignWrites => Reason::ForeignWrites,
-        ProblemReason::FailoverRefused => Reason::FailoverRefused,
-        ProblemReason::SiteGivenUp => Reason::SiteGivenUp,
-        ProblemReason::PairIncomplete => Reason::PairIncomplete,
-        ProblemReason::EndpointsDisagree => Reason::EndpointsDisagree,
-    }
-}
-
 fn new_statement(type_: &'static str, status: bool, reason: Reason, message: String) -> Statement {
     Statement { type_, status, reason, message }
 }
@@ -541,7 +494,7 @@ fn reachable(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement>
             .collect();
     };
     let source = agent.active.as_ref().unwrap_or(&inputs.desired.spec.active);
-    let side = |seen: &quorate_mirror::agent::status::SiteSeen| {
+    let side = |seen: &quorate_report::mirror::status::SiteSeen| {
         let (type_, bad) = if seen.name == *source {
             (SOURCE_REACHABLE, Reason::SourceUnreachable)
         } else {
@@ -657,16 +610,4 @@ fn worst(statements: &[Statement]) -> Option<&Statement> {
             of(SWITCHOVER_READY)
                 .filter(|ready| [Reason::FenceRefused, Reason::SwitchRefused].contains(&ready.reason))
         })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_problem_has_the_same_name_in_the_agent_and_in_the_api() {
-        for reason in ProblemReason::ALL {
-            assert_eq!(api_reason(*reason).to_string(), reason.to_string());
-        }
-    }
 }

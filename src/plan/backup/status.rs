@@ -8,13 +8,13 @@ use quorate_api::condition::{
 };
 use quorate_api::quantity::format_bytes;
 use quorate_api::reason::Reason;
-use quorate_backup::recovery_chain::Window;
+use quorate_report::backup::manifest::Window;
 
 use super::cron::{NextRun, next_run};
-use super::drill;
 use super::manifests::changes;
 use super::observed::{End, Observed};
-use super::task::{Rhythm, Task};
+use super::restore_test;
+use super::task::{Schedule, Task};
 
 /// A backup may end so long after it was due.
 const LATEST: SignedDuration = SignedDuration::from_hours(1);
@@ -48,7 +48,7 @@ pub fn status(
         });
         after.windows = made.windows.iter().map(window).collect();
     }
-    after.drill = drill::result(task, observed, now)
+    after.drill = restore_test::result(task, observed, now)
         .or(after.drill)
         .filter(|_| task.rhythm.as_ref().is_some_and(|rhythm| rhythm.drill_every_days.is_some()));
     let running = task.rhythm.as_ref().filter(|rhythm| !rhythm.paused && !observed.is_stopped());
@@ -68,7 +68,7 @@ fn due(
     before: &BackupStatus,
     after: &BackupStatus,
     task: &Task,
-    rhythm: &Rhythm,
+    rhythm: &Schedule,
     now: Timestamp,
 ) -> Option<Timestamp> {
     let is_edited = before.observed_generation != Some(task.generation);
@@ -228,7 +228,7 @@ fn not_restored(why: &str) -> BackupFinding {
     )
 }
 
-/// What the last drill has shown.
+/// What the last restore test has shown.
 fn proven(drill: &Drill) -> Statement {
     let restored = || {
         let seconds = drill.seconds.unwrap_or_default();

@@ -8,22 +8,24 @@
 //! | the same | says so | it is deleted |
 
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use quorate_api::EtcdCluster;
 use quorate_api::backup::{BackupStatus, BackupStore, Drill, StartFrom};
-use quorate_plan::desired::Desired;
-use quorate_plan::installation::Installation;
-use quorate_plan::manifests::backup_store::{gather, identify, mark};
-use quorate_plan::manifests::common::is_controlled_by;
-use quorate_plan::manifests::restore;
-use quorate_plan::manifests::trial::{trial, with_resources_of_member};
-use quorate_plan::names;
-use quorate_plan::observed::member_pod::STARTING;
-use quorate_plan::rules::trial::failure;
 use serde_json::Value;
 
-use super::manifests::{marks, metadata};
-use super::observed::{DrillPod, Observed};
+use super::manifests::pod_metadata;
+use super::observed::{Observed, RestoreTestPod};
 use super::task::Task;
+use crate::desired::Desired;
+use crate::installation::Installation;
+use crate::manifests::backup_store::{gather, identify, mark};
+use crate::manifests::base::owners;
+use crate::manifests::common::{is_controlled_by, strings};
+use crate::manifests::restore;
+use crate::manifests::trial::{canary, with_resources_of_member};
+use crate::names;
+use crate::observed::member_pod::STARTING;
+use crate::rules::trial::failure;
 
 /// A test that has failed is repeated after this time, since there may be a newer backup.
 const AGAIN: SignedDuration = SignedDuration::from_hours(1);
@@ -32,7 +34,7 @@ const KEPT: SignedDuration = SignedDuration::from_secs(10);
 
 /// What to do next.
 #[derive(Debug, PartialEq)]
-pub enum DrillStep {
+pub enum RestoreTestStep {
     /// The Pod is created: with few requests, or with a member's where Kubernetes refuses less.
     Begin([Value; 2]),
     /// The Pod is deleted.
@@ -48,7 +50,7 @@ pub fn name(task: &Task) -> String {
 }
 
 /// The schedule's own Pod.
-fn own<'a>(task: &Task, observed: &'a Observed) -> Option<&'a DrillPod> {
+fn own<'a>(task: &Task, observed: &'a Observed) -> Option<&'a RestoreTestPod> {
     observed.drill.as_ref().filter(|drill| is_controlled_by(&task.uid, &drill.found))
 }
 
@@ -58,8 +60,8 @@ pub fn result(task: &Task, observed: &Observed, now: Timestamp) -> Option<Drill>
 }
 
 /// What the Pod of a test has shown.
-pub(super) fn shown(drill: &DrillPod, now: Timestamp) -> Option<Drill> {
-    let DrillPod { pod, serves_since, ended, .. } = drill;
+pub(crate) fn shown(drill: &RestoreTestPod, now: Timestamp) -> Option<Drill> {
+    let RestoreTestPod { pod, serves_since, ended, .. } = drill;
     let created = pod.created?;
     if let Some(at) = serves_since {
         let seconds = Some(at.duration_since(created).as_secs());
@@ -80,13 +82,13 @@ pub fn next(
     before: &BackupStatus,
     installation: &Installation,
     now: Timestamp,
-) -> Option<DrillStep> {
+) -> Option<RestoreTestStep> {
     let rhythm = task.rhythm.as_ref()?;
     let days = rhythm.drill_every_days.filter(|_| !rhythm.paused);
-    if let Some(DrillPod { pod, .. }) = own(task, observed) {
+    if let Some(RestoreTestPod { pod, .. }) = own(task, observed) {
         let is_reported = before.drill.is_some() && before.drill == result(task, observed, now);
         let is_over = is_reported || days.is_none() || observed.cluster.is_none();
-        return (!pod.deleting && is_over).then(|| DrillStep::End { uid: pod.uid.clone() });
+        return (!pod.deleting && is_over).then(|| RestoreTestStep::End { uid: pod.uid.clone() });
     }
     let (days, last) = (days?, before.last.as_ref()?);
     let pause = |drill: &Drill| match drill.problem {
@@ -108,22 +110,16 @@ pub fn next(
         time: rhythm.continuous.then(|| "latest".to_owned()),
         ..backup(task.store.clone(), None)
     };
-    let mut pods = pods(task, &name(task), cluster, installation, &from)?;
-    for pod in &mut pods {
-        let containers = pod.pointer_mut("/spec/initContainers")?.as_array_mut()?;
-        let fetch = containers.iter_mut().find(|container| container["name"] == restore::CONTAINER)?;
-        fetch.get_mut("args")?.as_array_mut()?.push("--from-changes".into());
-    }
-    Some(DrillStep::Begin(pods))
+    pods(task, &name(task), cluster, installation, &from).map(RestoreTestStep::Begin)
 }
 
 /// A file in a store, or the newest one.
-pub(super) fn backup(store: BackupStore, file: Option<String>) -> StartFrom {
+pub fn backup(store: BackupStore, file: Option<String>) -> StartFrom {
     StartFrom { store: Some(store), file, ..StartFrom::default() }
 }
 
-/// The Pod in which etcd serves a backup, in the sizes of [`DrillStep::Begin`]. `None` if the cluster has no member or no valid spec.
-pub(super) fn pods(
+/// The Pod in which etcd serves a backup, in the sizes of [`RestoreTestStep::Begin`]. `None` if the cluster has no member or no valid spec.
+pub fn pods(
     task: &Task,
     name: &str,
     cluster: &EtcdCluster,
@@ -134,25 +130,27 @@ pub(super) fn pods(
     let desired = Desired::of(cluster, installation).ok()?;
     // The present cluster ID decides among timelines, as in the restore itself.
     let in_place = StartFrom { gives_up: cluster.cluster_id().map(str::to_owned), ..from.clone() };
-    let mut pod = trial(&desired, member, Some(&in_place));
-    let mut own = metadata(task, name);
-    if let (Some(own), Value::Object(marks)) = (own.as_object_mut(), marks(task, "drill")) {
-        own.extend(marks);
-    }
+    let mut pod = canary(&desired, member, Some(&in_place));
+    pod.metadata = ObjectMeta {
+        name: Some(name.to_owned()),
+        namespace: Some(task.namespace.clone()),
+        owner_references: owners(task.owner.clone()),
+        ..pod_metadata(task, "drill")
+    };
     // Policies that select members by the user's labels must hold for this Pod, too.
     let members =
         desired.spec.pod_template.as_ref().and_then(|template| template.metadata.clone()).unwrap_or_default();
-    for (field, values) in [("labels", members.labels), ("annotations", members.annotations)] {
-        own.get_mut(field)?
-            .as_object_mut()?
-            .extend(values.into_iter().map(|(name, value)| (name, value.into())));
-    }
-    own.get_mut("annotations")?.as_object_mut()?.insert(names::START_FROM.to_owned(), mark(from).into());
-    if let Some(pod) = pod.as_object_mut() {
-        pod.insert("metadata".to_owned(), own);
-    }
+    pod.label(members.labels);
+    pod.annotate(members.annotations);
+    pod.annotate(strings([(names::START_FROM, mark(from).as_str())]));
     gather(&mut pod, from.store.as_ref()?);
     identify(&mut pod, from.store.as_ref()?);
+    if task.rhythm.is_some() {
+        let fetch =
+            pod.spec.init_containers.as_mut()?.iter_mut().find(|one| one.name == restore::CONTAINER)?;
+        fetch.args.as_mut()?.push("--from-changes".to_owned());
+    }
+    let pod = pod.into_json();
     let larger = with_resources_of_member(&desired, &pod);
     Some([pod, larger])
 }
@@ -160,18 +158,19 @@ pub(super) fn pods(
 #[cfg(test)]
 mod tests {
     use quorate_api::EtcdBackupSchedule;
-    use quorate_plan::manifests::pod as member;
     use serde_json::json;
 
     use super::*;
-    use crate::backup::task::Asks as _;
+    use crate::backup::task::HasTask as _;
+    use crate::manifests::pod as member;
+    use crate::manifests::trial::trial;
 
     fn at(minute: i64) -> Timestamp {
         Timestamp::from_second(1_790_000_000 + minute * 60).unwrap()
     }
 
     /// The Pod of the test, created in minute 0, with this status.
-    fn drilled(status: &Value, minute: i64) -> Observed {
+    fn restore_test_pod(status: &Value, minute: i64) -> Observed {
         let cluster: EtcdCluster = serde_json::from_value(json!({
             "apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster",
             "metadata": {"name": "main", "namespace": "default", "uid": "c"}, "spec": {},
@@ -184,7 +183,7 @@ mod tests {
             "metadata": {"name": "main-drill", "uid": "p", "creationTimestamp": at(0), "ownerReferences": owner},
             "status": status,
         });
-        let drill = (!status.is_null()).then(|| DrillPod::of(pod, at(minute)).unwrap());
+        let drill = (!status.is_null()).then(|| RestoreTestPod::of(pod, at(minute)).unwrap());
         Observed { cluster: Some(cluster), drill, ..Observed::default() }
     }
 
@@ -206,21 +205,23 @@ mod tests {
         };
         let last =
             Some(quorate_api::backup::BackupMade { file: "main-7.db".to_owned(), ..Default::default() });
-        let (nothing, none) = (drilled(&Value::Null, 0), BackupStatus::default());
+        let (nothing, none) = (restore_test_pod(&Value::Null, 0), BackupStatus::default());
         assert_eq!(step(Some(7), &nothing, &none, 0), None, "there is no backup yet");
         let before = BackupStatus { last, ..none };
         assert_eq!(step(None, &nothing, &before, 0), None);
-        let Some(DrillStep::Begin([pod, _])) = step(Some(7), &nothing, &before, 0) else { panic!("no Pod") };
+        let Some(RestoreTestStep::Begin([pod, _])) = step(Some(7), &nothing, &before, 0) else {
+            panic!("no Pod")
+        };
         assert!(pod.to_string().contains("--cluster=main") && pod["metadata"]["name"] == "main-drill");
         assert!(pod.to_string().contains("--from-changes"));
 
         let ready = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": at(1)}]});
-        let seen = drilled(&ready, 2);
+        let seen = restore_test_pod(&ready, 2);
         let shown = result(&task(Some(7)), &seen, at(2)).unwrap();
         assert_eq!((shown.seconds, &shown.problem), (Some(60), &None));
         assert_eq!(step(Some(7), &seen, &before, 2), None, "the status does not say so yet");
         let after = BackupStatus { drill: Some(shown), ..before };
-        assert_eq!(step(Some(7), &seen, &after, 2), Some(DrillStep::End { uid: "p".to_owned() }));
+        assert_eq!(step(Some(7), &seen, &after, 2), Some(RestoreTestStep::End { uid: "p".to_owned() }));
         assert_eq!(step(Some(7), &nothing, &after, 7 * 24 * 60), None);
         assert!(step(Some(7), &nothing, &after, 7 * 24 * 60 + 1).is_some());
     }
@@ -228,7 +229,7 @@ mod tests {
     #[test]
     fn all_pods_with_the_volume_of_a_store_prefer_each_others_node() {
         let (task, installation) = (task(None), Installation::of("quorate:1"));
-        let cluster = drilled(&Value::Null, 0).cluster.unwrap();
+        let cluster = restore_test_pod(&Value::Null, 0).cluster.unwrap();
         let (desired, from) =
             (Desired::of(&cluster, &installation).unwrap(), backup(task.store.clone(), None));
         let job = crate::backup::manifests::job(&task, &cluster, &installation, "first");
@@ -250,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_drill_says_whether_a_backup_is_proven() {
+    fn only_a_restore_test_reports_whether_a_backup_is_verified() {
         let proven = |days, seconds, problem: Option<&str>| {
             let drill = Drill { time: at(0).to_string(), seconds, problem: problem.map(str::to_owned) };
             let before = BackupStatus { drill: Some(drill), ..BackupStatus::default() };
@@ -266,19 +267,19 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_that_cannot_be_restored_is_told_and_tried_again_after_an_hour() {
+    fn a_backup_that_cannot_be_restored_is_reported_and_tried_again_after_an_hour() {
         let ended = json!({"phase": "Failed", "initContainerStatuses": [{
             "name": "restore", "ready": false, "restartCount": 0, "image": "", "imageID": "",
             "state": {"terminated": {"exitCode": 2, "message": "Error: its checksum is wrong.", "finishedAt": at(90)}},
         }]});
-        let shown = result(&task(Some(7)), &drilled(&ended, 91), at(91)).unwrap();
+        let shown = result(&task(Some(7)), &restore_test_pod(&ended, 91), at(91)).unwrap();
         assert_eq!(shown.problem.as_deref(), Some("its checksum is wrong"));
         let last = Some(quorate_api::backup::BackupMade::default());
         let after = BackupStatus { drill: Some(shown), last, ..BackupStatus::default() };
         let step = |minute| {
             next(
                 &task(Some(7)),
-                &drilled(&Value::Null, 0),
+                &restore_test_pod(&Value::Null, 0),
                 &after,
                 &Installation::of("quorate:1"),
                 at(minute),

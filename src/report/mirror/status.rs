@@ -154,9 +154,23 @@ pub struct Problem {
     pub message: String,
 }
 
-/// Reasons of problems.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ProblemReason {
+/// Declares the reasons, and the list of all of them.
+macro_rules! reasons {
+    ($($(#[$text:meta])* $reason:ident,)*) => {
+        /// Reasons of problems.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum ProblemReason {
+            $($(#[$text])* $reason,)*
+        }
+
+        impl ProblemReason {
+            /// All reasons, for tests and documentation.
+            pub const ALL: &[Self] = &[$(Self::$reason,)*];
+        }
+    };
+}
+
+reasons! {
     /// Source and target are the same cluster.
     SameCluster,
     /// Mappings overlap.
@@ -228,51 +242,13 @@ pub enum ProblemReason {
 }
 
 impl ProblemReason {
-    /// All reasons, for tests and documentation.
-    pub const ALL: &[Self] = &[
-        Self::SameCluster,
-        Self::MappingInvalid,
-        Self::PatternInvalid,
-        Self::UnknownSite,
-        Self::SourceUnreachable,
-        Self::TargetUnreachable,
-        Self::CertificateRefused,
-        Self::CredentialsRefused,
-        Self::PermissionDenied,
-        Self::TargetDiffers,
-        Self::SourceEmpty,
-        Self::SourceChanged,
-        Self::SourceRewound,
-        Self::ClaimOverlaps,
-        Self::MirrorLoop,
-        Self::ActiveMismatch,
-        Self::ValueTooLarge,
-        Self::TargetNoSpace,
-        Self::TooFewOperations,
-        Self::TooManyLeases,
-        Self::CheckpointDamaged,
-        Self::PruneRefused,
-        Self::FenceMissing,
-        Self::FenceRefused,
-        Self::SwitchRefused,
-        Self::SwitchUnfinished,
-        Self::WritersKeptOut,
-        Self::SiteReturned,
-        Self::AnotherAgent,
-        Self::ForeignWrites,
-        Self::FailoverRefused,
-        Self::SiteGivenUp,
-        Self::PairIncomplete,
-        Self::EndpointsDisagree,
-    ];
-
     /// Whether the problem ends by itself once the network or the other side has recovered.
     pub fn may_pass(self) -> bool {
         matches!(self, Self::SourceUnreachable | Self::TargetUnreachable | Self::AnotherAgent)
     }
 
     /// Whether the writers of a site cannot or must not write because of it.
-    pub(super) fn keeps_writers_out(self) -> bool {
+    pub fn keeps_writers_out(self) -> bool {
         matches!(self, Self::WritersKeptOut | Self::SiteGivenUp | Self::SiteReturned)
     }
 

@@ -2,11 +2,11 @@
 
 use etcd_client::{Compare, CompareOp, Error, Txn, TxnOp};
 
-use super::checkpoint::{Claim, Owner, Role, claims_text, parse_claims};
 use crate::client::connect::{Access, describe_error, reach};
 use crate::client::target::{read_own, within};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::transaction::OwnKey;
+use crate::store::checkpoint::{Claim, Owner, Role, claims_text, parse_claims};
 
 /// Attempts, since other mirrors write the same key when they start.
 const TRIES: u32 = 10;

@@ -1,0 +1,103 @@
+//! Runs a Pod for a command: creates it, waits for it, and deletes it in any case.
+
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
+use kube::ResourceExt as _;
+use kube::api::{Api, DeleteParams, ListParams};
+use quorate_api::EtcdCluster;
+use quorate_plan::backup::observed::stuck;
+use quorate_plan::names;
+use tokio::time::{Instant, sleep};
+
+use crate::connect::Host;
+use crate::problem::{Problem, Request, sentences};
+use crate::terminal;
+
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// A Pod that was created.
+pub(crate) struct CommandPod<'a> {
+    host: &'a Host,
+    pub(crate) name: String,
+}
+
+impl<'a> CommandPod<'a> {
+    pub(crate) async fn create(host: &'a Host, pod: &Pod) -> Result<Self, Problem> {
+        Ok(Self { host, name: host.create_pod(pod).await? })
+    }
+
+    /// Does the `work`, unless the user interrupts it. Then the Pod is deleted, with `grace` seconds to end.
+    pub(crate) async fn run<T>(
+        &self,
+        grace: u32,
+        work: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
+        let done = interruptible(work).await;
+        let parameters = DeleteParams::default().grace_period(grace);
+        let deleted =
+            self.host.call(self.request("delete", "pods"), self.api().delete(&self.name, &parameters)).await;
+        if let Err(problem) = deleted {
+            terminal::print_error(&sentences(&problem.into()));
+        }
+        done
+    }
+
+    /// Waits until the Pod shows something, and prints what holds it up. After `patience` the inner error has that, if it is known.
+    pub(crate) async fn wait<T>(
+        &self,
+        patience: Duration,
+        shown: impl Fn(&Pod) -> Option<T>,
+    ) -> Result<Result<T, Option<String>>, Problem> {
+        let (begun, mut obstacle) = (Instant::now(), None);
+        while begun.elapsed() < patience {
+            let pod = self.host.call(self.request("get", "pods"), self.api().get(&self.name)).await?;
+            if let Some(shown) = shown(&pod) {
+                return Ok(Ok(shown));
+            }
+            let before = std::mem::replace(&mut obstacle, stuck(&pod));
+            if let Some(why) = obstacle.as_ref().filter(|_| obstacle != before) {
+                terminal::print_error(&format!("The Pod {} waits: {why}", self.name));
+            }
+            sleep(PAUSE).await;
+        }
+        Ok(Err(obstacle))
+    }
+
+    pub(crate) fn api(&self) -> Api<Pod> {
+        Api::namespaced(self.host.client.clone(), &self.host.namespace)
+    }
+
+    pub(crate) fn request<'b>(&'b self, verb: &'b str, resource: &'b str) -> Request<'b> {
+        Request { verb, resource, name: Some(&self.name), namespace: Some(&self.host.namespace) }
+    }
+}
+
+/// Fails at Ctrl-C, so that the caller can clean up.
+pub(crate) async fn interruptible<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    tokio::select! {
+        done = work => done,
+        _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("the command was interrupted")),
+    }
+}
+
+pub(crate) async fn member_pods(host: &Host, cluster: &EtcdCluster) -> Result<Vec<Pod>, Problem> {
+    let labels = format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
+    let pods: Api<Pod> = Api::namespaced(host.client.clone(), &host.namespace);
+    let request = Request { verb: "list", resource: "pods", name: None, namespace: Some(&host.namespace) };
+    Ok(host.call(request, pods.list(&ListParams::default().labels(&labels))).await?.items)
+}
+
+/// The member's Pod that is the model for a command's: it has the operator's latest settings.
+pub(crate) fn newest(pods: &[Pod]) -> Option<&Pod> {
+    pods.iter().max_by_key(|pod| pod.creation_timestamp().map(|at| at.0))
+}
+
+pub(crate) fn phase(pod: &Pod) -> Option<&str> {
+    pod.status.as_ref()?.phase.as_deref()
+}
+
+/// How the Pod's container has ended.
+pub(crate) fn end(pod: &Pod) -> Option<ContainerStateTerminated> {
+    pod.status.as_ref()?.container_statuses.iter().flatten().find_map(|one| one.state.clone()?.terminated)
+}

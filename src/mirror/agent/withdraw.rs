@@ -1,0 +1,31 @@
+//! Fences a site that is no longer active: after a switchover, after a failover, and when it returns.
+
+use super::config::AgentConfig;
+use super::engine_settings::{strongest_access, writers};
+use super::status::{Problem, ProblemReason};
+use crate::config::MirrorId;
+use crate::switchover::loss;
+use crate::switchover::permissions::{self, FenceError, Writers};
+
+/// Keeps writers out of a site that must not be written to, if the file has a fence of roles.
+pub(super) async fn withdraw(config: &AgentConfig, id: &MirrorId, site: &str) -> Result<(), Problem> {
+    let failed = |problem: Problem| Problem {
+        reason: ProblemReason::FenceRefused,
+        message: format!(
+            "Writers can still write to {site}, which is no longer active: {}. Stop them. The agent keeps retrying.",
+            problem.message
+        ),
+    };
+    let writers: Option<Writers> = writers(config, site).map_err(failed)?;
+    // Otherwise this fence would look like that of a switch which can be cancelled.
+    loss::forget(&strongest_access(config, site), id, "unsent")
+        .await
+        .map_err(|error| failed(error.into()))?;
+    let Some(writers) = writers else { return Ok(()) };
+    let mut fenced = permissions::fence(&writers).await;
+    // Both agents of a pair fence it at the same moment. The second try finds the other one's record.
+    if matches!(fenced, Err(FenceError::Failed(_))) {
+        fenced = permissions::fence(&writers).await;
+    }
+    fenced.map_err(|error| failed(error.into()))
+}

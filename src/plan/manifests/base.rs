@@ -1,0 +1,234 @@
+//! The base of every Pod that Quorate makes, and the parts from which containers are built.
+//!
+//! A Pod begins as [`restricted`], [`of_installation`] or [`of_cluster`], each of which includes the one before. Empty lists and
+//! maps are left out: the apiserver does not store them, so they would be a difference at every comparison.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{
+    Capabilities, Container, ContainerPort, EmptyDirVolumeSource, EnvVar, HTTPGetAction,
+    LocalObjectReference, PersistentVolumeClaimVolumeSource, Pod, PodSecurityContext, PodSpec, Probe,
+    ResourceRequirements, SeccompProfile, SecretVolumeSource, SecurityContext, Volume, VolumeMount,
+};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use quorate_api::EtcdClusterSpec;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::common::{NO_LINKERD, NO_MESH, strings};
+use crate::installation::Installation;
+
+/// The label that says what a Pod is for.
+pub(crate) const COMPONENT: &str = "app.kubernetes.io/component";
+/// Only the Pod's user and group may read a Secret's files.
+pub(crate) const SECRET_MODE: i32 = 0o440;
+
+/// A Pod, or serialized as it is, the template of one.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PodManifest {
+    pub metadata: ObjectMeta,
+    pub spec: PodSpec,
+}
+
+impl PodManifest {
+    /// Edits a Pod or template that is given as JSON. Anything else is returned unchanged.
+    pub fn edited(manifest: &Value, edit: impl FnOnce(&mut Self)) -> Value {
+        let mut manifest = manifest.clone();
+        let Ok(mut pod) = serde_json::from_value::<Self>(manifest.clone()) else { return manifest };
+        edit(&mut pod);
+        for (field, edited) in [("metadata", json!(pod.metadata)), ("spec", json!(pod.spec))] {
+            if let Some(value) = manifest.get_mut(field) {
+                *value = edited;
+            }
+        }
+        manifest
+    }
+
+    pub(crate) fn into_pod(self) -> Pod {
+        Pod { metadata: self.metadata, spec: Some(self.spec), status: None }
+    }
+
+    pub(crate) fn into_json(self) -> Value {
+        json!(self.into_pod())
+    }
+
+    /// Adds labels, or replaces their values.
+    pub(crate) fn label(&mut self, labels: BTreeMap<String, String>) {
+        self.metadata.labels.get_or_insert_default().extend(labels);
+    }
+
+    /// Adds annotations, or replaces their values.
+    pub(crate) fn annotate(&mut self, annotations: BTreeMap<String, String>) {
+        self.metadata.annotations.get_or_insert_default().extend(annotations);
+    }
+
+    /// Adds volumes to the Pod, and mounts and variables to its first container.
+    pub(crate) fn add(&mut self, volumes: Vec<Volume>, mounts: Vec<VolumeMount>, variables: Vec<EnvVar>) {
+        self.spec.volumes.get_or_insert_default().extend(volumes);
+        if let Some(main) = self.spec.containers.first_mut() {
+            main.volume_mounts.get_or_insert_default().extend(mounts);
+            main.env.get_or_insert_default().extend(variables);
+        }
+    }
+}
+
+/// A Pod without access to Kubernetes, as Pod Security `restricted` demands it. `user` also owns the files of its volumes. It is
+/// `None` if admission sets it, as on OpenShift, where each namespace has its own user IDs.
+pub fn restricted(user: Option<i64>) -> PodSpec {
+    PodSpec {
+        automount_service_account_token: Some(false),
+        enable_service_links: Some(false),
+        security_context: Some(PodSecurityContext {
+            run_as_non_root: Some(true),
+            seccomp_profile: Some(SeccompProfile {
+                type_: "RuntimeDefault".to_owned(),
+                localhost_profile: None,
+            }),
+            run_as_user: user,
+            run_as_group: user,
+            fs_group: user,
+            ..PodSecurityContext::default()
+        }),
+        ..PodSpec::default()
+    }
+}
+
+/// A Pod with the user and the pull secrets of the installation.
+pub(crate) fn of_installation(installation: &Installation) -> PodSpec {
+    let secrets = installation.pull_secrets.iter().map(|name| LocalObjectReference { name: name.clone() });
+    PodSpec { image_pull_secrets: if_any(&secrets.collect::<Vec<_>>()), ..restricted(installation.user) }
+}
+
+/// A Pod that runs for a cluster: with its members' pull secrets, node selector, tolerations and user. On a volume that ignores
+/// `fsGroup`, members can read only the files of their own user.
+pub(crate) fn of_cluster(installation: &Installation, cluster: &EtcdClusterSpec) -> PodSpec {
+    let user = cluster.pod_template.as_ref().and_then(|template| template.run_as_user);
+    let own = cluster.image.as_ref().and_then(|image| if_any(&image.pull_secrets));
+    PodSpec {
+        image_pull_secrets: own.or(of_installation(installation).image_pull_secrets),
+        node_selector: if_any(&cluster.placement.node_selector),
+        tolerations: if_any(&cluster.placement.tolerations),
+        ..restricted(user.or(installation.user))
+    }
+}
+
+/// Adds what is no part of the hash of a member's template.
+pub(crate) fn finished(installation: &Installation, spec: PodSpec) -> PodSpec {
+    let mut spec = on_linux(spec);
+    installation.apply_to(&mut spec);
+    spec
+}
+
+/// Keeps a Pod off Windows nodes, which may have no taint.
+pub(crate) fn on_linux(mut spec: PodSpec) -> PodSpec {
+    let selector = spec.node_selector.get_or_insert_default();
+    selector.entry("kubernetes.io/os".to_owned()).or_insert_with(|| "linux".to_owned());
+    spec
+}
+
+/// Metadata that prevent the proxy of a service mesh. A Job would not end beside it, and etcd compares the address of a connecting
+/// peer with the names in its certificate.
+pub(crate) fn outside_mesh() -> ObjectMeta {
+    ObjectMeta {
+        labels: Some(strings(NO_MESH)),
+        annotations: Some(strings(NO_LINKERD)),
+        ..ObjectMeta::default()
+    }
+}
+
+/// The references that [`owner`](super::common::owner) has made.
+pub(crate) fn owners(references: Value) -> Option<Vec<OwnerReference>> {
+    serde_json::from_value(references).ok()
+}
+
+/// A list or map, unless it is empty.
+pub(crate) fn if_any<T: Clone + Default + PartialEq>(items: &T) -> Option<T> {
+    (*items != T::default()).then(|| items.clone())
+}
+
+/// A container as Pod Security `restricted` demands it, with a read-only root file system.
+pub(crate) fn container(name: &str, image: &str) -> Container {
+    Container {
+        name: name.to_owned(),
+        image: Some(image.to_owned()),
+        image_pull_policy: Some("IfNotPresent".to_owned()),
+        security_context: Some(SecurityContext {
+            allow_privilege_escalation: Some(false),
+            read_only_root_filesystem: Some(true),
+            capabilities: Some(Capabilities { drop: Some(vec!["ALL".to_owned()]), add: None }),
+            ..SecurityContext::default()
+        }),
+        termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
+        ..Container::default()
+    }
+}
+
+/// Arguments that Kubernetes passes on as they are. It would put variables in the place of `$(NAME)`.
+pub fn literal(arguments: &[String]) -> Vec<String> {
+    arguments.iter().map(|word| word.replace('$', "$$")).collect()
+}
+
+pub fn variable(name: &str, value: impl Into<String>) -> EnvVar {
+    EnvVar { name: name.to_owned(), value: Some(value.into()), value_from: None }
+}
+
+pub(crate) fn port(name: &str, number: u16) -> ContainerPort {
+    let (name, protocol) = (Some(name.to_owned()), Some("TCP".to_owned()));
+    ContainerPort { name, container_port: number.into(), protocol, ..ContainerPort::default() }
+}
+
+/// An HTTP probe every `period` seconds, with a timeout of two.
+pub(crate) fn probe(path: &str, port: u16, period: i32, failures: Option<i32>) -> Probe {
+    let (path, port) = (Some(path.to_owned()), IntOrString::Int(port.into()));
+    Probe {
+        http_get: Some(HTTPGetAction { path, port, ..HTTPGetAction::default() }),
+        period_seconds: Some(period),
+        timeout_seconds: Some(2),
+        failure_threshold: failures,
+        ..Probe::default()
+    }
+}
+
+/// Requests that fit on a full node, for a container that holds few data.
+pub(crate) const SMALL: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "64Mi")];
+
+pub(crate) fn resources(requests: &[(&str, &str)], limits: &[(&str, &str)]) -> ResourceRequirements {
+    let amounts = |all: &[(&str, &str)]| {
+        if_any(&all.iter().map(|&(name, amount)| (name.to_owned(), Quantity(amount.to_owned()))).collect())
+    };
+    ResourceRequirements { requests: amounts(requests), limits: amounts(limits), claims: None }
+}
+
+/// A volume that has no source yet.
+pub(crate) fn volume(name: &str) -> Volume {
+    Volume { name: name.to_owned(), ..Volume::default() }
+}
+
+pub(crate) fn empty_dir(name: &str, size_limit: Option<&str>) -> Volume {
+    let size_limit = size_limit.map(|size| Quantity(size.to_owned()));
+    Volume { empty_dir: Some(EmptyDirVolumeSource { size_limit, medium: None }), ..volume(name) }
+}
+
+pub(crate) fn claim_volume(name: &str, claim: &str, read_only: Option<bool>) -> Volume {
+    let claim = PersistentVolumeClaimVolumeSource { claim_name: claim.to_owned(), read_only };
+    Volume { persistent_volume_claim: Some(claim), ..volume(name) }
+}
+
+pub(crate) fn secret_volume(name: &str, secret: &str) -> Volume {
+    let (secret_name, default_mode) = (Some(secret.to_owned()), Some(SECRET_MODE));
+    Volume {
+        secret: Some(SecretVolumeSource { secret_name, default_mode, ..Default::default() }),
+        ..volume(name)
+    }
+}
+
+pub(crate) fn mount(name: &str, path: &str) -> VolumeMount {
+    VolumeMount { name: name.to_owned(), mount_path: path.to_owned(), ..VolumeMount::default() }
+}
+
+pub(crate) fn read_only_mount(name: &str, path: &str) -> VolumeMount {
+    VolumeMount { read_only: Some(true), ..mount(name, path) }
+}

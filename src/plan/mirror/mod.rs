@@ -1,0 +1,25 @@
+//! EtcdMirror: the operator runs an agent, which does the copying.
+//!
+//! The operator never connects to the etcds of a mirror: which site is active and how far the target is are recorded in etcd and
+//! reported by the agent. So an EtcdMirror that is deleted and recreated continues where it was.
+//!
+//! **Invariants:**
+//! - At most one agent runs for an EtcdMirror (strategy Recreate). If two overlap all the same, it is not Kubernetes
+//!   but the engine's fence in etcd that prevents damage.
+//! - No agent runs for an EtcdMirror that would form a replication loop, or into the range of another one, as far as the
+//!   operator can see.
+//! - `<mirror>-active` names the site that is active by etcd's records, and never the one that is only requested.
+//! - A Secret in another namespace is read only after its EtcdCluster has consented.
+//! - An object that has a needed name, but does not belong to this EtcdMirror, is never changed, nor used by an agent.
+//!   Each write has the resourceVersion that was checked, so it is refused if the object was created or changed since.
+
+pub mod desired;
+pub mod manifests;
+pub mod observed;
+pub mod overlap;
+pub mod plan;
+mod readiness;
+mod reason;
+pub mod self_heal;
+pub mod status;
+pub mod writers;

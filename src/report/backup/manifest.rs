@@ -1,0 +1,76 @@
+//! What a snapshot holds, in a small file beside it, so that a list needs no look into the snapshots.
+
+use serde::{Deserialize, Serialize};
+
+use super::name::COMPRESSED;
+
+/// The content of the file.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Manifest {
+    /// Name of the snapshot.
+    pub file: String,
+    /// etcd's revision.
+    pub revision: i64,
+    /// Number of keys.
+    pub keys: usize,
+    /// Size of the database.
+    pub bytes: u64,
+    /// How the snapshot was compared with another member, or why not.
+    pub proof: String,
+    /// Whether it was compared, or there was no other member.
+    pub proven: bool,
+    /// Whether the snapshot is encrypted. Not known for those of v0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted: Option<bool>,
+    /// Whether etcd had raised the alarm CORRUPT. Not known for those of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub corrupt_alarm: Option<bool>,
+    /// Whether the members' data differed, and it was not decided whose were right.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tie: bool,
+    /// A time at which etcd had reached the revision, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reached: Option<i64>,
+    /// The time of the first snapshot of this cluster ID, which may be deleted by now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline_began: Option<i64>,
+    /// The state from which the cluster was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<Parent>,
+    /// Only in the report of a command: why old files were not deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_deleted: Option<String>,
+    /// Only in the report of a command: the last revisions that can come back, where changes are kept.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub windows: Vec<Window>,
+}
+
+/// Revisions without a gap, each of which can be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Window {
+    /// The first one.
+    pub first: i64,
+    /// The last one.
+    pub last: i64,
+    /// When the first one was current, in milliseconds since 1970.
+    pub since: i64,
+    /// The time until which all changes are kept, in milliseconds since 1970.
+    pub at: i64,
+}
+
+/// Where a timeline has left the one before it.
+#[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
+pub struct Parent {
+    #[serde(rename = "clusterID")]
+    pub cluster_id: String,
+    pub revision: i64,
+}
+
+/// Ends the name of such a file.
+pub const END: &str = ".json";
+
+/// The name of the file beside a snapshot.
+pub fn beside(snapshot: &str) -> String {
+    format!("{}{END}", snapshot.trim_end_matches(COMPRESSED).trim_end_matches(super::name::END))
+}

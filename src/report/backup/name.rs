@@ -1,0 +1,77 @@
+//! The names of snapshots in a store: `NAME-ID-TIME[.by-SCHEDULE][.lasting][.unproven].db[.zst]`.
+//!
+//! Whatever decides whether a file may be deleted is in its name, so that a writer claims it in the step that creates it.
+
+use jiff::Timestamp;
+
+/// Ends the name of a snapshot.
+pub const END: &str = ".db";
+/// Stands before that if no other member has compared the snapshot, and if it stays when older ones are deleted.
+pub const UNPROVEN: &str = ".unproven";
+pub const LASTING: &str = ".lasting";
+/// The time in a name.
+pub const TIME: &str = "%Y%m%dT%H%M%SZ";
+/// Ends the name of a snapshot that is compressed.
+pub const COMPRESSED: &str = ".zst";
+/// Stands before the name of the schedule that has written a file.
+pub const BY: &str = ".by-";
+
+/// What the name of a snapshot says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Name<'a> {
+    /// The cluster's name and ID.
+    pub cluster: &'a str,
+    /// When it was made, such as 20261224T021700Z.
+    pub time: &'a str,
+    /// Whether its data were compared with another member, or there was none.
+    pub proven: bool,
+    /// Whether it stays when older ones are deleted.
+    pub lasting: bool,
+    /// The schedule that has written it.
+    pub schedule: Option<&'a str>,
+}
+
+impl Name<'_> {
+    /// When it was made, in milliseconds since 1970.
+    pub fn made(&self) -> Option<i64> {
+        moment(self.time)
+    }
+}
+
+/// A time for a name, from milliseconds since 1970.
+pub fn stamp(at: i64) -> String {
+    Timestamp::from_millisecond(at).unwrap_or_default().strftime(TIME).to_string()
+}
+
+/// The milliseconds since 1970 of a time in a name.
+pub fn moment(time: &str) -> Option<i64> {
+    let time = jiff::civil::DateTime::strptime(TIME, time).ok()?;
+    Some(time.to_zoned(jiff::tz::TimeZone::UTC).ok()?.timestamp().as_millisecond())
+}
+
+/// Reads a snapshot's name.
+pub fn parse(name: &str) -> Option<Name<'_>> {
+    let name = name.strip_suffix(COMPRESSED).unwrap_or(name).strip_suffix(END)?;
+    let (rest, proven) = name.strip_suffix(UNPROVEN).map_or((name, true), |rest| (rest, false));
+    let (rest, lasting) = rest.strip_suffix(LASTING).map_or((rest, false), |rest| (rest, true));
+    let (rest, schedule) = split_schedule(rest);
+    let (cluster, time) = rest.rsplit_once('-')?;
+    let fits = |(at, one): (usize, char)| match at {
+        8 => one == 'T',
+        15 => one == 'Z',
+        _ => one.is_ascii_digit(),
+    };
+    (time.len() == 16 && time.char_indices().all(fits)).then_some(Name {
+        cluster,
+        time,
+        proven,
+        lasting,
+        schedule,
+    })
+}
+
+/// Takes the schedule off the end of a name.
+pub fn split_schedule(name: &str) -> (&str, Option<&str>) {
+    let found = name.rsplit_once(BY).filter(|(_, schedule)| !schedule.contains(['.', 'Z']));
+    found.map_or((name, None), |(rest, schedule)| (rest, Some(schedule)))
+}
