@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, stream};
+use quorate_report::backup::manifest;
+use quorate_report::backup::manifest::beside;
 use serde::de::DeserializeOwned;
 
 use crate::change_log::Piece;
-use crate::manifest::{self, beside};
-use crate::series;
 use crate::store::{AT_ONCE, Kept, Store, StoreError};
 use crate::timeline::{Backup, Timeline};
 use crate::watch_note::WatchNote;
@@ -15,7 +15,7 @@ use crate::watch_note::WatchNote;
 /// A larger manifest or note is none of Quorate's.
 const SMALL: u64 = 1 << 20;
 /// How the names of other tools' snapshots usually end. Those of k3s and RKE2 have no ending.
-const ENDINGS: [&str; 5] = [series::END, ".gz", ".zip", ".zst", ".snapshot"];
+const ENDINGS: [&str; 5] = [quorate_report::backup::name::END, ".gz", ".zip", ".zst", ".snapshot"];
 
 /// The content of a store.
 #[derive(Debug, Default)]
@@ -94,7 +94,7 @@ impl Catalog {
 
 /// Adds a file to its timeline, if Quorate has named it.
 fn add(timelines: &mut BTreeMap<String, Timeline>, file: &Kept) -> Option<()> {
-    if let Some(name) = series::parse(&file.name) {
+    if let Some(name) = quorate_report::backup::name::parse(&file.name) {
         let backup = Backup {
             file: file.name.clone(),
             made: name.made()?,

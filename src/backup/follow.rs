@@ -15,8 +15,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::change_log::{LogEntry, Piece, text};
 use crate::contents::KeyValue;
-#[doc(hidden)]
-pub use crate::released::follow;
 use crate::series::Series;
 use crate::store::{Store, StoreError};
 use crate::watch_note::WatchNote;
@@ -47,10 +45,8 @@ pub enum FollowError {
     /// The watch has left a revision out, as after a restore that has raised the revision. A new snapshot is needed.
     #[error("etcd has not sent revision {0}")]
     Skipped(i64),
-    /// The watch has ended.
     #[error("the watch has ended")]
     Etcd(#[from] Error),
-    /// The store has refused.
     #[error("the changes could not be kept")]
     Store(#[from] StoreError),
 }

@@ -8,15 +8,16 @@ pub mod change_log;
 pub mod choose;
 pub mod contents;
 pub mod encryption;
-pub mod fetched;
+
 pub mod follow;
 pub mod inspect;
+pub mod jobs;
 
-pub mod manifest;
 pub mod metadata;
 pub mod rebuild;
 pub mod recovery_chain;
-mod released;
+#[doc(hidden)]
+pub mod released;
 mod replay;
 pub mod restore;
 pub mod retention;

@@ -11,6 +11,8 @@ use std::sync::Arc;
 use etcd_client::{Client, Error};
 use futures::{FutureExt as _, stream};
 use quorate_client::key_pages::KeyPages;
+use quorate_report::backup::manifest::Window;
+use quorate_report::backup::name::{Name, parse};
 
 use crate::bolt::{Damage, Database, Pages};
 use crate::change_log::Piece;
@@ -18,15 +20,14 @@ use crate::contents::{KeyValue, decoded, records};
 use crate::follow::{FollowError, Follower, Start};
 use crate::inspect::Snapshot;
 use crate::rebuild::{Edits, Moment, Rebuild, RebuildError};
-use crate::recovery_chain::{Missing, Window, chain};
+use crate::recovery_chain::{Missing, chain};
 use crate::restore::Wanted;
-use crate::series::{Name, Series, parse};
+use crate::series::Series;
 use crate::store::{Store, StoreError};
 use crate::watch_note::WatchNote;
 
 /// So many snapshots that are not proven are kept.
 const KEPT: usize = 2;
-
 /// A snapshot may have changes from so many milliseconds after the time in its name.
 const SETTLED: i64 = 10_000;
 
@@ -35,7 +36,6 @@ const SETTLED: i64 = 10_000;
 pub struct Base {
     /// Its file.
     pub name: String,
-    /// etcd's revision.
     pub revision: i64,
     /// When it was made, in milliseconds since 1970.
     pub made: i64,

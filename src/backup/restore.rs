@@ -9,8 +9,6 @@ use quorate_client::key_pages::KeyPages;
 
 use crate::bolt::Damage;
 use crate::inspect::Snapshot;
-#[doc(hidden)]
-pub use crate::released::{KeyDifferences, compare};
 use crate::sorted_keys::{Entry, SortedKeys};
 
 /// Keys that are compared at a time.
@@ -22,7 +20,6 @@ const MOST_BYTES: usize = 1 << 20;
 /// A key to write.
 #[derive(Debug)]
 pub struct Wanted {
-    /// The key.
     pub key: Vec<u8>,
     /// The record in the snapshot with its value.
     pub record: Vec<u8>,
@@ -30,7 +27,6 @@ pub struct Wanted {
     pub seen: i64,
 }
 
-/// Not all keys were written.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     /// etcd has refused, or the connection has ended.

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use quorate_report::backup::manifest::{Manifest, Parent, Window};
+
 use crate::change_log::Piece;
-use crate::manifest::{Manifest, Parent};
-use crate::recovery_chain::{Window, chain};
+use crate::recovery_chain::chain;
 use crate::watch_note::WatchNote;
 
 /// The times in names are cut to this.

@@ -1,9 +1,10 @@
 //! The note in which a follower says until when it has kept every change. Without it an idle etcd and a follower that has
 //! stopped would look alike.
 
+use quorate_report::backup::name::split_schedule;
 use serde::{Deserialize, Serialize};
 
-use crate::series::{Series, split_schedule};
+use crate::series::Series;
 
 /// Ends the name of a note. Like a manifest it is not encrypted.
 const END: &str = ".watched.json";

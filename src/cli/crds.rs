@@ -4,13 +4,12 @@ use anyhow::Context as _;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use quorate_api::schema;
 
-use crate::{Exit, terminal};
+use crate::exit::Exit;
+use crate::terminal;
 
-/// Arguments of `crds`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {}
 
-/// Prints all definitions.
 pub(crate) fn execute(Arguments {}: &Arguments) -> anyhow::Result<Exit> {
     terminal::print(&documents(&schema::all_crds())?)?;
     Ok(Exit::Done)

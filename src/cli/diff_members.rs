@@ -4,22 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 
 use anyhow::Context as _;
-use jiff::Timestamp;
 use quorate_client::compare::{Account, Differences, NotCompared, Record, differences};
 use quorate_diagnosis::doctor::agreement::{name_of, split};
-use quorate_diagnosis::text::escaped;
 use quorate_etcd::MemberId;
+use quorate_etcd::key::escaped;
 use quorate_etcd::survey::Survey;
+use quorate_report::grouped;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::comparison::{participants, settled};
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::restore_keys::Sides;
-use crate::style::{Cell, Ink, Style, grouped, printable, table};
-use crate::terminal::Color;
-use crate::{Exit, terminal};
+use crate::style::{Cell, Ink, Style, printable, table};
+use crate::terminal;
 
 /// So many characters of a value are in the text.
 const SHOWN: usize = 200;
@@ -108,11 +108,9 @@ impl BetweenMembers {
         let name = |id: &MemberId| name_of(survey, *id);
         let cause = |error: &NotCompared| error.message(|id| Some(name(&id)));
         let Differences { revisions, diverged, keys, has_more_keys, unsettled, leases, accounts } =
-            differences(&compared, members.identity.as_ref(), sides.prefix.as_bytes(), limit, held)
-                .await
-                .map_err(|error| {
-                    Problem::Other(format!("the members cannot be compared: {}", cause(&error)))
-                })?;
+            differences(&compared, &members.dialer, sides.prefix(), limit, held).await.map_err(|error| {
+                Problem::Other(format!("the members cannot be compared: {}", cause(&error)))
+            })?;
 
         let mut not_compared = left_out(survey, |id| compared.contains_key(&id));
         not_compared.extend(leases.as_ref().err().map(|error| format!("leases, because {}", cause(error))));
@@ -201,7 +199,7 @@ impl Report {
     }
 
     fn text(&self) -> String {
-        let style = Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() };
+        let style = terminal::style();
         let mut text: String = self.keys.iter().map(|key| key.text(&style)).collect();
         for Entry { kind, name, present, absent } in &self.entries {
             let [present, absent] = [present, absent].map(|names| Vec::from_iter(names.clone()).join(", "));

@@ -14,18 +14,18 @@ use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::{WatchStreamExt as _, watcher};
 use quorate_api::EtcdMirror;
 use quorate_api::condition::SWITCHOVER_READY;
-use quorate_api::duration::parse_duration;
 use quorate_api::mirror::{EtcdMirrorStatus, FenceMode, GivesUp, PatternStatus, Revisions, SwitchStatus};
 use quorate_api::reason::Reason;
-use quorate_operator::mirror::self_heal::{GIT_HAS, git_has, overridden};
-use quorate_operator::mirror::writers::{COMMAND, WRITERS_STOPPED, is_left_over, said, stopped};
+use quorate_plan::mirror::self_heal::{GIT_HAS, git_has, overridden};
+use quorate_plan::mirror::writers::{COMMAND, WRITERS_STOPPED, is_left_over, said, stopped};
 use quorate_plan::names::{RESYNC, VERIFY};
 use serde_json::{Value, json};
 
-use crate::connect::Host;
+use crate::connect::{Host, duration};
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::{Problem, Request};
-use crate::{Exit, connect, git, terminal};
+use crate::{connect, git, terminal};
 
 /// Plural name and group, in the terms of RBAC.
 const RESOURCE: &str = "etcdmirrors.quorate.dev";
@@ -104,10 +104,6 @@ pub(crate) struct SwitchArguments {
     /// Show the steps until the switch has ended, or until this time is over.
     #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "15m", value_parser = duration)]
     wait: Option<Duration>,
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    parse_duration(text).map_err(|error| error.to_string())
 }
 
 /// Runs the command.
@@ -510,7 +506,7 @@ fn details(object: &EtcdMirror) -> String {
             lines += &format!("  {name:<12}{fact}\n");
         }
     };
-    let number = |number: i64| quorate_operator::mirror::status::thousands(number.unsigned_abs());
+    let number = |number: i64| quorate_report::grouped(number.saturating_abs());
     line("Lag", lag(object, &status));
     line(
         "Checkpoint",

@@ -4,6 +4,7 @@
 
 mod adopt;
 mod backup;
+mod clusters;
 mod comparison;
 mod completion;
 mod connect;
@@ -14,7 +15,9 @@ mod diff;
 mod diff_members;
 mod etcdmirror;
 mod examples;
+mod exit;
 mod explain;
+mod fences;
 mod git;
 mod health;
 mod logging;
@@ -41,11 +44,9 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use connect::PLACE;
+use exit::{EXIT_CODES, Exit};
 use problem::Problem;
-
-/// Exit codes, for the help texts of the subcommands.
-const EXIT_CODES: &str = "\
-Exit codes: 0 healthy or done, 1 degraded, 2 unavailable or failed, 3 wrong usage, 4 forbidden, 5 timed out.";
 
 /// Quorate runs etcd clusters on Kubernetes.
 #[derive(Parser, Debug)]
@@ -55,7 +56,6 @@ struct Arguments {
     command: Command,
 }
 
-/// The subcommands.
 #[derive(Subcommand, Debug)]
 enum Command {
     /// Show the state of etcd clusters, and what to do about problems.
@@ -141,45 +141,12 @@ enum Command {
     Operator(operator::Arguments),
 }
 
-/// Result of a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Exit {
-    /// Healthy, or done.
-    Done,
-    /// The cluster serves, but something is wrong.
-    Degraded,
-    /// The cluster does not serve, or the command has failed.
-    Unavailable,
-    /// The command line or the input is invalid.
-    Usage,
-    /// Kubernetes has refused the request.
-    Forbidden,
-    /// There was no answer in time.
-    Timeout,
-    /// Exit code of the program that the command has run.
-    Program(u8),
-}
-
-impl From<Exit> for ExitCode {
-    fn from(exit: Exit) -> Self {
-        Self::from(match exit {
-            Exit::Done => 0,
-            Exit::Degraded => 1,
-            Exit::Unavailable => 2,
-            Exit::Usage => 3,
-            Exit::Forbidden => 4,
-            Exit::Timeout => 5,
-            Exit::Program(code) => code,
-        })
-    }
-}
-
 /// Runs the program with the arguments of this process; the first one is the program's name.
 pub fn main(arguments: Vec<OsString>) -> ExitCode {
     let result = if is_called(&arguments, completion::FOR_KUBECTL) {
         let words: Vec<String> =
             arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-        block_on(completion::answer_kubectl(&words))
+        block_on(completion::answer_kubectl(command(), &words))
     } else {
         match parse(arguments) {
             Ok(arguments) => block_on(run(arguments)),
@@ -202,9 +169,6 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         }
     }
 }
-
-/// Flags for the Kubernetes cluster and the namespace, which users of kubectl also write before the subcommand.
-const PLACE: [&str; 4] = ["-n", "--namespace", "--context", "--kubeconfig"];
 
 /// Subcommands that have subcommands of their own.
 const FAMILIES: [&str; 2] = ["mirror", "backup"];
@@ -240,10 +204,36 @@ fn command() -> clap::Command {
     Arguments::command()
 }
 
+/// The subcommands by subject. clap has one heading for all of them.
+const GROUPS: [(&str, &[&str]); 6] = [
+    ("State and diagnosis", &["status", "health", "doctor", "du", "top", "history", "explain"]),
+    ("Keys and users", &["ctl", "users", "diff"]),
+    ("Members", &["restart", "replace", "resolve"]),
+    ("Backup and recovery", &["backup", "backups", "restore", "restore-keys", "recover"]),
+    ("Other etcd clusters", &["adopt", "mirror"]),
+    ("Installation", &["crds", "operator", "version", "completion"]),
+];
+
+fn grouped(command: clap::Command) -> clap::Command {
+    let group = |(heading, names): (&'static str, &[&str])| {
+        let members = names
+            .iter()
+            .zip(0..)
+            .filter_map(|(name, place)| Some(command.find_subcommand(name)?.clone().display_order(place)));
+        let list = clap::Command::new(heading).disable_help_subcommand(true).subcommands(members);
+        format!("{heading}:\n{}\n", list.help_template("{subcommands}").render_help())
+    };
+    let groups = GROUPS.map(group).concat();
+    command.help_template(format!(
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{groups}Options:\n{{options}}{{after-help}}"
+    ))
+}
+
 fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
     let shown = if is_called(&arguments, "kubectl-quorate") { "kubectl quorate" } else { "quorate" };
-    let matches =
-        examples::add(command(), shown, "").bin_name(shown).try_get_matches_from(verb_first(arguments))?;
+    let matches = examples::add(grouped(command()), shown, "")
+        .bin_name(shown)
+        .try_get_matches_from(verb_first(arguments))?;
     Arguments::from_arg_matches(&matches)
 }
 
@@ -285,7 +275,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Mirror(arguments) => mirror::execute(*arguments).await,
         Command::Explain(arguments) => explain::execute(&arguments),
         Command::Version(arguments) => version::execute(arguments).await,
-        Command::Completion(arguments) => completion::execute(&arguments),
+        Command::Completion(arguments) => completion::execute(command(), &arguments),
         Command::Operator(arguments) => operator::execute(arguments).await,
     }
 }
@@ -301,6 +291,18 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         Arguments::command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_has_every_subcommand_in_one_group() {
+        let help = parsed("quorate --help").unwrap_err().to_string();
+        assert!(
+            help.contains("\n\nMembers:\n  re") && help.contains(EXIT_CODES.split(',').next().unwrap()),
+            "{help}"
+        );
+        for name in command().get_subcommands().map(clap::Command::get_name) {
+            assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "{name}: {help}");
+        }
     }
 
     #[test]
@@ -334,6 +336,19 @@ mod tests {
         for line in ["quorate", "quorate -n", "quorate -n prod", "quorate --help"] {
             assert!(parsed(line).is_err(), "{line}");
         }
+    }
+
+    #[test]
+    fn one_spelling_of_the_connection_flags_works_in_every_command() {
+        let commands = "health,du,top,doctor,history k,adopt main,diff --members,restore-keys --prefix=/,\
+            backup save f,backup follow d,mirror promote,mirror checkpoint,mirror lost,mirror release";
+        for (command, ca) in commands.split(',').flat_map(|command| [(command, "ca"), (command, "cacert")]) {
+            let flags = "--endpoints=https://a:1 --cert=c --key=k --user=u --password-file=p";
+            parsed(&format!("quorate {command} {flags} --{ca}=a"))
+                .unwrap_or_else(|error| panic!("{command}: {error}"));
+        }
+        assert!(parsed("quorate adopt main --release=etcd --password-file=p").is_ok());
+        assert!(parsed("quorate diff main").is_err() && parsed("quorate restore-keys main").is_err());
     }
 
     #[test]

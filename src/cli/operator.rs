@@ -10,14 +10,14 @@ use kube::Api;
 use quorate_operator::run::{OperatorConfig, run};
 use quorate_plan::installation::{ETCD_REPOSITORY, Installation};
 
-use crate::{Exit, logging};
+use crate::exit::Exit;
+use crate::logging;
 
 /// The operator's container in the chart.
 const CONTAINER: &str = "operator";
 /// Below the 30 s after which the liveness probe would end the operator without a message.
 const DEADLINE: Duration = Duration::from_secs(15);
 
-/// Arguments of `operator`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Namespaces to watch, separated by commas; default: all.

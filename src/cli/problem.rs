@@ -1,8 +1,9 @@
 //! Errors between the user and the Kubernetes API, with messages that say what to do.
 
 use kube::client::AuthError;
+use quorate_backup::jobs::error::JobError;
 
-use crate::Exit;
+use crate::exit::Exit;
 
 /// An error with its own message and exit code.
 #[derive(thiserror::Error, Debug)]
@@ -24,19 +25,13 @@ pub(crate) enum Problem {
         "the Kubernetes API at {address} did not answer within {seconds} s; check that it is the right one \
              (kubectl config current-context), or set a longer --timeout"
     )]
-    Timeout {
-        /// Address of the API server.
-        address: String,
-        /// The deadline.
-        seconds: f64,
-    },
+    Timeout { address: String, seconds: f64 },
     /// A member of etcd has not answered in time.
     #[error("{0}")]
     Late(String),
     /// There is no connection.
     #[error("the Kubernetes API at {address} cannot be reached: {cause}")]
     Unreachable {
-        /// Address of the API server.
         address: String,
         /// The innermost error, because the outer ones only say "client error".
         cause: String,
@@ -50,22 +45,10 @@ pub(crate) enum Problem {
     NotInstalled,
     /// Any other error of the API server.
     #[error("could not {request}: the Kubernetes API answered {code}, {message}")]
-    Refused {
-        /// The request, as [`Request`] formats it.
-        request: String,
-        /// HTTP status code.
-        code: u16,
-        /// Message of the API server.
-        message: String,
-    },
+    Refused { request: String, code: u16, message: String },
     /// There was no answer, or it cannot be read.
     #[error("could not {request}")]
-    Request {
-        /// The request, as [`Request`] formats it.
-        request: String,
-        /// The error of kube.
-        source: Box<kube::Error>,
-    },
+    Request { request: String, source: Box<kube::Error> },
 }
 
 /// A request to the Kubernetes API, in the terms of RBAC.
@@ -147,7 +130,7 @@ fn forbidden(request: &Request<'_>) -> Problem {
     ))
 }
 
-fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
+pub(crate) fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
     let mut deepest = error;
     while let Some(source) = deepest.source() {
         deepest = source;
@@ -157,6 +140,9 @@ fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
 
 /// The exit code for an error.
 pub(crate) fn exit(error: &anyhow::Error) -> Exit {
+    if matches!(error.downcast_ref(), Some(JobError::Late(_))) {
+        return Exit::Timeout;
+    }
     match error.chain().find_map(|cause| cause.downcast_ref::<Problem>()) {
         Some(Problem::Usage(_)) => Exit::Usage,
         Some(Problem::Forbidden(_)) => Exit::Forbidden,

@@ -1,6 +1,7 @@
 //! `replace`: requests the replacement of a member, and shows its progress.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -13,20 +14,19 @@ use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Resource as _, ResourceExt as _};
 use quorate_api::EtcdMemberReplacement;
 use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
-use quorate_api::duration::parse_duration;
 use quorate_api::reference::ClusterRef;
 use quorate_api::replacement::{
     EtcdMemberReplacementSpec, EtcdMemberReplacementStatus, Phase, ReplacementPlacement, ReplacementStorage,
     ReplacementStrategy, ReplacementVolume,
 };
 use quorate_etcd::quorum::may_be_replaced;
+use serde::de::DeserializeOwned;
 
-use crate::connect::Host;
-use crate::problem::{Problem, Request};
-use crate::{Exit, connect, status, terminal};
+use crate::connect::{Host, Objects};
+use crate::exit::Exit;
+use crate::problem::Problem;
+use crate::{clusters, connect, terminal};
 
-/// Plural name and group, in the terms of RBAC.
-const RESOURCE: &str = "etcdmemberreplacements.quorate.dev";
 /// `members[].health` of a healthy member.
 const HEALTHY: &str = "Healthy";
 /// Kubernetes' label for the zone of a node.
@@ -34,7 +34,6 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 /// Kubernetes' label for the name of a node.
 const NODE: &str = "kubernetes.io/hostname";
 
-/// Arguments of `replace`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
@@ -68,7 +67,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     dry_run: bool,
     /// Show the steps until the replacement has ended, or until this time is over.
-    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = connect::duration)]
     wait: Option<Duration>,
     #[command(flatten)]
     connection: connect::Options,
@@ -85,21 +84,16 @@ enum Strategy {
     RemoveFirst,
 }
 
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    parse_duration(text).map_err(|error| error.to_string())
-}
-
 /// Creates the EtcdMemberReplacement. With `--wait` it returns when the replacement has ended.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
-    let api: Api<EtcdMemberReplacement> = Api::namespaced(host.client.clone(), &host.namespace);
-    let request =
-        Request { verb: "create", resource: RESOURCE, name: None, namespace: Some(&host.namespace) };
+    let replacements = host.objects::<EtcdMemberReplacement>();
     let parameters = PostParams { dry_run: arguments.dry_run, field_manager: Some("quorate-cli".to_owned()) };
-    let created = host.call(request, api.create(&parameters, &arguments.object())).await?;
+    let created =
+        replacements.send("create", None, replacements.api.create(&parameters, &arguments.object())).await?;
     let name = created.name_any();
     if arguments.dry_run {
-        let cluster = status::understand(&status::get(&host, &arguments.cluster).await?)?;
+        let cluster = clusters::read(&host, &arguments.cluster).await?;
         let beside = arguments.rehearse(&cluster.status.unwrap_or_default()).map_err(Problem::Other)?;
         arguments.find_place(&host).await?;
         let spec = serde_saphyr::to_string(&created.spec).context("could not write the request as YAML")?;
@@ -111,7 +105,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         terminal::print(&format!("Watch its progress with: kubectl get emr {name} --watch\n"))?;
         return Ok(Exit::Done);
     };
-    follow(&host, api, &name, longest).await
+    follow(&host, replacements.api, &name, longest).await
 }
 
 impl Arguments {
@@ -157,12 +151,10 @@ impl Arguments {
     /// Checks that node and storage class exist, if the user may read them.
     async fn find_place(&self, host: &Host) -> anyhow::Result<()> {
         if let Some(node) = &self.to_node {
-            let api: Api<Node> = Api::all(host.client.clone());
-            exists(host, "nodes", node, api.get_opt(node)).await?;
+            exists(host.global::<Node>(), node).await?;
         }
         if let Some(class) = &self.storage_class {
-            let api: Api<StorageClass> = Api::all(host.client.clone());
-            exists(host, "storageclasses.storage.k8s.io", class, api.get_opt(class)).await?;
+            exists(host.global::<StorageClass>(), class).await?;
         }
         Ok(())
     }
@@ -191,14 +183,12 @@ impl Arguments {
     }
 }
 
-async fn exists<K>(
-    host: &Host,
-    resource: &'static str,
+async fn exists<K: Clone + Debug + DeserializeOwned>(
+    objects: Objects<'_, K>,
     name: &str,
-    request: impl Future<Output = kube::Result<Option<K>>>,
 ) -> anyhow::Result<()> {
-    let asked = Request { verb: "get", resource, name: Some(name), namespace: None };
-    match host.call(asked, request).await {
+    let resource = &objects.resource;
+    match objects.find(name).await {
         Ok(Some(_)) | Err(Problem::Forbidden(..)) => Ok(()),
         Ok(None) => {
             Err(Problem::Other(format!("it is impossible: there is no {name} among the {resource}")).into())

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kube::ResourceExt as _;
-use kube::api::{Api, Patch, PatchParams};
+use kube::api::{Patch, PatchParams};
 use quorate_api::EtcdCluster;
 use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
 use quorate_api::condition::{ALL_MEMBERS_HEALTHY, is_true};
@@ -11,14 +11,13 @@ use quorate_plan::names;
 use serde_json::json;
 
 use crate::connect::Host;
-use crate::problem::{Problem, Request};
-use crate::replace::duration;
-use crate::{Exit, connect, status, terminal};
+use crate::exit::Exit;
+use crate::problem::Problem;
+use crate::{clusters, connect, status, terminal};
 
 /// Time between two reads of the status.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Arguments of `resolve`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
@@ -31,7 +30,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     dry_run: bool,
     /// Show the steps until the members are rebuilt and healthy, or until this time is over.
-    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = connect::duration)]
     wait: Option<Duration>,
     #[command(flatten)]
     connection: connect::Options,
@@ -45,21 +44,15 @@ struct Choice {
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { cluster: name, keep, dry_run, wait, connection } = &arguments;
     let host = connection.open().await?;
-    let cluster = status::understand(&status::get(&host, name).await?)?;
+    let cluster = clusters::read(&host, name).await?;
     let Choice { annotation, consequences } =
         choose(&cluster.status.clone().unwrap_or_default(), keep).map_err(Problem::Other)?;
-    let api: Api<EtcdCluster> = Api::namespaced(host.client.clone(), &host.namespace);
+    let (objects, parameters) =
+        (host.objects::<EtcdCluster>(), PatchParams { dry_run: *dry_run, ..PatchParams::default() });
     let patch = Patch::Merge(
         json!({"metadata": {"uid": cluster.uid(), "annotations": {names::KEEP_DATA_OF: annotation}}}),
     );
-    let request = Request {
-        verb: "patch",
-        resource: status::RESOURCE,
-        name: Some(name),
-        namespace: Some(&host.namespace),
-    };
-    host.call(request, api.patch(name, &PatchParams { dry_run: *dry_run, ..PatchParams::default() }, &patch))
-        .await?;
+    objects.send("patch", Some(name), objects.api.patch(name, &parameters, &patch)).await?;
     terminal::print(&consequences)?;
     let watch = format!("kubectl quorate status {name} {} --watch", connection.arguments(&host));
     match wait {
@@ -147,7 +140,7 @@ async fn follow(host: &Host, name: &str, longest: Duration) -> anyhow::Result<bo
     let (begun, mut last) = (Instant::now(), String::new());
     while begun.elapsed() < longest {
         tokio::time::sleep(PAUSE).await;
-        let cluster = status::understand(&status::get(host, name).await?)?;
+        let cluster = clusters::read(host, name).await?;
         let (word, phrase) = status::verdict(&cluster);
         let line = format!("{word}  {phrase}\n");
         if line != last {

@@ -2,12 +2,9 @@
 
 use jiff::Timestamp;
 
-/// Settings of the output.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Style {
-    /// Whether to use colours.
     pub(crate) color: bool,
-    /// Whether to use only ASCII characters.
     pub(crate) ascii: bool,
     /// Columns of the terminal, to which sentences are wrapped.
     pub(crate) width: Option<usize>,
@@ -44,7 +41,6 @@ impl Ink {
 const NARROWEST: usize = 30;
 
 impl Style {
-    /// Colours text.
     pub(crate) fn paint(&self, text: &str, ink: Ink) -> String {
         match ink.code() {
             Some(code) if self.color && !text.is_empty() => format!("\x1b[{code}m{text}\x1b[0m"),
@@ -57,7 +53,6 @@ impl Style {
         if self.ascii { ascii } else { symbol }
     }
 
-    /// A progress bar.
     pub(crate) fn bar(&self, percent: u64, ink: Ink) -> String {
         const CELLS: u64 = 24;
         // Half a cell is rounded up, and a bar above 0 % has at least one full cell.
@@ -103,7 +98,6 @@ impl Style {
     }
 }
 
-/// A cell of a table.
 pub(crate) type Cell = (String, Ink);
 
 /// Formats a table with aligned columns, two spaces apart, without spaces at the end of a line. The last column may
@@ -142,29 +136,9 @@ pub(crate) fn printable(text: &str) -> String {
     text.trim().chars().map(one_line).collect()
 }
 
-/// Formats a number as `18,233,412`.
-pub(crate) fn grouped(number: i64) -> String {
-    let digits = number.unsigned_abs().to_string();
-    let mut text = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    if number < 0 { format!("-{text}") } else { text }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn numbers_are_grouped() {
-        assert_eq!(grouped(18_233_412), "18,233,412");
-        assert_eq!(grouped(-100), "-100");
-        assert_eq!(grouped(i64::MIN), "-9,223,372,036,854,775,808");
-    }
 
     #[test]
     fn ages_are_kubectls() {

@@ -71,7 +71,11 @@ impl Appearance {
     }
 }
 
-/// Whether standard output is a terminal.
+/// For a command without the flags of [`Appearance`]. Its lines are not wrapped.
+pub(crate) fn style() -> Style {
+    Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() }
+}
+
 pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }
@@ -146,6 +150,12 @@ impl Progress {
             self.shown.set(Some(Instant::now()));
         }
     }
+}
+
+/// A [`Progress`] for another crate.
+pub(crate) fn progress(what: &'static str) -> Box<dyn Fn(u64, u64)> {
+    let progress = Progress::new(what);
+    Box::new(move |done, all| progress.report(done, all))
 }
 
 fn update(line: &str) {

@@ -1,7 +1,7 @@
 //! The apiserver's last answers for one custom resource. A watch event removes those of its kind.
 //!
 //! **Invariant:** nothing is decided on them. A reconcile that uses them may report, but its first other write fails with
-//! [`ApplyError::Cached`](crate::write::ApplyError::Cached), and it is repeated with everything read anew.
+//! [`ApplyError::Cached`](crate::failure::ApplyError::Cached), and it is repeated with everything read anew.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -10,8 +10,7 @@ use kube::Resource;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::context::{Context, Reads};
-use crate::memory::lock;
+use crate::lock::lock;
 
 /// By the kind of the objects.
 #[derive(Default)]
@@ -56,7 +55,7 @@ impl Cache {
         lock(&self.0).get(kind).is_some_and(|answers| answers.json.values().any(Option::is_some))
     }
 
-    async fn answer<T: Found, E>(
+    pub(crate) async fn answer<T: Found, E>(
         &self,
         reads: Reads,
         (kind, what): (&str, &str),
@@ -108,23 +107,14 @@ fn trim(object: &mut impl Resource) {
     }
 }
 
-/// Sends a read request of an observation, unless the reconcile may use the last answer to it.
-pub(crate) async fn cached<T: Found, E>(
-    context: &Context,
-    kind: &str,
-    what: &str,
-    request: impl Future<Output = Result<T, E>>,
-) -> Result<T, E> {
-    let view = &context.view;
-    let request = async {
-        let _turn = view.requests.turn(view.is_edited).await;
-        request.await
-    };
-    // Boxed, because a request is large, and most are never sent.
-    match &view.object {
-        Some(object) => object.cache.answer(view.reads, (kind, what), Box::pin(request)).await,
-        None => Box::pin(request).await,
-    }
+/// Where the observations of a reconcile come from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reads {
+    /// From the apiserver, with linearizable reads.
+    #[default]
+    Anew,
+    /// From the cache, as far as it has them. The reconcile may only report.
+    Cached,
 }
 
 #[cfg(test)]

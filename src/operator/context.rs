@@ -1,36 +1,23 @@
 //! What all reconciles share: the clients, the clock, the permit to write, the metrics, and the operator's memory.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use kube::Client;
 use kube::runtime::events::{Recorder, Reporter};
+use quorate_etcd::address::Login;
 use quorate_etcd::membership::Members;
 use quorate_plan::installation::Installation;
 use quorate_plan::invariants::checked_plan;
 use quorate_plan::rules::Planner;
 
-use crate::cache::Cache;
+use crate::cache::{Cache, Reads};
 use crate::clock::Clock;
+use crate::failure::ApplyError;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::permit::WritePermit;
 use crate::requests::Requests;
 use crate::tracked::Tracked;
-use crate::write::ApplyError;
-
-/// Deadline of one request to the apiserver: far longer than a normal answer takes, but shorter than a lease.
-pub const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
-
-/// Where the observations of a reconcile come from.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Reads {
-    /// From the apiserver, with linearizable reads.
-    #[default]
-    Anew,
-    /// From the cache, as far as it has them. The reconcile may only report.
-    Cached,
-}
 
 /// What differs between reconciles. By default one reads anew, and keeps nothing.
 #[derive(Clone, Default)]
@@ -49,15 +36,11 @@ pub struct View {
 /// All but the view is shared by the reconciles of this process.
 #[derive(Clone)]
 pub struct Context {
-    /// Client of the apiserver.
     pub client: Client,
-    /// Client of etcd's members.
     pub etcd: Arc<dyn Members>,
-    /// Publishes events.
     pub recorder: Recorder,
     /// Settings of the installation, which apply to all objects.
     pub installation: Installation,
-    /// Counters and gauges.
     pub metrics: Arc<Metrics>,
     /// The function that plans: [`checked_plan`], or in tests one with a planted bug.
     pub planner: Planner,
@@ -109,6 +92,11 @@ impl Context {
         // The write's event may come late, or never: Secrets are not watched.
         self.cache().inspect(|cache| cache.forget_all());
         Ok(())
+    }
+
+    /// The client of etcd's members, with the login of guests.
+    pub(crate) fn etcd_as(&self, login: Option<Login>) -> Arc<dyn Members> {
+        login.and_then(|login| self.etcd.with_login(login)).unwrap_or_else(|| Arc::clone(&self.etcd))
     }
 
     pub(crate) fn cache(&self) -> Option<&Cache> {

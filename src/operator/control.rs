@@ -15,7 +15,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::Instrument;
 
-use crate::context::{Context, Reads, View};
+use crate::cache::Reads;
+use crate::change::{Change, Key};
+use crate::context::{Context, View};
 use crate::failure::{ReconcileError, pause_after};
 use crate::metrics::ReconcileLabels;
 use crate::pace::{OLDEST, Pace};
@@ -25,7 +27,6 @@ use crate::reconcile::{Action, Kind, reconcile};
 use crate::requests::Requests;
 use crate::scope::{Scope, Seen};
 use crate::tracked::{Cause, Objects, Tracked};
-use crate::watch::{Change, Key};
 use crate::write::publish_mistake;
 
 /// Concurrent reconciles of all kinds. Each spends most of its time waiting for members.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::context::REQUEST_DEADLINE;
-use crate::read::ObserveError;
-use crate::write::ApplyError;
+use crate::permit::NotLeader;
+use crate::remedy::cure;
+use crate::requests::REQUEST_DEADLINE;
 
 /// First and longest pause after a failure.
 const BACK_OFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
@@ -65,6 +65,120 @@ pub fn pause_after(error: &ReconcileError, failures: u32, jitter: f64) -> Durati
         | ReconcileError::Apply(_) => failures,
     };
     first.saturating_mul(1 << failures.min(10)).min(longest).mul_f64(0.5 + jitter / 2.0)
+}
+
+/// Kubernetes could not be read. The reconcile ends, because a decision would be a guess.
+#[derive(Debug, thiserror::Error)]
+pub enum ObserveError {
+    /// A request failed.
+    #[error("cannot read {what}")]
+    Read {
+        /// The objects that were to be read.
+        what: String,
+        source: kube::Error,
+    },
+    /// A request took too long.
+    #[error("no answer within {}s when reading {what}", REQUEST_DEADLINE.as_secs())]
+    Deadline {
+        /// The objects that were to be read.
+        what: String,
+    },
+}
+
+impl ObserveError {
+    /// Whether the object does not exist, or not even its kind.
+    pub fn is_missing(&self) -> bool {
+        matches!(self, Self::Read { source: kube::Error::Api(status), .. } if status.code == 404)
+    }
+
+    /// Whether the operator lacks the permission for this read.
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Read { source: kube::Error::Api(status), .. } if status.code == 403)
+    }
+}
+
+/// A write has failed. Earlier writes remain, and all of them can be repeated.
+#[derive(Debug, thiserror::Error)]
+pub enum ApplyError {
+    /// The lease is lost.
+    #[error("not written")]
+    NoAuthority(#[from] NotLeader),
+    /// The observation came from the cache. The reconcile is repeated without it.
+    #[error("not written, because the observation came from the cache")]
+    Cached,
+    /// The apiserver has refused the write.
+    #[error("cannot {verb} {what}")]
+    Refused {
+        /// The verb of the request.
+        verb: &'static str,
+        /// The object.
+        what: String,
+        source: kube::Error,
+    },
+    /// The apiserver did not answer, so it is unknown whether the write took effect.
+    #[error("no answer within {}s when trying to {verb} {what}", REQUEST_DEADLINE.as_secs())]
+    Deadline {
+        /// The verb of the request.
+        verb: &'static str,
+        /// The object.
+        what: String,
+    },
+    /// A certificate could not be created.
+    #[error("cannot create a certificate")]
+    Issue(#[source] Box<dyn std::error::Error + Send + Sync>),
+}
+
+impl ApplyError {
+    /// Whether another client has changed the object first, so that the reconcile must start again at once.
+    pub fn is_conflict(&self) -> bool {
+        matches!(self, Self::Refused { source: kube::Error::Api(status), .. } if status.code == 409)
+    }
+
+    /// Whether the object was changed or deleted meanwhile, so that the reconcile must start again at once.
+    pub fn is_overtaken(&self) -> bool {
+        let is_gone = |error: &Self| matches!(error, Self::Refused { verb, source: kube::Error::Api(status), .. } if status.code == 404 && *verb != "create");
+        self.is_conflict() || is_gone(self)
+    }
+
+    /// Whether a PodDisruptionBudget does not permit an eviction now.
+    pub fn is_too_early(&self) -> bool {
+        matches!(self, Self::Refused { source: kube::Error::Api(status), .. } if status.code == 429)
+    }
+
+    /// Whether the apiserver can never do this request: it does not know it, the operator has no right to it, or its
+    /// validation forbids the change.
+    pub fn is_impossible(&self) -> bool {
+        matches!(self, Self::Refused { source: kube::Error::Api(status), .. }
+            if matches!(status.code, 404 | 405 | 422) || (status.code == 403 && status.message.contains(" cannot ")))
+    }
+
+    /// Whether the apiserver has refused only this write, so that other writes may succeed.
+    pub fn is_refusal(&self) -> bool {
+        match self {
+            Self::Refused { source: kube::Error::Api(_), .. } | Self::Issue(_) => !self.namespace_ends(),
+            Self::NoAuthority(_) | Self::Cached | Self::Refused { .. } | Self::Deadline { .. } => false,
+        }
+    }
+
+    /// Advice for the user.
+    pub fn cure(&self) -> String {
+        match self {
+            Self::Refused { source: kube::Error::Api(status), .. } => cure(status),
+            Self::NoAuthority(_)
+            | Self::Cached
+            | Self::Refused { .. }
+            | Self::Deadline { .. }
+            | Self::Issue(_) => String::new(),
+        }
+    }
+
+    /// Whether the namespace is being deleted. Then nothing can be created in it, and the object will be deleted as
+    /// well.
+    pub fn namespace_ends(&self) -> bool {
+        let Self::Refused { source: kube::Error::Api(status), .. } = self else { return false };
+        let causes = status.details.iter().flat_map(|details| &details.causes);
+        causes.into_iter().any(|cause| cause.reason == "NamespaceTerminating")
+    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod cache;
+pub mod change;
 pub mod clock;
 pub mod cluster;
 pub mod context;
@@ -9,6 +10,7 @@ mod control;
 pub mod failure;
 pub mod lease;
 pub mod listen;
+mod lock;
 pub mod memory;
 pub mod metrics;
 pub mod mirror;

@@ -2,8 +2,9 @@
 //!
 //! Each object has one [`ObjectState`], which is dropped with the object.
 
+use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, Taint};
@@ -17,9 +18,7 @@ use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::nat::Translated;
 
 use crate::clock::Clock;
-use crate::cluster::defragmentation::Defragmentation;
-use crate::cluster::observe::guest_keys::GuestKeys;
-use crate::cluster::observe::hashes::HashRounds;
+use crate::lock::lock;
 use crate::refusals::Refusals;
 
 /// Members restart, or move to other volumes, in one of so many EtcdClusters at the same time. So an edit that reaches
@@ -61,9 +60,7 @@ struct ObjectState {
     marks: HashMap<MemberId, (u64, u64)>,
     /// When each question was last asked.
     asked: HashMap<Question, Timestamp>,
-    hash_rounds: HashRounds,
-    guest_keys: GuestKeys,
-    defragmentation: Defragmentation,
+    background: HashMap<TypeId, Box<dyn Any + Send>>,
     /// When the members' logs were read, and what they say about refused peers.
     translated: Option<(Timestamp, Option<Translated>)>,
     /// When the last member began to restart or move for an edit.
@@ -210,28 +207,15 @@ impl Memory {
         self.clear(uid, |state| state.turn = None);
     }
 
-    /// Takes the comparisons of a cluster's data, to continue them. Only one reconcile does so at a time.
-    pub(crate) fn take_hash_rounds(&self, uid: &str) -> HashRounds {
-        self.change(uid, |state| std::mem::take(&mut state.hash_rounds))
+    /// Takes what runs in the background for a cluster, such as a comparison. Each type has one place.
+    pub(crate) fn take<T: Any + Default>(&self, uid: &str) -> T {
+        let kept = self.change(uid, |state| state.background.remove(&TypeId::of::<T>()));
+        kept.and_then(|kept| kept.downcast().ok()).map_or_else(T::default, |kept| *kept)
     }
 
-    /// Stores them for the next reconcile.
-    pub(crate) fn keep_hash_rounds(&self, uid: &str, rounds: HashRounds) {
-        self.change(uid, |state| state.hash_rounds = rounds);
-    }
-
-    /// Stores the comparison with a cluster's guests, and returns the one before.
-    pub(crate) fn swap_guest_keys(&self, uid: &str, keys: GuestKeys) -> GuestKeys {
-        self.change(uid, |state| std::mem::replace(&mut state.guest_keys, keys))
-    }
-
-    /// Takes the request for a cluster's defragmentation, to wait for it or replace it.
-    pub(crate) fn take_defragmentation(&self, uid: &str) -> Defragmentation {
-        self.change(uid, |state| std::mem::take(&mut state.defragmentation))
-    }
-
-    pub(crate) fn keep_defragmentation(&self, uid: &str, request: Defragmentation) {
-        self.change(uid, |state| state.defragmentation = request);
+    /// Stores it for the next reconcile.
+    pub(crate) fn keep<T: Any + Send>(&self, uid: &str, value: T) {
+        self.change(uid, |state| state.background.insert(TypeId::of::<T>(), Box::new(value)));
     }
 
     /// What a member's log said about refused peers, unless it is older than `pause`.
@@ -324,11 +308,6 @@ impl Memory {
     pub(crate) fn copy_guard(&self, namespace: &str) {
         lock(&self.nodes).copying.insert(namespace.to_owned());
     }
-}
-
-/// A panic of another task leaves these values complete, because each is changed in one step.
-pub(crate) fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

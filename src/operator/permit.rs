@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::time::Instant;
 
-use crate::memory::lock;
+use crate::lock::lock;
 
 /// It ends some time after the last renewal of the lease.
 #[derive(Debug, Default)]

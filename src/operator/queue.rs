@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::memory::lock;
+use crate::lock::lock;
 
 /// One of so many places goes to the oldest object, whatever its urgency.
 const OLDEST_EVERY: u8 = 4;

@@ -9,38 +9,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::cache::cached;
-use crate::context::{Context, REQUEST_DEADLINE};
-
-/// Kubernetes could not be read. The reconcile ends, because a decision would be a guess.
-#[derive(Debug, thiserror::Error)]
-pub enum ObserveError {
-    /// A request failed.
-    #[error("cannot read {what}")]
-    Read {
-        /// The objects that were to be read.
-        what: String,
-        source: kube::Error,
-    },
-    /// A request took too long.
-    #[error("no answer within {}s when reading {what}", REQUEST_DEADLINE.as_secs())]
-    Deadline {
-        /// The objects that were to be read.
-        what: String,
-    },
-}
-
-impl ObserveError {
-    /// Whether the object does not exist, or not even its kind.
-    pub fn is_missing(&self) -> bool {
-        matches!(self, Self::Read { source: kube::Error::Api(status), .. } if status.code == 404)
-    }
-
-    /// Whether the operator lacks the permission for this read.
-    pub fn is_forbidden(&self) -> bool {
-        matches!(self, Self::Read { source: kube::Error::Api(status), .. } if status.code == 403)
-    }
-}
+use crate::cache::Found;
+use crate::context::Context;
+use crate::failure::ObserveError;
+use crate::requests::REQUEST_DEADLINE;
 
 /// Sends one read request.
 pub(crate) async fn read<T>(
@@ -92,4 +64,23 @@ where
     let Some(found) = get(context, &api, &name).await? else { return Ok(None) };
     let json = serde_json::to_value(&found).ok();
     Ok(json.map(|json| ((kind, name), found.meta().clone(), json)))
+}
+
+/// Sends a read request of an observation, unless the reconcile may use the last answer to it.
+pub(crate) async fn cached<T: Found, E>(
+    context: &Context,
+    kind: &str,
+    what: &str,
+    request: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    let view = &context.view;
+    let request = async {
+        let _turn = view.requests.turn(view.is_edited).await;
+        request.await
+    };
+    // Boxed, because a request is large, and most are never sent.
+    match &view.object {
+        Some(object) => object.cache.answer(view.reads, (kind, what), Box::pin(request)).await,
+        None => Box::pin(request).await,
+    }
 }

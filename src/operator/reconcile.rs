@@ -17,13 +17,15 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::cache::cached;
-use crate::context::{Context, REQUEST_DEADLINE, Reads};
-use crate::failure::ReconcileError;
+use crate::cache::Reads;
+use crate::change::Watches;
+use crate::context::Context;
+use crate::failure::{ApplyError, ReconcileError};
 use crate::metrics::Sample;
+use crate::read::cached;
+use crate::requests::REQUEST_DEADLINE;
 use crate::scope::Scope;
-use crate::watch::Watches;
-use crate::write::{ApplyError, Notes, publish, put_status};
+use crate::write::{Notes, publish, put_status};
 
 /// Pause after too many passes, and while this replica does not hold the lease.
 const PAUSE: Duration = Duration::from_secs(1);

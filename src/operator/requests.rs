@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-use crate::memory::lock;
+use crate::lock::lock;
 
 const AT_ONCE: u32 = 12;
 /// The same while an edited object is being read, and for [`YIELD`] after that.
@@ -36,6 +36,9 @@ impl Requests {
         self.turns.acquire_many(if yields { AT_ONCE / BESIDE_AN_EDIT } else { 1 }).await.ok()
     }
 }
+
+/// Deadline of one request to the apiserver: far longer than a normal answer takes, but shorter than a lease.
+pub const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {

@@ -8,11 +8,11 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
 use crate::cache::Cache;
+use crate::change::{Change, Key, Revision};
 use crate::cluster::monitor::Monitor;
-use crate::memory::lock;
+use crate::lock::lock;
 use crate::pace::{ONE_AFTER_ANOTHER, Pace, SETTLING};
 use crate::queue::Urgency;
-use crate::watch::{Change, Key, Revision};
 
 /// Why an object is reconciled. The greatest of several causes counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

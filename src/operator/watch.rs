@@ -3,12 +3,11 @@
 //! A watch only tells what has changed, and no copies of objects are kept. So the operator's memory does not depend on the size
 //! of the Kubernetes cluster.
 
-use std::fmt::{self, Debug};
+use std::fmt::Debug;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::{ApiResource, DynamicObject};
@@ -19,6 +18,7 @@ use quorate_client::error::chain;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::change::{Change, Key, Revision, Watches};
 use crate::reconcile::Kind;
 use crate::scope::{Scope, Seen};
 
@@ -38,50 +38,6 @@ pub(crate) fn impatient(mut config: kube::Config) -> kube::Config {
     config
 }
 
-/// The name of a custom resource.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Key {
-    pub(crate) namespace: String,
-    pub(crate) name: String,
-}
-
-impl fmt::Display for Key {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}/{}", self.namespace, self.name)
-    }
-}
-
-#[derive(Clone, Debug)]
-pub(crate) struct Revision {
-    pub(crate) uid: String,
-    pub(crate) generation: Option<i64>,
-    /// Their hash. Users ask for restarts and the like by them.
-    pub(crate) annotations: u64,
-    pub(crate) resource_version: String,
-}
-
-impl Revision {
-    pub(crate) fn has_spec_of(&self, other: &Self) -> bool {
-        (&self.uid, self.generation, self.annotations) == (&other.uid, other.generation, other.annotations)
-    }
-}
-
-/// What a watch reports.
-pub(crate) enum Change {
-    /// A custom resource existed when its watch began. It is quiet if its status shows nothing to do.
-    Listed { key: Key, version: Revision, is_quiet: bool },
-    /// A custom resource has changed, or is gone.
-    Own { key: Key, version: Option<Revision> },
-    /// An object that belongs to one has changed.
-    Child { kind: String, owner: Key },
-    /// An object that any of them may read has changed.
-    Shared { kind: String, namespace: Option<String>, name: String },
-    /// The watch of a kind has failed.
-    Unwatched { kind: String },
-    /// It has begun, and says nothing of the changes before.
-    Watched { kind: String },
-}
-
 /// How a watch has come by an object.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sight {
@@ -90,8 +46,58 @@ pub(crate) enum Sight {
     Deleted,
 }
 
-/// The watches for one kind of custom resource.
-pub struct Watches<K>(Vec<BoxStream<'static, Change>>, PhantomData<K>);
+fn is_refused(error: &watcher::Error) -> bool {
+    use watcher::Error::{InitialListFailed, WatchError, WatchStartFailed};
+    matches!(error, InitialListFailed(kube::Error::Api(status)) | WatchStartFailed(kube::Error::Api(status)) | WatchError(status)
+        if matches!(status.code, 403 | 404))
+}
+
+/// Watches the objects of a kind. They are not parsed, so one that was stored under another version of the CRD does not hide others.
+pub fn objects<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
+    let api = scope.untyped(client, &ApiResource::erase::<K>(&()));
+    Watches::none().and((&K::kind(&()), api), watcher::Config::default(), |object, sight| {
+        let key = Key { namespace: object.namespace()?, name: object.name_any() };
+        let (uid, resource_version) = (object.uid()?, object.resource_version()?);
+        let annotations = BuildHasherDefault::<DefaultHasher>::new().hash_one(object.annotations());
+        let version = Revision { uid, generation: object.metadata.generation, annotations, resource_version };
+        Some(match sight {
+            Sight::Listed => Change::Listed { key, version, is_quiet: is_quiet(object) },
+            Sight::Changed => Change::Own { key, version: Some(version) },
+            Sight::Deleted => Change::Own { key, version: None },
+        })
+    })
+}
+
+fn is_quiet(object: &DynamicObject) -> bool {
+    let conditions = object.data.pointer("/status/conditions").and_then(Value::as_array);
+    let is_trouble = |condition: &Value| {
+        let field = |name: &str| condition.get(name).and_then(Value::as_str).unwrap_or_default();
+        matches!(
+            (field("type"), field("status")),
+            (STALLED | RECONCILING, "True") | (ALL_MEMBERS_HEALTHY, "False")
+        )
+    };
+    object.data.pointer("/status/observedGeneration").and_then(Value::as_i64) == object.metadata.generation
+        && conditions.is_some_and(|conditions| !conditions.iter().any(is_trouble))
+}
+
+/// Also watches the objects of `Child` that have the label of the kind.
+pub fn children<K, Child>(watches: Watches<K>, scope: &Scope, client: &Client) -> Watches<K>
+where
+    K: Kind,
+    Child: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Send + Sync + 'static,
+{
+    let ours = watcher::Config::default().labels(K::LABEL);
+    watches.and((&Child::kind(&()), scope.api::<Seen<Child>>(client)), ours, |child, sight| {
+        owner::<K>(&Child::kind(&()), child).filter(|_| sight != Sight::Listed)
+    })
+}
+
+/// The change for the custom resource that an object belongs to.
+pub(crate) fn owner<K: Kind>(kind: &str, child: &impl ResourceExt) -> Option<Change> {
+    let name = child.labels().get(K::LABEL).filter(|name| !name.is_empty())?.clone();
+    Some(Change::Child { kind: kind.to_owned(), owner: Key { namespace: child.namespace()?, name } })
+}
 
 impl<K: Kind> Watches<K> {
     pub(crate) fn none() -> Self {
@@ -154,57 +160,4 @@ impl<K: Kind> Watches<K> {
     pub(crate) fn changes(self) -> impl Stream<Item = Change> + Unpin + use<K> {
         futures::stream::select_all(self.0)
     }
-}
-
-fn is_refused(error: &watcher::Error) -> bool {
-    use watcher::Error::{InitialListFailed, WatchError, WatchStartFailed};
-    matches!(error, InitialListFailed(kube::Error::Api(status)) | WatchStartFailed(kube::Error::Api(status)) | WatchError(status)
-        if matches!(status.code, 403 | 404))
-}
-
-/// Watches the objects of a kind. They are not parsed, so one that was stored under another version of the CRD does not hide others.
-pub fn objects<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
-    let api = scope.untyped(client, &ApiResource::erase::<K>(&()));
-    Watches::none().and((&K::kind(&()), api), watcher::Config::default(), |object, sight| {
-        let key = Key { namespace: object.namespace()?, name: object.name_any() };
-        let (uid, resource_version) = (object.uid()?, object.resource_version()?);
-        let annotations = BuildHasherDefault::<DefaultHasher>::new().hash_one(object.annotations());
-        let version = Revision { uid, generation: object.metadata.generation, annotations, resource_version };
-        Some(match sight {
-            Sight::Listed => Change::Listed { key, version, is_quiet: is_quiet(object) },
-            Sight::Changed => Change::Own { key, version: Some(version) },
-            Sight::Deleted => Change::Own { key, version: None },
-        })
-    })
-}
-
-fn is_quiet(object: &DynamicObject) -> bool {
-    let conditions = object.data.pointer("/status/conditions").and_then(Value::as_array);
-    let is_trouble = |condition: &Value| {
-        let field = |name: &str| condition.get(name).and_then(Value::as_str).unwrap_or_default();
-        matches!(
-            (field("type"), field("status")),
-            (STALLED | RECONCILING, "True") | (ALL_MEMBERS_HEALTHY, "False")
-        )
-    };
-    object.data.pointer("/status/observedGeneration").and_then(Value::as_i64) == object.metadata.generation
-        && conditions.is_some_and(|conditions| !conditions.iter().any(is_trouble))
-}
-
-/// Also watches the objects of `Child` that have the label of the kind.
-pub fn children<K, Child>(watches: Watches<K>, scope: &Scope, client: &Client) -> Watches<K>
-where
-    K: Kind,
-    Child: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Send + Sync + 'static,
-{
-    let ours = watcher::Config::default().labels(K::LABEL);
-    watches.and((&Child::kind(&()), scope.api::<Seen<Child>>(client)), ours, |child, sight| {
-        owner::<K>(&Child::kind(&()), child).filter(|_| sight != Sight::Listed)
-    })
-}
-
-/// The change for the custom resource that an object belongs to.
-pub(crate) fn owner<K: Kind>(kind: &str, child: &impl ResourceExt) -> Option<Change> {
-    let name = child.labels().get(K::LABEL).filter(|name| !name.is_empty())?.clone();
-    Some(Change::Child { kind: kind.to_owned(), owner: Key { namespace: child.namespace()?, name } })
 }

@@ -86,7 +86,7 @@ fn bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Viol
         joins || record.cluster_id.is_some() || record.member_names(&desired.name).iter().any(has_identity);
     let bootstraps = created(plan, ObjectKind::Pod).any(|pod| pod.to_string().contains("cluster-state=new"));
     let next = plan.record.as_ref();
-    // A user may give the data of a sleeping cluster up for a backup that was tried.
+    // A user may discard the data of a hibernated cluster for a backup that was tried.
     let may_begin_again = desired.spec.start_from.as_ref().is_some_and(|from| {
         let consents = from.gives_up.is_some() && from.gives_up == record.cluster_id.map(|id| id.to_string());
         let tried = observed.trial.as_ref().filter(|pod| pod.ready && pod.starts_from == Some(mark(from)));

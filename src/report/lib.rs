@@ -1,1 +1,33 @@
 //! What Quorate's programs in Pods are given and report, as plain data that both they and the planner use.
+
+pub mod backup;
+pub mod mirror;
+
+/// The port of `/metrics`, `/livez` and `/readyz`: of the operator, of a mirror's agent and of a schedule's follower.
+pub const PORT: u16 = 8080;
+
+/// Formats a number as `18,233,412`.
+pub fn grouped(number: impl TryInto<i64>) -> String {
+    let number = number.try_into().unwrap_or(i64::MAX);
+    let digits = number.unsigned_abs().to_string();
+    let mut text = String::new();
+    for (place, digit) in digits.chars().enumerate() {
+        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    if number < 0 { format!("-{text}") } else { text }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::grouped;
+
+    #[test]
+    fn numbers_are_grouped() {
+        assert_eq!(grouped(18_233_412), "18,233,412");
+        assert_eq!(grouped(-100), "-100");
+        assert_eq!(grouped(i64::MIN), "-9,223,372,036,854,775,808");
+    }
+}

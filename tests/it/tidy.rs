@@ -9,7 +9,8 @@ use quorate::api::reason::Reason;
 use quorate::api::schema::all_crds;
 
 /// A crate, the crates that it must not depend on, not even through others, and the reason.
-const BOUNDARIES: [(&str, &[&str], &str); 6] = [
+const BOUNDARIES: [(&str, &[&str], &str); 7] = [
+    ("report", &["tokio", "kube", "etcd-client"], "the planner and the programs in Pods share it"),
     (
         "api",
         &["tokio", "kube-client", "etcd-client"],
@@ -78,7 +79,7 @@ fn planner_and_engine_are_pure() {
         "rand::",
     ];
     let mut complaints = Vec::new();
-    for directory in ["src/api/", "src/etcd/", "src/plan/", "src/mirror/engine/"] {
+    for directory in ["src/api/", "src/etcd/", "src/report/", "src/plan/", "src/mirror/engine/"] {
         let files = sources(directory);
         assert!(!files.is_empty(), "there is no directory {directory}");
         for (path, text) in files {
@@ -109,12 +110,8 @@ fn no_document_is_compiled_in() {
 #[test]
 fn only_an_agents_reports_use_the_time_of_day() {
     const WORDS: [&str; 5] = ["jiff", "Timestamp", "SystemTime", "OffsetDateTime", "UNIX_EPOCH"];
-    const TELLING: [&str; 4] = [
-        "src/mirror/agent/transitions.rs",
-        "src/mirror/agent/run.rs",
-        "src/mirror/agent/status.rs",
-        "src/mirror/agent/report.rs",
-    ];
+    const TELLING: [&str; 3] =
+        ["src/mirror/agent/transitions.rs", "src/mirror/agent/run.rs", "src/mirror/agent/report.rs"];
     let knows = |text: &str| WORDS.into_iter().find(|word| mentions(&code(text), word));
     let mut complaints = Vec::new();
     for (path, text) in sources("src/mirror/") {

@@ -8,13 +8,13 @@ use quorate_backup::choose::{
     Choice, REVISION_BUMP as BUMP, Refusal, Request, Target, choose, first_revision, highest_revision,
     passed_over,
 };
-use quorate_backup::manifest::{Manifest, beside};
 use quorate_backup::recovery_chain::Missing;
 use quorate_backup::retention::Retention;
 use quorate_backup::series::Series;
 use quorate_backup::store::Store;
 use quorate_backup::watch_note::WatchNote;
 use quorate_etcd::ClusterId;
+use quorate_report::backup::manifest::{Manifest, beside};
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -13,7 +13,7 @@ use quorate_mirror::engine::resync::{Page, PageEntry};
 use quorate_mirror::engine::transaction::{Guard, Lease, Node, Outcome, OwnKey, Transaction, TxnAnswer};
 use quorate_mirror::keyspace::Span;
 use quorate_mirror::store::checkpoint::SourceIdentity;
-use quorate_mirror::store::holding_leases::HoldingLeases;
+use quorate_report::mirror::leases::HoldingLeases;
 
 /// Ticks per second.
 const SECOND: u32 = 10;

@@ -16,9 +16,9 @@ const ELSEWHERE: [(&[&str], &str); 3] = [
 /// The files that define invariants, as in `I-1: …`.
 const DEFINED_IN: [&str; 4] = [
     "docs/architecture.md",
-    "src/plan/rules/handover/mod.rs",
+    "src/plan/rules/lifecycle/handover/mod.rs",
     "src/plan/users/mod.rs",
-    "src/plan/rules/witnesses/mod.rs",
+    "src/plan/facts/witnesses/mod.rs",
 ];
 const HEAD: &str = "| check | finds an operator that |\n|---|---|\n";
 

@@ -1,4 +1,4 @@
-//! What must hold while there are guests. The numbers are those of `src/plan/rules/handover/mod.rs`.
+//! What must hold while there are guests. The numbers are those of `src/plan/rules/lifecycle/handover/mod.rs`.
 
 use quorate_etcd::membership::Call;
 use quorate_etcd::quorum::quorum;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_operator::context::{Reads, View};
+use quorate_operator::cache::Reads;
+use quorate_operator::context::View;
 use quorate_operator::pace::Pace;
 use quorate_operator::tracked::Tracked;
 use quorate_plan::invariants::checked_plan;
@@ -21,7 +22,6 @@ pub(crate) const BEHAVIOURS: [&str; 3] = ["work", "lag", "break"];
 /// Planted bugs. `decide`: they lag, and the cache also answers the reads before a write. `forget`: they break, and neither
 /// their new beginning nor age empties the cache.
 pub(crate) const BUGS: [&str; 2] = ["decide", "forget"];
-
 const WATCHED: [&str; 8] = [
     "EtcdCluster",
     "Pod",

@@ -1,14 +1,13 @@
 //! Draws from when to when every moment can come back, and the gaps in between. Pure.
 
-use quorate_backup::recovery_chain::Window;
 use quorate_backup::timeline::{Stretch, Timeline};
+use quorate_report::backup::manifest::Window;
 
 use super::time::utc as time;
 use crate::style::{Ink, Style};
 
 /// Width of the bar.
 const CELLS: i64 = 38;
-
 pub(super) const KEPT: &str = "Revisions that can be restored, and their times (UTC)";
 
 /// The revisions, and the first and last whole second that can be restored.

@@ -15,10 +15,10 @@ use std::time::Duration;
 use anyhow::Context as _;
 use credentials::CertificateFiles;
 pub(crate) use credentials::identity_of;
+use forward::ADDRESS;
 pub(crate) use forward::Forward;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use kube::api::{Api, ListParams};
 use quorate_api::EtcdCluster;
 use quorate_api::cluster::{MemberStatus, TlsMode};
 use quorate_plan::names;
@@ -28,10 +28,10 @@ use tokio::process::{Child, Command};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::connect::Host;
-use crate::problem::{Problem, Request};
-use crate::{Exit, connect, status, terminal};
+use crate::exit::Exit;
+use crate::problem::Problem;
+use crate::{clusters, connect, terminal};
 
-/// Arguments of `ctl`.
 #[derive(clap::Args, Debug)]
 #[command(mut_arg("impersonated", |flag| flag.alias(None).long(connect::AS_USER)))]
 pub(crate) struct Arguments {
@@ -65,8 +65,6 @@ const OWNED: [&str; 7] =
 
 /// Value of `--member` for all members.
 const ALL: &str = "all";
-/// Address of the forwarded port.
-const ADDRESS: &str = "127.0.0.1";
 
 /// Time for etcdctl to release a lock or a lease after Ctrl-C, before it is killed.
 const FAREWELL: Duration = Duration::from_secs(10);
@@ -75,7 +73,7 @@ const FAREWELL: Duration = Duration::from_secs(10);
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     refuse_owned(&arguments.rest)?;
     let host = arguments.connection.open().await?;
-    let cluster = status::understand(&status::get(&host, &arguments.name).await?)?;
+    let cluster = clusters::read(&host, &arguments.name).await?;
     let credentials = if let Some(user) = &arguments.user {
         Some(CertificateFiles::of_user(&host, &arguments.name, user).await?)
     } else if let Some(secret) = secret(&cluster, &arguments.name, arguments.root)? {
@@ -210,12 +208,10 @@ fn not_started(etcdctl: &Path, error: std::io::Error) -> anyhow::Error {
 /// when users need etcdctl.
 async fn any_member(host: &Host, cluster: &str) -> anyhow::Result<String> {
     let selector = format!("quorate.dev/cluster={cluster},quorate.dev/role=voter");
-    let pods: Api<Pod> = Api::namespaced(host.client.clone(), &host.namespace);
-    let request = Request { verb: "list", resource: "pods", name: None, namespace: Some(&host.namespace) };
-    let found = host.call(request, pods.list(&ListParams::default().labels(&selector))).await?;
-    let best = found.items.iter().filter_map(|pod| Some((use_of(pod)?, pod.name_any()))).min();
+    let found = host.objects::<Pod>().labelled(&selector).await?;
+    let best = found.iter().filter_map(|pod| Some((use_of(pod)?, pod.name_any()))).min();
     let (use_, name) = best.ok_or_else(|| {
-        let seen: Vec<String> = found.items.iter().map(ResourceExt::name_any).collect();
+        let seen: Vec<String> = found.iter().map(ResourceExt::name_any).collect();
         let seen =
             if seen.is_empty() { "it has none yet".to_owned() } else { format!("seen: {}", seen.join(", ")) };
         Problem::Other(format!(

@@ -22,15 +22,15 @@ use super::bundle::{self, Bundle};
 use super::screen::paragraph;
 use super::source::{Failure, metrics, parsed};
 use crate::comparison::{compare, settled};
-use crate::mirror::unfence::read_orphans;
+use crate::exit::Exit;
+use crate::fences::read_orphans;
 use crate::output::Output;
 use crate::problem::{self, Problem};
 use crate::reach::{Members, Target};
 use crate::style::{Ink, Style, printable};
 use crate::terminal::Appearance;
-use crate::{Exit, status, terminal};
+use crate::{clusters, status, terminal};
 
-/// Arguments of `doctor`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster; left out with --endpoints.
@@ -64,7 +64,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let (mut unchecked, mut pods, mut kubernetes) = (Vec::new(), Vec::new(), None);
     if let Some(name) = name {
         let host = target.connection.open().await?;
-        let cluster = status::understand(&status::get(&host, name).await?)?;
+        let cluster = clusters::read(&host, name).await?;
         facts.schedules = status::backups::schedules(&host, name).await.ok();
         let members =
             format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
@@ -158,11 +158,10 @@ async fn observe(
         tokio::time::sleep(arguments.interval).await;
     }
     // A member may have ended meanwhile.
-    let (after, answers) =
-        tokio::join!(metrics(members), survey(members.addresses.clone(), members.identity.as_ref()));
+    let (after, answers) = tokio::join!(metrics(members), survey(members.addresses.clone(), &members.dialer));
     let answers = settled(members, answers).await;
     let certificates = join_all(members.addresses.values().map(async |address| {
-        match probe(address, members.identity.as_ref().filter(|_| arguments.name.is_none())?).await {
+        match probe(address, members.dialer.identity.as_ref().filter(|_| arguments.name.is_none())?).await {
             Handshake::Accepted(certificate) => Some(certificate),
             Handshake::UnknownAuthority | Handshake::Failed(_) => None,
         }

@@ -5,30 +5,33 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_backup::choose::{Request, timelines};
-use quorate_diagnosis::metrics::QUOTA;
-use quorate_diagnosis::text::escaped;
+use quorate_backup::jobs::location::Location;
 use quorate_diagnosis::tree::{Row, RowKind};
 use quorate_diagnosis::usage::{Size, Usage};
+use quorate_etcd::key::escaped;
+use quorate_etcd::metrics::QUOTA;
+use quorate_report::grouped;
 use serde_json::{Value, json};
 
 use super::Prefixes;
-use super::screen::{count, headings, name, paragraph, plain, row_json, section, share, size};
+use super::screen::{headings, name, paragraph, plain, row_json, section, share, size};
 use super::source::{Source, is_outage, metrics_of, parsed};
-use crate::backup::location::{Location, StoreOptions};
+use crate::backup::location::StoreOptions;
 use crate::backup::schedule::ScheduleChoice;
+use crate::backup::state::{newest, refused};
 use crate::backup::time::utc;
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::reach::{Members, Target};
-use crate::style::{Style, grouped};
+use crate::style::Style;
 use crate::terminal::Appearance;
-use crate::{Exit, connect, terminal};
+use crate::{connect, terminal};
 
 const NEEDS: &str = "A snapshot needs the role root. Log in as root, or read a backup with --from";
 /// Rows of the keys with most history.
 const KEYS: usize = 5;
 
-/// Arguments of `du`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster. A follower sends a snapshot, which needs room in the temporary directory.
@@ -41,7 +44,7 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "name")]
     backup: bool,
     /// Show the growth since the last backup that is this old, such as 6h or 1d. It is in --from, or else in the schedule's store.
-    #[arg(long, value_name = "DURATION", value_parser = age)]
+    #[arg(long, value_name = "DURATION", value_parser = connect::positive)]
     since: Option<Duration>,
     /// Name of the cluster whose backups are read, if the store has those of several.
     #[arg(long, value_name = "NAME", requires = "from")]
@@ -58,13 +61,6 @@ pub(crate) struct Arguments {
     access: StoreOptions,
     #[command(flatten)]
     target: Target,
-}
-
-fn age(text: &str) -> Result<Duration, String> {
-    match text.strip_suffix('d').and_then(|days| days.parse::<u16>().ok()) {
-        Some(days @ 1..) => Ok(Duration::from_hours(24 * u64::from(days))),
-        Some(0) | None => connect::positive(text).map_err(|_| "give a time such as 30m, 6h or 1d".to_owned()),
-    }
 }
 
 /// The result, with where it is from.
@@ -128,7 +124,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         _ => None,
     };
     let (source, quota) = match place.as_ref().filter(|_| !is_live) {
-        Some(place) => (Source::backup(place, &place.newest(&request).await?).await?, None),
+        Some(place) => (Source::backup(place, &newest(place, &request).await?).await?, None),
         None => running(&arguments).await?,
     };
     let grouping = prefixes.grouping();
@@ -178,7 +174,7 @@ async fn earlier_backup(place: &Location, request: &Request, age: Duration) -> a
     }
     let catalog = place.catalog_for(request).await?;
     let timelines =
-        timelines(&catalog, request).map_err(|refusal| place.refused(&catalog, request, refusal))?;
+        timelines(&catalog, request).map_err(|refusal| refused(place, &catalog, request, refusal))?;
     let backups = || timelines.iter().flat_map(|timeline| &timeline.backups);
     let then =
         Timestamp::now().as_millisecond().saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX));
@@ -215,7 +211,7 @@ impl Report {
             &format!(
                 "{source} at revision {}: {} key{}",
                 grouped(usage.revision),
-                count(usage.all.keys),
+                grouped(usage.all.keys),
                 if usage.all.keys == 1 { "" } else { "s" }
             ),
             style,
@@ -253,7 +249,7 @@ impl Report {
             } else {
                 share(row.sum.bytes(), usage.prefixes.sum().bytes(), style)
             };
-            vec![first, plain(size(live)), plain(size(history)), plain(count(keys)), name(row)]
+            vec![first, plain(size(live)), plain(size(history)), plain(grouped(keys)), name(row)]
         };
         text += &section(&[head].into_iter().chain(self.rows.iter().map(row)).collect::<Vec<_>>(), style);
         let key = |bytes: u64, key: &[u8]| vec![plain(size(bytes)), plain(escaped(key))];

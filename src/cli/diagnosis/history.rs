@@ -13,27 +13,30 @@ use jiff::Timestamp;
 use quorate_api::cluster::ClusterState;
 use quorate_backup::change_log::Piece;
 use quorate_backup::choose::{Request, timelines};
+use quorate_backup::jobs::location::Location;
 use quorate_diagnosis::history::{Change, History};
-use quorate_diagnosis::text::{difference, escaped};
+use quorate_diagnosis::text::difference;
+use quorate_etcd::key::{Key, escaped};
+use quorate_report::grouped;
 use serde_json::{Value, json};
 
 use super::screen::{WIDEST, cut, headings, lines, paragraph, plain, size};
 use super::source::{Source, answer, at_any, is_outage};
-use super::{Key, key};
-use crate::backup::location::{Location, StoreOptions};
+use crate::backup::location::StoreOptions;
 use crate::backup::schedule::ScheduleChoice;
+use crate::backup::state::{newest, refused};
 use crate::backup::time::utc;
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::reach::{Members, Target};
-use crate::style::{Ink, Style, grouped};
+use crate::style::{Ink, Style};
 use crate::terminal::Appearance;
-use crate::{Exit, status, terminal};
+use crate::{clusters, status, terminal};
 
 const NEEDS_KEY: &str = "This needs the permission to read the key";
 const NEEDS_ROOT: &str = "A key that does not exist, and --all, are searched in a snapshot, which needs the role root. Log in as root, or read only backups, with --from instead of the cluster";
 
-/// Arguments of `history`.
 #[derive(clap::Args, Debug)]
 #[command(
     override_usage = "quorate history [OPTIONS] <NAME> <KEY>\n       quorate history [OPTIONS] <--endpoints <URLS>|--from <FILE>> <KEY>"
@@ -93,7 +96,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             .into());
         }
     };
-    let Key(key) = key(text).map_err(|why| Problem::Usage(format!("the key cannot be read: {why}")))?;
+    let Key(key) = text.parse().map_err(|why| Problem::Usage(format!("the key cannot be read: {why}")))?;
     if key.is_empty() {
         return Err(Problem::Usage("the key is empty".to_owned()).into());
     }
@@ -134,7 +137,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if let Some(place) =
         place.as_ref().filter(|place| place.name.is_some() || present.is_none() && !is_complete)
     {
-        Source::backup(place, &place.newest(&request).await?)
+        Source::backup(place, &newest(place, &request).await?)
             .await?
             .read(|file| history.add_database(file))?;
     }
@@ -160,8 +163,7 @@ async fn in_a_pod(arguments: &Arguments, name: &str, key: &[u8]) -> anyhow::Resu
     let host = arguments.target.connection.open().await?;
     // Without the permission to list them, etcd's own history is left.
     let schedules = status::backups::schedules(&host, name).await.unwrap_or_default();
-    let is_hibernated =
-        status::understand(&status::get(&host, name).await?)?.spec.state == ClusterState::Hibernated;
+    let is_hibernated = clusters::read(&host, name).await?.spec.state == ClusterState::Hibernated;
     let Some(schedule) = arguments.choice.continuous(schedules, host, name)? else { return Ok(None) };
     let mut flags = [arguments.output.arguments(), arguments.appearance.arguments()].concat();
     flags.extend([format!("--cluster={name}"), format!("--limit={}", arguments.limit)]);
@@ -211,7 +213,7 @@ async fn read_changes(
 ) -> anyhow::Result<()> {
     let catalog = place.catalog_for(request).await?;
     let timelines =
-        timelines(&catalog, request).map_err(|refusal| place.refused(&catalog, request, refusal))?;
+        timelines(&catalog, request).map_err(|refusal| refused(place, &catalog, request, refusal))?;
     // After a restore the cluster has another ID, and the later changes of the old one have not happened to it.
     let timeline = timelines
         .iter()

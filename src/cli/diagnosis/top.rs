@@ -6,26 +6,25 @@ use std::time::Duration;
 use anyhow::Context as _;
 use etcd_client::{Client, GetOptions, WatchOptions, WatchResponse, WatchStream};
 use jiff::Timestamp;
-use quorate_client::connect::connect;
 use quorate_diagnosis::activity::{Activity, Writes};
-use quorate_diagnosis::metrics::{
-    COMMIT, FSYNC, IS_LEADER, LEASES_GRANTED, Metrics, SLOW_WATCHERS, WATCHERS,
-};
-use quorate_diagnosis::text::escaped;
 use quorate_diagnosis::tree::{Amount, Grouping, Row, RowKind};
+use quorate_etcd::key::escaped;
+use quorate_etcd::metrics::{COMMIT, FSYNC, IS_LEADER, LEASES_GRANTED, Metrics, SLOW_WATCHERS, WATCHERS};
 use quorate_etcd::survey::Silence;
+use quorate_report::grouped;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 
 use super::Prefixes;
-use super::screen::{count, cut, headings, lines, name, plain, row_json, share, size};
+use super::screen::{cut, headings, lines, name, plain, row_json, share, size};
 use super::source::{Failure, answer, at_any, metrics, parsed};
+use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::sentences;
 use crate::reach::{Members, Target};
 use crate::style::{Cell, Ink, Style};
+use crate::terminal;
 use crate::terminal::Appearance;
-use crate::{Exit, terminal};
 
 const NEEDS: &str = "A watch needs the permission to read its keys. Give a --prefix that this user may read";
 /// etcd divides its answers at its request limit, but not within one event.
@@ -34,7 +33,6 @@ const HOTTEST: usize = 5;
 /// The watch is behind if its last event of an interval is so many revisions older than the beginning.
 const BEHIND: i64 = 20;
 
-/// Arguments of `top`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster; left out with --endpoints.
@@ -56,9 +54,9 @@ pub(crate) struct Arguments {
     target: Target,
 }
 
-pub(super) fn interval(text: &str) -> Result<Duration, String> {
+pub(super) fn interval(text: &str) -> Result<Duration, &'static str> {
     let time = crate::connect::positive(text)?;
-    (1..=3600).contains(&time.as_secs()).then_some(time).ok_or_else(|| "give a time from 1s to 1h".to_owned())
+    (1..=3600).contains(&time.as_secs()).then_some(time).ok_or("give a time from 1s to 1h")
 }
 
 /// A watch of all keys, or of a prefix, from now on.
@@ -117,7 +115,7 @@ impl Watch {
         })
         .await?;
         let address = members.addresses.get(&member).context("its address is not known")?;
-        let probe = connect(address, members.identity.as_ref()).await?;
+        let probe = members.dialer.connect(address).await?;
         Ok(Self { member, stream, probe, key: key.to_vec(), head })
     }
 
@@ -294,8 +292,8 @@ impl Frame {
             line(
                 &format!(
                     "Per second: {} puts, {} deletes, {}, {:.1} new leases",
-                    count(puts),
-                    count(deletes),
+                    grouped(puts),
+                    grouped(deletes),
                     size(bytes),
                     self.leases()
                 ),
@@ -330,8 +328,8 @@ impl Frame {
             let [puts, deletes, bytes] = self.rates(row.sum);
             vec![
                 share(row.sum.weight(), self.all.weight(), bars),
-                plain(count(puts)),
-                plain(count(deletes)),
+                plain(grouped(puts)),
+                plain(grouped(deletes)),
                 plain(size(bytes)),
                 name(row),
             ]

@@ -11,7 +11,7 @@ use quorate_mirror::engine::machine::{Mode, RunSettings};
 use quorate_mirror::engine::pace::Pace;
 use quorate_mirror::keyspace::{Mapping, Side};
 
-use crate::connect::positive;
+use crate::connect::{self, positive};
 use crate::problem::Problem;
 use crate::{etcdmirror, logging};
 
@@ -47,7 +47,6 @@ const IN_THE_FILE: [&str; 28] = [
     "bytes_per_second",
 ];
 
-/// Arguments of `mirror`.
 #[derive(clap::Args, Debug)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(crate) struct Arguments {
@@ -73,19 +72,46 @@ pub(super) enum Action {
     /// Remove the claim of a deleted mirror on keys of the target. An agent of that mirror that still runs ends.
     Release(OfTarget),
     /// Give an EtcdCluster's writers the permissions back that a fence has removed, if no mirror copies into it any more.
-    Unfence(super::unfence::Arguments),
+    Unfence(Unfence),
     #[command(flatten)]
     EtcdMirror(etcdmirror::Verb),
 }
 
+#[derive(clap::Args, Debug)]
+pub(super) struct Unfence {
+    /// Name of the EtcdCluster.
+    #[arg(value_name = "NAME")]
+    pub(super) cluster: String,
+    /// Name of the mirror inside etcd.
+    #[arg(long, value_name = "NAME", default_value = "default")]
+    pub(super) id: String,
+    #[command(flatten)]
+    pub(super) connection: connect::Options,
+}
+
 /// Selects a mirror by its target.
 #[derive(clap::Args, Debug)]
+#[command(mut_args = with_common_names)]
 pub(super) struct OfTarget {
     #[command(flatten)]
     pub(super) target: Target,
     /// Name of the mirror inside etcd.
     #[arg(long, value_name = "NAME", default_value = "default")]
     pub(super) id: String,
+}
+
+/// A command that dials only the target also takes the flags of all other commands that dial one etcd.
+fn with_common_names(flag: clap::Arg) -> clap::Arg {
+    let names: &[&'static str] = match flag.get_id().as_str() {
+        "target" => &["endpoints"],
+        "target_ca" => &["cacert", "ca"],
+        "target_cert" => &["cert"],
+        "target_key" => &["key"],
+        "target_user" => &["user"],
+        "target_password_file" => &["password-file"],
+        _ => &[],
+    };
+    flag.visible_aliases(names.iter().copied())
 }
 
 /// How to reach the source.
@@ -97,7 +123,7 @@ pub(super) struct Source {
     #[arg(long, env = "QUORATE_MIRROR_SOURCE", value_name = "URLS", value_delimiter = ',', required = true)]
     source: Vec<String>,
     /// PEM file with the CA of the source's certificates.
-    #[arg(long, env = "QUORATE_MIRROR_SOURCE_CA", value_name = "FILE")]
+    #[arg(long, visible_alias = "source-cacert", env = "QUORATE_MIRROR_SOURCE_CA", value_name = "FILE")]
     source_ca: Option<PathBuf>,
     /// PEM file with the client certificate for the source.
     #[arg(long, env = "QUORATE_MIRROR_SOURCE_CERT", value_name = "FILE", requires = "source_key")]
@@ -125,7 +151,7 @@ pub(super) struct Target {
     #[arg(long, env = "QUORATE_MIRROR_TARGET", value_name = "URLS", value_delimiter = ',', required = true)]
     target: Vec<String>,
     /// PEM file with the CA of the target's certificates.
-    #[arg(long, env = "QUORATE_MIRROR_TARGET_CA", value_name = "FILE")]
+    #[arg(long, visible_alias = "target-cacert", env = "QUORATE_MIRROR_TARGET_CA", value_name = "FILE")]
     target_ca: Option<PathBuf>,
     /// PEM file with the client certificate for the target.
     #[arg(long, env = "QUORATE_MIRROR_TARGET_CERT", value_name = "FILE", requires = "target_key")]
@@ -282,7 +308,6 @@ impl Target {
     }
 }
 
-/// The parsed arguments.
 pub(super) struct Resolved {
     pub(super) settings: RunSettings,
     pub(super) source: Access,

@@ -2,14 +2,15 @@
 
 use quorate_mirror::client::connect::reach;
 use quorate_mirror::client::target::read_own;
+use quorate_mirror::release;
 use quorate_mirror::store::checkpoint::{Checkpoint, Position};
-use quorate_mirror::store::release;
 use quorate_mirror::switchover::lost_writes::Lost;
 use quorate_mirror::switchover::promote;
 
 use super::arguments::{OfTarget, mirror_id};
+use crate::exit::Exit;
 use crate::problem::Problem;
-use crate::{Exit, terminal};
+use crate::terminal;
 
 pub(super) async fn promote(of: OfTarget) -> anyhow::Result<Exit> {
     let (id, access) = (mirror_id(&of.id)?, of.target.access()?);

@@ -7,7 +7,7 @@ use quorate_api::cluster::MemberStatus;
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 
-use crate::Exit;
+use crate::exit::Exit;
 use crate::style::printable;
 
 /// State of a cluster, the worst first, which is the order of the overview.
@@ -17,7 +17,6 @@ pub(super) enum State {
     Stalled,
     /// Not serving.
     Unavailable,
-    /// Being deleted.
     Deleting,
     /// Not serving yet.
     Starting,
@@ -59,7 +58,6 @@ impl State {
     }
 }
 
-/// State of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Summary {
     /// The state in one word.
@@ -122,7 +120,6 @@ pub(super) fn votes(member: &MemberStatus) -> bool {
     member.role != "learner" && !member.joining
 }
 
-/// Finds a condition.
 pub(super) fn find<'a>(status: &'a EtcdClusterStatus, type_: &str) -> Option<&'a Condition> {
     status.conditions.iter().find(|condition| condition.type_ == type_)
 }
@@ -136,7 +133,6 @@ const KEPT_VOLUMES: &str = "volumes of an earlier cluster of this name exist: ad
 
 const PAUSED_EARLY: &str = "not started yet, the operator changes nothing";
 
-/// Determines the state of a cluster.
 pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
     let unknown = EtcdClusterStatus::default();
     let status = cluster.status.as_ref().unwrap_or(&unknown);
@@ -297,4 +293,20 @@ fn phrase_for(reason: &str) -> Option<&'static str> {
 /// Other reasons, such as those of a newer operator, are shown as they are.
 fn unknown_reason(reason: &str) -> String {
     format!("not serving ({})", printable(reason))
+}
+
+/// The state of a cluster as a word and a phrase.
+pub(crate) fn verdict(cluster: &EtcdCluster) -> (&'static str, String) {
+    let verdict = summarize(cluster);
+    (verdict.state.word(), verdict.phrase)
+}
+
+/// The exit code for several clusters.
+pub(crate) fn worst(clusters: &[EtcdCluster]) -> Exit {
+    let exits = clusters.iter().map(|cluster| summarize(cluster).exit());
+    exits.fold(Exit::Done, |worst, exit| match (worst, exit) {
+        (Exit::Unavailable, _) | (_, Exit::Unavailable) => Exit::Unavailable,
+        (Exit::Degraded, _) | (_, Exit::Degraded) => Exit::Degraded,
+        (worst, _) => worst,
+    })
 }

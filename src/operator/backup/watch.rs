@@ -6,9 +6,10 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use quorate_api::EtcdCluster;
 
+use crate::change::Watches;
 use crate::reconcile::Kind;
 use crate::scope::{Scope, Seen};
-use crate::watch::{Watches, children, objects};
+use crate::watch::{children, objects};
 
 /// Watches the objects of a kind, and what belongs to them.
 pub(super) fn watch<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {

@@ -1,4 +1,4 @@
-//! The request that defragments a member. It runs in the background, because it takes minutes; `rules/defragmentation.rs` decides.
+//! The request that defragments a member. It runs in the background, because it takes minutes; `rules/maintenance/defragmentation.rs` decides.
 
 use std::time::Duration;
 
@@ -30,10 +30,9 @@ pub(crate) fn request(context: &Context, Inputs { desired, observed }: Inputs<'_
         (context.etcd.clone(), address.clone(), observed.credentials.operator.clone());
     let mut answer = JoinSet::new();
     answer.spawn(async move { etcd.defragment(address, identity).await });
-    context.memory.keep_defragmentation(
-        &desired.uid,
-        Defragmentation { sent: Some((record.clone(), Request::Running)), answer },
-    );
+    context
+        .memory
+        .keep(&desired.uid, Defragmentation { sent: Some((record.clone(), Request::Running)), answer });
 }
 
 /// The state of the request for the recorded defragmentation, if this operator has sent one.
@@ -42,7 +41,7 @@ pub(crate) async fn state(
     desired: &Desired,
     record: Option<&DefragmentationStatus>,
 ) -> Option<Request> {
-    let Defragmentation { sent, mut answer } = context.memory.take_defragmentation(&desired.uid);
+    let Defragmentation { sent, mut answer } = context.memory.take(&desired.uid);
     let (record, before) = sent.filter(|(sent, _)| Some(sent) == record)?;
     let state = match tokio::time::timeout(PATIENCE, answer.join_next()).await {
         Ok(Some(Ok(Ok(())))) => Request::Done,
@@ -50,9 +49,7 @@ pub(crate) async fn state(
         Ok(Some(Err(error))) => Request::Failed(error.to_string()),
         Ok(None) | Err(_) => before,
     };
-    context
-        .memory
-        .keep_defragmentation(&desired.uid, Defragmentation { sent: Some((record, state.clone())), answer });
+    context.memory.keep(&desired.uid, Defragmentation { sent: Some((record, state.clone())), answer });
     Some(state)
 }
 

@@ -5,7 +5,8 @@ use quorate_api::EtcdCluster;
 use quorate_plan::names;
 
 use crate::context::Context;
-use crate::write::{ApplyError, set_finalizer};
+use crate::failure::ApplyError;
+use crate::write::set_finalizer;
 
 pub(super) fn is_set(object: &EtcdCluster) -> bool {
     object.finalizers().iter().any(|finalizer| finalizer == names::HANDOVER)

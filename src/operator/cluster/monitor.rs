@@ -9,12 +9,12 @@ use futures::future::join_all;
 use quorate_client::heartbeat::{Heartbeat, Pulse};
 use quorate_client::survey::no_answer;
 use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::membership::Members as Etcd;
 use quorate_etcd::survey::Survey;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::context::Context;
-use crate::memory::lock;
+use crate::lock::lock;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// How long an observation waits for a member that the monitor has just waited for in vain. With the full time, a zone of silent
@@ -124,12 +124,13 @@ impl Monitor {
 
 /// Asks all members for an observation, and has them monitored from then on.
 pub(super) async fn survey(
-    context: &Context,
+    etcd: &dyn Etcd,
+    monitor: Option<&Monitor>,
     addresses: &BTreeMap<String, Address>,
     identity: Option<&ClientIdentity>,
 ) -> Survey {
-    let ask = |members: BTreeMap<String, Address>| context.etcd.survey(members, identity.cloned());
-    let monitor = context.view.object.as_ref().map(|object| &object.monitor);
+    let ask = |members: BTreeMap<String, Address>| etcd.survey(members, identity.cloned());
+
     let Some(monitor) = monitor.filter(|monitor| !monitor.members.is_closed()) else {
         return ask(addresses.clone()).await;
     };

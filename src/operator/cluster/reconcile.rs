@@ -31,12 +31,13 @@ use super::metrics::ClusterSample;
 use super::observe::{observe, replacements};
 use super::restore_order::{has_orphan, put_order};
 use super::watch::watch;
-use crate::context::{Context, Reads};
-use crate::failure::ReconcileError;
+use crate::cache::Reads;
+use crate::change::Watches;
+use crate::context::Context;
+use crate::failure::{ApplyError, ReconcileError};
 use crate::reconcile::{Action, Kind, Pass, report_invalid, write_status};
 use crate::scope::Scope;
-use crate::watch::Watches;
-use crate::write::{ApplyError, Notes, end_trial, publish};
+use crate::write::{Notes, end_trial, publish};
 
 /// Interval of the observations of a healthy cluster.
 const QUIET: Duration = Duration::from_secs(5);

@@ -11,8 +11,9 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::context::Context;
-use crate::read::{ObserveError, read};
-use crate::write::{ApplyError, api, write};
+use crate::failure::{ApplyError, ObserveError};
+use crate::read::read;
+use crate::write::{api, write};
 
 /// Whether the cluster has an order whose EtcdRestore has ended or is gone, also together with its CRD or the right to read it.
 pub async fn has_orphan(context: &Context, cluster: &EtcdCluster) -> Result<bool, ObserveError> {

@@ -12,9 +12,10 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use quorate_plan::observed::member_pod::MemberPod;
 
+use crate::change::{Change, Key, Watches};
 use crate::context::Context;
 use crate::scope::Scope;
-use crate::watch::{Change, Key, Sight, Watches, children, objects, owner};
+use crate::watch::{Sight, children, objects, owner};
 
 /// Watches EtcdClusters, and what belongs to them.
 pub(super) fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<EtcdCluster> {

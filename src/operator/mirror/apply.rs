@@ -3,14 +3,15 @@
 use kube::api::{Patch, PatchParams};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::common::name_of;
+use quorate_plan::mirror::desired::Desired;
+use quorate_plan::mirror::observed::Observed;
+use quorate_plan::mirror::plan::{MirrorWrite, Plan};
 use quorate_plan::names;
 use serde_json::json;
 
-use super::desired::Desired;
-use super::observed::Observed;
-use super::plan::{MirrorWrite, Plan};
 use crate::context::Context;
-use crate::write::{ApplyError, api, put, write};
+use crate::failure::ApplyError;
+use crate::write::{api, put, write};
 
 /// Carries out the plan in its order. Returns whether anything has changed. A refused write does not stop the others;
 /// its error is returned at the end.

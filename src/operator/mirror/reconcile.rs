@@ -10,23 +10,23 @@ use kube::ResourceExt;
 use quorate_api::condition::{INITIAL_SYNC_COMPLETE, READY, STALLED, VERIFIED, is_true};
 use quorate_api::mirror::{EtcdMirror, EtcdMirrorStatus};
 use quorate_api::reason::Reason;
+use quorate_plan::mirror::desired::Desired;
+use quorate_plan::mirror::observed::Observed;
+use quorate_plan::mirror::plan::{MirrorFinding, plan};
+use quorate_plan::mirror::status;
 use quorate_plan::names;
 use serde_json::{Value, json};
 
 use super::apply::apply;
-use super::desired::Desired;
 use super::metrics::MirrorSample;
 use super::observe::observe;
-use super::observed::Observed;
-use super::plan::{MirrorFinding, plan};
-use super::status;
 use super::watch::watch;
+use crate::change::Watches;
 use crate::context::Context;
-use crate::failure::ReconcileError;
+use crate::failure::{ApplyError, ReconcileError};
 use crate::reconcile::{Action, Kind, Pass, report_invalid, write_status};
 use crate::scope::Scope;
-use crate::watch::Watches;
-use crate::write::{ApplyError, Notes, refusal};
+use crate::write::{Notes, refusal};
 
 /// Interval at which the agent is asked while nothing happens.
 const QUIET: Duration = Duration::from_secs(5);

@@ -5,8 +5,9 @@ use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::Client;
 use quorate_api::EtcdMirror;
 
+use crate::change::Watches;
 use crate::scope::Scope;
-use crate::watch::{Watches, children, objects};
+use crate::watch::{children, objects};
 
 /// Watches EtcdMirrors, and what belongs to them. Agents and EtcdClusters are polled every few seconds anyway. The watches
 /// are for changes that need an answer at once: an edit, and an agent that starts or ends.

@@ -11,10 +11,11 @@ use quorate_api::{EtcdCluster, EtcdUser};
 use quorate_plan::manifests::common::fingerprint;
 use serde_json::{Value, json};
 
+use crate::change::{Change, Key, Watches};
 use crate::context::Context;
-use crate::memory::lock;
+use crate::lock::lock;
 use crate::scope::Scope;
-use crate::watch::{Change, Key, Sight, Watches};
+use crate::watch::Sight;
 
 /// A hash of what matters in each object, so that the operator's own statuses wake nothing.
 #[derive(Default)]

@@ -19,7 +19,7 @@ pub(crate) enum PodDeletion<'a> {
     #[error(
         "its etcd defragments at every start, and the volume lacks the space for that; in the new Pod it does not"
     )]
-    NoRoomToDefragment,
+    NoSpaceToDefragment,
     #[error("its volume is adopted, and the new Pod starts on its data")]
     Adopted,
     #[error("its member leaves the cluster, and first ends its clients' connections")]

@@ -126,11 +126,11 @@ pub struct StatusUpdate {
 /// An object or a setting that should exist.
 #[derive(Debug, PartialEq)]
 pub enum Ensure {
-    /// The Secret with the certificate authorities. It is created, but never overwritten.
+    /// The Secret with the CAs. It is created, but never overwritten.
     Authority,
     /// A Secret with leaf certificates.
     Leaf(Leaf),
-    /// The next stage in the replacement of the certificate authorities.
+    /// The next stage in the replacement of the CAs.
     ChangeAuthority(rotation::RotationStep),
     /// Sets an annotation of a Pod.
     Annotate { pod: String, uid: String, annotation: &'static str, value: String },

@@ -66,7 +66,7 @@ pub struct Desired {
     /// Whether the user has decided that the volumes of earlier EtcdClusters stay unused.
     pub begins_empty: bool,
     pub lives: Lives,
-    /// Value of the annotation that requests new certificate authorities.
+    /// Value of the annotation that requests new CAs.
     pub rotation_request: Option<String>,
     /// Value of the annotation that chooses a member's data in a dispute.
     pub data_choice: Option<String>,

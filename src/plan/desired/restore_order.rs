@@ -9,7 +9,7 @@
 //! | no order | the same, when the EtcdRestore has ended or is gone | by the spec |
 //!
 //! **Invariants:**
-//! - An order counts only for the data that it gives up, and for the first start that `status.restore` has on record for it.
+//! - An order counts only for the data that it gives up, and for the bootstrap that `status.restore` has on record for it.
 //! - A reconcile of the cluster follows an order only after it has seen that its EtcdRestore runs. So one that a delayed reconcile has
 //!   written, or an old copy of the EtcdCluster has brought back, does nothing.
 //! - To lose an order is to remove `spec.startFrom`: the cluster continues with its former data, or with the backup if a member has

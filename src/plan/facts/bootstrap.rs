@@ -29,7 +29,7 @@ pub(crate) fn start(inputs: Inputs, incarnation: i32, replicas: i32) -> Bootstra
     }
 }
 
-/// The token of a first start. etcd computes the IDs of cluster and members from peer URLs and token, without a time.
+/// The token of a bootstrap. etcd computes the IDs of cluster and members from peer URLs and token, without a time.
 /// So each attempt needs another token to become another cluster (I-5).
 pub(crate) fn token(desired: &Desired, incarnation: i32) -> String {
     let token = format!("{}/{}/{}", desired.namespace, desired.name, desired.uid);

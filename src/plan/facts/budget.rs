@@ -50,7 +50,7 @@ pub(crate) fn wanted(inputs: Inputs, roster: Option<&Roster>) -> Budget {
 }
 
 /// Whether the existing PodDisruptionBudget already protects enough Pods for the next step. If it does not exist, the
-/// answer is true, because it is created in the same pass; and if that is impossible, since its name is taken or the
+/// answer is true, because it is created in the same reconcile; and if that is impossible, since its name is taken or the
 /// apiserver refuses it, a new voter is worth more than a budget. The same holds while the number of voters is even,
 /// because then one is missing.
 pub(crate) fn is_in_force(roster: &Roster) -> bool {

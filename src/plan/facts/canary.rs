@@ -1,7 +1,7 @@
 //! Tries an edited spec in a Pod of its own, before any member is restarted for it. So an image that cannot be pulled, or
 //! a flag or value that etcd does not accept, costs no member.
 //!
-//! The spec is proven when etcd is ready in the trial Pod, or when a member already runs with it. The status records the pass,
+//! The spec is verified when etcd is ready in the canary Pod, or when a member already runs with it. The status records that,
 //! and the Pod is deleted then, however long the roll-out takes. The Pod is created only
 //! after the status says that members wait for a restart, and the status says so until the Pod is gone. So no crash leaves
 //! it behind.
@@ -35,7 +35,7 @@ pub(crate) fn passed(inputs: Inputs) -> Option<String> {
     (has_passed(inputs) || observed.trial.as_ref().is_some_and(passes)).then(|| template_hash(desired))
 }
 
-/// Whether a member runs with the current spec, and with the etcd that this names. A Pod that was made anew before the trial
+/// Whether a member runs with the current spec, and with the etcd that this names. A Pod that was made anew before the canary Pod
 /// may have another one in its image, and one that waits for its resources shows nothing about them.
 pub(crate) fn runs_spec(inputs: Inputs, name: &str) -> bool {
     let Inputs { desired, observed } = inputs;

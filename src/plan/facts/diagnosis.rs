@@ -137,7 +137,7 @@ fn differs(observed: &Observed, member: &Member) -> Option<Symptom<'static>> {
 }
 
 /// Whether the member is down for no other known reason. Errors of etcd or the guard, an invalid spec, and temporary
-/// problems are no reason to give up a volume; nor is a Pod that is being recreated.
+/// problems are no reason to discard a volume; nor is a Pod that is being recreated.
 fn is_merely_down(observed: &Observed, member: &Member) -> bool {
     let Some(pod) = member.pod else { return false };
     if pod.deleting {

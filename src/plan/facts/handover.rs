@@ -49,14 +49,14 @@ pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Option<&'a Member<'a>> {
     roster.voters.iter().rev().filter(leaves).min_by_key(order)
 }
 
-/// A recorded member that has left the list although the operator has not decided that, and whose volume the user has not given up.
+/// A recorded member that has left the list although the operator has not decided that, and whose volume the user has not discarded.
 pub(crate) fn removed_by_others<'a>(roster: &Roster<'a>) -> Option<&'a str> {
     let Inputs { desired, observed } = roster.inputs;
     let record = &observed.record;
     let is_removed = |(name, id): &(&String, &MemberId)| {
         let is_kept = observed.volumes.get(*name).is_some_and(|volume| !volume.deleting);
         let is_welcome = desired.goal() == Some(Goal::Give)
-            && (is_told(roster.inputs, name) || record.joining.contains(*name));
+            && (knows_of_removal(roster.inputs, name) || record.joining.contains(*name));
         !roster.lists(**id) && record.leaving != Some(**id) && is_kept && !is_welcome
     };
     record
@@ -68,7 +68,7 @@ pub(crate) fn removed_by_others<'a>(roster: &Roster<'a>) -> Option<&'a str> {
 }
 
 /// Whether etcd has told a member of its removal. Guests that have lost their data do not know the member at all.
-pub(crate) fn is_told(inputs: Inputs, name: &str) -> bool {
+pub(crate) fn knows_of_removal(inputs: Inputs, name: &str) -> bool {
     inputs.observed.pods.get(name).and_then(crate::observed::member_pod::MemberPod::failure)
         == Some(Failure::MemberRemoved)
 }

@@ -1,6 +1,6 @@
-//! The settings that new Pods get while the spec has failed its trial, so that a drain or a repair costs no member then.
+//! The settings that new Pods get while the spec has failed in the canary Pod, so that a drain or a repair costs no member then.
 //!
-//! A spec that was not tried yet does reach new Pods: a trial needs healthy members, and the edit may be the cure for one that
+//! A spec that was not tried yet does reach new Pods: a canary Pod needs healthy members, and the edit may be the remedy for one that
 //! is down.
 
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ fn is_served(inputs: Inputs) -> bool {
     inputs.observed.pods.keys().any(|name| inputs.observed.serves(name) && runs_spec(inputs, name))
 }
 
-/// The proven settings for the status.
+/// The verified settings for the status.
 pub(crate) fn recorded(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     if !is_served(inputs) {
@@ -50,7 +50,7 @@ pub(crate) fn recorded(inputs: Inputs) -> Option<String> {
     serde_json::to_string(&last_good).ok()
 }
 
-/// Hash of the current template, if it has failed in the canary Pod. The status keeps it, because a drain deletes the trial Pod, too.
+/// Hash of the current template, if it has failed in the canary Pod. The status keeps it, because a drain deletes the canary Pod, too.
 pub(crate) fn failed(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     let roll_out = observed.roll_out.as_ref()?;
@@ -66,7 +66,7 @@ pub(crate) fn failed(inputs: Inputs) -> Option<String> {
     (before || trial.and_then(failure).is_some()).then_some(template)
 }
 
-/// The spec with the proven settings, if it has failed its trial or waits for a backup.
+/// The spec with the verified settings, if it has failed in the canary Pod or waits for a backup.
 pub(crate) fn instead(inputs: Inputs) -> Option<Desired> {
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;

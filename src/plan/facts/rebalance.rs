@@ -24,7 +24,7 @@ use crate::observed::replacement::{Replacement, ReplacementCause};
 use crate::observed::topology::{Places, full, shared_by_all};
 use crate::observed::{Inputs, Inquiry, NodeState, Observed};
 
-/// Pause after a failure, because free room seldom appears sooner.
+/// Pause after a failure, because free capacity seldom appears sooner.
 const PAUSE: SignedDuration = SignedDuration::from_hours(24);
 
 /// Whether one of the members may be replaced now. Only then are nodes searched.
@@ -68,7 +68,7 @@ pub(crate) fn outlook(inputs: Inputs, what: &str, member: &str) -> String {
     format!("One of them is replaced {when}, if another {what} has capacity. To do it now: {command}.")
 }
 
-/// The healthy member to replace, if another place has room, and the reason.
+/// The healthy member to replace, if another place has capacity, and the reason.
 pub(crate) fn leaver<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Crowded)> {
     let Inputs { desired, observed } = roster.inputs;
     if !observed.has_asked(Inquiry::Capacity) || observed.room.is_empty() || !is_wanted(roster.inputs) {

@@ -107,8 +107,8 @@ pub fn before_first_member(desired: &Desired, guests: &Guests) -> Vec<Refusal> {
         found.push(Refusal::Unreachable("a read with quorum fails".to_owned()));
         return found;
     };
-    let strangers = quorum.members.iter().filter(|member| !desired.is_guest(&member.peer_urls));
-    found.extend(strangers.map(|member| Refusal::NotAGuest(member.peer_urls.join(", "))));
+    let foreign = quorum.members.iter().filter(|member| !desired.is_guest(&member.peer_urls));
+    found.extend(foreign.map(|member| Refusal::NotAGuest(member.peer_urls.join(", "))));
     found.extend(guests.distrust.clone().map(Refusal::Distrust));
     found.extend(each_guest(desired, guests, &quorum.members));
     found.extend(guests.keys.as_ref().and_then(differing));

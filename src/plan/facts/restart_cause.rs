@@ -42,7 +42,7 @@ pub(crate) fn cause(inputs: Inputs, name: &str, pod: &MemberPod) -> Option<Resta
     let free = || must_restart(observed, name, pod).then_some(RestartCause::Defragmentation);
     let expansion = || awaits_expansion(inputs, name, pod).then_some(RestartCause::Expansion);
     let resources = || (difference == Some(Drift::Resources) && !waits).then_some(RestartCause::Resources);
-    trusts_old_authorities(inputs, name)
+    trusts_old_cas(inputs, name)
         .then_some(RestartCause::Authorities)
         .or_else(free)
         .or_else(expansion)
@@ -61,9 +61,9 @@ fn awaits_expansion(Inputs { observed, .. }: Inputs, name: &str, pod: &MemberPod
         })
 }
 
-/// The member serves the certificate that is in its Secret, so the kubelet has updated the trusted authorities, too,
+/// The member serves the certificate that is in its Secret, so the kubelet has updated the trusted CAs, too,
 /// and the next start will read them.
-fn trusts_old_authorities(inputs: Inputs, name: &str) -> bool {
+fn trusts_old_cas(inputs: Inputs, name: &str) -> bool {
     let credentials = &inputs.observed.credentials;
     let retiring = matches!(&credentials.authority, SecretState::Usable(authority) if authority.stage == RotationStage::Retiring);
     let seen = credentials.presented.get(name);

@@ -5,7 +5,7 @@
 //! - A voter that only the operator cannot reach stays, because it may still vote.
 //! - A voter that may have the right data stays while data may differ (W-3).
 //!
-//! Rules ask [`allows`]. Directly before the step `apply` looks once more, and asks here whether the answer still holds.
+//! Rules ask [`allows`]. Directly before the step `apply` observes once more, and asks here whether the answer still holds.
 //! The numbers are compared in `etcd/quorum.rs`, which the command line uses, too.
 
 use std::collections::BTreeMap;
@@ -133,7 +133,7 @@ pub(crate) fn have_settled(roster: &Roster, except: Option<&Member>) -> bool {
     })
 }
 
-/// Whether only a sidecar keeps a Pod from being ready, and an edit may cure that. Such Pods restart first.
+/// Whether only a sidecar keeps a Pod from being ready, and an edit may remedy that. Such Pods restart first.
 pub(crate) fn awaits_edit(desired: &Desired, pod: &MemberPod) -> bool {
     pod.awaits_sidecar && Drift::of(desired, pod) == Some(Drift::Edited)
 }

@@ -1,4 +1,4 @@
-//! Which members join and which leave next. How they do so step by step is in [`super::membership`].
+//! Which members join and which leave next. How they do so step by step is in the rule `membership`.
 
 use quorate_etcd::MemberId;
 use quorate_etcd::survey::Answer;

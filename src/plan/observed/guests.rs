@@ -92,7 +92,7 @@ pub fn host(member: &ListedMember) -> String {
         .unwrap_or_default()
 }
 
-/// The client URL that leads to this member alone. It has none before its first start.
+/// The client URL that leads to this member alone. It has none before its bootstrap.
 pub fn client_url(member: &ListedMember) -> Option<String> {
     let guessed = || Some(format!("{}:{CLIENT_PORT}", member.peer_urls.first()?.rsplit_once(':')?.0));
     own_client_url(&member.peer_urls, &member.client_urls).cloned().or_else(guessed)

@@ -70,7 +70,7 @@ mod tests {
     use quorate_etcd::survey::QuorumAnswer;
 
     use super::*;
-    use crate::observed::member_pod::GuardReport;
+    use crate::observed::guard_report::GuardReport;
 
     fn answer(applied_index: u64, reads: bool) -> Answer {
         Answer {

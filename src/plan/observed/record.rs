@@ -9,16 +9,16 @@ use quorate_etcd::{ClusterId, MemberId};
 
 use crate::names;
 
-/// Maximum number of first starts. If six have failed, another one would fail, too. Those from a backup in the place of other data
+/// Maximum number of bootstraps. If six have failed, another one would fail, too. Those from a backup in the place of other data
 /// are counted from a multiple of it.
 pub const INCARNATIONS: i32 = 6;
 
 /// The part of the status that the planner's decisions depend on. The rest only informs users.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Record {
-    /// The members of the first start.
+    /// The members of the bootstrap.
     pub bootstrap: Option<BootstrapStatus>,
-    /// The cluster ID, once all volumes of the first start have it.
+    /// The cluster ID, once all volumes of the bootstrap have it.
     pub cluster_id: Option<ClusterId>,
     /// The members and their IDs, recorded together with the cluster ID.
     pub members: BTreeMap<String, MemberId>,
@@ -169,7 +169,7 @@ impl Record {
         self.member_names(cluster).iter().filter(|name| !self.joining.contains(*name)).count()
     }
 
-    /// Names of the recorded members; before the cluster is recorded, those of the first start.
+    /// Names of the recorded members; before the cluster is recorded, those of the bootstrap.
     pub fn member_names(&self, cluster: &str) -> Vec<String> {
         if self.cluster_id.is_some() {
             return self.members.keys().cloned().collect();

@@ -185,7 +185,7 @@ pub fn invalid(
     status
 }
 
-/// State of the authorities for the status. It stays as it is if they cannot be read.
+/// State of the CAs for the status. It stays as it is if they cannot be read.
 pub(crate) fn authority(before: &EtcdClusterStatus, observed: &Observed) -> Option<AuthorityStatus> {
     let SecretState::Usable(authority) = &observed.credentials.authority else {
         return before.authority.clone();

@@ -8,7 +8,7 @@ use crate::facts::upgrade_backup::awaited_backup;
 use crate::facts::{canary, last_good, restart_cause, restore};
 use crate::observed::Inputs;
 
-/// The members that are restarted next. It also stays while the trial Pod exists, so that the operator looks for that.
+/// The members that are restarted next. It also stays while the canary Pod exists, so that the operator looks for that.
 pub(crate) fn roll_out(summary: &Summary) -> Option<RollOutStatus> {
     let Inputs { desired, observed } = summary.inputs;
     let waits = |name: &&String| {
@@ -20,7 +20,7 @@ pub(crate) fn roll_out(summary: &Summary) -> Option<RollOutStatus> {
     let begun = observed.roll_out.as_ref().filter(|before| before.target == target);
     let now = || observed.known_answers().map(|(_, answer)| answer.applied_index).max();
     let raft_index = begun.and_then(|begun| begun.raft_index).or_else(|| i64::try_from(now()?).ok());
-    // It ends one look later than the last restart, so that a single look that misses the trial Pod does not leave it.
+    // It ends one observation later than the last restart, so that a single observation that misses the canary Pod does not leave it.
     // And not before the last member serves.
     let is_down = summary.healthy.len() < summary.voters
         && summary.stopped.is_none()

@@ -8,7 +8,7 @@ pub mod mirror;
 pub use manifests::{manifest, snapshots};
 pub mod clock { pub use quorate_operator::clock::{ApiserverClock, Clock}; }
 pub mod context {
-    pub use quorate_operator::context::{Context, REQUEST_DEADLINE, Reads, View};
+    pub use quorate_operator::{cache::Reads, context::{Context, View}, requests::REQUEST_DEADLINE};
     pub use quorate_operator::memory::Question;
     pub use quorate_operator::permit::{NotLeader as NoAuthority, WritePermit as Authority};
     pub use quorate_plan::rules::Planner;
@@ -27,11 +27,11 @@ pub mod names { pub use quorate_plan::names::{ADOPT, ALLOW_MIRRORS_FROM, APART, 
     STORAGE, STORE, TEMPLATE, USER, USER_UID, VERIFY, VOTER, WHY, active, address, agent, authority, client_certificate, connection,
     is_name, member, member_certificate, operator_certificate, peers, serial, site_secret, slice, trial}; }
 pub mod ownership { pub use quorate_plan::ownership::{Holder, holder}; }
-pub mod read { pub use quorate_operator::read::ObserveError; }
+pub mod read { pub use quorate_operator::failure::ObserveError; }
 pub mod reconcile { pub use quorate_operator::reconcile::{Action, Kind, Pass, gone, reconcile}; }
 pub mod refusals { pub use quorate_operator::refusals::Refusals; }
 pub mod run { pub use quorate_operator::run::{OperatorConfig, OperatorConfig as Config, RunError, run}; }
 pub mod scope { pub use quorate_operator::scope::{Scope, Seen}; }
 pub mod serve { pub use quorate_operator::serve::serve; }
-pub mod watch { pub use quorate_operator::watch::{Watches, children, objects}; }
-pub mod write { pub use quorate_operator::write::{ApplyError, Notes, publish_mistake}; }
+pub mod watch { pub use quorate_operator::{change::Watches, watch::{children, objects}}; }
+pub mod write { pub use quorate_operator::{failure::ApplyError, write::{Notes, publish_mistake}}; }

@@ -1,5 +1,10 @@
 //! Clusters as text: details of one, an overview of many, and a line for a change. Pure.
 
+#[cfg(test)]
+mod samples;
+#[cfg(test)]
+mod tests;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
 use quorate_api::cluster::MemberStatus;
@@ -10,10 +15,11 @@ use quorate_api::reason::Reason;
 use quorate_api::repair::RepairsStatus;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 use quorate_etcd::version::Version;
+use quorate_report::grouped;
 
 use super::backups::Backups;
 use super::summary::{HEALTHY, State, Summary, Voters, find, summarize, votes};
-use crate::style::{Cell, Ink, Style, grouped, printable, table};
+use crate::style::{Cell, Ink, Style, printable, table};
 
 /// Width of the labels.
 const LABEL: usize = 10;
@@ -495,8 +501,3 @@ fn overview_row(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> Vec<
         (summary.phrase.clone(), Ink::Plain),
     ]
 }
-
-#[cfg(test)]
-mod samples;
-#[cfg(test)]
-mod tests;

@@ -14,15 +14,12 @@
 //!   wrote it.
 //! - If the target's history of a gap is compacted, and repair is on, the mirror assumes that there were writes.
 
-use super::{Command, Machine};
-use crate::store::checkpoint::Position;
-
 /// Ticks between two checks: one second.
-const CHECK_TICKS: u32 = 10;
+pub(super) const CHECK_TICKS: u32 = 10;
 /// Ticks between two repairs: one minute. A client that writes again and again must not keep the mirror scanning.
-const REPAIR_TICKS: u32 = 600;
+pub(super) const REPAIR_TICKS: u32 = 600;
 /// Revisions of one check, which limits its memory to some megabytes.
-const CHECK_REVISIONS: i64 = 100_000;
+pub(super) const CHECK_REVISIONS: i64 = 100_000;
 /// Number of keys that are named.
 pub const KEYS: usize = 3;
 
@@ -49,11 +46,11 @@ pub struct Standing {
     /// Names of the first keys in the target. Later ones are not added, so that the message stays the same.
     pub keys: Vec<Vec<u8>>,
     /// Revision of the first change, or of the first one that could not be checked.
-    first: Option<i64>,
+    pub(super) first: Option<i64>,
 }
 
 impl Standing {
-    fn add(&mut self, later: Self) {
+    pub(super) fn add(&mut self, later: Self) {
         self.writes += later.writes;
         self.keys.extend(later.keys);
         self.keys.truncate(KEYS);
@@ -64,17 +61,17 @@ impl Standing {
 /// Everything known about other clients' writes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Foreign {
-    looked: i64,
-    newest: i64,
+    pub(super) looked: i64,
+    pub(super) newest: i64,
     /// Number of the current check, and its last revision.
-    checking: Option<(u64, i64)>,
-    number: u64,
+    pub(super) checking: Option<(u64, i64)>,
+    pub(super) number: u64,
     /// The next check starts at this tick or later.
-    check_at: u32,
-    repair_at: u32,
-    standing: Standing,
+    pub(super) check_at: u32,
+    pub(super) repair_at: u32,
+    pub(super) standing: Standing,
     /// Found during a scan, which may have passed these keys already.
-    during: Standing,
+    pub(super) during: Standing,
 }
 
 impl Foreign {
@@ -116,47 +113,5 @@ impl Foreign {
 
     pub(super) fn scan_ends(&mut self) {
         self.standing = std::mem::take(&mut self.during);
-    }
-}
-
-impl Machine {
-    /// Requests a check of a gap, at most once a second.
-    pub(super) fn check_gap(&mut self) {
-        let foreign = &mut self.foreign;
-        if foreign.looked == foreign.newest || foreign.checking.is_some() || self.ticks < foreign.check_at {
-            return;
-        }
-        let (from, through) = (foreign.looked + 1, foreign.newest.min(foreign.looked + CHECK_REVISIONS));
-        foreign.number += 1;
-        foreign.check_at = self.ticks + CHECK_TICKS;
-        foreign.checking = Some((foreign.number, through));
-        self.commands.push(Command::Look { number: foreign.number, from, through });
-    }
-
-    pub(super) fn on_gap_checked(&mut self, number: u64, gap: GapCheck) {
-        let foreign = &mut self.foreign;
-        let Some((_, through)) = foreign.checking.take_if(|(asked, _)| *asked == number) else { return };
-        self.stats.foreign += gap.writes;
-        let unknown = (gap.unknown && self.settings.repair).then_some(foreign.looked + 1);
-        let first = gap.first.or(unknown);
-        let found = Standing { writes: gap.writes, keys: gap.keys, first };
-        let scans = self.position.scan().is_some();
-        if scans { &mut foreign.during } else { &mut foreign.standing }.add(found);
-        foreign.looked = through.max(gap.compacted.min(foreign.newest)).max(foreign.looked);
-    }
-
-    pub(super) fn on_gap_check_lost(&mut self, number: u64) {
-        self.foreign.checking.take_if(|(asked, _)| *asked == number);
-    }
-
-    /// Whether to start a scan now that repairs other clients' writes.
-    pub(super) fn repairs(&mut self) -> bool {
-        let streams = matches!(self.position, Position::Stream { .. });
-        let wanted = self.settings.repair && streams && self.foreign.standing.first.is_some();
-        let repairs = wanted && self.ticks >= self.foreign.repair_at;
-        if repairs {
-            self.foreign.repair_at = self.ticks + REPAIR_TICKS;
-        }
-        repairs
     }
 }

@@ -24,16 +24,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Command, Flight, Link, Machine, Stage, Stop};
-use crate::config::LeasePolicy;
-use crate::engine::transaction::{Lease, Node, Op};
-use crate::keyspace::Side;
-use crate::store::checkpoint::Position;
+use crate::engine::transaction::{Lease, Node};
 
 /// Leases per request. With 0.1 s between two requests this is more than etcd can renew.
-const AT_ONCE: usize = 256;
+pub(super) const AT_ONCE: usize = 256;
 /// Limit of leases per mirror: with a TTL of one minute they need 500 requests a second to the target.
-const MOST: usize = 10_000;
+pub(super) const MOST: usize = 10_000;
 /// Ticks per second.
 const SECOND: u64 = 10;
 /// Ticks between two checks whether the source still has a lease. This is not urgent: an expired lease without keys is
@@ -72,55 +68,55 @@ pub enum LeaseAnswer {
 /// All known leases and the running requests.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ledger {
-    known: BTreeMap<i64, Known>,
+    pub(super) known: BTreeMap<i64, Known>,
     /// Leases that must be granted before anything else can be written.
-    wanted: BTreeSet<i64>,
+    pub(super) wanted: BTreeSet<i64>,
     /// Number of grants that have ended, answered or not (E4).
     pub(super) grants: u64,
-    ticks: u64,
+    pub(super) ticks: u64,
     /// Keep-alives have their own lane, because they must not wait for a source that does not answer.
-    keeping: Lane,
-    asking: Lane,
+    pub(super) keeping: Lane,
+    pub(super) asking: Lane,
     /// Both sides are compared once the target has reached this source revision, because a lost lease may have deleted
     /// keys.
-    compare_at: Option<i64>,
+    pub(super) compare_at: Option<i64>,
 }
 
 /// A lease of the target.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+pub(super) struct Known {
     /// Its TTL in seconds; 0 while unknown.
-    seconds: i64,
+    pub(super) seconds: i64,
     /// Tick of the next keep-alive.
-    due: u64,
+    pub(super) due: u64,
     /// Tick of the next check whether the source still has it.
     check_at: u64,
     /// A source revision at which the source no longer had the lease.
-    gone: Option<i64>,
+    pub(super) gone: Option<i64>,
     /// Whether a key was written with it since the last check in the source.
     used: bool,
 }
 
 /// A lane of requests that run one at a time.
 #[derive(Clone, Copy, Debug, Default)]
-struct Lane {
+pub(super) struct Lane {
     busy: bool,
     /// Tick of the last request.
-    asked: u64,
+    pub(super) asked: u64,
     /// The earliest tick of the next request.
     again: u64,
 }
 
 impl Lane {
-    fn is_free(&self, now: u64) -> bool {
+    pub(super) fn is_free(&self, now: u64) -> bool {
         !self.busy && now >= self.again
     }
 
-    fn begin(&mut self, now: u64) {
+    pub(super) fn begin(&mut self, now: u64) {
         (self.busy, self.asked) = (true, now);
     }
 
-    fn end(&mut self, now: u64, whole: bool) {
+    pub(super) fn end(&mut self, now: u64, whole: bool) {
         (self.busy, self.again) = (false, if whole { now } else { now + AGAIN_TICKS });
     }
 }
@@ -136,13 +132,13 @@ impl Ledger {
         self.asking.busy && !self.wanted.is_empty()
     }
 
-    fn learn(&mut self, id: i64, seconds: i64, due: u64) {
+    pub(super) fn learn(&mut self, id: i64, seconds: i64, due: u64) {
         let check_at = self.ticks + CHECK_TICKS;
         self.known.insert(id, Known { seconds, due, check_at, gone: None, used: true });
     }
 
     /// Records that a key is written with this lease; `false` if the lease is unknown.
-    fn uses(&mut self, id: i64) -> bool {
+    pub(super) fn uses(&mut self, id: i64) -> bool {
         self.known.get_mut(&id).is_some_and(|known| {
             (known.used, known.gone) = (true, None);
             true
@@ -150,7 +146,7 @@ impl Ledger {
     }
 
     /// The leases to renew next.
-    fn due_to_keep(&mut self) -> Vec<(i64, i64)> {
+    pub(super) fn due_to_keep(&mut self) -> Vec<(i64, i64)> {
         if !self.keeping.is_free(self.ticks) {
             return Vec::new();
         }
@@ -163,7 +159,7 @@ impl Ledger {
     }
 
     /// The leases to check in the source next.
-    fn due_for_check(&mut self) -> Vec<i64> {
+    pub(super) fn due_for_check(&mut self) -> Vec<i64> {
         if !self.asking.is_free(self.ticks) || !self.wanted.is_empty() {
             return Vec::new();
         }
@@ -179,7 +175,7 @@ impl Ledger {
     }
 
     /// Takes the results of keep-alives. Returns `true` if a lease was lost whose keys may be deleted now.
-    fn kept(&mut self, answered: Vec<(i64, i64)>) -> bool {
+    pub(super) fn kept(&mut self, answered: Vec<(i64, i64)>) -> bool {
         let mut lost = false;
         for (id, seconds) in answered {
             if seconds > 0 {
@@ -196,7 +192,7 @@ impl Ledger {
 
     /// Marks leases that the source no longer has, except those with which a key was written meanwhile: they were
     /// granted again.
-    fn on_checked(&mut self, gone: &[i64], revision: i64) {
+    pub(super) fn on_checked(&mut self, gone: &[i64], revision: i64) {
         for id in gone {
             if let Some(known) = self.known.get_mut(id).filter(|known| !known.used) {
                 known.gone.get_or_insert(revision);
@@ -205,159 +201,18 @@ impl Ledger {
     }
 
     /// Forgets leases that no key uses any more once the target has reached this source revision.
-    fn forget(&mut self, reached: i64) {
+    pub(super) fn forget(&mut self, reached: i64) {
         self.known.retain(|_, known| known.gone.is_none_or(|gone| gone > reached));
     }
 }
 
 /// Ticks until the next keep-alive of a lease.
-fn interval(seconds: i64) -> u64 {
+pub(super) fn interval(seconds: i64) -> u64 {
     let seconds = u64::try_from(seconds).unwrap_or(0).min(LONGEST);
     (seconds * SECOND / TRIES).max(1)
 }
 
-impl Machine {
-    fn recreates(&self) -> bool {
-        self.settings.config.leases == LeasePolicy::Recreate
-    }
-
-    /// Starts a run. Leases may have expired before it, because no agent kept them alive. A scan at its beginning will
-    /// find the lost keys anyway.
-    pub(super) fn begin_with_leases(&mut self) {
-        let fresh = self.position.scan().is_some_and(|scan| scan.cursor.is_none());
-        if self.recreates() && !fresh {
-            self.lost_keys();
-        }
-    }
-
-    /// Starts the comparison after lost leases, if it is due.
-    pub(super) fn compare_if_due(&mut self) -> bool {
-        let Some(revision) = self.leases.compare_at else { return false };
-        let due = match &self.position {
-            // If the source's progress answers are unreliable, waiting for this revision could take until the next
-            // change.
-            Position::Stream { revision: reached, offset: 0 } => {
-                *reached >= revision || !self.believes_progress()
-            }
-            Position::Stream { .. } => false,
-            Position::First(_) | Position::Resync(_) => true,
-        };
-        if due || self.compacted {
-            self.leases.compare_at = None;
-            self.compacted = true;
-            self.link = Link::Down;
-        }
-        due
-    }
-
-    /// Whether these changes can be sent now. Requests the leases that are still unknown.
-    pub(super) fn has_leases(&mut self, ops: &[Op]) -> bool {
-        let mut wanted = BTreeSet::new();
-        for op in ops {
-            if let Lease::Same(id) = op.lease()
-                && !self.leases.uses(id)
-            {
-                wanted.insert(id);
-            }
-        }
-        self.leases.wanted = wanted;
-        let count = self.leases.known.len() + self.leases.wanted.len();
-        if count > MOST {
-            self.leases.wanted.clear();
-            self.stop(Stop::TooManyLeases(count));
-            return false;
-        }
-        self.leases.wanted.is_empty()
-    }
-
-    /// Takes over leases that keys of the target already have, like in the source. From now on they are kept alive.
-    pub(super) fn learn_leases(&mut self, ids: impl IntoIterator<Item = i64>) {
-        for id in ids {
-            if !self.leases.uses(id) {
-                self.leases.learn(id, 0, self.leases.ticks);
-            }
-        }
-        if self.leases.known.len() > MOST {
-            self.stop(Stop::TooManyLeases(self.leases.known.len()));
-        }
-    }
-
-    /// Requests the leases that changes are waiting for.
-    pub(super) fn go_on_with_leases(&mut self) {
-        let now = self.leases.ticks;
-        if !self.leases.wanted.is_empty() && self.leases.asking.is_free(now) {
-            self.leases.asking.begin(now);
-            let ids = self.leases.wanted.iter().copied().take(AT_ONCE).collect();
-            self.commands.push(Command::Lease(LeaseRequest::Grant(ids)));
-        }
-    }
-
-    /// Runs at every tick and renews the leases that are due.
-    pub(super) fn keep_leases(&mut self) {
-        self.leases.ticks += 1;
-        if self.stage == Stage::Running {
-            self.leases.forget(self.position.whole());
-        }
-        let due = self.leases.due_to_keep();
-        if !due.is_empty() {
-            self.commands.push(Command::Lease(LeaseRequest::Keep(due)));
-        }
-        let ids = self.leases.due_for_check();
-        if !ids.is_empty() {
-            self.commands.push(Command::Lease(LeaseRequest::Look(ids)));
-        }
-    }
-
-    pub(super) fn on_leases(&mut self, answer: LeaseAnswer, silent: Option<Side>) {
-        let (now, whole) = (self.leases.ticks, silent.is_none());
-        match answer {
-            LeaseAnswer::Kept(answered) => {
-                self.leases.keeping.end(now, whole);
-                if self.leases.kept(answered) {
-                    self.lost_keys();
-                }
-            }
-            LeaseAnswer::Granted(granted) => {
-                let asked = self.leases.asking.asked;
-                self.leases.asking.end(now, whole);
-                self.leases.grants += 1;
-                // Changes that still wait for leases request them again.
-                self.leases.wanted.clear();
-                for (id, seconds) in granted {
-                    self.leases.learn(id, seconds, asked + interval(seconds));
-                }
-            }
-            LeaseAnswer::Looked(gone, revision) => {
-                self.leases.asking.end(now, whole);
-                self.leases.on_checked(&gone, revision);
-            }
-        }
-    }
-
-    /// The target refused a transaction because a lease does not exist. etcd does not say which one.
-    pub(super) fn on_no_lease(&mut self, flight: Option<&Flight>) {
-        self.parked = false;
-        let mut ids = BTreeSet::new();
-        if let Some(flight) = flight {
-            leases_of(&flight.transaction.then, &mut ids);
-        }
-        if !ids.is_empty() {
-            self.leases.known.retain(|id, _| !ids.contains(id));
-            self.lost_keys();
-        }
-    }
-
-    /// An expired lease in the target may have deleted keys. As after a compaction, only a comparison of both sides
-    /// finds them.
-    fn lost_keys(&mut self) {
-        if self.stage == Stage::Running {
-            let head = self.sample.as_ref().map_or(0, |sample| sample.head);
-            self.leases.compare_at = Some(head.max(self.assembler.known()));
-        }
-    }
-}
-
-fn leases_of(nodes: &[Node], ids: &mut BTreeSet<i64>) {
+pub(super) fn leases_of(nodes: &[Node], ids: &mut BTreeSet<i64>) {
     for node in nodes {
         match node {
             Node::Put { lease: Lease::Same(id), .. } => {

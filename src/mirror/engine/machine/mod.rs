@@ -14,9 +14,12 @@
 mod begin;
 mod claim;
 mod foreign;
+mod foreign_checks;
 mod late;
+mod lease_requests;
 mod leases;
 mod pages;
+mod scan;
 mod source;
 mod stream;
 mod target;

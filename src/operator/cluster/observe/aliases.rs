@@ -14,7 +14,8 @@ use quorate_plan::ownership::{Holder, holder};
 use serde_json::json;
 
 use crate::context::Context;
-use crate::read::{ObserveError, list, read};
+use crate::failure::ObserveError;
+use crate::read::{list, read};
 
 pub(super) async fn observe(
     context: &Context,

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_client::auth::{AuthError, has_role, is_enabled};
-use quorate_client::connect::connect;
+use quorate_client::connect::{Dialer, connect};
 use quorate_client::error::chain;
 use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::address::{Address, ClientIdentity};
@@ -26,8 +26,9 @@ use quorate_plan::tls::{credentials, user_certificates};
 
 use crate::cluster::apply::issue::issue_old_client;
 use crate::context::Context;
+use crate::failure::ObserveError;
 use crate::memory::Question;
-use crate::read::{ObserveError, get};
+use crate::read::get;
 
 /// Interval of the checks of etcd's auth while it matches the spec, because a user may change it by hand.
 const AUTH_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
@@ -267,13 +268,11 @@ async fn auth(
     if never_used || (settled && !context.memory.is_due(&desired.uid, Question::Auth, AUTH_PAUSE)) {
         return None;
     }
-    let user = names::client_certificate(&desired.name);
+    let (user, dialer) = (names::client_certificate(&desired.name), &Dialer::new(Some(identity)));
     let ask = async |address: &Address| {
-        Ok::<_, AuthError>(match is_enabled(address, identity).await? {
+        Ok::<_, AuthError>(match is_enabled(address, dialer).await? {
             false => Auth::Off,
-            true if !wanted || seen == Some(Auth::On) || has_role(address, identity, &user).await? => {
-                Auth::On
-            }
+            true if !wanted || seen == Some(Auth::On) || has_role(address, dialer, &user).await? => Auth::On,
             true => Auth::Unfinished,
         })
     };

@@ -85,7 +85,7 @@ pub(crate) async fn verify(
     observed: &mut Observed,
 ) {
     let voters = voters(desired, observed);
-    let mut rounds = context.memory.take_hash_rounds(&desired.uid);
+    let mut rounds: HashRounds = context.memory.take(&desired.uid);
     let interval = desired.spec.repair.compare_interval.as_deref();
     rounds.comparisons.set_interval(interval.and_then(|text| parse_duration(text).ok()?.try_into().ok()));
     rounds.note(occasions(observed));
@@ -109,7 +109,7 @@ pub(crate) async fn verify(
         rounds.result = Some(diverged);
     }
     rounds.report(observed, &voters);
-    context.memory.keep_hash_rounds(&desired.uid, rounds);
+    context.memory.keep(&desired.uid, rounds);
 }
 
 impl HashRounds {

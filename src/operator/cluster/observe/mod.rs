@@ -40,18 +40,18 @@ use quorate_plan::ownership::{Holder, holder};
 use serde_json::Value;
 
 use self::certificates::{certificates, inspect, refused_by};
+use self::guests::HEARTBEATS;
 use self::hashes::{spare, verify};
 use super::{defragmentation, monitor};
 use crate::backup::observe::schedules;
-use crate::cache::cached;
-use crate::context::{Context, Reads};
+use crate::cache::Reads;
+use crate::context::Context;
+use crate::failure::ObserveError;
 use crate::memory::Question;
-use crate::read::{ObserveError, child, get, list, read};
+use crate::read::{cached, child, get, list, read};
 
 /// Interval of the searches for nodes with room for one of the members that share a node or zone.
 const ROOM_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
-/// A member that has answered none of so many heartbeats counts as dead for the Service.
-pub(crate) const HEARTBEATS: u32 = 5;
 /// Maximum number of nodes in such a search.
 const MOST_NODES: u32 = 500;
 /// After this time without quorum, the log of a running member is read.
@@ -123,7 +123,12 @@ pub async fn observe(
     let defragmentation = defragmentation::state(context, desired, record.defragmentation.as_ref()).await;
     let (inspection, survey) = tokio::join!(
         inspect(context, desired, status, &credentials, &addresses),
-        monitor::survey(context, &addresses, credentials.operator.as_ref()),
+        monitor::survey(
+            &*context.etcd,
+            context.view.object.as_ref().map(|object| &object.monitor),
+            &addresses,
+            credentials.operator.as_ref()
+        ),
     );
     (credentials.presented, credentials.auth, credentials.fenced_by) = inspection;
     credentials.refused_by = refused_by(&credentials, &addresses, &survey).await;

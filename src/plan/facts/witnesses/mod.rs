@@ -8,7 +8,7 @@
 //! - **W-3:** a healthy voter leaves only after a new comparison has found all members equal ([`removal`]). No old data expire,
 //!   and no member restarts, while data may differ.
 //! - **W-4:** a member whose data are discarded leaves the Service and the leadership, and leaves the list before any member joins.
-//! - **W-5:** a comparison that has failed is reported, and never counts as equal (`consistency_status.rs`).
+//! - **W-5:** a comparison that has failed is reported, and never counts as equal (`status/conditions/data_consistent.rs`).
 
 mod dispute;
 pub(crate) mod messages;

@@ -12,7 +12,7 @@ use crate::observed::guard_report::GuardReport;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::nat::Translated;
 
-/// Time within which the members of a first start find each other.
+/// Time within which the members of a bootstrap find each other.
 const FORMING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 /// Time within which a provisioner creates a volume for the node that the scheduler has chosen.
 const PROVISIONING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
@@ -121,7 +121,7 @@ fn silent<'a>(
 }
 
 /// Reports a volume for which a Pod finds no node, with the scheduler's words in `why`. If there were a default class, Kubernetes
-/// would have set it on the claim. The scheduler does not tell a missing class from a slow one, and the operator may lack the right to.
+/// would have set it on the claim. The scheduler does not tell a missing class from a slow one, and the operator may lack the permission to.
 fn unbound<'a>(observed: &'a Observed, name: &'a str, awaits_class: bool) -> Option<MemberProblem<'a>> {
     let volume = observed.volumes.get(name).filter(|volume| !volume.bound)?;
     match volume.storage_class.as_deref() {

@@ -7,7 +7,7 @@ use crate::facts::canary::{failure, has_passed, runs_spec, tries_spec};
 use crate::facts::restart_cause::cause;
 use crate::observed::Inputs;
 
-/// Deletes the trial Pod when it is of no use any more: the spec was edited again, also in a way that only lets the Pod
+/// Deletes the canary Pod when it is of no use any more: the spec was edited again, also in a way that only lets the Pod
 /// find a node; the Pod has ended without a result; or no member waits for it.
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;

@@ -5,7 +5,7 @@
 //!
 //! | `status.defragmentation` | the member | next |
 //! |---|---|---|
-//! | absent | is due, has room for a copy and follows | it is recorded; a leader hands over first |
+//! | absent | is due, has space for a copy and follows | it is recorded; a leader hands over first |
 //! | names its Pod | has a large database | `restart` restarts it, and its new Pod stays out of the Service |
 //! | names it | is in the Service | its label is removed |
 //! | names it | is out of the Service, and all voters are healthy | the request |
@@ -43,7 +43,7 @@ const SOMETIMES: SignedDuration = SignedDuration::from_hours(1);
 const OFTEN: SignedDuration = SignedDuration::from_mins(1);
 /// Time for a restart, a snapshot and the request.
 const LONGEST: SignedDuration = SignedDuration::from_hours(1);
-/// Room for etcd's log during a long copy: five segments that it keeps, the current and the next one. etcd ends if it cannot write one.
+/// Space for etcd's log during a long copy: five segments that it keeps, the current and the next one. etcd ends if it cannot write one.
 const LOG: u64 = 7 * 64_000_000;
 
 /// The size of a database, and its free part.
@@ -79,7 +79,7 @@ fn is_due(roster: &Roster, member: &Member) -> bool {
 }
 
 /// The size that a member's volume needs, if it is smaller. etcd copies the pages in use into a new file.
-fn lacking_room(member: &Member) -> Option<u64> {
+fn lacking_space(member: &Member) -> Option<u64> {
     let (size, free) = sizes(member.answer?);
     let needed =
         size.saturating_add(size - free).saturating_add(if member.answer?.is_large() { LOG } else { 0 });
@@ -98,10 +98,11 @@ fn beginning(roster: &Roster, plan: &mut Plan) -> Option<Plan> {
         return None;
     }
     let due = roster.voters.iter().filter(|member| is_due(roster, member));
-    let (cramped, due): (Vec<&Member>, Vec<&Member>) = due.partition(|member| lacking_room(member).is_some());
-    if let Some(needed) = cramped.iter().copied().filter_map(lacking_room).max() {
+    let (cramped, due): (Vec<&Member>, Vec<&Member>) =
+        due.partition(|member| lacking_space(member).is_some());
+    if let Some(needed) = cramped.iter().copied().filter_map(lacking_space).max() {
         // Rounded, so that the message stays the same while the database grows.
-        plan.report(State::NoRoom {
+        plan.report(State::NoSpace {
             size: mebibytes(needed.next_multiple_of(1 << 30)),
             is_urgent: is_full(observed),
         });
@@ -209,7 +210,7 @@ enum State<'a> {
     #[error(
         "The volumes lack the space for the copy that a defragmentation makes: raise spec.storage.size to {size}."
     )]
-    NoRoom { size: String, is_urgent: bool },
+    NoSpace { size: String, is_urgent: bool },
 }
 
 impl From<State<'_>> for Finding {
@@ -217,8 +218,8 @@ impl From<State<'_>> for Finding {
         match state {
             State::Begun(name) => Self::waiting(Reason::Defragmenting, state).about(name),
             State::Done(_) => Self::waiting(Reason::Defragmented, state),
-            State::NoRoom { is_urgent: true, .. } => Self::stalled(Reason::DefragmentationFailed, state),
-            State::Failed { .. } | State::NoRoom { .. } => {
+            State::NoSpace { is_urgent: true, .. } => Self::stalled(Reason::DefragmentationFailed, state),
+            State::Failed { .. } | State::NoSpace { .. } => {
                 Self::waiting(Reason::DefragmentationFailed, state)
             }
         }

@@ -1,5 +1,5 @@
 //! Restarts members because of what etcd reads only when it starts: an edited spec, and the trusted certificate
-//! authorities; to end the connections of a member that is defragmented; for a larger volume; or because a user requests it.
+//! CAs; to end the connections of a member that is defragmented; for a larger volume; or because a user requests it.
 //!
 //! None of this is urgent. So a member is restarted only while every member serves, no Pod is ending, nothing else is
 //! planned, and nothing waits for a user that a restart could make worse. The leader comes last, after the leadership
@@ -29,7 +29,7 @@ use crate::observed::drift::marks_of_resources;
 use crate::steps::change::{ChangeCause, change};
 use crate::versions::can_open;
 
-/// How many entries a pass writes. It takes about a second.
+/// How many entries a reconcile writes. It takes about a second.
 const MOST_ENTRIES: u32 = 2_000;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
@@ -41,7 +41,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         return;
     }
     let leads = |member: &Member| Some(member.id) == roster.leader;
-    // A node without room for new resources does not hold up the restarts of others.
+    // A node without capacity for new resources does not hold up the restarts of others.
     let restarts = || outdated.iter().filter(|(_, why)| *why != RestartCause::Resources);
     let is_broken =
         |member: &Member| member.pod.is_some_and(|pod| safety::awaits_edit(roster.inputs.desired, pod));
@@ -147,7 +147,7 @@ fn entries_before_3_7(roster: &Roster) -> Option<u32> {
     wanted.checked_sub(lowest).filter(|lacking| *lacking > 0).and_then(|lacking| u32::try_from(lacking).ok())
 }
 
-/// Whether members may be restarted with the current spec. If that is not known yet, the trial begins.
+/// Whether members may be restarted with the current spec. If that is not known yet, the canary Pod is created.
 pub(crate) fn is_verified(roster: &Roster, plan: &mut Plan) -> bool {
     let Inputs { desired, observed } = roster.inputs;
     if has_passed(roster.inputs)

@@ -25,8 +25,8 @@ use crate::manifests::volume as volumes;
 use crate::observed::Inputs;
 use crate::observed::member_volume::{Volume, VolumeState};
 
-/// The data that were given up for a backup are kept at least this long.
-const WAY_BACK: SignedDuration = SignedDuration::from_hours(7 * 24);
+/// The data that were discarded for a backup are kept at least this long.
+const ROLLBACK_PERIOD: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// Used if `spec.repair.keepOldData` is invalid.
 const KEPT_FOR: SignedDuration = SignedDuration::from_hours(24);
 
@@ -120,7 +120,7 @@ fn delete_after(inputs: Inputs, volume: &Volume, owned: bool) -> Option<Timestam
             || Running::of(observed).is_some_and(|replacement| replacement.id == id)
     });
     if is_of_former_cluster(inputs, volume) {
-        return observed.now.checked_add(WAY_BACK).ok().filter(|_| owned);
+        return observed.now.checked_add(ROLLBACK_PERIOD).ok().filter(|_| owned);
     }
     if observed.record.removal_state() == Some(RemovalCheckState::NotCompared) {
         return None;

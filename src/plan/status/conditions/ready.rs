@@ -37,7 +37,7 @@ fn starting(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Op
 }
 
 /// Whether [`starting`] made the `Ready` condition of this status. [`ready`] gives the reason Recovering, too, but only while a
-/// member is healthy, or during the first start, when no member counts as unhealthy yet.
+/// member is healthy, or during the bootstrap, when no member counts as unhealthy yet.
 fn was_starting(status: &EtcdClusterStatus, reason_of_ready: &str) -> bool {
     reason_of_ready == Reason::Recovering.to_string()
         && status.ready_replicas == 0

@@ -30,10 +30,10 @@ fn waiting(summary: &Summary) -> Vec<(Reason, String)> {
     });
     waiting.extend(pending.map(of));
     if !waiting.is_empty() {
-        let is_told = |finding: &&Finding| {
+        let is_shown = |finding: &&Finding| {
             finding.reason == Reason::Hibernating || finding.reason == Reason::MembershipRefused && !scales
         };
-        waiting.extend(summary.findings.iter().filter(is_told).map(of));
+        waiting.extend(summary.findings.iter().filter(is_shown).map(of));
     }
     waiting
 }

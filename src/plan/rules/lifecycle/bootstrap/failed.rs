@@ -1,4 +1,4 @@
-//! Deletes the Pods and empty volumes of a failed first start. Once the cluster is recorded, nothing here applies.
+//! Deletes the Pods and empty volumes of a failed bootstrap. Once the cluster is recorded, nothing here applies.
 
 use crate::actions::deletion::{PodDeletion, VolumeDeletion};
 use crate::actions::retired::Retired;
@@ -22,7 +22,7 @@ pub(crate) fn rule(inputs: Inputs) -> Option<Plan> {
     if let Some((name, pod)) = pod {
         return Some(step(Step::DeletePod(pod.precondition(name, PodDeletion::FailedBootstrap))));
     }
-    // A volume with an identity is kept, because users need it to find out why the first start has failed.
+    // A volume with an identity is kept, because users need it to find out why the bootstrap has failed.
     let left = |(name, volume): &(&String, &Volume)| {
         !wanted.contains(name)
             && volume.cluster_uid.as_deref() == Some(desired.uid.as_str())

@@ -46,7 +46,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     );
 }
 
-/// A user has taken the backup back before a member has started from it. So the cluster continues with its former data: an empty one
+/// A user has removed the backup from the spec before a member has started from it. So the cluster continues with its former data: an empty one
 /// in their place was never asked for. A Pod that can fetch the backup counts as a start: its kubelet restores it without the operator.
 fn cancelled_restore(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
@@ -62,7 +62,7 @@ fn cancelled_restore(inputs: Inputs) -> Option<Plan> {
     (observed.record.gives_data_up() && is_back).then(back)
 }
 
-/// Plans the first start. The members' numbers are above all that were ever used, so that no volume, DNS name or
+/// Plans the bootstrap. The members' numbers are above all that were ever used, so that no volume, DNS name or
 /// certificate ever belongs to two members. A backup is restored by one member, and the others join it.
 fn first_members(inputs: Inputs) -> Plan {
     let desired = inputs.desired;
@@ -75,7 +75,7 @@ fn stop(why: impl Into<Finding>) -> Plan {
     Plan { findings: vec![why.into()], ..Plan::default() }
 }
 
-/// Adopts existing volumes if no first start is recorded: those that the user has chosen, or this cluster's
+/// Adopts existing volumes if no bootstrap is recorded: those that the user has chosen, or this cluster's
 /// own if the status was lost. Their members are the members of the cluster.
 fn adopted(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
@@ -158,7 +158,7 @@ fn repeated_bootstrap(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Pla
     Some(plan)
 }
 
-/// Records the cluster when all volumes of the first start have the same cluster ID.
+/// Records the cluster when all volumes of the bootstrap have the same cluster ID.
 fn formed(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
     let mut members = BTreeMap::new();

@@ -32,7 +32,9 @@ use self::messages::{Stage, scale_down};
 use crate::actions::{Draft, Ensure, Plan, store};
 use crate::cluster::Cluster;
 use crate::facts::bootstrap::{next_serial, start};
-use crate::facts::handover::{guests_keep_quorum, is_told, leaving, removed_by_others, wants_another};
+use crate::facts::handover::{
+    guests_keep_quorum, knows_of_removal, leaving, removed_by_others, wants_another,
+};
 use crate::facts::refusal::Refusal;
 use crate::facts::roster::{Guest, Member, Roster, Unwanted};
 use crate::facts::scaling::Joiners;
@@ -84,8 +86,11 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     match (refusal::of_recorded(inputs), cluster.roster.as_ref().and_then(removed_by_others)) {
         (Some(refusal), _) => plan.report(refusal),
         (None, Some(name)) => {
-            let stage =
-                if is_told(inputs, name) { Stage::Removed { name } } else { Stage::Unlisted { name } };
+            let stage = if knows_of_removal(inputs, name) {
+                Stage::Removed { name }
+            } else {
+                Stage::Unlisted { name }
+            };
             plan.findings.insert(0, stage.into());
         }
         (None, None) => plan.report(Stage::NoQuorum(refusal::first_silence(inputs))),

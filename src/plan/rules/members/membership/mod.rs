@@ -28,7 +28,7 @@
 //!   Pod was deleted, and only while the healthy ones have quorum in the list that still includes it. Learners are
 //!   promoted only while all voters are healthy, or to complete an even number of voters; in that case the healthy
 //!   voters must have quorum after the promotion even if one more of them fails.
-//! - I-2: a pass has at most one step. While a voter is down, the list is changed only to remove that voter, or to
+//! - I-2: a reconcile has at most one step. While a voter is down, the list is changed only to remove that voter, or to
 //!   complete an even number of voters.
 //! - I-4: a learner is promoted only after its ID is recorded on its volume and in the status.
 //! - A removed etcd ends at once and fails the requests that it has. So a healthy voter is stopped first, unless it is one of two.
@@ -144,7 +144,7 @@ fn nudge(roster: &Roster, plan: &mut Plan) {
     let returns = |member: &&Member| {
         let since = member.pod.filter(|pod| !pod.deleting).and_then(|pod| pod.running_since);
         let runs = since.map(|since| roster.inputs.observed.now.duration_since(since));
-        // After a while, once a minute is enough. Looks are up to 4 s apart while a member does not answer.
+        // After a while, once a minute is enough. Observations are up to 4 s apart while a member does not answer.
         let is_time = |runs: jiff::SignedDuration| runs < OFTEN || runs.as_secs() % 60 < 5;
         !member.healthy
             && !member

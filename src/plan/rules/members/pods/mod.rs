@@ -172,7 +172,7 @@ fn create(member: &Instance, volume: &Volume, plan: &mut Plan) {
     }
 }
 
-/// The backup from which a member founds the cluster. Once etcd has run on its volume, it has its own data.
+/// The backup from which a member bootstraps the cluster. Once etcd has run on its volume, it has its own data.
 fn backup<'a>(member: &Instance<'a>, volume: &Volume) -> Option<&'a StartFrom> {
     let Inputs { desired, observed } = member.inputs;
     let bootstrap = observed.record.bootstrap.as_ref()?;
@@ -287,7 +287,7 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
         return delete(PodDeletion::MemberListChanged);
     }
     if pod.defragments && !pod.drains && pod.failure() == Some(Failure::DiskFull) {
-        return delete(PodDeletion::NoRoomToDefragment);
+        return delete(PodDeletion::NoSpaceToDefragment);
     }
     // A member also counts as unable to start if etcd runs, but has not served within a minute after its start, such as when its peers
     // refuse it. Until then it may vote, even if only the operator cannot reach it, and also if etcd ended a moment ago: one that
@@ -301,10 +301,10 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
     let outdated = pod.template.as_deref() != Some(pods::template_hash(member.desired()).as_str());
     // A new Pod would not free any space on the volume, and the report of the old one prevents that the member is
     // replaced.
-    let lacks_room = pod.failure() == Some(Failure::DiskFull);
+    let lacks_space = pod.failure() == Some(Failure::DiskFull);
     // Nor would it find lost data. The report of the old one is the proof for the member's replacement, and the guard's
     // mark, by which it knows that data are missing, goes with the Pod.
     let has_bad_data = pod.fatal_failure().is_some();
-    (outdated && cannot_start && !lacks_room && !has_bad_data)
+    (outdated && cannot_start && !lacks_space && !has_bad_data)
         .then(|| Step::DeletePod(pod.precondition(name, PodDeletion::CannotStart)))
 }

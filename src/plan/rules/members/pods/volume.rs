@@ -87,7 +87,7 @@ pub(crate) fn record(member: &Instance, volume: &Volume, plan: &mut Plan) {
     });
 }
 
-/// The IDs that the member reports, if they are the expected ones: by the hash of the first start, or by the member
+/// The IDs that the member reports, if they are the expected ones: by the hash of the bootstrap, or by the member
 /// list.
 fn reported_identity(member: &Instance, plan: &mut Plan) -> Option<(ClusterId, MemberId)> {
     let (Inputs { desired, observed }, name) = (member.inputs, member.name);

@@ -17,7 +17,7 @@ use crate::observed::{Inputs, Observed};
 use crate::tls::credentials::{LeafState, SecretProblem, SecretState, wanted};
 use crate::tls::rotation;
 
-/// Plans the certificates. The authorities are created once, before anything trusts them, and later replaced in stages;
+/// Plans the certificates. The CAs are created once, before anything trusts them, and later replaced in stages;
 /// leaf certificates are renewed as often as needed. Returns the certificates that clients must trust.
 pub(super) fn certificates(cluster: &Cluster, plan: &mut Plan) -> Option<String> {
     let inputs = cluster.inputs;
@@ -113,11 +113,11 @@ pub(super) fn secret_problem<'a>(observed: &Observed, problem: &'a SecretProblem
     }
 }
 
-/// Reports running members that do not trust the authority of the user's new certificates.
-pub(super) fn unknown_authority(inputs: Inputs<'_>) -> Option<TlsProblem<'_>> {
+/// Reports running members that do not trust the CA of the user's new certificates.
+pub(super) fn unknown_ca(inputs: Inputs<'_>) -> Option<TlsProblem<'_>> {
     let Inputs { desired, observed } = inputs;
     let members: Vec<&str> = observed.credentials.refused_by.iter().map(String::as_str).collect();
-    (!members.is_empty()).then_some(TlsProblem::UnknownAuthority { namespace: &desired.namespace, members })
+    (!members.is_empty()).then_some(TlsProblem::UnknownCa { namespace: &desired.namespace, members })
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -133,7 +133,7 @@ pub(super) enum TlsProblem<'a> {
     #[error("The certificate in the Secret {secret} of spec.tls.secrets expires soon: {what}. Renew it; members need no restart.", secret = .0.secret, what = .0.what)]
     Expiring(&'a SecretProblem),
     #[error("The certificates in spec.tls.secrets are signed by a new CA, which is unknown to {}: etcd reads ca.crt only when it starts. Restart the members together; their data stay: kubectl -n {namespace} delete pod {}.", .members.join(", "), .members.join(" "))]
-    UnknownAuthority { namespace: &'a str, members: Vec<&'a str> },
+    UnknownCa { namespace: &'a str, members: Vec<&'a str> },
 }
 
 impl From<TlsProblem<'_>> for Finding {
@@ -144,7 +144,7 @@ impl From<TlsProblem<'_>> for Finding {
             }
             TlsProblem::Expired(_) => Self::stalled(Reason::CertificateExpired, problem),
             TlsProblem::Expiring(_) => Self::waiting(Reason::CertificateExpiring, problem),
-            TlsProblem::UnknownAuthority { .. } => Self::stalled(Reason::CertificateRefused, problem),
+            TlsProblem::UnknownCa { .. } => Self::stalled(Reason::CertificateRefused, problem),
         }
     }
 }

@@ -3,7 +3,7 @@
 mod ca_owners;
 pub(crate) mod certificates;
 
-use self::certificates::{certificates, secret_problem, unknown_authority};
+use self::certificates::{certificates, secret_problem, unknown_ca};
 use crate::actions::Draft;
 use crate::cluster::Cluster;
 use crate::facts::budget;
@@ -18,7 +18,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         plan.report_all(
             observed.credentials.problems.iter().map(|problem| secret_problem(observed, problem)),
         );
-        plan.report_all(unknown_authority(inputs));
+        plan.report_all(unknown_ca(inputs));
         observed.credentials.trust.clone()
     } else if desired.tls() {
         certificates(cluster, plan)

@@ -1,0 +1,181 @@
+//! Compares a snapshot with the data of other members: a small one by etcd's own hash, a large one by reading their keys.
+
+use std::time::{Duration, Instant};
+
+use etcd_client::Client;
+use quorate_client::key_hash::hash_keys;
+use quorate_client::reached::Reached;
+use quorate_client::survey::{HASH_DEADLINE, PATIENCE as HASHING, hash, survey};
+use quorate_etcd::MemberId;
+use quorate_etcd::address::Address;
+use quorate_etcd::flags::SMALL_DATABASE;
+
+use super::source::{PATIENCE, advertised};
+use crate::bolt::Damage;
+use crate::inspect::Snapshot;
+
+/// The comparison transfers the data a second time, so a larger snapshot is not compared.
+const COMPARED: u64 = 2 << 30;
+/// A write or a compaction at the wrong time prevents a comparison.
+const TRIES: u32 = 3;
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// What is known of a snapshot that is whole, with a message.
+pub(super) enum Verification {
+    /// Another member has the same data, or there is none to ask.
+    Good(String),
+    /// No other member could compare it.
+    Unknown(String),
+    /// All others have other data.
+    Bad(String),
+}
+
+/// What one member says.
+enum MemberResult {
+    /// It has the same data, with this hash.
+    Same(u32),
+    /// It has other data, with this hash.
+    Other(u32),
+    /// It is not known.
+    Unclear(String),
+}
+
+/// Asks one member after the other, the leader last, until one has the same data.
+pub(super) async fn verify(
+    members: &Reached,
+    client: &mut Client,
+    source: &str,
+    snapshot: &Snapshot,
+) -> Result<Verification, Damage> {
+    if snapshot.bytes > COMPARED {
+        let explanation = "It was not compared with another member, because it is larger than 2Gi.";
+        return Ok(Verification::Good(explanation.to_owned()));
+    }
+    let others = match others(members, client, source).await {
+        Some(others) if !others.is_empty() => others,
+        Some(_) => return Ok(Verification::Good("There is no other member to compare it with.".to_owned())),
+        None => {
+            return Ok(Verification::Unknown(
+                "No other member can be reached to compare it with.".to_owned(),
+            ));
+        }
+    };
+    let (mut unclear, method) = (Vec::new(), if is_large(snapshot) { "hash of all keys" } else { "HashKV" });
+    for attempt in 0..TRIES {
+        if attempt > 0 {
+            tokio::time::sleep(PAUSE).await;
+        }
+        unclear.clear();
+        let mut different = Vec::new();
+        for Other { id, name, address } in &others {
+            let begun = Instant::now();
+            match ask(members, (*id, address), snapshot).await? {
+                MemberResult::Same(hash) => {
+                    let mut explanation = format!("{name} has the same data ({method} {hash:08x}).");
+                    if !different.is_empty() {
+                        let others = different.join(", ");
+                        explanation =
+                            format!("{explanation} But {others}: `quorate health` compares all members.");
+                    }
+                    return Ok(Verification::Good(explanation));
+                }
+                MemberResult::Other(hash) => {
+                    different.push(format!("{name} has other data ({method} {hash:08x})"));
+                }
+                // It may still compute and serve no client, so no further member is asked.
+                MemberResult::Unclear(why) if begun.elapsed() >= HASHING => {
+                    return Ok(Verification::Unknown(format!("It was not compared: {name}: {why}.")));
+                }
+                MemberResult::Unclear(why) => unclear.push(format!("{name}: {why}")),
+            }
+        }
+        if unclear.is_empty() {
+            return Ok(Verification::Bad(different.join(", ")));
+        }
+        unclear.extend(different);
+    }
+    Ok(Verification::Unknown(format!("It was not compared: {}.", unclear.join("; "))))
+}
+
+fn is_large(snapshot: &Snapshot) -> bool {
+    snapshot.bytes > SMALL_DATABASE
+}
+
+async fn ask(
+    members: &Reached,
+    (id, address): (MemberId, &Address),
+    snapshot: &Snapshot,
+) -> Result<MemberResult, Damage> {
+    let contents = &snapshot.contents;
+    if is_large(snapshot) {
+        let theirs = hash_keys(address, &members.dialer, contents.revision, Some(id), HASH_DEADLINE).await;
+        return Ok(match theirs {
+            Ok(theirs) if theirs.hash == contents.key_hash(&snapshot.database)? => {
+                MemberResult::Same(theirs.hash)
+            }
+            Ok(theirs) => MemberResult::Other(theirs.hash),
+            Err(silence) => MemberResult::Unclear(silence),
+        });
+    }
+    let theirs = hash(address, &members.dialer, contents.revision, Some(id), HASHING).await;
+    let theirs = match theirs {
+        Ok(theirs) => theirs,
+        Err(silence) => return Ok(MemberResult::Unclear(silence)),
+    };
+    let ours = contents.hash(&snapshot.database, theirs.compact_revision)?;
+    if ours == theirs.hash {
+        return Ok(MemberResult::Same(ours));
+    }
+    // The snapshot may lack history that the other member still has. And of the revision of its last compaction a member may give a
+    // hash that it has computed before that. A member that has never compacted reports -1, and its snapshot 0.
+    let is_comparable = contents.compacted <= theirs.compact_revision.max(0)
+        && theirs.compact_revision < contents.revision
+        && contents.keys() > 0;
+    Ok(if is_comparable {
+        MemberResult::Other(theirs.hash)
+    } else {
+        MemberResult::Unclear("its history was compacted meanwhile".to_owned())
+    })
+}
+
+/// Another voter, and how to reach it.
+struct Other {
+    id: MemberId,
+    name: String,
+    address: Address,
+}
+
+/// The other voters, by their IDs: an endpoint may be a Service with all of them behind it. `None` if there are some, but none can
+/// be reached, or the member does not tell.
+async fn others(members: &Reached, client: &mut Client, source: &str) -> Option<Vec<Other>> {
+    let ask = async {
+        let status = client.status().await.ok()?;
+        let list = client.member_list().await.ok()?;
+        Some((status.header()?.member_id(), status.leader(), list))
+    };
+    let (own, leader, list) = tokio::time::timeout(PATIENCE, ask).await.ok().flatten()?;
+    let mut listed: Vec<_> =
+        list.members().iter().filter(|member| member.id() != own && !member.is_learner()).collect();
+    listed.sort_by_key(|member| member.id() == leader);
+    let (mut others, has_listed) = (Vec::new(), !listed.is_empty());
+    // With fewer, some are Services, and the next connection may lead to another member.
+    let each_has_one = members.addresses.len() >= list.members().len();
+    for member in listed {
+        let id = MemberId(member.id());
+        let given =
+            members.reading().into_iter().find(|(name, answer)| *name != source && answer.member_id == id);
+        let given =
+            given.filter(|_| each_has_one).and_then(|(name, _)| members.addresses.get_key_value(name));
+        if let Some((name, address)) = given {
+            others.push(Other { id, name: name.clone(), address: address.clone() });
+            continue;
+        }
+        let Some((url, address)) = advertised(member) else { continue };
+        // A member may advertise an address that leads elsewhere from here, such as localhost.
+        let found = survey([(url.clone(), address.clone())].into(), &members.dialer).await;
+        if found.values().flatten().any(|answer| answer.member_id == id) {
+            others.push(Other { id, name: url, address });
+        }
+    }
+    (!has_listed || !others.is_empty()).then_some(others)
+}

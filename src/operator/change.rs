@@ -1,0 +1,53 @@
+//! What the watches report.
+
+use std::fmt::{self};
+use std::marker::PhantomData;
+
+use futures::stream::BoxStream;
+
+/// The name of a custom resource.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key {
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}/{}", self.namespace, self.name)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Revision {
+    pub(crate) uid: String,
+    pub(crate) generation: Option<i64>,
+    /// Their hash. Users ask for restarts and the like by them.
+    pub(crate) annotations: u64,
+    pub(crate) resource_version: String,
+}
+
+impl Revision {
+    pub(crate) fn has_spec_of(&self, other: &Self) -> bool {
+        (&self.uid, self.generation, self.annotations) == (&other.uid, other.generation, other.annotations)
+    }
+}
+
+/// What a watch reports.
+pub(crate) enum Change {
+    /// A custom resource existed when its watch began. It is quiet if its status shows nothing to do.
+    Listed { key: Key, version: Revision, is_quiet: bool },
+    /// A custom resource has changed, or is gone.
+    Own { key: Key, version: Option<Revision> },
+    /// An object that belongs to one has changed.
+    Child { kind: String, owner: Key },
+    /// An object that any of them may read has changed.
+    Shared { kind: String, namespace: Option<String>, name: String },
+    /// The watch of a kind has failed.
+    Unwatched { kind: String },
+    /// It has begun, and says nothing of the changes before.
+    Watched { kind: String },
+}
+
+/// The watches for one kind of custom resource.
+pub struct Watches<K>(pub(crate) Vec<BoxStream<'static, Change>>, pub(crate) PhantomData<K>);

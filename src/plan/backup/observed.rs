@@ -1,0 +1,278 @@
+//! What Kubernetes says about a backup.
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use kube::ResourceExt;
+use quorate_api::EtcdCluster;
+use quorate_api::backup::BackupMade;
+use quorate_api::condition::ALL_MEMBERS_HEALTHY;
+use quorate_api::reason::Reason;
+use quorate_report::backup::fetched::FetchReport;
+use quorate_report::backup::manifest::Manifest;
+use quorate_report::backup::name;
+use serde_json::Value;
+
+use super::manifests::{CHANGES, CONTAINER};
+use crate::manifests::backup_store::words;
+use crate::manifests::restore;
+use crate::observed::member_pod::MemberPod;
+
+/// A Pod may wait so long before it is called a failure.
+const PATIENCE: SignedDuration = SignedDuration::from_mins(15);
+
+/// A Job has a Pod within seconds, unless Kubernetes refuses it.
+const START: SignedDuration = SignedDuration::from_mins(1);
+
+/// Everything that a decision depends on.
+#[derive(Clone, Debug, Default)]
+pub struct Observed {
+    /// The EtcdCluster.
+    pub cluster: Option<EtcdCluster>,
+    /// The Job of an EtcdBackup, or the CronJob of an EtcdBackupSchedule.
+    pub job: Option<Value>,
+    /// The Job for the first backup of an EtcdBackupSchedule.
+    pub first: Option<Value>,
+    /// The Deployment that keeps the changes between backups.
+    pub changes: Option<Value>,
+    /// The Pods that make backups, oldest first.
+    pub runs: Vec<Run>,
+    /// Why the changes between them are not kept.
+    pub stuck: Option<String>,
+    /// The Pod in which a backup is restored as a test.
+    pub drill: Option<RestoreTestPod>,
+}
+
+/// The Pod in which a backup is restored as a test.
+#[derive(Clone, Debug)]
+pub struct RestoreTestPod {
+    /// The Pod as Kubernetes has it.
+    pub found: Value,
+    /// What is known of its containers.
+    pub pod: MemberPod,
+    /// Since when etcd serves the backup.
+    pub serves_since: Option<Timestamp>,
+    /// When its last container has ended.
+    pub ended: Option<Timestamp>,
+}
+
+impl RestoreTestPod {
+    /// Reads the Pod.
+    pub fn of(found: Value, now: Timestamp) -> Option<Self> {
+        let pod: Pod = serde_json::from_value(found.clone()).ok()?;
+        let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+        let ready = conditions.into_iter().find(|one| one.type_ == "Ready" && one.status == "True");
+        let serves_since = ready.and_then(|one| Some(one.last_transition_time.as_ref()?.0));
+        let of = |containers: &Option<Vec<ContainerStatus>>| containers.clone().unwrap_or_default();
+        let all = pod.status.iter().flat_map(|status| {
+            of(&status.init_container_statuses).into_iter().chain(of(&status.container_statuses))
+        });
+        let ended = all.filter_map(|one| Some(one.state?.terminated?.finished_at?.0)).max();
+        Some(Self { pod: MemberPod::of(&pod, now), found, serves_since, ended })
+    }
+
+    /// Which backup the Pod has fetched. A Pod of v0.1.0 only logs that.
+    pub fn fetch_report(&self) -> Option<FetchReport> {
+        let containers = self.found.pointer("/status/initContainerStatuses")?.as_array()?;
+        let fetch = containers.iter().find(|container| container["name"] == restore::CONTAINER)?;
+        serde_json::from_str(fetch.pointer("/state/terminated/message")?.as_str()?).ok()
+    }
+}
+
+/// Whether a backup is of this cluster ID.
+pub fn is_of(backup: &BackupMade, id: Option<&str>) -> bool {
+    let own = name::parse(&backup.file).and_then(|name| Some(name.cluster.rsplit_once('-')?.1));
+    id.is_some() && own == id
+}
+
+/// Whether a Pod has this container.
+fn has_container(pod: &Pod, name: &str) -> bool {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    containers.into_iter().any(|container| container.name == name)
+}
+
+/// Whether a Pod keeps the changes between backups.
+pub fn keeps_changes(pod: &Pod) -> bool {
+    has_container(pod, CHANGES)
+}
+
+/// Whether a Pod makes a backup.
+pub fn makes_backup(pod: &Pod) -> bool {
+    has_container(pod, CONTAINER)
+}
+
+/// Why such a Pod does not do so: it has ended, and waits for its next start, or it does not start at all.
+pub fn stuck(pod: &Pod) -> Option<String> {
+    let status = pod.status.as_ref()?;
+    let unscheduled = || {
+        let conditions = status.conditions.iter().flatten();
+        let found = conditions.into_iter().find(|one| one.type_ == "PodScheduled" && one.status == "False");
+        found?.message.clone()
+    };
+    let Some(container) = status.container_statuses.iter().flatten().next() else { return unscheduled() };
+    let waiting = container.state.as_ref()?.waiting.as_ref()?;
+    let last = container.last_state.as_ref().and_then(|last| last.terminated.as_ref()?.message.clone());
+    let last = last.map(|message| words(&message)).filter(|words| !words.is_empty());
+    last.or_else(|| waiting.message.clone())
+}
+
+/// Why a Deployment has no Pod, if Kubernetes refuses one.
+pub fn refused(deployment: &Value) -> Option<String> {
+    let conditions = deployment.pointer("/status/conditions")?.as_array()?;
+    let failed = |one: &&Value| {
+        let is = |field: &str, value: &str| one.get(field).and_then(Value::as_str) == Some(value);
+        is("type", "ReplicaFailure") && is("status", "True")
+    };
+    Some(conditions.iter().find(failed)?.get("message")?.as_str()?.to_owned())
+}
+
+impl Observed {
+    /// Whether the cluster's members are stopped or stop: for hibernation, or for a restore until that has a new cluster ID.
+    pub(super) fn is_stopped(&self) -> bool {
+        let Some(status) = self.cluster.as_ref().and_then(|cluster| cluster.status.as_ref()) else {
+            return false;
+        };
+        let mut conditions = status.conditions.iter().filter(|one| one.type_ == ALL_MEMBERS_HEALTHY);
+        status.cluster_id.is_none()
+            || conditions.any(|one| Reason::parse(&one.reason) == Some(Reason::Hibernated))
+    }
+
+    /// Whether a Pod keeps the changes between backups: it is ready only while it does not lag.
+    pub fn follows(&self) -> bool {
+        let pods =
+            self.changes.as_ref().and_then(|changes| changes.pointer("/status/availableReplicas")?.as_i64());
+        pods.is_some_and(|pods| pods > 0)
+    }
+}
+
+/// A Pod that makes a backup.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Run {
+    /// When it was created.
+    pub created: Option<Timestamp>,
+    /// How it has ended.
+    pub end: Option<End>,
+    /// Why it does not run yet.
+    pub waits: Option<String>,
+}
+
+/// How a Pod has ended.
+#[derive(Clone, Debug, PartialEq)]
+pub struct End {
+    /// When.
+    pub at: Timestamp,
+    /// What it has made, or why nothing.
+    pub result: Result<Manifest, String>,
+}
+
+impl Run {
+    /// Reads a Pod.
+    pub fn of(pod: &Pod) -> Self {
+        let status = pod.status.clone().unwrap_or_default();
+        let containers = status.container_statuses.iter().flatten();
+        let state =
+            containers.filter(|container| container.name == CONTAINER).find_map(|one| one.state.clone());
+        let end = state.as_ref().and_then(|state| state.terminated.clone()).map(|end| {
+            let message = end.message.unwrap_or_default();
+            let words = words(&message);
+            let reason = || {
+                format!(
+                    "its container ended with exit code {} ({})",
+                    end.exit_code,
+                    end.reason.unwrap_or_default()
+                )
+            };
+            let result =
+                serde_json::from_str(&message).map_err(|_| if words.is_empty() { reason() } else { words });
+            End { at: end.finished_at.map(|at| at.0).unwrap_or_default(), result }
+        });
+        // A Pod that exceeds its deadline, or is evicted, has no state of a container.
+        let failed = status.phase.as_deref() == Some("Failed") && end.is_none();
+        let given_up = failed.then(|| End {
+            at: pod.creation_timestamp().map(|at| at.0).unwrap_or_default(),
+            result: Err(status
+                .message
+                .clone()
+                .or(status.reason.clone())
+                .unwrap_or_else(|| "its Pod has failed".to_owned())),
+        });
+        let waiting = state.and_then(|state| state.waiting).map(|waiting| {
+            let reason = waiting.reason.unwrap_or_default();
+            waiting.message.map_or(reason.clone(), |message| format!("{reason}: {message}"))
+        });
+        let unscheduled = status
+            .conditions
+            .iter()
+            .flatten()
+            .find(|one| one.type_ == "PodScheduled" && one.status == "False");
+        Self {
+            created: pod.creation_timestamp().map(|at| at.0),
+            end: end.or(given_up),
+            waits: unscheduled.and_then(|one| one.message.clone()).or(waiting),
+        }
+    }
+}
+
+impl Observed {
+    /// Why no backup was made when one was due.
+    pub fn overdue(&self, last: Option<&BackupMade>, now: Timestamp) -> Option<String> {
+        let is_late = |since: Timestamp| since + PATIENCE < now;
+        let newest = self.runs.last();
+        if let Some(Run { created: Some(created), end: None, waits: Some(waits) }) = newest {
+            return is_late(*created).then(|| format!("its Pod waits: {waits}"));
+        }
+        let without_pod = || "its Job has no Pod. kubectl describe job shows why".to_owned();
+        if newest.is_none() && last.is_none() && self.begun().is_some_and(|begun| begun + START < now) {
+            return Some(without_pod());
+        }
+        let due: Timestamp =
+            self.job.as_ref()?.pointer("/status/lastScheduleTime")?.as_str()?.parse().ok()?;
+        let begun = newest.and_then(|run| run.created);
+        let made = last.and_then(|last| last.time.parse().ok());
+        let is_missing = is_late(due) && [begun, made].into_iter().flatten().all(|at| at < due);
+        is_missing.then(without_pod)
+    }
+
+    /// When the Job was created that makes the first backup, if it has not ended.
+    fn begun(&self) -> Option<Timestamp> {
+        let is_job = |job: &&Value| job.pointer("/spec/schedule").is_none();
+        let job = self.first.as_ref().or(self.job.as_ref()).filter(is_job)?;
+        let runs = job.pointer("/status/conditions").is_none();
+        job.pointer("/metadata/creationTimestamp").filter(|_| runs)?.as_str()?.parse().ok()
+    }
+
+    /// The newest end.
+    pub fn last_end(&self) -> Option<&End> {
+        self.runs.iter().filter_map(|run| run.end.as_ref()).max_by_key(|end| end.at)
+    }
+
+    /// The newest backup that was made and verified.
+    pub fn last_proven(&self) -> Option<(&End, &Manifest)> {
+        let proven = |end: &'_ End| end.result.as_ref().is_ok_and(|made| made.proven);
+        let ends = self.runs.iter().filter_map(|run| run.end.as_ref()).filter(|end| proven(end));
+        let end = ends.max_by_key(|end| end.at)?;
+        Some((end, end.result.as_ref().ok()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_job_without_a_pod_is_reported_after_a_minute() {
+        let at = |second: i64| Timestamp::from_second(1_790_000_000 + second).unwrap();
+        let told = |job: Value, second| {
+            let observed = Observed { job: Some(job), ..Observed::default() };
+            observed.overdue(None, at(second)).is_some()
+        };
+        let job = json!({"metadata": {"creationTimestamp": at(0)}, "spec": {}, "status": {}});
+        assert_eq!([told(job.clone(), 60), told(job.clone(), 61)], [false, true]);
+        let mut ended = job.clone();
+        ended["status"] = json!({"conditions": [{"type": "Complete"}]});
+        let mut regular = job;
+        regular["spec"] = json!({"schedule": "17 3 * * *"});
+        assert_eq!([told(ended, 61), told(regular, 61)], [false, false]);
+    }
+}

@@ -1,0 +1,137 @@
+//! The parsed spec: spec → [`Desired`].
+
+use std::time::Duration;
+
+use kube::ResourceExt;
+use quorate_api::duration::parse_duration;
+use quorate_api::mirror::{EtcdMirror, EtcdMirrorSpec, MirrorSite, RequestsDone, VerifyMode};
+use quorate_report::mirror::config::{ActiveSite, Fence, Requests};
+
+use super::observed::MirrorOutline;
+use super::self_heal::{committed, is_reverted};
+use super::writers::{is_left_over, stopped};
+use crate::desired::InvalidSpec;
+use crate::installation::Installation;
+use crate::names;
+
+/// An EtcdMirror with a valid spec.
+#[derive(Clone, Debug)]
+pub struct Desired {
+    /// Namespace of the EtcdMirror.
+    pub namespace: String,
+    /// Name of the EtcdMirror.
+    pub name: String,
+    /// UID of the EtcdMirror, which all of its objects contain.
+    pub uid: String,
+    /// Generation of the EtcdMirror.
+    pub generation: i64,
+    /// The part that other EtcdMirrors need to know.
+    pub pair: MirrorOutline,
+    /// The original spec.
+    pub spec: EtcdMirrorSpec,
+    /// Both sites, in the order of the spec.
+    pub sites: [MirrorSite; 2],
+    /// Interval of comparisons; `None` if they run only on request.
+    pub verify_every: Option<Duration>,
+    /// Maximum age of the target's state.
+    pub lag_objective: Duration,
+    /// How the user keeps writers out during a switch; `None` if the user does not.
+    pub writers: Option<Fence>,
+    /// Whether spec.fence was only left there by the command of an earlier release.
+    pub fence_is_left_over: bool,
+    /// The site in the real `spec.active`, if that is only Git's old value. `spec` then has the site that is active.
+    pub reverted_to: Option<String>,
+    /// The site that was last published, by the status.
+    pub last_active: Option<ActiveSite>,
+    /// One-time requests of the user.
+    pub requests: Requests,
+    /// The requests that were done last, by the status.
+    pub done: RequestsDone,
+    /// The last term in which etcd's records and `active` named the same site, by the status.
+    pub agreed_term: Option<u64>,
+    /// Whether the EtcdMirror is being deleted.
+    pub deleting: bool,
+    /// Settings of the installation, which apply unless the spec sets something else.
+    pub installation: Installation,
+}
+
+impl Desired {
+    /// Parses `object`. Everything that the schema refuses is refused here too, because the object may be older than
+    /// the schema.
+    pub fn of(object: &EtcdMirror, installation: &Installation) -> Result<Self, InvalidSpec> {
+        let mut spec = object.spec.clone();
+        let source = object.status.as_ref().and_then(|status| status.source.clone());
+        let reverted_to =
+            source.filter(|_| is_reverted(object)).map(|source| std::mem::replace(&mut spec.active, source));
+        let invalid = |field, message: String| InvalidSpec { field, message };
+        let sites: [MirrorSite; 2] = spec.sites.clone().try_into().map_err(|sites: Vec<MirrorSite>| {
+            invalid("sites", format!("there are {} sites. Use exactly two.", sites.len()))
+        })?;
+        if !sites.iter().any(|site| site.name == spec.active) {
+            let message = format!("{} is no name in sites. Use one of them.", spec.active);
+            return Err(invalid("active", message));
+        }
+        let interval = parse_duration(&spec.verify.interval)
+            .map_err(|error| invalid("verify.interval", error.to_string()))?;
+        let lag_objective = parse_duration(&spec.lag_objective.time)
+            .map_err(|error| invalid("lagObjective.time", error.to_string()))?;
+        let asked = |annotation: &str| object.annotations().get(annotation).cloned();
+        Ok(Self {
+            namespace: object.namespace().unwrap_or_default(),
+            name: object.name_any(),
+            uid: object.uid().unwrap_or_default(),
+            generation: object.metadata.generation.unwrap_or_default(),
+            pair: MirrorOutline::of(object),
+            sites,
+            verify_every: match spec.verify.mode {
+                VerifyMode::Scheduled => Some(interval),
+                VerifyMode::OnRequest => None,
+            },
+            lag_objective,
+            agreed_term: object
+                .status
+                .as_ref()
+                .and_then(|status| status.agreed_term)
+                .and_then(|term| u64::try_from(term).ok()),
+            writers: stopped(object),
+            fence_is_left_over: is_left_over(object),
+            reverted_to,
+            last_active: object.status.as_ref().and_then(|status| {
+                Some(ActiveSite { site: status.source.clone()?, term: u64::try_from(status.term?).ok()? })
+            }),
+            done: done(object),
+            requests: Requests { verify: asked(names::VERIFY), resync: asked(names::RESYNC) },
+            deleting: object.metadata.deletion_timestamp.is_some(),
+            installation: installation.clone(),
+            spec,
+        })
+    }
+
+    /// The requests that a restarted agent must not repeat.
+    pub fn done_requests(&self) -> Requests {
+        let RequestsDone { verify, resync, .. } = self.done.clone();
+        let same =
+            |done: Option<String>, asked: &Option<String>| done.filter(|done| Some(done) == asked.as_ref());
+        Requests { verify: same(verify, &self.requests.verify), resync: same(resync, &self.requests.resync) }
+    }
+
+    /// The other of the two sites.
+    pub fn other(&self, site: &str) -> &MirrorSite {
+        let [first, second] = &self.sites;
+        if first.name == site { second } else { first }
+    }
+}
+
+/// The requests that are done. An earlier release kept no record: if the mirror has run with it, all requests count as
+/// done.
+fn done(object: &EtcdMirror) -> RequestsDone {
+    let status = object.status.clone().unwrap_or_default();
+    let asked =
+        |annotation: &str| object.annotations().get(annotation).cloned().filter(|_| status.term.is_some());
+    let done = status.requests_done.clone().unwrap_or_else(|| RequestsDone {
+        verify: asked(names::VERIFY),
+        resync: asked(names::RESYNC),
+        ..RequestsDone::default()
+    });
+    RequestsDone { committed: committed(object).or(done.committed), ..done }
+}

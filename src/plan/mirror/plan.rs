@@ -1,0 +1,647 @@
+//! Desired + Observed → Plan. Pure and total: no clock, no I/O, no failure.
+//!
+//! 1. If the EtcdMirror is being deleted, the plan is empty.
+//! 2. Collect what the agent needs for each site: endpoints, Secrets, consent.
+//! 3. Check for conflicts with other mirrors.
+//! 4. Create the configuration file, the Deployment and the ConfigMap of the active site.
+//!
+//! If something is missing that an agent needs, a running agent is left unchanged, because it knows best whether its
+//! etcds work. An agent is stopped only if it may not run, or if the spec says so.
+
+use std::collections::BTreeMap;
+
+use quorate_api::mirror::{
+    EtcdMirrorStatus, FenceMode, ForeignWrites, InitialSync, LeasePolicy, MirrorSite, MirrorState, Revisions,
+};
+use quorate_api::reason::Reason;
+use quorate_api::reference::SecretRef;
+use quorate_etcd::flags::{CLIENT_PORT, url};
+use quorate_report::mirror::config as agent_config;
+use quorate_report::mirror::config::{
+    AgentConfig, CredentialFiles, Fence, RateLimits, RunState, Site, Verify,
+};
+use serde_json::Value;
+
+use super::desired::Desired;
+use super::manifests;
+use super::manifests::{CONFIG_FILE, Mount, config_map, deployment, is_of_namesake, is_ours, secret_copy};
+use super::observed::{Cluster, ClusterSeen, Fields, Observed};
+use super::overlap::conflict;
+use super::self_heal::GIT_HAS;
+use crate::kind::ObjectKind;
+use crate::manifests::common::{is_as_sealed, judged, name_of};
+use crate::names;
+
+/// Interval at which the kubelet is notified again while the agent uses an older configuration file.
+const HAND_OVER_AGAIN_SECONDS: i64 = 10;
+
+/// The changes to make, and the findings to report.
+#[derive(Debug, Default, PartialEq)]
+pub struct Plan {
+    /// Objects to create or change, in this order.
+    pub ensure: Vec<MirrorWrite>,
+    /// Findings, the most serious first.
+    pub findings: Vec<MirrorFinding>,
+    /// Fingerprint of the configuration file that the agent should use; `None` if no agent should run, or if the file
+    /// could not be made.
+    pub fingerprint: Option<String>,
+}
+
+/// A change to make.
+#[derive(PartialEq)]
+pub enum MirrorWrite {
+    /// Server-side apply of an object of this mirror.
+    Apply {
+        /// Kind of the object.
+        kind: ObjectKind,
+        manifest: Value,
+    },
+    /// Changes an annotation of a Pod, so that its kubelet updates the configuration file at once.
+    Touch {
+        /// Name of the Pod.
+        pod: String,
+        /// UID of the Pod.
+        uid: String,
+        /// Digest of the configuration file, with a changing suffix while the agent does not use the file yet.
+        file: String,
+    },
+}
+
+/// Manifests are not printed, because some contain private keys.
+impl std::fmt::Debug for MirrorWrite {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Apply { kind, manifest } => write!(formatter, "apply {kind} {}", name_of(manifest)),
+            Self::Touch { pod, .. } => write!(formatter, "touch {pod}"),
+        }
+    }
+}
+
+/// Something to report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirrorFinding {
+    /// The reason, which users and scripts can rely on.
+    pub reason: Reason,
+    /// What was seen, what the operator does next, and what the user can do.
+    pub message: String,
+    /// Whether the user has to act.
+    pub stalled: bool,
+}
+
+impl MirrorFinding {
+    /// A write was refused by the apiserver.
+    pub fn refused(why: &str, remedy: &str) -> Self {
+        let message =
+            format!("Kubernetes refuses a write: {why}. {remedy} The operator tries again within 30 s.");
+        Self::waiting(Reason::ReconcileError, message)
+    }
+
+    fn waiting(reason: Reason, message: String) -> Self {
+        Self { reason, message, stalled: false }
+    }
+
+    fn stalled(reason: Reason, message: String) -> Self {
+        Self { reason, message, stalled: true }
+    }
+}
+
+/// Plans the next changes.
+pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -> Plan {
+    let mut plan = Plan::default();
+    if desired.deleting {
+        return plan;
+    }
+    let mut inputs = Vec::new();
+    for site in &desired.sites {
+        match input(desired, observed, site) {
+            Ok(input) => inputs.push(input),
+            Err(finding) => {
+                plan.findings.push(finding);
+                inputs.extend(is_gone(desired, observed, &site.name).then(|| Input::gone(site)));
+            }
+        }
+    }
+    plan.findings.extend(desired.reverted_to.as_ref().map(|old| reverted(desired, old)));
+    let root = root(desired, observed).map_err(|finding| plan.findings.push(finding)).ok();
+    let conflict = conflict(&desired.pair, &observed.others);
+    let refused =
+        conflict.is_some() || plan.findings.iter().any(|finding| finding.reason == Reason::ConsentMissing);
+    plan.findings.extend(conflict.map(|conflict| MirrorFinding::stalled(conflict.reason, conflict.message)));
+    let active = active(desired, observed, before);
+    let agent = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok());
+    // The other declaration of a pair may have switched the sites, so only the agent knows which one is active.
+    let is_known = desired.spec.agent.site.is_none() || agent.is_some_and(|agent| agent.term.is_some());
+    let input = inputs.iter().find(|input| input.site.name == active && !input.service.is_empty());
+    if let Some(input) = input.filter(|_| is_known) {
+        let input = Some(input).filter(|_| !agent.is_some_and(|agent| agent.withdrawn));
+        want(desired, observed, &mut plan, ObjectKind::ConfigMap, active_map(desired, input));
+    }
+    for site in &desired.sites {
+        if observed.clusters.get(&site.name) == Some(&ClusterSeen::NoConsent) {
+            forget(desired, observed, &mut plan, site);
+        }
+    }
+    if refused || desired.spec.state == MirrorState::Stopped {
+        stop(desired, observed, &mut plan);
+        return sorted(plan);
+    }
+    let (Ok([first, second]), Some(root)) = (<[Input; 2]>::try_from(inputs), root) else {
+        return sorted(plan);
+    };
+    run(desired, observed, &mut plan, [first, second], root);
+    agent_findings(desired, observed, &mut plan);
+    sorted(plan)
+}
+
+/// Whether a site is given up, and its EtcdCluster is gone. The agent must get that decision all the same.
+fn is_gone(desired: &Desired, observed: &Observed, site: &str) -> bool {
+    desired.spec.gives_up.as_ref().is_some_and(|gives_up| gives_up.site == site)
+        && observed.clusters.get(site) == Some(&ClusterSeen::Missing)
+}
+
+fn reverted(desired: &Desired, old: &str) -> MirrorFinding {
+    let Desired { namespace, name, spec, .. } = desired;
+    let message = format!(
+        "spec.active is {old} again, as Git had it before a command switched to {0}. That is no request to switch back, so \
+         {0} stays active. Commit active: {0}. If you do want {old}: kubectl -n {namespace} annotate em {name} {GIT_HAS}-",
+        spec.active
+    );
+    MirrorFinding::stalled(Reason::ActiveMismatch, message)
+}
+
+fn sorted(mut plan: Plan) -> Plan {
+    plan.findings.sort_by_key(|finding| !finding.stalled);
+    plan
+}
+
+/// The active site by etcd's records: as the agent reports it now, or has reported it earlier; before the first report,
+/// the one in the spec.
+pub fn active(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -> String {
+    let reported = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok()?.active.clone());
+    let known = |name: &String| desired.sites.iter().any(|site| site.name == *name);
+    // Only an agent reports a term. Without a term, `before.source` is only a copy of the spec.
+    let once = before.source.clone().filter(|_| before.term.is_some());
+    reported.or(once).filter(known).unwrap_or_else(|| desired.spec.active.clone())
+}
+
+/// What an agent needs for a site.
+struct Input {
+    site: Site,
+    mounts: Vec<Mount>,
+    /// Name and content of a Secret to copy into this namespace.
+    copy: Option<(String, Fields)>,
+    /// Endpoints for applications.
+    service: Vec<String>,
+    /// Authorities of the servers' certificates, as PEM.
+    authority: Option<String>,
+    /// Secret in this namespace with the client certificate.
+    secret: Option<String>,
+}
+
+impl Input {
+    /// A site without endpoints, which never answers.
+    fn gone(site: &MirrorSite) -> Self {
+        let (name, credentials) = (site.name.clone(), CredentialFiles::default());
+        let site = Site { name, endpoints: Vec::new(), credentials, client_role: None };
+        Self { site, mounts: Vec::new(), copy: None, service: Vec::new(), authority: None, secret: None }
+    }
+}
+
+fn fences_roles(desired: &Desired) -> bool {
+    desired.spec.fence.as_ref().is_some_and(|fence| fence.mode == FenceMode::Roles)
+}
+
+/// The role of an EtcdCluster's client Secret, for a fence of roles. The other site of a pair is an EtcdCluster, too, and usually
+/// has the same name as this one.
+fn client_role(desired: &Desired, site: &MirrorSite) -> Option<String> {
+    let twin = desired.other(&site.name).cluster_ref.as_ref().filter(|_| desired.spec.agent.site.is_some());
+    let cluster = site.cluster_ref.as_ref().or(twin).filter(|_| fences_roles(desired))?;
+    Some(names::client_certificate(&cluster.name))
+}
+
+fn input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<Input, MirrorFinding> {
+    match (&site.external, &site.cluster_ref) {
+        (Some(external), _) => {
+            let tls = user_secrets(observed, site, external.tls_secret_ref.as_ref(), check_tls)?;
+            let auth = user_secrets(observed, site, external.auth_secret_ref.as_ref(), check_auth)?;
+            let (credentials, mounts) = mounted("site", &site.name, tls, auth);
+            Ok(Input {
+                site: Site {
+                    name: site.name.clone(),
+                    endpoints: external.endpoints.clone(),
+                    credentials,
+                    client_role: client_role(desired, site),
+                },
+                mounts,
+                copy: None,
+                service: external.endpoints.clone(),
+                authority: tls.and_then(|(_, fields)| fields.text("ca.crt")),
+                // A fence of roles lets the agent's own user write, so applications must not use it.
+                secret: external
+                    .client_secret
+                    .clone()
+                    .or_else(|| tls.filter(|_| !fences_roles(desired)).map(|(name, _)| name.to_owned())),
+            })
+        }
+        (None, Some(_)) => of_cluster(desired, site, formed(desired, observed, site)?),
+        (None, None) => {
+            let message = format!(
+                "The site {} has neither clusterRef nor external in spec.sites. Nothing is copied. Add one of them.",
+                site.name
+            );
+            Err(MirrorFinding::stalled(Reason::InvalidSpec, message))
+        }
+    }
+}
+
+fn formed<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+    site: &MirrorSite,
+) -> Result<&'a Cluster, MirrorFinding> {
+    let reference = site.cluster_ref.clone().unwrap_or_default();
+    let namespace = reference.namespace.unwrap_or_else(|| desired.namespace.clone());
+    let what = format!("The EtcdCluster {namespace}/{} of the site {}", reference.name, site.name);
+    let seen = observed.clusters.get(&site.name).unwrap_or(&ClusterSeen::Missing);
+    Err(match seen {
+        ClusterSeen::Formed(cluster) => return Ok(cluster),
+        ClusterSeen::Missing => MirrorFinding::stalled(
+            Reason::SiteMissing,
+            format!(
+                "{what} does not exist. The operator checks again every few seconds. Create it, or correct spec.sites."
+            ),
+        ),
+        ClusterSeen::NoConsent => MirrorFinding::stalled(
+            Reason::ConsentMissing,
+            format!(
+                "{what} is in another namespace, and has not consented: no agent runs. Its owner consents with \
+                 kubectl -n {namespace} annotate etcdclusters.quorate.dev {} {}={}.",
+                reference.name,
+                names::ALLOW_MIRRORS_FROM,
+                desired.namespace
+            ),
+        ),
+        ClusterSeen::Forbidden(why) => MirrorFinding::stalled(
+            Reason::SiteMissing,
+            format!(
+                "{what} cannot be read: {why}. The operator retries every few seconds. Add the namespace to \
+                 watchNamespaces of the operator's chart."
+            ),
+        ),
+        ClusterSeen::Forming => MirrorFinding::waiting(
+            Reason::SiteNotReady,
+            format!("{what} has not formed yet. The agent starts after that. See: kubectl quorate status."),
+        ),
+    })
+}
+
+/// Every voter has its own endpoint: a request to one member must not be answered by another, which may be behind.
+fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result<Input, MirrorFinding> {
+    let Cluster { namespace, name, members, tls, client } = cluster;
+    let address = |member: &String| url(*tls, &names::address(namespace, name, member), CLIENT_PORT);
+    let here = *namespace == desired.namespace;
+    let mut copy = None;
+    let secret = match client {
+        None if *tls => {
+            let message = format!(
+                "The EtcdCluster {namespace}/{name} of the site {} uses your own certificates, and has none for \
+                 clients. The agent waits for it. Set spec.tls.secrets.client of the EtcdCluster.",
+                site.name
+            );
+            return Err(MirrorFinding::stalled(Reason::SecretDamaged, message));
+        }
+        None => None,
+        Some((secret, fields)) => {
+            let fields = fields.as_ref().ok_or_else(|| missing(secret, &site.name))?;
+            check_tls(secret, &site.name, fields)?;
+            let copied = names::site_secret(&desired.name, &site.name);
+            if !here {
+                copy = Some((copied.clone(), fields.clone()));
+            }
+            Some((if here { secret.clone() } else { copied }, fields))
+        }
+    };
+    let tls_secret = secret.as_ref().map(|(name, fields)| (name.as_str(), *fields));
+    let (credentials, mounts) = mounted("site", &site.name, tls_secret, None);
+    Ok(Input {
+        site: Site {
+            name: site.name.clone(),
+            endpoints: members.iter().map(address).collect(),
+            credentials,
+            client_role: client_role(desired, site),
+        },
+        mounts,
+        copy,
+        service: vec![url(*tls, &format!("{name}.{namespace}.svc"), CLIENT_PORT)],
+        authority: tls_secret.and_then(|(_, fields)| fields.text("ca.crt")),
+        secret: tls_secret.map(|(name, _)| name.to_owned()),
+    })
+}
+
+type Named<'a> = Option<(&'a str, &'a Fields)>;
+
+/// A Secret that the spec names, if it is valid.
+fn user_secrets<'a>(
+    observed: &'a Observed,
+    site: &MirrorSite,
+    reference: Option<&'a SecretRef>,
+    check: fn(&str, &str, &Fields) -> Result<(), MirrorFinding>,
+) -> Result<Named<'a>, MirrorFinding> {
+    let Some(SecretRef { name }) = reference else { return Ok(None) };
+    let fields = observed.secrets.get(name).ok_or_else(|| missing(name, &site.name))?;
+    check(name, &site.name, fields)?;
+    Ok(Some((name, fields)))
+}
+
+fn missing(secret: &str, site: &str) -> MirrorFinding {
+    let message = format!(
+        "The Secret {secret} of the site {site} does not exist. The operator checks again every few seconds. Create it, \
+         or correct its name in spec."
+    );
+    MirrorFinding::stalled(Reason::SecretDamaged, message)
+}
+
+fn check_tls(secret: &str, site: &str, fields: &Fields) -> Result<(), MirrorFinding> {
+    let problem = match (fields.has("ca.crt"), fields.has("tls.crt"), fields.has("tls.key")) {
+        (true, true, true) | (true, false, false) => return Ok(()),
+        (false, _, _) => "has no ca.crt with the CAs of the servers",
+        (true, true, false) => "has a tls.crt without its tls.key",
+        (true, false, true) => "has a tls.key without its tls.crt",
+    };
+    Err(incomplete(secret, site, problem))
+}
+
+fn check_auth(secret: &str, site: &str, fields: &Fields) -> Result<(), MirrorFinding> {
+    if fields.has("username") && fields.has("password") {
+        return Ok(());
+    }
+    Err(incomplete(secret, site, "must have username and password"))
+}
+
+fn incomplete(secret: &str, site: &str, problem: &str) -> MirrorFinding {
+    let message = format!(
+        "The Secret {secret} of the site {site} {problem}. The operator checks again every few seconds. Add what is \
+         missing."
+    );
+    MirrorFinding::stalled(Reason::SecretDamaged, message)
+}
+
+/// Paths of the credentials, and the Secrets to mount for them.
+fn mounted(use_: &str, site: &str, tls: Named, auth: Named) -> (CredentialFiles, Vec<Mount>) {
+    let mount = |kind: &str, secret: &str| Mount {
+        volume: format!("{use_}-{site}-{kind}"),
+        secret: secret.to_owned(),
+        folder: format!("/etc/quorate/{use_}/{site}/{kind}"),
+    };
+    let tls_mount = tls.map(|(secret, _)| mount("tls", secret));
+    let auth_mount = auth.map(|(secret, _)| mount("auth", secret));
+    let file =
+        |mount: &Option<Mount>, name: &str| mount.as_ref().map(|mount| format!("{}/{name}", mount.folder));
+    let pair = tls_mount.clone().filter(|_| tls.is_some_and(|(_, fields)| fields.has("tls.crt")));
+    let credentials = CredentialFiles {
+        authority_file: file(&tls_mount, "ca.crt"),
+        certificate_file: file(&pair, "tls.crt"),
+        key_file: file(&pair, "tls.key"),
+        user_file: file(&auth_mount, "username"),
+        password_file: file(&auth_mount, "password"),
+    };
+    (credentials, [tls_mount, auth_mount].into_iter().flatten().collect())
+}
+
+/// The fence, and the Secrets to mount for it.
+fn root(desired: &Desired, observed: &Observed) -> Result<(Option<Fence>, Vec<Mount>), MirrorFinding> {
+    let Some(fence) = desired.spec.fence.as_ref().filter(|fence| fence.mode == FenceMode::Roles) else {
+        return Ok((desired.writers.clone(), Vec::new()));
+    };
+    let (mut root, mut mounts) = (BTreeMap::new(), Vec::new());
+    for access in fence.root.iter().filter(|access| !is_gone(desired, observed, &access.site)) {
+        let site = MirrorSite { name: access.site.clone(), ..MirrorSite::default() };
+        let tls = user_secrets(observed, &site, access.tls_secret_ref.as_ref(), check_tls)?;
+        let auth = user_secrets(observed, &site, access.auth_secret_ref.as_ref(), check_auth)?;
+        let (credentials, more) = mounted("fence", &access.site, tls, auth);
+        root.insert(access.site.clone(), credentials);
+        mounts.extend(more);
+    }
+    Ok((Some(Fence::Roles { roles: fence.roles.clone(), root }), mounts))
+}
+
+/// Updates the configuration file and the Deployment.
+fn run(
+    desired: &Desired,
+    observed: &Observed,
+    plan: &mut Plan,
+    inputs: [Input; 2],
+    (fence, root_mounts): (Option<Fence>, Vec<Mount>),
+) {
+    let mut free = true;
+    for (name, fields) in inputs.iter().filter_map(|input| input.copy.as_ref()) {
+        free &= want(desired, observed, plan, ObjectKind::Secret, secret_copy(desired, name, fields));
+    }
+    let mounts: Vec<Mount> =
+        inputs.iter().flat_map(|input| input.mounts.clone()).chain(root_mounts).collect();
+    let config = config(desired, inputs.map(|input| as_root(desired, fence.as_ref(), input.site)), fence);
+    let text = serde_saphyr::to_string(&config).unwrap_or_default();
+    let file = config_map(desired, &names::agent(&desired.name), &[(CONFIG_FILE, text)]);
+    free &= want(desired, observed, plan, ObjectKind::ConfigMap, file);
+    if !free {
+        // The agent would use a configuration file or a Secret of another application.
+        return stop(desired, observed, plan);
+    }
+    want(desired, observed, plan, ObjectKind::Deployment, deployment(desired, &mounts, 1));
+    hand_over(observed, plan, &config);
+    plan.fingerprint = Some(config.fingerprint);
+}
+
+/// Makes the kubelet update the configuration file in the Pod. This is repeated every few seconds until the agent
+/// reports that it uses the file, because the kubelet may not have seen the change of the ConfigMap yet.
+fn hand_over(observed: &Observed, plan: &mut Plan, config: &AgentConfig) {
+    let Some((name, pod)) = observed.pods.iter().find(|(_, pod)| pod.running) else { return };
+    let answer = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok());
+    let by_another = answer.is_some_and(|agent| agent.fingerprint != config.fingerprint);
+    let (digest, reported) = (config.digest(), pod.config.clone().unwrap_or_default());
+    let file = match by_another {
+        true => format!("{digest}-{}", observed.now.as_second() / HAND_OVER_AGAIN_SECONDS),
+        false if reported.starts_with(&digest) => return,
+        false => digest,
+    };
+    if reported != file {
+        plan.ensure.push(MirrorWrite::Touch { pod: name.clone(), uid: pod.uid.clone(), file });
+    }
+}
+
+/// With a fence of roles, the agent uses the credentials of root at an EtcdCluster. Its client Secret belongs to the
+/// applications, whose role may lose its write permission.
+fn as_root(desired: &Desired, fence: Option<&Fence>, site: Site) -> Site {
+    let is_cluster =
+        desired.sites.iter().any(|wanted| wanted.name == site.name && wanted.cluster_ref.is_some());
+    match fence {
+        Some(Fence::Roles { root, .. }) if is_cluster => {
+            let root = root.get(&site.name).cloned().unwrap_or_default();
+            Site { credentials: site.credentials.of_root(&root), ..site }
+        }
+        Some(Fence::Roles { .. } | Fence::Manual | Fence::Stopped { .. }) | None => site,
+    }
+}
+
+/// Stops the agent, if there is one.
+fn stop(desired: &Desired, observed: &Observed, plan: &mut Plan) {
+    let key = (ObjectKind::Deployment, names::agent(&desired.name));
+    let Some(agent) = observed.children.get(&key).filter(|agent| is_ours(desired, agent)) else { return };
+    if agent.pointer("/spec/replicas").and_then(Value::as_i64) == Some(0) {
+        return;
+    }
+    // Without a Pod the Deployment needs no Secrets.
+    let manifest = judged(deployment(desired, &[], 0), Some(agent));
+    plan.ensure.push(MirrorWrite::Apply { kind: ObjectKind::Deployment, manifest });
+}
+
+/// Empties the copy of a Secret whose EtcdCluster has withdrawn its consent.
+fn forget(desired: &Desired, observed: &Observed, plan: &mut Plan, site: &MirrorSite) {
+    let copy = secret_copy(desired, &names::site_secret(&desired.name, &site.name), &Fields::default());
+    let found = observed.children.get(&(ObjectKind::Secret, name_of(&copy)));
+    if found.is_some_and(|found| is_ours(desired, found)) {
+        want(desired, observed, plan, ObjectKind::Secret, copy);
+    }
+}
+
+/// Plans to create or change an object if necessary. Returns `false` if its name is that of another owner's object.
+fn want(desired: &Desired, observed: &Observed, plan: &mut Plan, kind: ObjectKind, manifest: Value) -> bool {
+    let name = name_of(&manifest);
+    let found = observed.children.get(&(kind, name.clone()));
+    if let Some(others) = found.filter(|found| !is_ours(desired, found)) {
+        plan.findings.push(taken(desired, kind, &name, others));
+        return false;
+    }
+    if found.is_none_or(|found| !is_as_sealed(&manifest, found)) {
+        plan.ensure.push(MirrorWrite::Apply { kind, manifest: judged(manifest, found) });
+    }
+    true
+}
+
+fn taken(desired: &Desired, kind: ObjectKind, name: &str, found: &Value) -> MirrorFinding {
+    if is_of_namesake(desired, found) {
+        let message = format!(
+            "The {kind} {name} belongs to a deleted EtcdMirror of the same name. Kubernetes is deleting it, and the \
+             operator creates a new one after that."
+        );
+        return MirrorFinding::waiting(Reason::NameTaken, message);
+    }
+    let message = format!(
+        "The {kind} {name} belongs to another application, so the operator does not change it. Delete or rename it, or \
+         use another name for the EtcdMirror."
+    );
+    MirrorFinding::stalled(Reason::NameTaken, message)
+}
+
+/// The ConfigMap that tells applications where to write. Its values are empty if they must write nowhere.
+fn active_map(desired: &Desired, input: Option<&Input>) -> Value {
+    let endpoints = input.map(|input| input.service.join(",")).unwrap_or_default();
+    let mut data = vec![
+        ("site", input.map(|input| input.site.name.clone()).unwrap_or_default()),
+        ("endpoints", endpoints.clone()),
+        ("ETCDCTL_ENDPOINTS", endpoints),
+    ];
+    data.extend(input.and_then(|input| input.authority.clone()).map(|authority| ("ca.crt", authority)));
+    data.extend(input.and_then(|input| input.secret.clone()).map(|secret| ("clientSecret", secret)));
+    manifests::config_map(desired, &names::active(&desired.name), &data)
+}
+
+/// The agent's configuration file.
+fn config(desired: &Desired, sites: [Site; 2], fence: Option<Fence>) -> AgentConfig {
+    let spec = &desired.spec;
+    let positive = |number: Option<i64>| number.and_then(|number| u64::try_from(number).ok());
+    let limits = spec.limits.unwrap_or_default();
+    let config = AgentConfig {
+        fingerprint: String::new(),
+        namespace: desired.namespace.clone(),
+        name: desired.name.clone(),
+        id: spec.id.clone(),
+        sites,
+        active: spec.active.clone(),
+        site: spec.agent.site.clone(),
+        gives_up: spec.gives_up.as_ref().map(|gives_up| agent_config::GivesUp {
+            site: gives_up.site.clone(),
+            term: gives_up.term.unsigned_abs(),
+            attempt: gives_up.attempt.map_or(1, i32::unsigned_abs),
+            unfinished_scan: gives_up.unfinished_scan,
+        }),
+        revisions: match spec.revisions {
+            Revisions::Independent => agent_config::Revisions::Independent,
+            Revisions::Rising => agent_config::Revisions::Rising,
+        },
+        last_active: desired.last_active.clone(),
+        agreed_term: desired.agreed_term,
+        mappings: spec.mappings.iter().map(|mapping| mapping.prefixes.clone()).collect(),
+        ignore: spec.ignore.clone(),
+        ignore_site: spec.ignore_site.clone(),
+        state: match spec.state {
+            MirrorState::Running => RunState::Running,
+            MirrorState::Paused | MirrorState::Stopped => RunState::Paused,
+        },
+        overwrite: spec.initial_sync == InitialSync::Overwrite,
+        prune: spec.prune,
+        leases: match spec.leases {
+            LeasePolicy::Strip => agent_config::LeasePolicy::Strip,
+            LeasePolicy::Skip => agent_config::LeasePolicy::Skip,
+            LeasePolicy::Recreate => agent_config::LeasePolicy::Recreate,
+        },
+        foreign_writes: match spec.foreign_writes {
+            ForeignWrites::Report => agent_config::ForeignWrites::Report,
+            ForeignWrites::Repair => agent_config::ForeignWrites::Repair,
+        },
+        verify: desired.verify_every.map(|every| Verify { every_seconds: every.as_secs() }),
+        limits: RateLimits {
+            keys_per_second: positive(limits.keys_per_second),
+            bytes_per_second: positive(limits.bytes_per_second),
+        },
+        fence,
+        requests: desired.requests.clone(),
+        done: desired.done_requests(),
+    };
+    config.fingerprinted()
+}
+
+/// Problems of the Deployment and its Pod, while the agent does not answer.
+fn agent_findings(desired: &Desired, observed: &Observed, plan: &mut Plan) {
+    if observed.answer.as_ref().is_some_and(Result::is_ok) {
+        return;
+    }
+    let agent = observed.children.get(&(ObjectKind::Deployment, names::agent(&desired.name)));
+    if let Some(why) = agent.filter(|agent| is_ours(desired, agent)).and_then(manifests::without_pod) {
+        let message = format!(
+            "The agent's Pod cannot be created: {why}. Kubernetes keeps retrying. Remove the cause, such as a quota or an \
+             admission policy, or change spec.agent."
+        );
+        plan.findings.push(MirrorFinding::waiting(Reason::ReconcileError, message));
+    }
+    for (name, pod) in observed.pods.iter().filter(|(_, pod)| !pod.deleting) {
+        if let Some(why) = &pod.unschedulable {
+            let message = format!(
+                "The agent's Pod {name} finds no node: {why}. It waits for one. Free or add a node, or change \
+                 spec.agent.podTemplate or spec.agent.resources."
+            );
+            plan.findings.push(MirrorFinding::stalled(Reason::Unschedulable, message));
+        }
+        match &pod.waiting {
+            Some((waiting_reason, why))
+                if ["ErrImagePull", "ImagePullBackOff", "InvalidImageName"]
+                    .contains(&waiting_reason.as_str()) =>
+            {
+                let message = format!(
+                    "The image of the agent's Pod {name} cannot be pulled: {why}. The kubelet keeps retrying. It is the \
+                     operator's own image; its registry may need spec.agent.podTemplate.imagePullSecrets."
+                );
+                plan.findings.push(MirrorFinding::stalled(Reason::ImagePullFailed, message));
+            }
+            Some((waiting_reason, _)) if waiting_reason == "CrashLoopBackOff" => {
+                let ended = pod.last_exit.clone().unwrap_or_else(|| "it ended".to_owned());
+                let message = format!(
+                    "The agent does not stay up: {ended}. The kubelet keeps restarting it. See: kubectl logs {name} \
+                     --previous."
+                );
+                plan.findings.push(MirrorFinding::waiting(Reason::AgentDown, message));
+            }
+            Some(_) | None => {}
+        }
+    }
+}

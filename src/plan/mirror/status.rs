@@ -1,0 +1,613 @@
+//! Desired + Observed + Plan → status. Pure: the time is an argument.
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::condition;
+use quorate_api::condition::{
+    CERTIFICATES_VALID, HISTORY_RISK, IN_SYNC, INITIAL_SYNC_COMPLETE, PAUSED, READY, RECONCILING,
+    SOURCE_REACHABLE, STALLED, SWITCHOVER_READY, Statement, TARGET_REACHABLE, VERIFIED,
+};
+use quorate_api::mirror::{
+    EtcdMirror, EtcdMirrorStatus, GivesUp, LagStatus, MirrorState, PatternStatus, PlanStatus, RequestsDone,
+    ResyncStatus, SiteStatus, SwitchStatus, SwitchStepStatus, VerificationStatus,
+};
+use quorate_api::reason::Reason;
+use quorate_report::grouped;
+use quorate_report::mirror::config::likely_mistake;
+use quorate_report::mirror::status::{
+    AgentPhase, AgentStatus, ProblemReason, Switch, SwitchResult, Verification,
+};
+
+use super::desired::Desired;
+use super::observed::Observed;
+use super::plan::{MirrorFinding, Plan, active};
+use super::readiness;
+use super::reason::api_reason;
+
+/// Minimum interval between writes that only update numbers.
+const NUMBERS_PAUSE: SignedDuration = SignedDuration::from_secs(10);
+/// A shorter lag counts as none, because the source is polled once a second.
+const NO_LAG_SECONDS: f64 = 2.0;
+/// The step of a switch that has succeeded.
+const DONE: &str = "Done";
+/// Maximum number of steps that are kept from agents that ended during the same switch.
+const EARLIER_STEPS: usize = 20;
+/// If less of the source's history than this is left behind the checkpoint, the next compaction may remove needed
+/// changes.
+pub const SAFE_HISTORY: f64 = 0.5;
+
+/// The new status.
+pub fn status(
+    before: &EtcdMirrorStatus,
+    desired: &Desired,
+    observed: &Observed,
+    plan: &Plan,
+    now: Timestamp,
+) -> EtcdMirrorStatus {
+    let inputs = StatusInputs { desired, observed, plan, agent: answer(observed, plan) };
+    let mut status = before.clone();
+    status.observed_generation = Some(desired.generation);
+    let source = active(desired, observed, before);
+    status.target = Some(desired.other(&source).name.clone());
+    status.source = Some(source);
+    status.agent = observed.pods.iter().find(|(_, pod)| pod.running).map(|(name, _)| name.clone());
+    status.phase = Some(inputs.phase().to_owned());
+    if let Some(agent) = answered(observed) {
+        numbers(&mut status, agent, now);
+    }
+    status.ignored = ignored(desired, before, answered(observed));
+    let agreed = inputs.agent.and_then(|agent| agent.agreed_term(&desired.spec.active));
+    status.agreed_term = agreed.and_then(|term| i64::try_from(term).ok()).or(status.agreed_term);
+    status.requests_done = Some(done(&status, desired, answered(observed)));
+    let statements = statements(before, &inputs);
+    status.conditions = condition::set(&before.conditions, &statements, desired.generation, now);
+    set_summary(&mut status, &statements);
+    status
+}
+
+/// The requests that are done. `status` has the active site.
+fn done(status: &EtcdMirrorStatus, desired: &Desired, agent: Option<&AgentStatus>) -> RequestsDone {
+    let RequestsDone { verify, resync, writers_stopped, committed } = desired.done.clone();
+    let by_agent = agent.map(|agent| agent.done.clone()).unwrap_or_default();
+    let is_active = status.term.is_some() && status.source.as_ref() == Some(&desired.spec.active);
+    RequestsDone {
+        verify: by_agent.verify.or(verify),
+        resync: by_agent.resync.or(resync),
+        writers_stopped: desired.fence_is_left_over && (writers_stopped || is_active),
+        committed,
+    }
+}
+
+/// What each pattern matches. The last count stays until the agent has a new one.
+fn ignored(desired: &Desired, before: &EtcdMirrorStatus, agent: Option<&AgentStatus>) -> Vec<PatternStatus> {
+    let status = |pattern: &String| {
+        let earlier = || before.ignored.iter().find(|earlier| earlier.pattern == *pattern)?.keys;
+        PatternStatus {
+            pattern: pattern.clone(),
+            keys: agent.and_then(|agent| agent.ignored.get(pattern).copied()).map(count).or_else(earlier),
+            warning: likely_mistake(pattern).map(|mistake| format!("It {mistake}.")),
+        }
+    };
+    desired.spec.ignore.iter().map(status).collect()
+}
+
+/// The status of an EtcdMirror with an invalid spec. A running agent continues with the previous spec.
+pub fn invalid(
+    before: &EtcdMirrorStatus,
+    object: &EtcdMirror,
+    error: &dyn std::fmt::Display,
+    now: Timestamp,
+) -> EtcdMirrorStatus {
+    let generation = object.metadata.generation.unwrap_or_default();
+    let error = error.to_string();
+    let message =
+        format!("{}. A running agent continues with the previous spec.", error.trim_end_matches('.'));
+    let statements = [
+        new_statement(STALLED, true, Reason::InvalidSpec, message.clone()),
+        new_statement(READY, false, Reason::InvalidSpec, message),
+    ];
+    let mut status = before.clone();
+    status.observed_generation = Some(generation);
+    status.phase = Some("Stalled".to_owned());
+    set_summary(&mut status, &statements);
+    status.conditions = condition::set(&before.conditions, &statements, generation, now);
+    status
+}
+
+/// Whether to write `after`: at once if something has changed, but at most every ten seconds if only numbers have.
+pub fn differs(before: &EtcdMirrorStatus, after: &EtcdMirrorStatus, now: Timestamp) -> bool {
+    let still = |status: &EtcdMirrorStatus| {
+        let mut status = status.clone();
+        (status.checkpoint, status.lag, status.measured_at) = (None, None, None);
+        // The progress of a scan is only a number; its end is visible in the conditions.
+        (status.synced, status.revision_gap) = (None, None);
+        status
+    };
+    if still(before) != still(after) {
+        return true;
+    }
+    let numbers = |status: &EtcdMirrorStatus| {
+        (status.checkpoint, status.lag.clone(), status.synced.clone(), status.revision_gap)
+    };
+    let moved = numbers(before) != numbers(after);
+    let last = before.measured_at.as_ref().and_then(|time| time.parse::<Timestamp>().ok());
+    moved && last.is_none_or(|last| now.duration_since(last) >= NUMBERS_PAUSE)
+}
+
+/// The agent's answer, whichever configuration file it uses.
+fn answered(observed: &Observed) -> Option<&AgentStatus> {
+    observed.answer.as_ref()?.as_ref().ok()
+}
+
+/// The agent's answer, if it uses the current configuration file.
+fn answer<'a>(observed: &'a Observed, plan: &Plan) -> Option<&'a AgentStatus> {
+    answered(observed).filter(|agent| plan.fingerprint.as_ref() == Some(&agent.fingerprint))
+}
+
+fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
+    if agent.term.is_some_and(|term| status.term.is_some_and(|before| before != count(term))) {
+        // It was a revision of the other site.
+        status.checkpoint = None;
+    }
+    (status.observes, status.revision_gap) = (agent.observes, agent.revision_gap);
+    status.failover = agent.failover.as_ref().map(gives_up);
+    status.term = agent.term.and_then(|term| i64::try_from(term).ok()).or(status.term);
+    status.checkpoint = agent.checkpoint_revision.or(status.checkpoint);
+    status.lag = Some(LagStatus { revisions: agent.lag_revisions, time: agent.lag_seconds.map(age) });
+    status.synced = synced(agent).or_else(|| status.synced.take());
+    if target_differs(agent) {
+        // The target has no state of the source, and earlier numbers were of another target or of other keys.
+        (status.checkpoint, status.lag, status.synced) = (None, None, None);
+    }
+    if let Some(resync) = &agent.last_resync {
+        status.last_resync = Some(ResyncStatus {
+            reason: resync.reason.clone(),
+            puts: count(resync.puts),
+            deletes: count(resync.deletes),
+            time: resync.time.to_string(),
+        });
+    }
+    status.plan = agent.plan.as_ref().map(|plan| PlanStatus {
+        hash: plan.hash.clone(),
+        adds: count(plan.adds),
+        overwrites: count(plan.overwrites),
+        deletes: count(plan.deletes),
+    });
+    if let Some(verification) = &agent.verification {
+        status.verification = Some(verified(verification));
+    }
+    if let Some(switch) = &agent.switch {
+        status.switch = Some(switched(status.switch.take(), switch, agent.started_at));
+    }
+    // A switch that the other agent of a pair has reversed since is no longer the last one.
+    status.switch.take_if(|switch| {
+        switch.step == DONE && agent.active.as_ref().is_some_and(|active| *active != switch.to)
+    });
+    if !agent.sites.is_empty() {
+        let site = |seen: &quorate_report::mirror::status::SiteSeen| SiteStatus {
+            name: seen.name.clone(),
+            cluster_id: seen.cluster_id.clone(),
+            reachable: seen.reachable,
+            message: seen.message.clone(),
+        };
+        status.sites = agent.sites.iter().map(site).collect();
+    }
+    status.measured_at = Some(now.to_string());
+}
+
+fn gives_up(failover: &quorate_report::mirror::config::GivesUp) -> GivesUp {
+    GivesUp {
+        site: failover.site.clone(),
+        term: count(failover.term),
+        attempt: i32::try_from(failover.attempt).ok().filter(|attempt| *attempt > 1),
+        unfinished_scan: failover.unfinished_scan,
+    }
+}
+
+fn target_differs(agent: &AgentStatus) -> bool {
+    agent.problem.as_ref().is_some_and(|problem| problem.reason == ProblemReason::TargetDiffers)
+}
+
+fn count(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+/// Formats seconds like Go's durations. A very short lag is `0s`, so that an idle mirror causes no writes.
+fn age(seconds: f64) -> String {
+    if seconds < NO_LAG_SECONDS {
+        return "0s".to_owned();
+    }
+    let whole = SignedDuration::try_from_secs_f64(seconds).unwrap_or(SignedDuration::MAX).as_secs();
+    let (hours, minutes, seconds) = (whole / 3600, whole / 60 % 60, whole % 60);
+    match (hours, minutes) {
+        (0, 0) => format!("{seconds}s"),
+        (0, _) => format!("{minutes}m{seconds}s"),
+        (_, _) => format!("{hours}h{minutes}m{seconds}s"),
+    }
+}
+
+fn synced(agent: &AgentStatus) -> Option<String> {
+    if let Some(scan) = agent.scan {
+        let done = scan.done.min(scan.total).saturating_mul(100).checked_div(scan.total).unwrap_or(0);
+        return Some(format!("{done} %"));
+    }
+    agent.keys.map(|keys| format!("{} keys", grouped(count(keys))))
+}
+
+fn verified(verification: &Verification) -> VerificationStatus {
+    VerificationStatus {
+        time: verification.time.to_string(),
+        revision: verification.revision,
+        keys: count(verification.keys),
+        missing: count(verification.missing),
+        extra: count(verification.extra),
+        different: count(verification.different),
+    }
+}
+
+/// The status of a switch. If an agent ended during the switch, its steps are kept before those of the agent that
+/// continues it.
+fn switched(before: Option<SwitchStatus>, switch: &Switch, started: Option<Timestamp>) -> SwitchStatus {
+    let same = |before: &SwitchStatus| {
+        before.finished_at.is_none() && before.from == switch.from && before.to == switch.to
+    };
+    let is_earlier = |step: &SwitchStepStatus| {
+        let time = step.started_at.parse::<Timestamp>();
+        time.is_ok_and(|time| started.is_some_and(|started| time < started))
+    };
+    let earlier: Vec<_> =
+        before.filter(same).into_iter().flat_map(|before| before.steps).filter(is_earlier).collect();
+    let earlier = earlier.iter().skip(earlier.len().saturating_sub(EARLIER_STEPS)).cloned();
+    let now = switch.steps.iter().map(|step| SwitchStepStatus {
+        name: step.name.clone(),
+        started_at: step.started_at.to_string(),
+        finished_at: step.finished_at.map(|time| time.to_string()),
+    });
+    let steps = earlier.chain(now);
+    let step = match switch.result {
+        Some(SwitchResult::Done) => DONE.to_owned(),
+        Some(SwitchResult::Aborted) => "Aborted".to_owned(),
+        None => switch.steps.last().map(|step| step.name.clone()).unwrap_or_default(),
+    };
+    SwitchStatus {
+        from: switch.from.clone(),
+        to: switch.to.clone(),
+        step,
+        steps: steps.collect(),
+        finished_at: switch.finished_at.map(|time| time.to_string()),
+        lost: switch.lost.clone(),
+    }
+}
+
+/// The data for the conditions.
+struct StatusInputs<'a> {
+    desired: &'a Desired,
+    observed: &'a Observed,
+    plan: &'a Plan,
+    /// The agent's answer, if it uses the current configuration file.
+    agent: Option<&'a AgentStatus>,
+}
+
+impl StatusInputs<'_> {
+    /// The problem for which the user has to act.
+    fn stalled(&self) -> Option<(Reason, String)> {
+        let finding = self.plan.findings.iter().find(|finding| finding.stalled);
+        finding.map(reason_and_message).or_else(|| {
+            self.problem().filter(|(may_pass, ..)| !may_pass).map(|(_, reason, text)| (reason, text))
+        })
+    }
+
+    /// The problem that the agent reports, and whether it is temporary.
+    fn problem(&self) -> Option<(bool, Reason, String)> {
+        let problem = self.agent?.problem.as_ref()?;
+        let message = match self.failover().filter(|_| problem.reason != ProblemReason::FailoverRefused) {
+            Some(failover) => format!("{}. {failover}", problem.message.trim_end_matches('.')),
+            None => problem.message.clone(),
+        };
+        Some((problem.reason.may_pass(), api_reason(problem.reason), message))
+    }
+
+    /// How to go on without a site, unless the spec says so already.
+    fn failover(&self) -> Option<String> {
+        let failover = self.agent?.failover.as_ref()?;
+        let is_written = self.desired.spec.gives_up.as_ref() == Some(&gives_up(failover));
+        let (lost, remaining) = (&failover.site, &self.desired.other(&failover.site).name);
+        (!is_written).then(|| format!(
+            "To go on at {remaining} without {lost}, commit `active: {remaining}` and `{failover}`, or run: kubectl quorate \
+             mirror switch {} --gives-up {lost}. Writes that only {lost} has will be missing.",
+            self.desired.name
+        ))
+    }
+
+    /// The reason why the agent does not copy.
+    fn standing(&self) -> Option<(Reason, String)> {
+        let finding = self.plan.findings.first().map(reason_and_message);
+        let problem = || self.problem().filter(|_| !self.copies()).map(|(_, reason, text)| (reason, text));
+        finding.or_else(problem).or_else(|| self.silent())
+    }
+
+    /// Whether the agent copies. It may do so although the user has to act, for example because a switch was refused.
+    fn copies(&self) -> bool {
+        self.agent.is_some_and(|agent| agent.phase.copies())
+    }
+
+    /// The reason why no agent answers for the current configuration file.
+    fn silent(&self) -> Option<(Reason, String)> {
+        if self.agent.is_some() {
+            return None;
+        }
+        let runs = self.observed.pods.values().any(|pod| pod.running);
+        Some(match &self.observed.answer {
+            Some(Err(why)) if runs => (
+                Reason::AgentDown,
+                format!(
+                    "The agent does not answer the operator: {why}. It may still copy; the operator asks again every few \
+                     seconds. Check its log, and the NetworkPolicies between the operator and its port 8080."
+                ),
+            ),
+            Some(Ok(_)) => (Reason::AgentStarting, "The agent is loading the changed spec.".to_owned()),
+            Some(Err(_)) | None => (Reason::AgentStarting, "The agent is starting.".to_owned()),
+        })
+    }
+
+    fn phase(&self) -> &'static str {
+        match self.desired.spec.state {
+            MirrorState::Stopped => return "Stopped",
+            MirrorState::Paused if self.stalled().is_none() => return "Paused",
+            MirrorState::Running | MirrorState::Paused => {}
+        }
+        if self.stalled().is_some() && !self.copies() {
+            return "Stalled";
+        }
+        match self.agent.map_or(AgentPhase::Starting, |agent| agent.phase) {
+            AgentPhase::Starting => "Starting",
+            AgentPhase::InitialSync => "InitialSync",
+            AgentPhase::Streaming => "Streaming",
+            AgentPhase::Resyncing => "Resyncing",
+            AgentPhase::Paused => "Paused",
+            AgentPhase::Switching => "Switching",
+            // The problem is temporary; a permanent one has returned Stalled above.
+            AgentPhase::Stopped => "Waiting",
+        }
+    }
+
+    /// Whether the lag is within its objective; `None` if the lag is unknown.
+    fn in_time(&self) -> Option<bool> {
+        let agent = self.agent.filter(|agent| !target_differs(agent))?;
+        let objective = &self.desired.spec.lag_objective;
+        let in_time = agent.lag_seconds? <= self.desired.lag_objective.as_secs_f64();
+        let in_revisions =
+            objective.revisions.is_none_or(|most| agent.lag_revisions.is_none_or(|lag| lag <= most));
+        Some(in_time && in_revisions)
+    }
+
+    fn objective(&self) -> String {
+        let objective = &self.desired.spec.lag_objective;
+        match objective.revisions {
+            Some(revisions) => format!("{} or {revisions} revisions", objective.time),
+            None => objective.time.clone(),
+        }
+    }
+}
+
+fn reason_and_message(finding: &MirrorFinding) -> (Reason, String) {
+    (finding.reason, finding.message.clone())
+}
+
+fn new_statement(type_: &'static str, status: bool, reason: Reason, message: String) -> Statement {
+    Statement { type_, status, reason, message }
+}
+
+fn statements(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement> {
+    let mut statements = Vec::new();
+    match inputs.desired.spec.state {
+        // A paused or stopped mirror has no condition Ready, so that tools do not wait for it without end.
+        MirrorState::Paused | MirrorState::Stopped => {}
+        MirrorState::Running => statements.push(ready(inputs)),
+    }
+    statements.extend(initial_sync(before, inputs));
+    statements.extend(in_sync(inputs));
+    statements.extend(reachable(before, inputs));
+    statements.extend(comparison(before, inputs));
+    statements.extend(history(inputs));
+    let ready = statements.iter().find(|statement| statement.type_ == READY);
+    statements.push(readiness::switchover(inputs.desired, inputs.agent, ready));
+    statements.extend(readiness::certificates(inputs.desired, inputs.observed));
+    statements.extend(progress(inputs, &statements));
+    statements
+}
+
+fn ready(inputs: &StatusInputs) -> Statement {
+    if let Some((reason, message)) = inputs.standing() {
+        return new_statement(READY, false, reason, message);
+    }
+    let Some(agent) = inputs.agent else {
+        return new_statement(READY, false, Reason::AgentStarting, "The agent is starting.".to_owned());
+    };
+    let (reason, message) = match agent.phase {
+        AgentPhase::Starting | AgentPhase::Stopped => {
+            (Reason::AgentStarting, "The agent is reading its records in etcd.")
+        }
+        AgentPhase::InitialSync => (Reason::InitialSync, "The target is being filled for the first time."),
+        AgentPhase::Resyncing => (Reason::Resyncing, "Both sides are scanned, and differences are written."),
+        AgentPhase::Switching => {
+            (Reason::Switching, "The sites are being switched; status.switch has the steps.")
+        }
+        AgentPhase::Paused => (Reason::AgentStarting, "The agent is continuing after a pause."),
+        AgentPhase::Streaming => return streaming(inputs),
+    };
+    new_statement(READY, false, reason, message.to_owned())
+}
+
+/// The message has no changing numbers, which would cause a write for every change.
+fn streaming(inputs: &StatusInputs) -> Statement {
+    let objective = inputs.objective();
+    if inputs.in_time() == Some(false) {
+        let message = format!(
+            "The target is further behind than spec.lagObjective ({objective}). The agent continues. Check status.lag, \
+             and the load of both sides and of the network between them."
+        );
+        return new_statement(READY, false, Reason::LagHigh, message);
+    }
+    new_statement(
+        READY,
+        true,
+        Reason::Healthy,
+        format!("The target follows within spec.lagObjective ({objective})."),
+    )
+}
+
+fn initial_sync(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Statement> {
+    match inputs.agent {
+        Some(agent) if agent.initial_sync_done => {
+            let message = "The target was equal to the source once; since then changes are copied.";
+            Some(new_statement(INITIAL_SYNC_COMPLETE, true, Reason::InitialSyncDone, message.to_owned()))
+        }
+        Some(agent) => {
+            let message = "The target has not been equal to the source yet.";
+            // Until the agent has read its records, the earlier condition stays.
+            let reads = matches!(
+                agent.phase,
+                AgentPhase::InitialSync | AgentPhase::Streaming | AgentPhase::Resyncing
+            );
+            kept(before, INITIAL_SYNC_COMPLETE).filter(|_| !reads).or_else(|| {
+                Some(new_statement(INITIAL_SYNC_COMPLETE, false, Reason::InitialSync, message.to_owned()))
+            })
+        }
+        None => kept(before, INITIAL_SYNC_COMPLETE),
+    }
+}
+
+fn in_sync(inputs: &StatusInputs) -> Option<Statement> {
+    let objective = inputs.objective();
+    Some(if inputs.in_time()? {
+        new_statement(IN_SYNC, true, Reason::Healthy, format!("The lag is within {objective}."))
+    } else {
+        new_statement(IN_SYNC, false, Reason::LagHigh, format!("The lag is above {objective}."))
+    })
+}
+
+fn reachable(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement> {
+    let Some(agent) = inputs.agent.filter(|agent| !agent.sites.is_empty()) else {
+        return [SOURCE_REACHABLE, TARGET_REACHABLE]
+            .into_iter()
+            .filter_map(|type_| kept(before, type_))
+            .collect();
+    };
+    let source = agent.active.as_ref().unwrap_or(&inputs.desired.spec.active);
+    let side = |seen: &quorate_report::mirror::status::SiteSeen| {
+        let (type_, bad) = if seen.name == *source {
+            (SOURCE_REACHABLE, Reason::SourceUnreachable)
+        } else {
+            (TARGET_REACHABLE, Reason::TargetUnreachable)
+        };
+        if seen.reachable {
+            return new_statement(
+                type_,
+                true,
+                Reason::Healthy,
+                format!("{} answers with quorum.", seen.name),
+            );
+        }
+        let why = seen.message.clone().unwrap_or_else(|| "it does not answer".to_owned());
+        new_statement(type_, false, bad, format!("{} does not answer with quorum: {why}.", seen.name))
+    };
+    let mut sides: Vec<Statement> = agent.sites.iter().map(side).collect();
+    sides.sort_by_key(|side| side.type_);
+    sides.dedup_by_key(|side| side.type_);
+    sides
+}
+
+fn comparison(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Statement> {
+    let Some(agent) = inputs.agent else { return kept(before, VERIFIED) };
+    if agent.observes {
+        // The agent that copies compares.
+        return None;
+    }
+    let Some(last) = &agent.verification else {
+        return kept(before, VERIFIED).or_else(|| {
+            let message = format!(
+                "The sites have not been compared yet. To do so: kubectl quorate mirror verify {}.",
+                inputs.desired.name
+            );
+            Some(new_statement(VERIFIED, false, Reason::NeverVerified, message))
+        });
+    };
+    Some(if last.mismatched() == 0 {
+        new_statement(
+            VERIFIED,
+            true,
+            Reason::Healthy,
+            "Both sides were equal when they were last compared.".to_owned(),
+        )
+    } else {
+        let message = format!(
+            "When both sides were last compared, the target lacked {} keys, had {} others, and {} differed. The mirror \
+             does not repair that by itself. Find the client that writes to the target; then: kubectl quorate mirror \
+             resync.",
+            last.missing, last.extra, last.different
+        );
+        new_statement(VERIFIED, false, Reason::MismatchFound, message)
+    })
+}
+
+fn history(inputs: &StatusInputs) -> Option<Statement> {
+    let margin = inputs.agent?.history_margin?;
+    (margin < SAFE_HISTORY).then(|| {
+        let message = "More than half of the source's history behind the checkpoint is compacted: after the next \
+                       compactions a scan of both sides will be needed. Let the source keep more (spec.compaction of an \
+                       EtcdCluster), or reduce the lag.";
+        new_statement(HISTORY_RISK, true, Reason::HistoryAtRisk, message.to_owned())
+    })
+}
+
+/// At most one of Paused, Stalled and Reconciling, each only while it is true, as kstatus expects.
+fn progress(inputs: &StatusInputs, statements: &[Statement]) -> Option<Statement> {
+    if let Some((reason, message)) = inputs.stalled() {
+        return Some(new_statement(STALLED, true, reason, message));
+    }
+    match inputs.desired.spec.state {
+        MirrorState::Paused => {
+            let message = "spec.state is Paused: nothing is copied. Set it to Running to continue.";
+            return Some(new_statement(PAUSED, true, Reason::PausedByUser, message.to_owned()));
+        }
+        MirrorState::Stopped => {
+            let message = "spec.state is Stopped: no agent runs. Set it to Running to continue.";
+            return Some(new_statement(PAUSED, true, Reason::StoppedByUser, message.to_owned()));
+        }
+        MirrorState::Running => {}
+    }
+    let ready = statements.iter().find(|statement| statement.type_ == READY).filter(|ready| !ready.status)?;
+    Some(new_statement(RECONCILING, true, ready.reason, ready.message.clone()))
+}
+
+/// The earlier condition, while nothing newer is known.
+fn kept(before: &EtcdMirrorStatus, type_: &'static str) -> Option<Statement> {
+    let condition = before.conditions.iter().find(|condition| condition.type_ == type_)?;
+    Some(new_statement(
+        type_,
+        condition.status == "True",
+        Reason::parse(&condition.reason)?,
+        condition.message.clone(),
+    ))
+}
+
+/// Sets the summary, and its first word as the reason.
+fn set_summary(status: &mut EtcdMirrorStatus, statements: &[Statement]) {
+    let (reason, summary) = condition::headline(worst(statements));
+    (status.reason, status.summary) = (Some(reason), Some(summary));
+}
+
+/// The most serious statement, if there is a problem.
+fn worst(statements: &[Statement]) -> Option<&Statement> {
+    let of = |type_: &str| statements.iter().find(|statement| statement.type_ == type_);
+    of(STALLED)
+        .or_else(|| of(PAUSED))
+        .or_else(|| of(READY).filter(|ready| !ready.status))
+        .or_else(|| of(VERIFIED).filter(|verified| verified.reason == Reason::MismatchFound))
+        .or_else(|| of(HISTORY_RISK))
+        .or_else(|| of(CERTIFICATES_VALID).filter(|valid| !valid.status))
+        .or_else(|| {
+            of(SWITCHOVER_READY)
+                .filter(|ready| [Reason::FenceRefused, Reason::SwitchRefused].contains(&ready.reason))
+        })
+}

@@ -1,0 +1,506 @@
+//! The agent's configuration: the file of `quorate mirror --config FILE`, as YAML.
+//!
+//! It is separate from the engine's settings because the operator, or a user on a host of their own, writes it. It
+//! names both sites, and `active` says which one is the source; a switch changes only that word.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+pub use super::leases::LeasePolicy;
+
+/// Bytes of a fingerprint, which is written in hex.
+const FINGERPRINT_BYTES: usize = 8;
+
+/// An agent's configuration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct AgentConfig {
+    /// Hash of what the file requests, without the endpoints. The agent reports it in its status, so that a reader
+    /// knows which version of the file the status is about. Computed if absent.
+    #[serde(default)]
+    pub fingerprint: String,
+    /// Namespace of the EtcdMirror, for metrics and logs; empty outside Kubernetes.
+    #[serde(default)]
+    pub namespace: String,
+    /// Name of the EtcdMirror.
+    #[serde(default)]
+    pub name: String,
+    /// The mirror's ID, which is part of its own keys' names in etcd.
+    pub id: String,
+    /// Both sites.
+    pub sites: [Site; 2],
+    /// Name of the site that clients write to.
+    pub active: String,
+    /// Name of the site at which this agent runs, if another one runs at the other site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
+    /// A user's decision that a site is lost, and that `active` goes on without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gives_up: Option<GivesUp>,
+    /// Whether the revision rises across a switch.
+    #[serde(default, skip_serializing_if = "Revisions::are_independent")]
+    pub revisions: Revisions,
+    /// The site that was last active, as far as the file's writer knows. It counts while a site does not answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_active: Option<ActiveSite>,
+    /// The last term in which etcd's records and `active` named the same site, as far as the file's writer knows. Only
+    /// a change of `active` after that term requests a switch: see `src/mirror/agent/next_action.rs`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agreed_term: Option<u64>,
+    /// Prefixes that correspond to each other, by site name. Empty: the whole keyspace.
+    #[serde(default)]
+    pub mappings: Vec<BTreeMap<String, String>>,
+    /// Regular expressions of keys that are not mirrored.
+    #[serde(default)]
+    pub ignore: Vec<String>,
+    /// Name of the site whose key names the patterns match; default: the active site when the mirror begins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ignore_site: Option<String>,
+    /// Whether to copy or to pause.
+    #[serde(default)]
+    pub state: RunState,
+    /// Whether the first sync may overwrite keys that differ in the target.
+    #[serde(default)]
+    pub overwrite: bool,
+    /// Whether a first sync may delete keys that only the target has.
+    #[serde(default)]
+    pub prune: bool,
+    /// How keys with a lease are copied.
+    #[serde(default, with = "CapitalizedLeasePolicy")]
+    pub leases: LeasePolicy,
+    /// What happens after another client writes mirrored keys in the target.
+    #[serde(default)]
+    pub foreign_writes: ForeignWrites,
+    /// How often both sides are compared; absent: only on request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify: Option<Verify>,
+    /// Limits of the write rate.
+    #[serde(default)]
+    pub limits: RateLimits,
+    /// How writers are kept out of the old site during a switch; absent: switches are refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fence: Option<Fence>,
+    /// One-time requests of a user.
+    #[serde(default)]
+    pub requests: Requests,
+    /// Requests that were done before, as far as the file's writer knows, so that a restarted agent does not repeat
+    /// them.
+    #[serde(default, skip_serializing_if = "Requests::is_empty")]
+    pub done: Requests,
+}
+
+/// One site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Site {
+    /// Its name.
+    pub name: String,
+    /// URLs to dial, or domains whose SRV records name them (https+srv://DOMAIN); no others are used. A running agent takes over a changed list.
+    pub endpoints: Vec<String>,
+    /// Credentials for these endpoints.
+    #[serde(default)]
+    pub credentials: CredentialFiles,
+    /// The role of an EtcdCluster's client Secret. A fence of roles covers it if it exists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_role: Option<String>,
+}
+
+/// A site that is lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct GivesUp {
+    pub site: String,
+    /// The term that this ends.
+    pub term: u64,
+    /// Tells this decision from an earlier one of the same term that was refused.
+    #[serde(default = "first_attempt")]
+    pub attempt: u32,
+    /// Whether the remaining site may become active with a mix of old and new keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unfinished_scan: bool,
+}
+
+fn first_attempt() -> u32 {
+    1
+}
+
+/// As YAML, in one line.
+impl std::fmt::Display for GivesUp {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let attempt = if self.attempt > 1 { format!(", attempt: {}", self.attempt) } else { String::new() };
+        let scan = if self.unfinished_scan { ", unfinishedScan: true" } else { "" };
+        write!(to, "givesUp: {{site: {}, term: {}{attempt}{scan}}}", self.site, self.term)
+    }
+}
+
+/// The site that is active in a term.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ActiveSite {
+    pub site: String,
+    pub term: u64,
+}
+
+/// What happens to the revision in a switch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Revisions {
+    /// Each site counts for itself.
+    #[default]
+    Independent,
+    /// The new site begins above the old one, with its history compacted.
+    Rising,
+}
+
+impl Revisions {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives a reference")]
+    fn are_independent(&self) -> bool {
+        *self == Self::Independent
+    }
+}
+
+/// Names of credential files. An agent reads the files again when they change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct CredentialFiles {
+    /// CA certificates of the servers, in PEM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authority_file: Option<String>,
+    /// Client certificate, in PEM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_file: Option<String>,
+    /// Its private key, in PEM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_file: Option<String>,
+    /// Name of the etcd user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user_file: Option<String>,
+    /// Password of the user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_file: Option<String>,
+}
+
+/// Whether the mirror copies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunState {
+    /// Copies.
+    #[default]
+    Running,
+    /// Writes nothing.
+    Paused,
+}
+
+/// The file spells a lease policy like the API, `Strip`; the checkpoint spells it `strip`.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "LeasePolicy")]
+enum CapitalizedLeasePolicy {
+    Strip,
+    Skip,
+    Recreate,
+}
+
+/// What happens after another client writes mirrored keys in the target.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ForeignWrites {
+    /// The mirror reports the writes.
+    #[default]
+    Report,
+    /// The mirror reports the writes, and a scan makes the target equal to the source again.
+    Repair,
+}
+
+/// Regular comparison of both sides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Verify {
+    /// Seconds between the starts of two comparisons.
+    pub every_seconds: u64,
+}
+
+/// Limits of the write rate; without them the mirror writes as fast as both sides can.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct RateLimits {
+    /// Keys per second written to the target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys_per_second: Option<u64>,
+    /// Bytes per second written to the target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes_per_second: Option<u64>,
+}
+
+/// How writers are kept out during a switch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub enum Fence {
+    /// The user stops the writers before every change of `active`.
+    Manual,
+    /// The user has confirmed, for one switch, that the writers are stopped.
+    Stopped {
+        /// The term that this switch ends.
+        term: u64,
+    },
+    /// On the old site these roles get READ instead of READWRITE; on the new site they get READWRITE back.
+    Roles {
+        /// Names of etcd roles, besides those that Quorate has made.
+        #[serde(default)]
+        roles: Vec<String>,
+        /// Credentials of etcd's user root, by site name.
+        root: BTreeMap<String, CredentialFiles>,
+    },
+}
+
+/// One-time requests: a word that differs from the last one is a new request. A scan must not be repeated without a
+/// request, because it undoes other clients' later writes to the target.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Requests {
+    /// Compare both sides now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify: Option<String>,
+    /// Scan both sides and write the differences. A plan that waits for approval is approved only by its hash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resync: Option<String>,
+}
+
+impl Requests {
+    /// Whether nothing is requested.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl Fence {
+    /// Whether this fence applies to the switch that ends the given term.
+    pub fn counts_in(&self, term: u64) -> bool {
+        match self {
+            Self::Manual | Self::Roles { .. } => true,
+            Self::Stopped { term: stopped_in } => *stopped_in == term,
+        }
+    }
+}
+
+impl CredentialFiles {
+    /// Root's credentials for a site. A missing CA is taken from the mirror's own credentials, and so is the
+    /// certificate if root has a password.
+    #[must_use]
+    pub fn of_root(&self, root: &Self) -> Self {
+        let own = self.clone();
+        let root = root.clone();
+        let with_own = root.certificate_file.is_none() && root.user_file.is_some();
+        let (certificate_file, key_file) = if with_own {
+            (own.certificate_file, own.key_file)
+        } else {
+            (root.certificate_file, root.key_file)
+        };
+        Self {
+            authority_file: root.authority_file.or(own.authority_file),
+            certificate_file,
+            key_file,
+            user_file: root.user_file,
+            password_file: root.password_file,
+        }
+    }
+}
+
+impl AgentConfig {
+    /// Whether an EtcdMirror is behind this file. Otherwise a user on a host edits it.
+    pub fn is_in_kubernetes(&self) -> bool {
+        !self.name.is_empty()
+    }
+
+    /// Name of the other site.
+    pub fn other(&self, site: &str) -> &str {
+        let [first, second] = &self.sites;
+        &self.of_site(site, [second, first]).name
+    }
+
+    /// Of two things in the order of the sites, that of this site.
+    pub fn of_site<T>(&self, site: &str, [first, second]: [T; 2]) -> T {
+        if self.sites[0].name == site { first } else { second }
+    }
+
+    /// The same configuration with another active site.
+    #[must_use]
+    pub fn with_active(&self, site: &str) -> Self {
+        Self { active: site.to_owned(), ..self.clone() }
+    }
+
+    /// Whether the agent keeps writers out itself.
+    pub fn fences_roles(&self) -> bool {
+        matches!(self.fence, Some(Fence::Roles { .. }))
+    }
+
+    /// The same configuration with its fingerprint, which changes whenever the request changes, but not with the
+    /// endpoints.
+    #[must_use]
+    pub fn fingerprinted(self) -> Self {
+        let mut asked = self.clone();
+        asked.fingerprint.clear();
+        // These fields record what is known, not what is requested.
+        (asked.agreed_term, asked.last_active, asked.done) = (None, None, Requests::default());
+        for site in &mut asked.sites {
+            site.endpoints.clear();
+        }
+        Self { fingerprint: digest(&asked), ..self }
+    }
+
+    /// Hash of everything, including the endpoints: it changes with every change of the file.
+    pub fn digest(&self) -> String {
+        digest(self)
+    }
+}
+
+/// Why a pattern probably does not mean what its author thinks.
+pub fn likely_mistake(pattern: &str) -> Option<String> {
+    if let Some(directory) = pattern.strip_suffix("/*").or_else(|| pattern.strip_suffix("/**")) {
+        return Some(format!(
+            "looks like a glob, but is a regular expression: write {directory}/.* for the keys below it"
+        ));
+    }
+    if pattern.contains("/*") {
+        return Some("looks like a glob, but is a regular expression: write .* for any text".to_owned());
+    }
+    pattern.ends_with('/').then(|| format!("must match a whole key: write {pattern}.* for the keys below it"))
+}
+
+fn digest(config: &AgentConfig) -> String {
+    // serde_json fails only for maps whose keys are not strings; there are none.
+    let text = serde_json::to_string(config).unwrap_or_default();
+    let hash = Sha256::digest(text.as_bytes());
+    hash.iter().take(FINGERPRINT_BYTES).fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    fn site(name: &str) -> Site {
+        let file = |file: &str| Some(format!("/etc/quorate/sites/{name}/tls/{file}"));
+        let credentials = CredentialFiles {
+            authority_file: file("ca.crt"),
+            certificate_file: file("tls.crt"),
+            key_file: file("tls.key"),
+            ..CredentialFiles::default()
+        };
+        Site {
+            name: name.to_owned(),
+            endpoints: vec![format!("https://{name}.example:2379")],
+            credentials,
+            client_role: None,
+        }
+    }
+
+    fn config() -> AgentConfig {
+        let minimal = r#"{"fingerprint": "", "id": "default", "sites": [
+            {"name": "a", "endpoints": []}, {"name": "b", "endpoints": []}], "active": "a"}"#;
+        let config: AgentConfig = serde_json::from_str(minimal).unwrap();
+        AgentConfig { sites: [site("south"), site("north")], active: "south".to_owned(), ..config }
+    }
+
+    #[test]
+    fn the_file_and_the_checkpoint_keep_their_spelling_of_the_lease_policy() {
+        let config = AgentConfig { leases: LeasePolicy::Recreate, ..config() };
+        let file = serde_json::to_value(&config).unwrap();
+        assert_eq!(file["leases"], "Recreate");
+        assert_eq!(serde_json::from_value::<AgentConfig>(file).unwrap(), config);
+        assert_eq!(serde_json::to_value(config.leases).unwrap(), "recreate");
+    }
+
+    #[test]
+    fn the_file_can_be_read_by_a_person() {
+        let fence = Fence::Roles {
+            roles: vec!["writers".to_owned()],
+            root: BTreeMap::from([("south".to_owned(), CredentialFiles::default())]),
+        };
+        let mapping =
+            BTreeMap::from([("south".to_owned(), "/a/".to_owned()), ("north".to_owned(), "/b/".to_owned())]);
+        let config = AgentConfig {
+            mappings: vec![mapping],
+            ignore: vec!["/locks(/.*)?".to_owned()],
+            verify: Some(Verify { every_seconds: 3600 }),
+            fence: Some(fence),
+            ..config().fingerprinted()
+        };
+        let text = serde_saphyr::to_string(&config).unwrap();
+        expect![[r#"
+            fingerprint: 1f2a94d69e1e9fe0
+            namespace: ""
+            name: ""
+            id: default
+            sites:
+            - name: south
+              endpoints:
+              - https://south.example:2379
+              credentials:
+                authorityFile: /etc/quorate/sites/south/tls/ca.crt
+                certificateFile: /etc/quorate/sites/south/tls/tls.crt
+                keyFile: /etc/quorate/sites/south/tls/tls.key
+            - name: north
+              endpoints:
+              - https://north.example:2379
+              credentials:
+                authorityFile: /etc/quorate/sites/north/tls/ca.crt
+                certificateFile: /etc/quorate/sites/north/tls/tls.crt
+                keyFile: /etc/quorate/sites/north/tls/tls.key
+            active: south
+            mappings:
+            - north: /b/
+              south: /a/
+            ignore:
+            - /locks(/.*)?
+            state: Running
+            overwrite: false
+            prune: false
+            leases: Strip
+            foreignWrites: Report
+            verify:
+              everySeconds: 3600
+            limits: {}
+            fence:
+              Roles:
+                roles:
+                - writers
+                root:
+                  south: {}
+            requests: {}
+        "#]]
+        .assert_eq(&text);
+        assert_eq!(serde_saphyr::from_str::<AgentConfig>(&text).unwrap(), config);
+    }
+
+    #[test]
+    fn everything_but_endpoints_is_another_fingerprint() {
+        let before = config().fingerprinted();
+        let mut moved = before.clone();
+        moved.sites[0].endpoints.push("https://another.example:2379".to_owned());
+        assert_eq!(moved.clone().fingerprinted().fingerprint, before.fingerprint);
+        assert_ne!(moved.digest(), before.digest());
+        let switched = AgentConfig { active: "north".to_owned(), ..before.clone() };
+        let paused = AgentConfig { state: RunState::Paused, ..before.clone() };
+        for changed in [switched, paused] {
+            assert_ne!(changed.fingerprinted().fingerprint, before.fingerprint);
+        }
+    }
+
+    #[test]
+    fn a_misspelt_field_is_refused() {
+        let text = serde_json::to_string(&config()).unwrap().replace("\"active\"", "\"activ\"");
+        assert!(serde_json::from_str::<AgentConfig>(&text).is_err());
+    }
+
+    #[test]
+    fn globs_and_bare_prefixes_are_named_with_their_correction() {
+        for (pattern, correction) in
+            [("/locks/*", "/locks/.*"), ("/tmp/", "/tmp/.*"), ("/a/*/lock", "write .*")]
+        {
+            assert!(likely_mistake(pattern).unwrap().contains(correction), "{pattern}");
+        }
+        for pattern in ["/locks/.*", "/locks(/.*)?", "/one-key", "/a/[^/]*"] {
+            assert_eq!(likely_mistake(pattern), None, "{pattern}");
+        }
+    }
+}
