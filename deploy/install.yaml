@@ -6474,8 +6474,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          Replaces the data of an etcd cluster with a backup, once. All members stop for
-          it, after the backup was checked.
+          Replaces the data of an etcd cluster with a backup or with the data of a
+          surviving member, once. All members stop for it; a backup is checked first.
         properties:
           spec:
             description: "The backup to restore and the cluster to overwrite. It cannot be changed: create another EtcdRestore."

@@ -31,7 +31,7 @@ use crate::rules::name_fits_a_label;
     shortname = "er",
     category = "etcd",
     namespaced,
-    doc = "Replaces the data of an etcd cluster with a backup, once. All members stop for it, after the backup was checked.",
+    doc = "Replaces the data of an etcd cluster with a backup or with the data of a surviving member, once. All members stop for it; a backup is checked first.",
     status = "RestoreStatus",
     derive = "PartialEq",
     annotation("kustomize.toolkit.fluxcd.io/substitute", "disabled"),

@@ -4,6 +4,7 @@ use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderName, StatusCode};
 use axum::routing::get;
+use quorate_report::OPEN_METRICS;
 use tokio::net::TcpListener;
 
 use crate::agent::run::Agent;
@@ -22,7 +23,10 @@ pub async fn serve(
     let report = move || asked.as_ref().map_or_else(|| shared_report.read().clone(), Agent::report);
     let (scraped, ready, lagging, idle) = (report.clone(), report.clone(), report, agent.clone());
     let mut routes = Router::new()
-        .route("/metrics", get(move || async move { metrics::text(&scraped()) }))
+        .route(
+            "/metrics",
+            get(move || async move { ([(CONTENT_TYPE, OPEN_METRICS)], metrics::text(&scraped())) }),
+        )
         .route("/livez", get(async || "ok"))
         .route("/readyz", get(move || async move { readiness(&ready(), idle.as_ref().map(Agent::idle)) }))
         .route("/lag", get(move || async move { format!("{:.3}\n", lagging().lag_seconds) }));

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
+use quorate_report::OPEN_METRICS;
 use tokio::net::TcpListener;
 
 use crate::metrics::Metrics;
@@ -15,7 +17,12 @@ pub async fn serve(
     metrics: Arc<Metrics>,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
-    let scrape = move || async move { metrics.text().map_err(|_| StatusCode::INTERNAL_SERVER_ERROR) };
+    let scrape = move || async move {
+        metrics
+            .text()
+            .map(|text| ([(CONTENT_TYPE, OPEN_METRICS)], text))
+            .map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)
+    };
     let routes = Router::new()
         .route("/metrics", get(scrape))
         .route("/livez", get(async || "ok"))

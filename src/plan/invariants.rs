@@ -487,10 +487,11 @@ impl List {
             Call::MoveLeader(id) => when(!self.healthy.contains(id), Violation::LeaderMovedToSilent),
             Call::Disarm(id, alarm) => {
                 let listed = self.members.iter().any(|member| member.id == *id);
-                let full = |(_, answer): (_, &Answer)| {
+                let full = |answer: &Answer| {
                     u64::try_from(answer.db_size_bytes).is_ok_and(|bytes| bytes >= desired.quota_bytes)
                 };
-                let stands = *alarm == Alarm::Corrupt || observed.known_answers().any(full);
+                let stands = *alarm == Alarm::Corrupt
+                    || observed.known_answers().map(|(_, answer)| answer).chain(observed.serving()).any(full);
                 when(listed && stands, Violation::AlarmNotOver)
             }
             Call::Downgrade(_) => when(!self.was_whole, Violation::DowngradeWhileDegraded),

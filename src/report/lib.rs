@@ -5,6 +5,8 @@ pub mod mirror;
 
 /// The port of `/metrics`, `/livez` and `/readyz`: of the operator, of a mirror's agent and of a schedule's follower.
 pub const PORT: u16 = 8080;
+/// The content type of what prometheus-client encodes. As plain text its counters would lose their type.
+pub const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Formats a number as `18,233,412`.
 pub fn grouped(number: impl TryInto<i64>) -> String {

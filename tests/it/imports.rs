@@ -13,7 +13,8 @@ fn paths(code: &str) -> Vec<String> {
     for letter in code.chars() {
         match letter {
             '{' if path.ends_with("::") => {
-                open.push(format!("{}{}", open.last().map_or("", String::as_str), std::mem::take(&mut path))); }
+                open.push(format!("{}{}", open.last().map_or("", String::as_str), std::mem::take(&mut path)));
+            }
             _ if letter.is_alphanumeric() || "_:".contains(letter) => path.push(letter),
             _ => {
                 found.extend((!path.is_empty()).then(|| {

@@ -216,7 +216,9 @@ fn the_table_of_modes_is_current() {
             "the running etcd of `spec.handover` is examined, before [its adoption](adoption.md)"
         }
         Mode::Handover => "etcd's member list has guests",
-        Mode::Stopping => "the members stop for [hibernation](changes.md#hibernate)",
+        Mode::Stopping => {
+            "the members stop for [hibernation](changes.md#hibernate). A replacement that can still start delays that"
+        }
         Mode::Hibernated => "they have stopped",
         Mode::RestoreStop => "the members stop for [a restore](restore.md)",
         Mode::RestoreTest => "they have stopped, and the backup is tested. `Bootstrap` follows",

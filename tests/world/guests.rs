@@ -438,6 +438,13 @@ fn a_database_that_fills_beside_guests_takes_writes_again_when_space_is_freed() 
 }
 
 #[test]
+fn beside_guests_a_member_is_replaced_by_deleting_its_claim_and_then_its_pod() {
+    run(
+        "guests begin 3; work 60; delete-volume main-1; work 10; expect summary The volume main-1 is being deleted; delete-pod main-1; work 90; expect members main-0 main-2 old-0 old-1 old-2",
+    );
+}
+
+#[test]
 fn a_handover_that_makes_no_progress_is_stalled() {
     run(
         "guests begin 3; work 60; guests stop old-1; work 10; expect Reconciling HandingOver; hours 1; work 2; \

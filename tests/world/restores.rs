@@ -335,6 +335,30 @@ fn a_recovery_of_a_cluster_with_quorum_stops_no_member() {
 }
 
 #[test]
+fn a_recovery_stops_no_member_of_a_cluster_that_has_quorum_and_is_not_ready() {
+    let full = ["data 2100 0", "guests alarm main-0"].as_slice();
+    for faults in [full, &["blind main-0", "blind main-1", "blind main-2"]] {
+        let faults: Vec<Act> = faults.iter().map(|line| Act::parse(line).unwrap()).collect();
+        run_recovery(&faults, async |story| {
+            assert!(!super::status::is_ready(&lock(&story.world).cluster().unwrap()["status"]));
+            story.until(false, |world| !phase(world).is_empty()).await;
+            assert_eq!(phase(&lock(&story.world)), "Rejected");
+        });
+    }
+}
+
+#[test]
+fn a_recovery_that_has_waited_for_the_operator_is_rejected() {
+    run_recovery(&majority_wiped(), async |story| {
+        lock(&story.world).now += 3_600_000;
+        story.until(false, |world| !phase(world).is_empty()).await;
+        assert!(
+            story.has_reported("chosen more than ten minutes ago") && order(&lock(&story.world)).is_none()
+        );
+    });
+}
+
+#[test]
 fn a_recovery_fails_if_quorum_returns_before_the_members_stop() {
     run_recovery(&["main-1", "main-2"].map(|member| Act::Stop(member.to_owned())), async |story| {
         story.until(false, |world| phase(world) == "Stopping").await;

@@ -231,7 +231,7 @@ pub(crate) const SCRIPTED: &[Scripted] = &[
         rule: "I-12 truth",
         what: "stays Ready under an alarm during a handover",
         planted: Planted::Status(stays_ready),
-        story: Story::Acts("guests begin 3; work 30; guests alarm old-1; work 2"),
+        story: Story::Acts("guests begin 3; work 30; data 2100 0; guests alarm old-1; work 2"),
         found: "under an alarm",
     },
     Scripted {

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
 use kube::api::{Api, LogParams};
 use quorate_api::EtcdCluster;
+use quorate_plan::desired::restore_order::RestoreOrder;
 use quorate_plan::names;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::restore::pods::Model;
@@ -42,7 +43,9 @@ pub(super) async fn members(
     };
     let before = member_pods(host, cluster).await?;
     let newest = newest(&before).with_context(|| {
-        format!("no member of {name} has a Pod: set spec.state to Running, remove spec.startFrom, and see `kubectl quorate status {name}`")
+        match RestoreOrder::on(cluster) {
+Some(order) => format!("the EtcdRestore {} has stopped the members of {name}: wait for its end, or delete it", order.name),
+None => format!("no member of {name} has a Pod: set spec.state to Running, remove spec.startFrom, and see `kubectl quorate status {name}`"), }
     })?;
     let image = image.map(str::to_owned).or_else(|| MemberPod::of(newest, Timestamp::now()).guard_image);
     let image = image.context("the members' Pods do not show Quorate's image: name it with --image")?;

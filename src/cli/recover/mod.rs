@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use quorate_api::cluster::ClusterState;
 use quorate_api::condition::{READY, is_true};
 use quorate_api::restore::RestoreFrom;
 use quorate_api::{EtcdCluster, EtcdRestore};
@@ -20,7 +21,7 @@ use crate::connect::{Options, positive};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::restore::in_place::{InPlace, consequences, has_failed, requested, wrong_id};
+use crate::restore::in_place::{InPlace, consequences, has_ended, requested, wrong_id};
 use crate::status;
 use crate::style::{Ink, Style, printable, table};
 use crate::terminal::quoted;
@@ -74,7 +75,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         earlier = target.earlier(given).await?;
         // After a failure the members run again, and the evidence must be new.
         let goes_on =
-            |one: &EtcdRestore| is_meant(&one.spec.from.survivor) && !(has_failed(one) && is_present);
+            |one: &EtcdRestore| is_meant(&one.spec.from.survivor) && !(has_ended(one) && is_present);
         if let Some(begun) = earlier.clone().filter(goes_on) {
             return recover(&target, target.object(begun.spec.from, given, None), earlier).await;
         }
@@ -133,8 +134,11 @@ async fn recover(
     target.restore(wanted, earlier).await?;
     let cluster = target.cluster().await?;
     let id = cluster.cluster_id().unwrap_or_default();
+    let state = if has_quorum(&cluster) { "serves" } else { "is not Ready yet" };
+    let state =
+        if cluster.spec.state == ClusterState::Hibernated { "hibernates, as spec.state says" } else { state };
     target.output.text(&format!(
-        "{name} serves, restored from the volume {survivor}. Its cluster ID is {id}.\n\
+        "{name} {state}, restored from the volume {survivor}. Its cluster ID is {id}.\n\
          Its members have new names, and the old volumes are kept.\n"
     ))?;
     target.output.json(&json!({"changed": true, "clusterID": id}))?;

@@ -64,7 +64,7 @@ impl InPlace {
         })
     }
 
-    /// The EtcdMirrors that use the cluster, in words. A missing right to list them does not hold up a restore.
+    /// The EtcdMirrors that use the cluster, in words. A missing permission to list them does not hold up a restore.
     pub(crate) async fn mirrors(&self) -> String {
         let Host { client, namespace, timeout, .. } = &self.host;
         let everywhere = (Api::<EtcdMirror>::all(client.clone()), "");
@@ -119,7 +119,7 @@ impl InPlace {
         let (object, is_present) = (self.object_name(&given), self.found.cluster_id() == Some(&given));
         wanted.metadata.name = Some(object.clone());
         match earlier {
-            Some(found) if has_failed(&found) && is_present && found.spec.gives_up == given => {
+            Some(found) if has_ended(&found) && is_present && found.spec.gives_up == given => {
                 self.delete(&object).await?;
                 self.create(&wanted).await?;
             }
@@ -253,9 +253,9 @@ impl InPlace {
     }
 }
 
-pub(crate) fn has_failed(restore: &EtcdRestore) -> bool {
-    let phase = restore.status.as_ref().and_then(|status| status.phase);
-    matches!(phase, Some(RestorePhase::Rejected | RestorePhase::Failed))
+/// Beside a cluster that has the ID which it discards, such an EtcdRestore has failed, or was undone since.
+pub(crate) fn has_ended(restore: &EtcdRestore) -> bool {
+    restore.status.as_ref().and_then(|status| status.phase).is_some_and(RestorePhase::is_over)
 }
 
 /// The status of an EtcdRestore that has ended well, or else its message.

@@ -31,7 +31,7 @@ use crate::terminal::Progress;
 
 /// Name of the file on the volume.
 const FILE: &str = "uploaded.db";
-/// Annotation of a volume that has the whole file.
+/// Annotation on the volume of an upload: it has the whole file.
 const UPLOADED: &str = "quorate.dev/uploaded";
 /// The Pod may take so long to start, and either side to send or take the next bytes.
 const PATIENCE: Duration = Duration::from_mins(5);

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::writers::{ACTIVE, COMMAND, entries};
 
-/// Annotation on an EtcdMirror: the `active` that Git had when the command overrode it; see [`overridden`].
+/// Annotation on an EtcdMirror: the `active` that Git had when `mirror switch` overrode it, as `SITE in generation N`.
 pub const GIT_HAS: &str = "quorate.dev/git-has";
 
 /// The annotation's value. The generation tells one override from the next.

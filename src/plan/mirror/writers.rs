@@ -13,7 +13,7 @@ use quorate_api::mirror::{EtcdMirror, FenceMode};
 use quorate_report::mirror::config::Fence;
 use serde_json::Value;
 
-/// Annotation on an EtcdMirror: the switch for which the user has stopped the writers; see [`said`].
+/// Annotation on an EtcdMirror: confirms that the writers are stopped for one switchover, as `generation N, term M`.
 pub const WRITERS_STOPPED: &str = "quorate.dev/writers-stopped";
 /// Field manager of `kubectl quorate`.
 pub const COMMAND: &str = "quorate-cli";

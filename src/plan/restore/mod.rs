@@ -19,7 +19,7 @@
 //!
 //! A survivor may lack acknowledged writes, so with `from.survivor` also:
 //! - Only the volume of a voter of this EtcdCluster is taken, and only for the cluster ID in `givesUp`.
-//! - No member is stopped, and no order renewed, while the cluster is Ready: a quorum that is back has every write.
+//! - No member is stopped, and no order renewed, while a member reads with quorum: a quorum that is back has every write.
 //! - The former data stay in use unless etcd has served a copy of that volume. The cluster tests this once its members have
 //!   stopped, because a volume in use cannot be copied. The volume itself is only read.
 //!

@@ -166,8 +166,20 @@ fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdC
             "spec.startFrom of {name} asks for another restore. Finish that one, or remove it"
         ));
     }
-    if restore.spec.from.survivor.is_some() && is_ready(cluster) {
-        return Err(format!("{name} has quorum, so it needs no recovery and keeps its data"));
+    if let Some(status) = cluster.status.as_ref().filter(|_| restore.spec.from.survivor.is_some()) {
+        // Under an alarm a cluster with quorum is not Ready.
+        if is_ready(cluster) || status.ready_replicas > 0 {
+            return Err(format!("{name} has quorum, so it needs no recovery and keeps its data"));
+        }
+        if status
+            .conditions
+            .iter()
+            .any(|one| one.type_ == READY && one.reason == Reason::Unreachable.to_string())
+        {
+            return Err(format!(
+                "{name} may have quorum, because its Pods are ready. Let the operator reach them first"
+            ));
+        }
     }
     Ok(cluster)
 }
@@ -178,8 +190,13 @@ fn check_survivor(
     observed: &Observed,
     cluster: &EtcdCluster,
     member: &String,
+    now: Timestamp,
 ) -> Result<Next, String> {
     let name = cluster.name_any();
+    // The cluster may have had quorum since, and newer writes on other volumes.
+    if restore.creation_timestamp().is_some_and(|at| now.duration_since(at.0) > STOPPING) {
+        return Err("The survivor was chosen more than ten minutes ago, and may be out of date".to_owned());
+    }
     if restore.spec.gives_up.is_empty() {
         return Err("spec.from.survivor needs spec.givesUp".to_owned());
     }
@@ -257,12 +274,18 @@ fn check(
     }
     let mut members = cluster.status.iter().flat_map(|status| &status.members).map(|member| &member.name);
     if let Some(member) = members.find(|member| observed.deleted_volumes.contains(member)) {
+        // Without quorum no member is replaced.
+        let remedy = if asked.survivor.is_some() {
+            "To do without that volume, delete its Pod"
+        } else {
+            "Wait until that member is replaced, or delete its Pod"
+        };
         return Err(format!(
-            "The volume {member} is being deleted and would go when the members stop, so {name} could not wake as it was. Wait until that member is replaced, or delete its Pod"
+            "The volume {member} is being deleted and would go when the members stop, so {name} could not wake as it was. {remedy}"
         ));
     }
     if let Some(member) = &asked.survivor {
-        return check_survivor(restore, observed, cluster, member);
+        return check_survivor(restore, observed, cluster, member, now);
     }
     let from = source(&restore.spec, observed)?;
     let store = from.store.clone().unwrap_or_default();

@@ -13,13 +13,14 @@
 //! # use std::path::Path;
 //! # use std::sync::atomic::{AtomicBool, Ordering};
 //! # use std::time::Duration;
-//! # use quorate_etcd::address::{Address, ClientIdentity};
+//! # use quorate_client::connect::Dialer;
+//! # use quorate_etcd::address::Address;
 //! # struct Story;
 //! # impl Story {
 //! #     async fn addresses(&self) -> BTreeMap<String, Address> { BTreeMap::new() }
 //! #     async fn break_things(&self) {}
 //! # }
-//! # async fn tell(story: &Story, identity: Option<ClientIdentity>) {
+//! # async fn tell(story: &Story, dialer: Dialer) {
 //! use quorate_history::{check, record};
 //!
 //! let stop = AtomicBool::new(false);

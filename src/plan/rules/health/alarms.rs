@@ -82,7 +82,7 @@ enum AlarmState<'a> {
     )]
     Corrupt { member: &'a str },
     #[error(
-        "etcd has raised the alarm CORRUPT, and refuses writes. The operator compares and repairs no data until {until}. Find the member or guest whose data differ with etcdctl endpoint hashkv, and replace it; for a member, delete its Pod and its PersistentVolumeClaim. Then run etcdctl alarm disarm."
+        "etcd has raised the alarm CORRUPT, and refuses writes. The operator compares and repairs no data until {until}. Find the member or guest whose data differ with etcdctl endpoint hashkv, and replace it; for a member, run kubectl delete pvc MEMBER --wait=false, and then delete its Pod. When it has left, run etcdctl alarm disarm."
     )]
     CorruptByHand { until: &'a str },
     #[error(

@@ -107,7 +107,7 @@ fn silent<'a>(
         Some(_) | None if pod.has_fallen_silent() => {
             let remedy = match repairs_wait {
                 Some(until) => format!(
-                    "The member is not replaced until {until}, unless you delete its Pod and its PersistentVolumeClaim."
+                    "The member is not replaced until {until}. To replace it sooner, run kubectl delete pvc {name} --wait=false, and then delete its Pod."
                 ),
                 None => {
                     "The member is replaced as spec.repair says, unless another member is connected with it."

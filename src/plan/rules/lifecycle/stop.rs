@@ -20,8 +20,10 @@ use crate::observed::Inputs;
 /// Reports that the members are stopped, or what they wait for.
 pub(crate) fn report(cluster: &Cluster, plan: &mut Draft) {
     plan.report_all(cluster.stopped());
-    if cluster.inputs.desired.stops_members()
-        && !cluster.inputs.observed.pods.is_empty()
+    let Inputs { desired, observed } = cluster.inputs;
+    if desired.stops_members()
+        && desired.restore.is_none()
+        && !observed.pods.is_empty()
         && let Some(until) = cluster.defers(Work::Stop)
     {
         let message = format!("spec.state is Hibernated: the members stop as soon as {until}.");

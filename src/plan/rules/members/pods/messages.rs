@@ -28,6 +28,10 @@ pub(super) enum MemberState<'a> {
         "The volume {name} is being deleted, and exists only as long as its Pod runs. Keep the Pod running. The member is replaced by one with a new volume while all members are healthy and spec.repair allows it."
     )]
     VolumeDeleting { name: &'a str },
+    #[error(
+        "The volume {name} is being deleted, and exists only as long as its Pod runs. During a handover the member is replaced when you delete that Pod. Do so while all other voters are healthy."
+    )]
+    VolumeDeletingBesideGuests { name: &'a str },
     #[error("The volume {name} grows from {} to {wanted}.", .volume.requested)]
     VolumeGrows { name: &'a str, volume: &'a Volume, wanted: &'a str },
     #[error("The volume {name} has {}, and the data need a quota whose volumes have {wanted}, but its storage class {class} does not allow volume expansion. Allow that in the class, or replace the member: kubectl quorate replace {cluster} {name} --size {wanted}.", .volume.requested)]
@@ -56,7 +60,9 @@ impl From<MemberState<'_>> for Finding {
             State::UnusedVolumeDeleting { name } => {
                 Self::waiting(Reason::VolumeTerminating, state).about(name)
             }
-            State::VolumeDeleting { name } => Self::stalled(Reason::VolumeTerminating, state).about(name),
+            State::VolumeDeleting { name } | State::VolumeDeletingBesideGuests { name } => {
+                Self::stalled(Reason::VolumeTerminating, state).about(name)
+            }
             State::VolumeGrows { name, .. } => Self::waiting(Reason::VolumeGrowing, state).about(name),
             State::VolumeBelowQuota { name, .. } | State::VolumeBelowSpec { name, .. } => {
                 Self::stalled(Reason::VolumeCannotGrow, state).about(name)

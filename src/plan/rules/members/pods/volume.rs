@@ -43,7 +43,11 @@ pub(crate) fn usable_volume<'a>(member: &Instance<'a>, plan: &mut Plan) -> Optio
         return None;
     }
     if volume.deleting {
-        plan.report(MemberState::VolumeDeleting { name });
+        plan.report(if observed.record.guests.is_empty() {
+            MemberState::VolumeDeleting { name }
+        } else {
+            MemberState::VolumeDeletingBesideGuests { name }
+        });
         return None;
     }
     Some(volume)
