@@ -33,6 +33,7 @@ mod moments;
 mod reference;
 mod released;
 mod released_objects;
+mod released_program;
 mod released_store;
 mod restores;
 mod rotation;

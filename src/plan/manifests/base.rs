@@ -25,6 +25,23 @@ pub(crate) const COMPONENT: &str = "app.kubernetes.io/component";
 /// Only the Pod's user and group may read a Secret's files.
 pub(crate) const SECRET_MODE: i32 = 0o440;
 
+/// Changes in `target` only what differs between `before` and `after`, so that fields which the types do not know are kept.
+fn copy_changes(before: &Value, after: Value, target: &mut Value) {
+    match (before, after, target) {
+        (before, after, _) if *before == after => {}
+        (Value::Object(before), Value::Object(after), Value::Object(target)) => {
+            target.retain(|field, _| after.contains_key(field) || !before.contains_key(field));
+            for (field, value) in after {
+                let former = before.get(&field).unwrap_or(&Value::Null);
+                if *former != value {
+                    copy_changes(former, value, target.entry(field).or_insert(Value::Null));
+                }
+            }
+        }
+        (_, after, target) => *target = after,
+    }
+}
+
 /// A Pod, or serialized as it is, the template of one.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -38,12 +55,9 @@ impl PodManifest {
     pub fn edited(manifest: &Value, edit: impl FnOnce(&mut Self)) -> Value {
         let mut manifest = manifest.clone();
         let Ok(mut pod) = serde_json::from_value::<Self>(manifest.clone()) else { return manifest };
+        let before = json!(pod);
         edit(&mut pod);
-        for (field, edited) in [("metadata", json!(pod.metadata)), ("spec", json!(pod.spec))] {
-            if let Some(value) = manifest.get_mut(field) {
-                *value = edited;
-            }
-        }
+        copy_changes(&before, json!(pod), &mut manifest);
         manifest
     }
 
