@@ -24,11 +24,9 @@ use serde_json::{Value, json};
 use crate::connect::{Host, duration};
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::{connect, git, terminal};
 
-/// Plural name and group, in the terms of RBAC.
-const RESOURCE: &str = "etcdmirrors.quorate.dev";
 /// How often the confirmation of stopped writers is written again, if the spec is edited meanwhile.
 const EDITS: usize = 3;
 
@@ -137,10 +135,7 @@ async fn show(named: &MirrorName, output: Output) -> anyhow::Result<Exit> {
 }
 
 async fn get(host: &Host, name: &str) -> Result<EtcdMirror, Problem> {
-    let request =
-        Request { verb: "get", resource: RESOURCE, name: Some(name), namespace: Some(&host.namespace) };
-    let api: Api<EtcdMirror> = Api::namespaced(host.client.clone(), &host.namespace);
-    host.call(request, api.get(name)).await
+    host.objects().get(name).await
 }
 
 async fn patch(change: &EditArguments, what: &Value) -> anyhow::Result<Exit> {
@@ -197,15 +192,14 @@ async fn verify(change: &EditArguments) -> anyhow::Result<Exit> {
 /// Returns the changed EtcdMirror.
 async fn write(host: &Host, change: &EditArguments, what: &Value) -> anyhow::Result<EtcdMirror> {
     let name = &change.named.name;
-    let request =
-        Request { verb: "patch", resource: RESOURCE, name: Some(name), namespace: Some(&host.namespace) };
     let parameters = PatchParams {
         dry_run: change.dry_run,
         field_manager: Some(COMMAND.to_owned()),
         ..PatchParams::default()
     };
-    let api: Api<EtcdMirror> = Api::namespaced(host.client.clone(), &host.namespace);
-    let changed = host.call(request, api.patch(name, &parameters, &Patch::Merge(what))).await?;
+    let mirrors = host.objects::<EtcdMirror>();
+    let changed =
+        mirrors.send("patch", Some(name), mirrors.api.patch(name, &parameters, &Patch::Merge(what))).await?;
     if change.dry_run {
         let yaml = serde_saphyr::to_string(what).context("could not write the change as YAML")?;
         terminal::print(&format!("# The change would be:\n{yaml}"))?;
@@ -430,7 +424,7 @@ async fn follow(
     if let Ok(ended) = tokio::time::timeout(longest, watched).await {
         return ended;
     }
-    let seconds = longest.as_secs();
+    let seconds = longest.as_secs_f64();
     terminal::print_error(&format!(
         "not done within {seconds} s; the switch continues: kubectl quorate mirror status {name}"
     ));

@@ -12,6 +12,7 @@ use quorate_etcd::survey::{Answer, Survey};
 use serde_json::{Value, json};
 
 use crate::comparison::{compare, settled};
+use crate::diagnosis::source::require_permission;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::reach::Endpoints;
@@ -70,6 +71,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 async fn of_endpoints(arguments: &Arguments) -> anyhow::Result<Exit> {
     let members = arguments.endpoints.open().await?;
     let survey = settled(&members, members.survey.clone()).await;
+    if survey.values().flatten().all(|answer| answer.quorum.is_none()) {
+        require_permission(&members).await?;
+    }
     for (url, answer) in &survey {
         arguments.output.text(&line(url, answer))?;
     }

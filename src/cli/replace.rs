@@ -223,7 +223,8 @@ async fn follow(
     };
     match tokio::time::timeout(longest, watched).await {
         Err(_) => {
-            let more = format!("not done in {} s; it continues: kubectl get emr {name}", longest.as_secs());
+            let more =
+                format!("not done in {} s; it continues: kubectl get emr {name}", longest.as_secs_f64());
             terminal::print_error(&more);
             Ok(Exit::Timeout)
         }

@@ -60,7 +60,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         None => terminal::print(&format!("Watch its progress with: {watch}\n"))?,
         Some(longest) if follow(&host, name, *longest).await? => {}
         Some(longest) => {
-            terminal::print_error(&format!("not done in {} s; it continues: {watch}", longest.as_secs()));
+            terminal::print_error(&format!("not done in {} s; it continues: {watch}", longest.as_secs_f64()));
             return Ok(Exit::Timeout);
         }
     }

@@ -113,7 +113,7 @@ async fn follow(
             return Ok(Exit::Done);
         }
     }
-    let more = format!("not done in {} s; it continues: kubectl get ec {cluster}", longest.as_secs());
+    let more = format!("not done in {} s; it continues: kubectl get ec {cluster}", longest.as_secs_f64());
     terminal::print_error(&more);
     Ok(Exit::Timeout)
 }

@@ -8,7 +8,7 @@ use futures::{AsyncBufReadExt as _, TryStreamExt as _};
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
-use kube::api::{Api, LogParams};
+use kube::api::LogParams;
 use quorate_api::backup::BackupMade;
 use quorate_api::cluster::ClusterState;
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster};
@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::connect::{Host, Options};
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::reach::hibernated;
 use crate::restore::pod::{CommandPod, end, phase};
 use crate::{clusters, status, terminal};
@@ -213,14 +213,7 @@ impl Schedule {
         let verb = verb.iter().map(|word| (*word).to_owned());
         let arguments: Vec<String> =
             verb.chain(access(&task.store, None, true).arguments).chain(flags).collect();
-        let jobs: Api<CronJob> = Api::namespaced(host.client.clone(), &host.namespace);
-        let request = Request {
-            verb: "get",
-            resource: "cronjobs.batch",
-            name: Some(&task.name),
-            namespace: Some(&host.namespace),
-        };
-        let job = host.call(request, jobs.get_opt(&task.name)).await?;
+        let job = host.objects::<CronJob>().find(&task.name).await?;
         let pod = pod_for_command(task, &json!(job), &arguments).ok_or_else(|| {
             Problem::Other(format!(
                 "{0} makes no backups yet: `kubectl get ebs {0} -o wide` says why",
@@ -275,8 +268,11 @@ impl Schedule {
         pod.wait(PATIENCE, |pod| (phase(pod)? != "Pending").then_some(()))
             .await?
             .map_err(|_| late("start"))?;
-        let (pods, all) = (pod.api(), LogParams { follow: true, ..LogParams::default() });
-        let log = self.host.call(pod.request("get", "pods/log"), pods.log_stream(name, &all)).await?;
+        let (logs, all) = (
+            self.host.objects::<Pod>().subresource("log"),
+            LogParams { follow: true, ..LogParams::default() },
+        );
+        let log = logs.send("get", Some(name), logs.api.log_stream(name, &all)).await?;
         let mut lines = log.lines();
         while let Some(line) = lines.try_next().await.context("the output of the Pod was cut")? {
             print(&format!("{line}\n"))?;

@@ -5,7 +5,7 @@ pub(super) mod doctor;
 pub(super) mod du;
 pub(super) mod history;
 mod screen;
-mod source;
+pub(super) mod source;
 pub(super) mod top;
 
 use quorate_diagnosis::tree::{Grouping, Selection};

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use etcd_client::Client;
+use etcd_client::{Client, GetOptions};
 use futures::future::join_all;
 use quorate_backup::bolt::Damage;
 use quorate_backup::jobs::location::Location;
@@ -95,6 +95,24 @@ pub(super) async fn at_any<T>(
         failures.join("; ")
     };
     Err(Problem::Other(format!("no member serves the request ({seen}); `doctor` shows what is wrong")).into())
+}
+
+/// Fails if etcd refuses this user a read with quorum. In a survey, that looks like a member without quorum.
+pub(crate) async fn require_permission(members: &Members) -> Result<(), Problem> {
+    let read = async |address| {
+        let connected = members.dialer.connect(address).await;
+        let mut client = connected.map_err(|error| Failure::of(&quorate_client::error::chain(&error)))?;
+        answer(client.get("\0", Some(GetOptions::new().with_count_only()))).await
+    };
+    let reads = members.addresses.values().map(|address| tokio::time::timeout(DEADLINE, read(address)));
+    for result in join_all(reads).await {
+        if let Ok(Err(Failure::Denied(why))) = result {
+            return Err(Problem::Forbidden(format!(
+                "etcd refuses the check of the quorum ({why}). Log in as root"
+            )));
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn metrics_of(members: &Members, address: &Address) -> Result<String, Silence> {

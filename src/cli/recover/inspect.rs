@@ -7,7 +7,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
-use kube::api::{Api, LogParams};
+use kube::api::LogParams;
 use quorate_api::EtcdCluster;
 use quorate_plan::desired::restore_order::RestoreOrder;
 use quorate_plan::names;
@@ -16,7 +16,7 @@ use quorate_plan::restore::pods::Model;
 use quorate_plan::restore::recovery::{Data, VolumeEvidence, Voter};
 
 use crate::connect::Host;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::restore::pod::{CommandPod, end, member_pods, newest, phase};
 
 /// Exit code of a guard that does not know `inspect`.
@@ -67,14 +67,7 @@ impl Inspection<'_> {
     /// A failed request is an error, never a lost volume.
     async fn volume(&self, member: &str, node: Option<String>) -> anyhow::Result<VolumeEvidence> {
         let host = self.host;
-        let claims: Api<PersistentVolumeClaim> = Api::namespaced(host.client.clone(), &host.namespace);
-        let request = Request {
-            verb: "get",
-            resource: "persistentvolumeclaims",
-            name: None,
-            namespace: Some(&host.namespace),
-        };
-        let claim = host.call(request, claims.get_opt(member)).await?;
+        let claim = host.objects::<PersistentVolumeClaim>().find(member).await?;
         let Some(claim) = claim else { return Ok(VolumeEvidence::Useless("its volume is gone")) };
         if claim.labels().get(names::CLUSTER_UID) != self.model.cluster.metadata.uid.as_ref() {
             return Ok(VolumeEvidence::Useless("its volume belongs to another EtcdCluster"));
@@ -102,8 +95,8 @@ impl Inspection<'_> {
         let late = || format!("it was not mounted in {} s (--patience)", self.patience.as_secs());
         match pod.wait(self.patience, ended).await? {
             Ok((Some(0), _)) => {
-                let (pods, all, name) = (pod.api(), LogParams::default(), &pod.name);
-                let answer = self.host.call(pod.request("get", "pods/log"), pods.logs(name, &all)).await?;
+                let (logs, name) = (self.host.objects::<Pod>().subresource("log"), &pod.name);
+                let answer = logs.send("get", Some(name), logs.api.logs(name, &LogParams::default())).await?;
                 let data: Data = serde_json::from_str(&answer)
                     .with_context(|| format!("the answer of the Pod {name} cannot be read"))?;
                 Ok(VolumeEvidence::of(data, self.model.cluster.cluster_id()))

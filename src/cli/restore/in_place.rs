@@ -23,7 +23,7 @@ use super::pod::interruptible;
 use crate::connect::{Host, Options};
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::{clusters, terminal};
 
 /// Time between two observations.
@@ -196,7 +196,7 @@ impl InPlace {
                 }
                 tokio::time::sleep(PAUSE).await;
             }
-            Err(Problem::Late(format!("{what} has not ended in {} s", self.wait.as_secs())).into())
+            Err(Problem::Late(format!("{what} has not ended in {} s", self.wait.as_secs_f64())).into())
         })
         .await
     }
@@ -211,7 +211,8 @@ impl InPlace {
     pub(super) async fn create(&self, object: &EtcdRestore) -> Result<EtcdRestore, Problem> {
         let create = async |dry_run| {
             let parameters = PostParams { dry_run, ..PostParams::default() };
-            self.host.call(self.request("create", None), self.api().create(&parameters, object)).await
+            let restores = self.host.objects::<EtcdRestore>();
+            restores.send("create", None, restores.api.create(&parameters, object)).await
         };
         let outdated = |what: &str| {
             Problem::Usage(format!(
@@ -233,23 +234,15 @@ impl InPlace {
     }
 
     pub(super) async fn delete(&self, name: &str) -> Result<(), Problem> {
-        let parameters = DeleteParams::background();
-        self.host
-            .call(self.request("delete", Some(name)), self.api().delete(name, &parameters))
+        let restores = self.host.objects::<EtcdRestore>();
+        restores
+            .send("delete", Some(name), restores.api.delete(name, &DeleteParams::background()))
             .await
             .map(drop)
     }
 
     async fn get(&self, name: &str) -> Result<Option<EtcdRestore>, Problem> {
-        self.host.call(self.request("get", Some(name)), self.api().get_opt(name)).await
-    }
-
-    fn api(&self) -> Api<EtcdRestore> {
-        Api::namespaced(self.host.client.clone(), &self.host.namespace)
-    }
-
-    fn request<'a>(&'a self, verb: &'a str, name: Option<&'a str>) -> Request<'a> {
-        Request { verb, resource: "etcdrestores.quorate.dev", name, namespace: Some(&self.host.namespace) }
+        self.host.objects().find(name).await
     }
 }
 

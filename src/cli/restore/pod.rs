@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
 use kube::ResourceExt as _;
-use kube::api::{Api, DeleteParams, ListParams};
+use kube::api::DeleteParams;
 use quorate_api::EtcdCluster;
 use quorate_plan::backup::observed::stuck;
 use quorate_plan::names;
 use tokio::time::{Instant, sleep};
 
 use crate::connect::Host;
-use crate::problem::{Problem, Request, sentences};
+use crate::problem::{Problem, sentences};
 use crate::terminal;
 
 const PAUSE: Duration = Duration::from_millis(250);
@@ -35,8 +35,8 @@ impl<'a> CommandPod<'a> {
     ) -> anyhow::Result<T> {
         let done = interruptible(work).await;
         let parameters = DeleteParams::default().grace_period(grace);
-        let deleted =
-            self.host.call(self.request("delete", "pods"), self.api().delete(&self.name, &parameters)).await;
+        let pods = self.host.objects::<Pod>();
+        let deleted = pods.send("delete", Some(&self.name), pods.api.delete(&self.name, &parameters)).await;
         if let Err(problem) = deleted {
             terminal::print_error(&sentences(&problem.into()));
         }
@@ -51,7 +51,7 @@ impl<'a> CommandPod<'a> {
     ) -> Result<Result<T, Option<String>>, Problem> {
         let (begun, mut obstacle) = (Instant::now(), None);
         while begun.elapsed() < patience {
-            let pod = self.host.call(self.request("get", "pods"), self.api().get(&self.name)).await?;
+            let pod = self.host.objects::<Pod>().get(&self.name).await?;
             if let Some(shown) = shown(&pod) {
                 return Ok(Ok(shown));
             }
@@ -62,14 +62,6 @@ impl<'a> CommandPod<'a> {
             sleep(PAUSE).await;
         }
         Ok(Err(obstacle))
-    }
-
-    pub(crate) fn api(&self) -> Api<Pod> {
-        Api::namespaced(self.host.client.clone(), &self.host.namespace)
-    }
-
-    pub(crate) fn request<'b>(&'b self, verb: &'b str, resource: &'b str) -> Request<'b> {
-        Request { verb, resource, name: Some(&self.name), namespace: Some(&self.host.namespace) }
     }
 }
 
@@ -83,9 +75,7 @@ pub(crate) async fn interruptible<T>(work: impl Future<Output = anyhow::Result<T
 
 pub(crate) async fn member_pods(host: &Host, cluster: &EtcdCluster) -> Result<Vec<Pod>, Problem> {
     let labels = format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
-    let pods: Api<Pod> = Api::namespaced(host.client.clone(), &host.namespace);
-    let request = Request { verb: "list", resource: "pods", name: None, namespace: Some(&host.namespace) };
-    Ok(host.call(request, pods.list(&ListParams::default().labels(&labels))).await?.items)
+    host.objects().labelled(&labels).await
 }
 
 /// The member's Pod that is the model for a command's: it has the operator's latest settings.

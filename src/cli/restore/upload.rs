@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::api::{Api, Patch, PatchParams, PostParams};
+use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Resource as _, ResourceExt as _};
 use quorate_api::EtcdCluster;
 use quorate_backup::store::Store;
@@ -26,7 +26,7 @@ use crate::connect::Host;
 use crate::ctl::Forward;
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::problem::{Problem, Request};
+use crate::problem::Problem;
 use crate::terminal::Progress;
 
 /// Name of the file on the volume.
@@ -76,14 +76,8 @@ pub(super) async fn upload(
     let (hash, bytes) = fingerprint(path)
         .map_err(|error| Problem::Usage(format!("could not read the file {}: {error}", path.display())))?;
     let name = format!("{}-upload-{hash:016x}", cluster.name_any());
-    let claims: Api<PersistentVolumeClaim> = Api::namespaced(host.client.clone(), &host.namespace);
-    let request = |verb| Request {
-        verb,
-        resource: "persistentvolumeclaims",
-        name: Some(&name),
-        namespace: Some(&host.namespace),
-    };
-    let found = host.call(request("get"), claims.get_opt(&name)).await?;
+    let claims = host.objects::<PersistentVolumeClaim>();
+    let found = claims.find(&name).await?;
     if found.as_ref().is_some_and(|claim| claim.metadata.deletion_timestamp.is_some()) {
         return Err(Problem::Other(format!(
             "the volume {name} is being deleted, and a Pod still mounts it: run `kubectl quorate restart {}`, and try again",
@@ -104,14 +98,19 @@ pub(super) async fn upload(
                 "resources": {"requests": {"storage": format!("{}Gi", (bytes + bytes / 5).div_ceil(1 << 30).max(1))}},
             },
         });
-        host.call(request("create"), claims.create(&PostParams::default(), &serde_json::from_value(claim)?))
+        claims
+            .send(
+                "create",
+                Some(&name),
+                claims.api.create(&PostParams::default(), &serde_json::from_value(claim)?),
+            )
             .await?;
     }
     let pod = CommandPod::create(host, &pod).await?;
     let sent = pod.run(1, send(host, &pod, path, bytes)).await;
     sent.with_context(|| format!("could not copy {} to the volume {name}", path.display()))?;
     let done = Patch::Merge(json!({"metadata": {"annotations": {UPLOADED: "true"}}}));
-    host.call(request("patch"), claims.patch(&name, &PatchParams::default(), &done)).await?;
+    claims.send("patch", Some(&name), claims.api.patch(&name, &PatchParams::default(), &done)).await?;
     output.text(&format!(
         "{} is copied to the volume {name}. Delete that when you no longer need it.\n",
         path.display()

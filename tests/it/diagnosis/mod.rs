@@ -331,6 +331,7 @@ async fn a_user_who_may_read_one_prefix_sees_that_and_is_told_the_rest() {
     let login =
         ["--endpoints", &urls(&etcd), "--user=app", "--password-file", password.path().to_str().unwrap()];
     for (arguments, code, words) in [
+        ("health", 4, "Log in as root"),
         ("du", 4, "needs the role root"),
         ("top", 4, "Give a --prefix"),
         ("top --prefix=/app/ --count=1 --interval=1s", 0, "all puts/s=0"),
