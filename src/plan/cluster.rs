@@ -77,6 +77,14 @@ impl<'a> Cluster<'a> {
                 .auth
                 .is_some_and(|auth| desired.tls() && (auth != Auth::Off) != desired.spec.auth.enabled)
                 .then_some((Some(Reason::AuthPending), "The change of spec.auth.enabled")),
+            Work::Pods => members
+                .any(|name| {
+                    observed
+                        .volumes
+                        .get(name)
+                        .is_some_and(|volume| volume.is_smaller_than(&desired.spec.storage.size))
+                })
+                .then_some((Some(Reason::RollOutPending), "The expansion of the volumes")),
             Work::Defragmentation => members
                 .any(|name| is_requested(self.inputs, name))
                 .then_some((None, "The requested defragmentation")),
@@ -85,16 +93,15 @@ impl<'a> Cluster<'a> {
                 (desired.rotation_request.is_some() && desired.rotation_request != ca.handled_request)
                     .then_some((None, "The requested rotation of the CAs"))
             }
-            // The rules of the first three report that they wait. No user asks for the others.
+            // The plan reports that the first four wait. No user asks for the others.
             Work::Stop
             | Work::Replacement
             | Work::Repair
+            | Work::Objects
             | Work::Bootstrap
             | Work::Records
-            | Work::Objects
             | Work::Handover
             | Work::Restore
-            | Work::Pods
             | Work::Alarms
             | Work::Cleanup
             | Work::Health

@@ -100,6 +100,13 @@ fn no_fault_breaks_an_invariant_in_any_mode() {
 fn deferred_work_says_until_when_it_waits() {
     for (mode, request, said) in [
         (Mode::Paused, "log-level Debug", "The roll-out waits until spec.paused of the EtcdCluster is false"),
+        (
+            Mode::Paused,
+            r#"set access {"service": {"type": "NodePort"}}"#,
+            "or the ConfigMap wait until spec.paused",
+        ),
+        (Mode::Paused, "size 16Gi", "The expansion of the volumes waits until spec.paused"),
+        (Mode::Hibernated, "fixed; size 16Gi", "does not allow volume expansion"),
         (Mode::Handover, "log-level Debug", "The roll-out waits until the handover has no guest left"),
         (
             Mode::Hibernated,

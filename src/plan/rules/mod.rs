@@ -9,14 +9,17 @@ mod maintenance;
 pub mod members;
 mod objects;
 
+use quorate_api::reason::Reason;
+
 use self::lifecycle::{bootstrap, handover, records, restore, stop};
 use self::maintenance::{alarms, canary, defragmentation, downgrade, restart};
 use self::members::{membership, old_data, pods, repair, replacement, replacement_status, retire};
 use self::objects::{aliases, auth, shared};
+use crate::actions::finding::Finding;
 use crate::actions::{Draft, Plan};
 use crate::cluster::Cluster;
 use crate::desired::Desired;
-use crate::mode::Work;
+use crate::mode::{Mode, Work};
 use crate::observed::{Inputs, Observed};
 
 /// Desired + Observed → Plan.
@@ -70,5 +73,22 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
             break;
         }
     }
+    if let Some(until) =
+        cluster.defers(Work::Objects).filter(|_| cluster.mode == Mode::Paused && changes_objects(&cluster))
+    {
+        let message = format!(
+            "Changes of certificates, Services, the PodDisruptionBudget or the ConfigMap wait until {until}."
+        );
+        draft.report(Finding::waiting(Reason::RollOutPending, message));
+    }
     draft.finish()
+}
+
+/// Whether the rules for objects would change one. Only their plan shows that.
+fn changes_objects(cluster: &Cluster) -> bool {
+    let mut unused = Draft::default();
+    for (_, rule) in RULES.iter().filter(|(work, _)| *work == Work::Objects) {
+        rule(cluster, &mut unused);
+    }
+    !unused.ensure.is_empty()
 }

@@ -1,8 +1,6 @@
 //! Which permissions of an EtcdUser are granted (U-1). One that is refused does not cost the others, so a bad edit locks no
 //! application out.
 
-use std::fmt;
-
 use kube::ResourceExt;
 use quorate_api::EtcdUser;
 use quorate_api::access::NamespaceAccess;
@@ -25,12 +23,23 @@ pub struct Verdict {
     pub refusal: Option<Refusal>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Refusal {
+    #[error("The EtcdCluster {} in {} allows no users from the namespace {namespace}. Ask its owner to add that to spec.access.namespaces.", .cluster.1, .cluster.0)]
     Namespace { namespace: String, cluster: (String, String) },
+    #[error("spec.permissions[{index}] is not granted: the EtcdCluster {} in {} does not allow the namespace {} {:?} on {:?}. Use a prefix within {:?}, or ask the owner to extend spec.access.namespaces.", .cluster.1, .cluster.0, .consent.name, .permission.access, .permission.start(), allowed_prefixes(.consent, .permission).take(MOST_SHOWN).collect::<Vec<_>>())]
     Outside { index: usize, permission: Permission, consent: NamespaceAccess, cluster: (String, String) },
+    #[error(
+        "spec.permissions[{0}] is not granted: it covers Quorate's own keys below {OWN_KEYS}. Use a prefix of your own, such as /shop/."
+    )]
     OwnKeys(usize),
+    #[error(
+        "spec.permissions[{index}] is not granted: it overlaps spec.permissions[{other}]. Remove one of them; a permission may lie within another only if it is longer and allows more."
+    )]
     Overlap { index: usize, other: usize },
+    #[error(
+        "The cluster of spec.clusterRef has {MOST_USERS} EtcdUsers, which is the limit. Delete another one, or use another cluster."
+    )]
     TooMany,
 }
 
@@ -120,39 +129,6 @@ impl Refusal {
         match self {
             Self::Namespace { .. } | Self::Outside { .. } => Reason::ConsentMissing,
             Self::OwnKeys(_) | Self::Overlap { .. } | Self::TooMany => Reason::InvalidSpec,
-        }
-    }
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
-        match self {
-            Self::Namespace { namespace, cluster: (home, name) } => write!(
-                formatter,
-                "The EtcdCluster {name} in {home} allows no users from the namespace {namespace}. Ask its owner to add that to spec.access.namespaces."
-            ),
-            Self::Outside { index, permission, consent, cluster: (home, name) } => {
-                let allowed: Vec<&String> = allowed_prefixes(consent, permission).take(MOST_SHOWN).collect();
-                write!(
-                    formatter,
-                    "spec.permissions[{index}] is not granted: the EtcdCluster {name} in {home} does not allow the namespace {} {:?} on {:?}. Use a prefix within {allowed:?}, or ask the owner to extend spec.access.namespaces.",
-                    consent.name,
-                    permission.access,
-                    permission.start()
-                )
-            }
-            Self::OwnKeys(index) => write!(
-                formatter,
-                "spec.permissions[{index}] is not granted: it covers Quorate's own keys below {OWN_KEYS}. Use a prefix of your own, such as /shop/."
-            ),
-            Self::Overlap { index, other } => write!(
-                formatter,
-                "spec.permissions[{index}] is not granted: it overlaps spec.permissions[{other}]. Remove one of them; a permission may lie within another only if it is longer and allows more."
-            ),
-            Self::TooMany => write!(
-                formatter,
-                "The cluster of spec.clusterRef has {MOST_USERS} EtcdUsers, which is the limit. Delete another one, or use another cluster."
-            ),
         }
     }
 }

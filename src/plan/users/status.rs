@@ -1,7 +1,5 @@
 //! The status of an EtcdUser, and what keeps the operator from a cluster's users.
 
-use std::fmt;
-
 use jiff::Timestamp;
 use quorate_api::cluster::TlsMode;
 use quorate_api::condition::{READY, RECONCILING, STALLED, Statement, headline, is_true};
@@ -13,16 +11,26 @@ use super::consent::Refusal;
 use crate::desired::Desired;
 
 /// Why the users in etcd are neither read nor changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Its message continues a sentence that begins with the EtcdCluster.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
+    #[error("does not exist. Create it, or correct spec.clusterRef.name or spec.clusterRef.namespace.")]
     Missing,
+    #[error("is outside the operator's watchNamespaces. Correct spec.clusterRef.")]
     Unwatched,
+    #[error("is invalid: {0}. Its owner must correct that.")]
     Invalid(String),
+    #[error("has no TLS, which etcd's auth needs. Its owner must set spec.tls.mode.")]
     NoTls,
+    #[error("is hibernated, or being restored. The user is updated when it runs again.")]
     Hibernated,
+    #[error("is paused. The user is updated when spec.paused is false.")]
     Paused,
+    #[error("is in a handover. The user is updated when spec.handover is removed.")]
     Handover,
+    #[error("is starting. The user is updated when it serves.")]
     Starting,
+    #[error("does not serve: {0}. The operator retries.")]
     Unreachable(String),
 }
 
@@ -55,34 +63,6 @@ impl Obstacle {
             | Self::Handover
             | Self::Starting
             | Self::Unreachable(_) => (Reason::ClusterNotReady, RECONCILING),
-        }
-    }
-}
-
-/// It continues a sentence that begins with the EtcdCluster.
-impl fmt::Display for Obstacle {
-    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
-        match self {
-            Self::Missing => write!(
-                formatter,
-                "does not exist. Create it, or correct spec.clusterRef.name or spec.clusterRef.namespace."
-            ),
-            Self::Unwatched => {
-                write!(formatter, "is outside the operator's watchNamespaces. Correct spec.clusterRef.")
-            }
-            Self::Invalid(why) => write!(formatter, "is invalid: {why}. Its owner must correct that."),
-            Self::NoTls => {
-                write!(formatter, "has no TLS, which etcd's auth needs. Its owner must set spec.tls.mode.")
-            }
-            Self::Hibernated => {
-                write!(formatter, "is hibernated, or being restored. The user is updated when it runs again.")
-            }
-            Self::Paused => write!(formatter, "is paused. The user is updated when spec.paused is false."),
-            Self::Handover => {
-                write!(formatter, "is in a handover. The user is updated when spec.handover is removed.")
-            }
-            Self::Starting => write!(formatter, "is starting. The user is updated when it serves."),
-            Self::Unreachable(why) => write!(formatter, "does not serve: {why}. The operator retries."),
         }
     }
 }

@@ -31,6 +31,12 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let alarms_wait = cluster.defers(Work::Alarms);
     let mut found: Vec<_> = observed.alarms();
     found.dedup();
+    for (member, _) in &mut found {
+        let mut guests = cluster.roster.iter().flat_map(|roster| &roster.guests);
+        if let Some(guest) = guests.find(|guest| guest.listed.id.to_string() == *member) {
+            *member = format!("The guest {}", guest.name);
+        }
+    }
     let may_grow = desired.spec.maintenance.grow_quota_to.is_some();
     let (restarts_wait, repairs_wait) = (cluster.defers(Work::Defragmentation), cluster.defers(Work::Repair));
     let (grows, cluster) = (may_grow && grows(cluster.inputs), desired.name.as_str());
@@ -39,7 +45,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             Alarm::NoSpace if let Some(until) = alarms_wait => AlarmState::QuotaDeferred { member, until },
             Alarm::Corrupt if let Some(until) = alarms_wait => AlarmState::CorruptDeferred { until },
             Alarm::NoSpace if let Some(until) = restarts_wait => {
-                AlarmState::QuotaByHand { member, cluster, until }
+                AlarmState::QuotaByHand { member, cluster, namespace: &desired.namespace, until }
             }
             Alarm::NoSpace if grows => AlarmState::QuotaGrows { member },
             Alarm::NoSpace if may_grow => AlarmState::QuotaAtLimit { member, quota: desired.quota_bytes },
@@ -70,9 +76,9 @@ enum AlarmState<'a> {
     )]
     QuotaReached { member: &'a str },
     #[error(
-        "{member} has raised the alarm NOSPACE: the database has reached its quota, and etcd refuses writes. No member is defragmented or gets a larger quota until {until}. Delete keys and compact, then defragment each guest with etcdctl defrag, and each member with: kubectl quorate ctl {cluster} --root --member MEMBER -- defrag. The operator disarms the alarm when all databases are below nine tenths of their quota."
+        "{member} has raised the alarm NOSPACE: the database has reached its quota, and etcd refuses writes. No member is defragmented or gets a larger quota until {until}. Delete keys and compact as `kubectl quorate explain NoSpaceAlarm` shows. Then defragment every guest with etcdctl defrag, and every member with: kubectl quorate ctl {cluster} -n {namespace} --root --member MEMBER -- defrag. The operator disarms the alarm when all databases are below nine tenths of their quota."
     )]
-    QuotaByHand { member: &'a str, cluster: &'a str, until: &'a str },
+    QuotaByHand { member: &'a str, cluster: &'a str, namespace: &'a str, until: &'a str },
     #[error("etcd has raised the alarm CORRUPT without naming a member, and refuses writes. The operator changes nothing. Hashes of the members' data: {}. If they differ, choose the right data with kubectl quorate resolve. Then disarm the alarm: kubectl quorate ctl {} --root -- alarm disarm.", .hashes, .cluster)]
     CorruptUnnamed { cluster: &'a str, hashes: String },
     #[error("{member} has raised the alarm CORRUPT, and etcd refuses writes, but all members have the same data now (HashKV at one revision). Disarm the alarm: kubectl quorate ctl {} --root -- alarm disarm.", .cluster)]

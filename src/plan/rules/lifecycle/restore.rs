@@ -63,16 +63,22 @@ enum Restoring {
     )]
     Failed { why: String },
     #[error(
-        "The cluster restarts from the backup of {origin}. Its former data are kept on the volumes {volumes}."
+        "The cluster restarts from the data that {origin} names. Its former data are kept on the volumes {volumes}."
     )]
     Begins { origin: String, volumes: String },
+    #[error(
+        "The cluster restarts from the data that {origin} names. No volume with its former data is left."
+    )]
+    BeginsWithoutVolumes { origin: String },
 }
 
 impl From<Restoring> for Finding {
     fn from(state: Restoring) -> Self {
         match state {
             Restoring::Failed { .. } => Self::stalled(Reason::RestoreFailed, state),
-            Restoring::Begins { .. } => Self::waiting(Reason::VolumeRetired, state),
+            Restoring::Begins { .. } | Restoring::BeginsWithoutVolumes { .. } => {
+                Self::waiting(Reason::VolumeRetired, state)
+            }
         }
     }
 }
@@ -87,7 +93,16 @@ fn begin_again(inputs: Inputs) -> Plan {
     let mut plan = store(Record { bootstrap: Some(bootstrap), grown_quota, ..Record::default() });
     let origin = ordered_by(inputs.desired)
         .map_or("spec.startFrom".to_owned(), |name| format!("the EtcdRestore {name}"));
-    let volumes = record.members.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-    plan.report(Restoring::Begins { origin, volumes });
+    let kept: Vec<&str> = record
+        .members
+        .keys()
+        .map(String::as_str)
+        .filter(|name| inputs.observed.volumes.contains_key(*name))
+        .collect();
+    plan.report(if kept.is_empty() {
+        Restoring::BeginsWithoutVolumes { origin }
+    } else {
+        Restoring::Begins { origin, volumes: kept.join(", ") }
+    });
     plan
 }

@@ -3,6 +3,7 @@
 use quorate_api::condition::{CERTIFICATES_VALID, Statement};
 use quorate_api::reason::Reason;
 
+use crate::mode::Work;
 use crate::observed::Inputs;
 use crate::status::summary::{Summary, citing, statement_of};
 use crate::tls::credentials::{LeafState, RotationStage, SecretState};
@@ -32,8 +33,12 @@ pub(crate) fn certificates(summary: &Summary) -> Option<Statement> {
     let good = observed.credentials.leafs.values().filter(|leaf| matches!(leaf, LeafState::Good(_))).count();
     let wanted = summary.names.len() + 2;
     if good < wanted {
+        let created = summary
+            .cluster
+            .defers(Work::Objects)
+            .map_or("being created".to_owned(), |until| format!("created when {until}"));
         let message = format!(
-            "{good} of {wanted} certificates are valid for more than {before}; the others are being created."
+            "{good} of {wanted} certificates are valid for more than {before}; the others are {created}."
         );
         return Some(statement_of(CERTIFICATES_VALID, false, Reason::CertificateExpiring, message));
     }

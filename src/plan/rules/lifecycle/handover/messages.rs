@@ -3,6 +3,7 @@
 use quorate_api::reason::Reason;
 
 use crate::actions::finding::Finding;
+use crate::desired::Desired;
 use crate::facts::roster::Guest;
 use crate::observed::guests::PodName;
 
@@ -18,8 +19,8 @@ pub(super) enum Stage<'a> {
     MovesLeader,
     #[error("{0} leaves the cluster.")]
     Leaves(&'a str),
-    #[error(r#"Members run beside the guests, which alone keep quorum. To go on: kubectl patch ec {cluster} --type=merge -p '{{"spec":{{"handover":{{"goal":"Take"}}}}}}'. Give calls the handover off."#, cluster = .0)]
-    Trying(&'a str),
+    #[error(r#"Members run beside the guests, which alone keep quorum. To go on: kubectl patch ec {cluster} --type=merge -p '{{"spec":{{"handover":{{"goal":"Take"}}}}}}'. Give calls the handover off."#, cluster = in_namespace(&.0.name, .0))]
+    Trying(&'a Desired),
     #[error("Stop {guest}, and no other{}.{}", .command.as_ref().map(|command| format!(": {command}")).unwrap_or_default(), if *.is_last { LAST_GUEST } else { "" })]
     Stop { guest: &'a str, command: Option<String>, is_last: bool },
     #[error("The guest {name} does not serve. It is removed as soon as it has no Pod and the leader does not hear it. If it is starting, wait; otherwise stop it.", name = .0)]
@@ -35,28 +36,33 @@ pub(super) enum Stage<'a> {
     #[error("The etcd has no quorum, or a member that matches none of spec.handover.peers. If guests were stopped, scale their StatefulSet up again or start them on their volumes; no write is lost{}.", cause(*.0))]
     NoQuorum(Option<&'a str>),
     #[error(
-        "Another client has removed {name}, such as a hook of helm upgrade or another operator. Turn that off. Then, to continue: kubectl delete pod,pvc {name}."
+        "Another client has removed {name}, such as a hook of helm upgrade or another operator. Turn that off. Then, to continue: kubectl -n {namespace} delete pod,pvc {name}."
     )]
-    Removed { name: &'a str },
+    Removed { name: &'a str, namespace: &'a str },
     #[error(
-        "The guests' member list lacks {name}: another client has removed it, or the guests have started again without their data. Check their data first, because the volume {name} may have the only copy. To continue without it: kubectl delete pod,pvc {name}."
+        "The guests' member list lacks {name}: another client has removed it, or the guests have started again without their data. Check their data first, because the volume {name} may have the only copy. To continue without it: kubectl -n {namespace} delete pod,pvc {name}."
     )]
-    Unlisted { name: &'a str },
-    #[error(r#"The EtcdCluster is deleted, but its members leave only when spec.handover.voters guests serve: bring them back. To delete it anyway, which may stop the etcd: kubectl patch ec {cluster} --type=merge -p '{{"metadata":{{"finalizers":null}}}}'."#, cluster = .0)]
-    DeletionWaits(&'a str),
+    Unlisted { name: &'a str, namespace: &'a str },
+    #[error(r#"The EtcdCluster is deleted, but its members leave only when spec.handover.voters guests serve: bring them back. To delete it anyway, which may stop the etcd: kubectl patch ec {cluster} --type=merge -p '{{"metadata":{{"finalizers":null}}}}'."#, cluster = in_namespace(&.0.name, .0))]
+    DeletionWaits(&'a Desired),
     #[error(
         "The goal is Try, but the guests have no quorum without the members any more. Set spec.handover.goal to Take or Give."
     )]
     Outvoted,
-    #[error(r#"No guest is left, but node drains and EtcdUsers wait until spec.handover is removed. Uninstall the old etcd but keep its Services, then: kubectl patch ec {cluster} --type=merge -p '{{"spec":{{"handover":null}}}}'.{}"#, if *.has_auth { NEW_USER } else { "" })]
-    Taken { cluster: &'a str, has_auth: bool },
-    #[error("The guests have the cluster, and no member is left. Once no client uses its Service: kubectl delete ec {cluster}.", cluster = .0)]
-    Given(&'a str),
+    #[error(r#"No guest is left, but node drains and EtcdUsers wait until spec.handover is removed. Uninstall the old etcd but keep its Services, then: kubectl patch ec {cluster} --type=merge -p '{{"spec":{{"handover":null}}}}'.{}"#, if .0.spec.auth.enabled { NEW_USER } else { "" }, cluster = in_namespace(&.0.name, .0))]
+    Taken(&'a Desired),
+    #[error("The guests have the cluster, and no member is left. Once no client uses its Service: kubectl delete ec {cluster}.", cluster = in_namespace(&.0.name, .0))]
+    Given(&'a Desired),
 }
 
 const LAST_GUEST: &str = " It is the last guest: after that the handover cannot be called off.";
 const NEW_USER: &str =
     " If that adds the client certificate's user, clients with signed tokens must log in again.";
+
+/// An object as a command names it. In a move both sides may have the same names.
+fn in_namespace(name: &str, desired: &Desired) -> String {
+    format!("{name} -n {}", desired.namespace)
+}
 
 /// The first error of a guest.
 fn cause(why: Option<&str>) -> String {
@@ -81,7 +87,7 @@ impl From<Stage<'_>> for Finding {
                 Self::waiting(Reason::WaitingForGuest, stage)
             }
             Stage::Removed { .. } | Stage::Unlisted { .. } => Self::stalled(Reason::RemovedByOthers, stage),
-            Stage::Taken { .. } | Stage::Given(_) => Self::waiting(Reason::HandedOver, stage),
+            Stage::Taken(_) | Stage::Given(_) => Self::waiting(Reason::HandedOver, stage),
         }
     }
 }

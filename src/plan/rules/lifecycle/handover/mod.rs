@@ -59,14 +59,14 @@ pub(crate) fn report(cluster: &Cluster, plan: &mut Draft) {
     let is_waiting =
         cluster.roster.as_ref().is_none_or(|roster| roster.healthy_guests() < usize::from(handover.voters));
     if desired.is_held && (is_waiting || refusal.is_some()) {
-        plan.report(Stage::DeletionWaits(&desired.name));
+        plan.report(Stage::DeletionWaits(desired));
     }
     match (refusal, goal) {
         _ if !observed.record.guests.is_empty() => {}
         (Some(refusal), _) => plan.report(refusal),
         (None, Goal::Give) => plan.report(Stage::AwaitsGuests { healthy: 0, voters: handover.voters }),
         (None, Goal::Try | Goal::Take) => {
-            plan.report(Stage::Taken { cluster: &desired.name, has_auth: desired.spec.auth.enabled });
+            plan.report(Stage::Taken(desired));
         }
     }
 }
@@ -86,10 +86,11 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     match (refusal::of_recorded(inputs), cluster.roster.as_ref().and_then(removed_by_others)) {
         (Some(refusal), _) => plan.report(refusal),
         (None, Some(name)) => {
+            let namespace = &inputs.desired.namespace;
             let stage = if knows_of_removal(inputs, name) {
-                Stage::Removed { name }
+                Stage::Removed { name, namespace }
             } else {
-                Stage::Unlisted { name }
+                Stage::Unlisted { name, namespace }
             };
             plan.findings.insert(0, stage.into());
         }
@@ -113,7 +114,7 @@ fn begin(inputs: Inputs, plan: &mut Draft) {
             ..Record::default()
         })));
     } else if desired.goal() == Some(Goal::Give) {
-        plan.report(Stage::Given(&desired.name));
+        plan.report(Stage::Given(desired));
     } else if refusals.is_empty() || plan.ensure.contains(&Ensure::Authority) {
         plan.report(Stage::Comparing);
     } else {
@@ -191,12 +192,12 @@ fn advance(roster: &Roster, goal: Goal, plan: &mut Plan) {
     }
     let voters = desired.spec.handover.as_ref().map_or(0, |handover| handover.voters);
     match goal {
-        Goal::Give if roster.voters.is_empty() => plan.report(Stage::Given(&desired.name)),
+        Goal::Give if roster.voters.is_empty() => plan.report(Stage::Given(desired)),
         Goal::Give if roster.healthy_guests() >= usize::from(voters) => plan.report(unhealthy(roster)),
         Goal::Give => plan.report(Stage::AwaitsGuests { healthy: roster.healthy_guests(), voters }),
         Goal::Try | Goal::Take if wants_another(roster) => join(roster, goal, plan),
         Goal::Try if roster.guests.len() <= roster.voters.len() => plan.report(Stage::Outvoted),
-        Goal::Try if roster.all_healthy() => plan.report(Stage::Trying(&desired.name)),
+        Goal::Try if roster.all_healthy() => plan.report(Stage::Trying(desired)),
         Goal::Try => plan.report(unhealthy(roster)),
         Goal::Take => take(roster, plan),
     }
@@ -279,7 +280,7 @@ fn promote(roster: &Roster, learner: &Member, goal: Goal, plan: &mut Plan) {
         return;
     }
     if goal == Goal::Try && !guests_keep_quorum(roster) {
-        return plan.report(Stage::Trying(&desired.name));
+        return plan.report(Stage::Trying(desired));
     }
     plan.report(joins());
     if join::is_counted(roster, &[learner.id]) && budget::is_in_force(roster) {

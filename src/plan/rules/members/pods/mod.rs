@@ -7,6 +7,7 @@ mod volume;
 use std::collections::BTreeSet;
 
 use quorate_api::backup::StartFrom;
+use quorate_api::reason::Reason;
 use quorate_etcd::failure::Failure;
 use quorate_etcd::flags::InitialState;
 
@@ -59,7 +60,7 @@ pub(crate) fn grow_stopped_volumes(cluster: &Cluster, plan: &mut Draft) {
     if observed.pods.values().any(|pod| owns(desired, pod)) {
         return;
     }
-    // The problems of a volume are reported when its member should run.
+    // The other problems of a volume are reported when its member should run.
     let mut unreported = Plan::default();
     for name in observed.record.members.keys() {
         let member = Instance::of(cluster.inputs, None, &[], name);
@@ -68,6 +69,9 @@ pub(crate) fn grow_stopped_volumes(cluster: &Cluster, plan: &mut Draft) {
         }
     }
     plan.ensure.extend(unreported.ensure);
+    plan.report_all(
+        unreported.findings.into_iter().filter(|finding| finding.reason == Reason::VolumeCannotGrow),
+    );
 }
 
 /// Members that will join, and whose Pods are created before they are in etcd's member list. Only where etcd allows one
