@@ -200,7 +200,10 @@ fn the_reference_of_labels_and_annotations_is_current() {
     assert_eq!(of_users.lines().count(), OF_USERS.len());
     let head = "| key | kind and place | value |\n|---|---|---|";
     let body = format!(
-        "## Yours to set\n\n{head}\n{of_users}\n## Set by Quorate\n\nYou can select by these. Do not edit or remove them.\n\n{head}\n{others}"
+        "## Yours to set\n\n{head}\n{of_users}\n## Set by Quorate\n\nDo not edit or remove these.\n\n{head}\n{others}\n\
+         The objects of an EtcdCluster have `quorate.dev/cluster`, and those of the other kinds the label of their kind instead. Objects also have\n\
+         `app.kubernetes.io/name` and `app.kubernetes.io/managed-by`, and some Pods `app.kubernetes.io/component`. Pods opt out of service meshes by\n\
+         `sidecar.istio.io/inject`, `kuma.io/sidecar-injection` and `linkerd.io/inject`.\n"
     );
     check("labels.md", "Labels and annotations", "the constants in src", &body);
 }
