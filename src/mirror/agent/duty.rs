@@ -260,7 +260,11 @@ impl<'a> Situation<'a> {
         if own.opening.is_some() && other.is_none_or(|other| own.must_be_raised() && !other.is_active()) {
             return Some(Duty::Open { site });
         }
-        let can_cancel = own.unsent.is_some() || other.is_some_and(|other| !other.is_active());
+        // A switch cannot be cancelled at an active site. The steps of that site's return lift the fence instead.
+        if other.is_some_and(Records::is_active) {
+            return None;
+        }
+        let can_cancel = own.unsent.is_some() || other.is_some();
         let is_left = own.keys.fenced && can_cancel && !self.acts();
         (is_left || own.unsent == Some(Unsent::Lifting))
             .then_some(Duty::Lift { site, fenced_at: own.fenced_at })

@@ -347,6 +347,18 @@ fn no_history_of_two_agents_breaks_an_invariant() {
     assert!(told < 1_000 || total.iter().all(|count| *count > 20), "something hardly happens: {total:?}");
 }
 
+/// An agent has ended while it lifted a fence, and the other site has taken over in an earlier term.
+#[test]
+fn an_unfinished_lift_does_not_hold_up_the_return_of_the_other_site() {
+    let mut world = World::new(0, Bug::None);
+    let [north, south] = &mut world.sites;
+    north.record = SiteRecord::new(3, SiteRole::Active, String::new(), String::new());
+    south.record = SiteRecord::new(4, SiteRole::Active, String::new(), String::new());
+    (south.fenced_at, south.is_closed, south.unsent, south.is_raised) = (1, true, Some(LIFTING), true);
+    world.settle();
+    assert_eq!(world.violation, None);
+}
+
 #[test]
 fn every_planted_bug_of_a_pair_is_found() {
     for (bug, invariant) in BUGS {
