@@ -85,7 +85,10 @@ impl Agent {
         let old = config.with_active(config.other(site));
         let pair = pair(&old, site)?;
         raise(&old, &pair, site).await?;
-        let kept_out = welcome(&old, &pair, site).await;
+        // The other site may be back by now, and its agent may fence this one for a switch.
+        let is_overtaken =
+            matches!(writers(config, site), Ok(Some(_))) && !loss::begin_opening(&pair.new, &pair.id).await?;
+        let kept_out = if is_overtaken { None } else { welcome(&old, &pair, site).await };
         let_expire(&pair, site).await;
         self.state().known.problem = None;
         kept_out.map_or(Ok(()), Err)

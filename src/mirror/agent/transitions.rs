@@ -661,7 +661,7 @@ async fn is_fenced(old: &AgentConfig) -> bool {
 /// is done.
 pub(super) async fn welcome(config: &AgentConfig, pair: &BothSides, site: &str) -> Option<Problem> {
     let Err(problem) = let_in(config, pair, site).await else {
-        if let Err(error) = loss::forget(&pair.new, &pair.id, "opening").await {
+        if let Err(error) = loss::end_opening(&pair.new, &pair.id).await {
             tracing::warn!("the key `opening` of {site} was not deleted: {error}");
         }
         return None;

@@ -10,7 +10,8 @@
 //!   the attempt that closed the fence cannot send its promotion, and no other attempt can begin until the writers are back.
 //!
 //! The key `opening` is written with every promotion, and deleted when writers are let in. It tells the fence of a former
-//! follower, which must be lifted, from that of a later switch.
+//! follower, which must be lifted, from that of a later switch. A switch deletes it when it begins, so an agent that comes too late
+//! leaves the new fence alone.
 
 use etcd_client::{Compare, CompareOp, KeyValue, Txn, TxnOp};
 
@@ -100,6 +101,21 @@ pub async fn refuse(site: &Access, id: &MirrorId, term: u64, attempt: u32) -> Re
 /// Deletes one of the mirror's own keys.
 pub(crate) async fn forget(site: &Access, id: &MirrorId, name: &str) -> Result<(), SwitchError> {
     transact(site, Txn::new().and_then([TxnOp::delete(id.key(name), None)])).await.map(drop)
+}
+
+/// Begins to let writers into a site that has become active. Returns `false` if that is done, or if a switch has begun since.
+pub async fn begin_opening(site: &Access, id: &MirrorId) -> Result<bool, SwitchError> {
+    let is_opening = Compare::create_revision(id.key("opening"), CompareOp::Greater, 0);
+    transact(site, Txn::new().when([is_opening]).and_then([TxnOp::put(id.key("unsent"), LIFTING, None)]))
+        .await
+}
+
+/// Notes that writers are let into a site that has become active, so that a switch can begin.
+pub(crate) async fn end_opening(site: &Access, id: &MirrorId) -> Result<(), SwitchError> {
+    let is_lifting = Compare::value(id.key("unsent"), CompareOp::Equal, LIFTING);
+    let delete = |name| TxnOp::delete(id.key(name), None);
+    let ended = Txn::new().when([is_lifting]).and_then(["opening", "unsent"].map(delete));
+    transact(site, ended.or_else([delete("opening")])).await.map(drop)
 }
 
 /// Begins to lift the fence that was written at this revision. Returns `false` if that is another one by now, or if its attempt

@@ -150,9 +150,7 @@ pub async fn note_unsent(old: &Access, pair: &BothSides, attempt: &Attempt) -> R
     let noted = [TxnOp::put(key("unsent"), attempt.0.clone(), None), TxnOp::delete(key("opening"), None)];
     let is_lifted = Compare::value(key("unsent"), CompareOp::Equal, LIFTING);
     if transact(old, Txn::new().when([is_lifted]).or_else(noted)).await? {
-        return Err(SwitchError(
-            "the agent at the active site is lifting the fence of an earlier attempt".to_owned(),
-        ));
+        return Err(SwitchError("the agent at the active site is lifting an earlier fence".to_owned()));
     }
     let is_newest = is_kept(&pair.new, pair.id.key("switch"), attempt).await?;
     if is_newest && is_unsent(old, &pair.id, attempt).await? { Ok(()) } else { Err(cancelled()) }

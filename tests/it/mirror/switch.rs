@@ -11,11 +11,11 @@ use quorate_mirror::client::changes::changes;
 use quorate_mirror::client::connect::{Access, UserName};
 use quorate_mirror::config::{Config, MirrorId};
 use quorate_mirror::keyspace::Span;
-use quorate_mirror::store::checkpoint::Scan;
+use quorate_mirror::store::checkpoint::{Opening, Scan, SiteRecord};
 use quorate_mirror::switchover::fence::{FenceRecord, PermissionKind, RevokedPermission};
 use quorate_mirror::switchover::lost_writes::Lost;
 use quorate_mirror::switchover::permissions::{FenceError, Writers, fence, give_back, holds};
-use quorate_mirror::switchover::steps;
+use quorate_mirror::switchover::{loss, steps};
 use quorate_mirror::verify::{stand, verify, verify_changed};
 use quorate_pair::programs::until;
 use quorate_pair::{Etcd, Pair, Settings, Side};
@@ -462,6 +462,34 @@ async fn a_promotion_after_its_cancellation_has_no_effect() {
     assert_eq!(steps::promote(&sites, &later, &compared, "b").await.unwrap(), 2);
     assert!(!steps::take_back(&sites).await.unwrap(), "it was taken back after it was done");
     assert_ne!(own(&pair.target, "site").await, before);
+}
+
+/// Invariant P5: the agent that has taken over may be slower than the one that begins the next switch.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn the_opening_of_a_site_and_a_switch_exclude_each_other() {
+    let pair = Pair::of("3.6").await;
+    let file = File::of(&pair);
+    let agent = Mirror::by_file(&file.path());
+    level(&pair.source, &pair.target).await;
+    agent.kill();
+    let (old, new) = (access(&pair.source), access(&pair.target));
+    let sites = steps::BothSides { id: MirrorId::new("default").unwrap(), old, new, back: Config::whole() };
+    let take_over = async |term| {
+        let seen = SiteRecord::parse(&own(&pair.source, "site").await.unwrap()).unwrap();
+        loss::take_over(&sites.old, &sites.id, &seen, Opening { term, above: None }).await.unwrap();
+    };
+    let attempt = steps::attempt(&sites).await.unwrap();
+
+    take_over(3).await;
+    assert!(loss::begin_opening(&sites.old, &sites.id).await.unwrap());
+    let refusal = steps::note_unsent(&sites.old, &sites, &attempt).await.unwrap_err();
+    assert!(refusal.to_string().contains("is lifting"), "{refusal}");
+
+    take_over(5).await;
+    steps::note_unsent(&sites.old, &sites, &attempt).await.unwrap();
+    assert!(!loss::begin_opening(&sites.old, &sites.id).await.unwrap());
+    assert!(steps::is_unsent(&sites.old, &sites.id, &attempt).await.unwrap());
 }
 
 /// Case 4 for a switch: whenever the agent dies, the next one finishes its work.

@@ -27,7 +27,7 @@ pub(super) struct Agent {
 
 /// One request to a site. If it fails, the agent reads both sites again.
 #[derive(Clone, Debug)]
-enum Step {
+pub(super) enum Step {
     Read,
     Decide,
     /// One transaction of the engine, into this site.
@@ -45,7 +45,9 @@ enum Step {
     Sends,
     Promote,
     Raise,
-    ForgetOpening,
+    /// Goes on only if no switch has begun since the site became active.
+    BeginOpening,
+    EndOpening,
     ForgetUnsent,
     /// Goes on only if the follower is still one.
     TakeBack,
@@ -106,6 +108,10 @@ impl Agent {
 
     pub(super) fn is_calm(&self) -> bool {
         !self.is_switching && matches!(self.situation().duty(), Duty::Act | Duty::Observe)
+    }
+
+    pub(super) fn is_about_to(&self, is_meant: fn(&Step) -> bool) -> bool {
+        self.steps.front().is_some_and(|(_, step)| is_meant(step))
     }
 
     fn interrupt(&mut self) {
@@ -233,15 +239,22 @@ impl World {
         agent.duty = agent.situation().duty();
         let seen = |site: &str| records[index(site)].clone().unwrap().site;
         let fence = |site| vec![(site, Step::ForgetUnsent), (site, Step::NoteFence), (site, Step::Close)];
-        let open = |site| vec![(site, Step::Raise), (site, Step::GiveBack), (site, Step::ForgetOpening)];
+        let open = |site| vec![(site, Step::Raise), (site, Step::GiveBack), (site, Step::EndOpening)];
+        let open_alone = |site| {
+            let mut steps = open(site);
+            if self.bug != Bug::OpensAtOnce {
+                steps.insert(1, (site, Step::BeginOpening));
+            }
+            steps
+        };
         let steps = match agent.duty.clone() {
             Duty::Observe => Vec::new(),
             Duty::TakeOver { site, term } => {
                 agent.is_switching = true;
-                [vec![(index(&site), Step::TakeOver(seen(&site), term))], open(index(&site))].concat()
+                [vec![(index(&site), Step::TakeOver(seen(&site), term))], open_alone(index(&site))].concat()
             }
             Duty::Refuse => vec![(other, Step::Refuse), (side, Step::Refuse)],
-            Duty::Open { site } => open(index(&site)),
+            Duty::Open { site } => open_alone(index(&site)),
             Duty::Rejoin { site, term } => vec![(index(&site), Step::Rejoin(seen(&site), term))],
             Duty::Withdraw { site, .. } => fence(index(&site)),
             Duty::Lift { site, .. } if self.bug == Bug::LiftsAtOnce => vec![(index(&site), Step::GiveBack)],
@@ -324,7 +337,11 @@ impl World {
                 site.is_raised |= self.bug != Bug::NotRaised;
                 site.opening.iter_mut().for_each(|opening| opening.above = None);
             }
-            Step::ForgetOpening => site.opening = None,
+            Step::BeginOpening if site.opening.is_none() => return false,
+            Step::BeginOpening => site.unsent = Some(LIFTING),
+            Step::EndOpening => {
+                (site.opening, site.unsent) = (None, site.unsent.filter(|word| *word != LIFTING));
+            }
             Step::ForgetUnsent => site.unsent = None,
             Step::TakeBack if site.is_active() => return false,
             Step::TakeBack => site.switch = None,

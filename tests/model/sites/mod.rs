@@ -22,7 +22,7 @@ use quorate_support::size::quick_or_thorough;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use self::agent::Agent;
+use self::agent::{Agent, Step};
 
 const NAMES: [&str; 2] = ["north", "south"];
 /// Random actions in a history before it settles.
@@ -52,6 +52,8 @@ enum Bug {
     LiftsAtOnce,
     /// Writers are let in before the revision is raised.
     NotRaised,
+    /// A site that has taken over lifts whatever fence it finds.
+    OpensAtOnce,
 }
 
 const BUGS: [(Bug, &str); 7] = [
@@ -357,6 +359,37 @@ fn an_unfinished_lift_does_not_hold_up_the_return_of_the_other_site() {
     (south.fenced_at, south.is_closed, south.unsent, south.is_raised) = (1, true, Some(LIFTING), true);
     world.settle();
     assert_eq!(world.violation, None);
+}
+
+/// North has given up its follower, and is slow to finish. South returns, and fences north for a switch.
+#[test]
+fn a_slow_failover_does_not_lift_the_fence_of_a_later_switch() {
+    let violation = |bug| {
+        let mut world = World::new(0, bug);
+        let run = |world: &mut World, side: usize, until: fn(&Step) -> bool| {
+            let is_there = |_| {
+                world.step(side);
+                world.agents[side].is_about_to(until)
+            };
+            (0..ROUNDS).any(is_there)
+        };
+        world.cut = [true; 2];
+        world.give_up(0);
+        world.sync(0);
+        assert!(run(&mut world, 0, |step| matches!(step, Step::Raise)));
+        world.step(0);
+        world.heal();
+        assert!(run(&mut world, 1, |step| matches!(step, Step::Copy)));
+        world.commit((1, None));
+        world.sync(1);
+        assert!(run(&mut world, 1, |step| matches!(step, Step::Promote)));
+        assert!(run(&mut world, 0, |step| matches!(step, Step::Decide)));
+        world.step(1);
+        world.settle();
+        world.violation
+    };
+    assert!(violation(Bug::OpensAtOnce).is_some_and(|what| what.starts_with("P5")));
+    assert_eq!(violation(Bug::None), None);
 }
 
 #[test]
