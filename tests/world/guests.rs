@@ -90,6 +90,10 @@ fn comes_back(world: &mut World, name: &str) {
     }
     let listed =
         serving(world).and_then(|process| Some((world.etcd.member_list(&process, true).ok()?, process)));
+    // A guest that has joined by a stale member list has the ID of its removed predecessor, and its data are of no use.
+    if let (Some((members, _)), Some(disk)) = (&listed, world.guest_disks.get_mut(name)) {
+        disk.data.take_if(|data| members.iter().all(|member| member.id != data.member));
+    }
     match listed {
         Some((members, process)) if members.iter().all(|member| member.peer_url != peer_url(name)) => {
             let Ok((_, members)) = world.etcd.add_voter(&process, &peer_url(name)) else { return };
@@ -248,7 +252,7 @@ async fn finish(shared: &Shared, operators: &mut [Operator; 2], goal: &str) {
         kubelet::wait(world, 1000);
     }
     let world = &mut *lock(shared);
-    world.violate("ESR", &format!("the handover does not end: {:?}", stage(world)));
+    world.violate("ESR handover", &format!("the handover does not end: {:?}", stage(world)));
 }
 
 fn act(line: &str) -> Act {
@@ -351,6 +355,14 @@ fn a_handover_is_called_off_in_every_state() {
             6 - stopped
         ));
     }
+}
+
+/// The wiped guest asks a member that has just restarted, and so joins under its former ID.
+#[test]
+fn a_handover_ends_after_a_guest_has_joined_by_a_stale_member_list() {
+    run(
+        "guests begin 3; work 13; guests wipe old-0; work 13; delete-pod main-0; wait 2500ms; guests finish Take",
+    );
 }
 
 /// The search seldom holds these very requests.
