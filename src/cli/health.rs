@@ -72,7 +72,7 @@ async fn of_endpoints(arguments: &Arguments) -> anyhow::Result<Exit> {
     let members = arguments.endpoints.open().await?;
     let survey = settled(&members, members.survey.clone()).await;
     if survey.values().flatten().all(|answer| answer.quorum.is_none()) {
-        require_permission(&members).await?;
+        require_permission(&members, &survey).await?;
     }
     for (url, answer) in &survey {
         arguments.output.text(&line(url, answer))?;

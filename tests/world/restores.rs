@@ -297,6 +297,24 @@ fn a_complete_restore_names_the_mirrors_of_its_cluster() {
 }
 
 #[test]
+fn a_restore_says_which_volumes_keep_the_former_data() {
+    for (lost, said) in [(2, "main-2"), (3, "No volume with its former data is left")] {
+        run_story(async |story| {
+            for (number, kind) in
+                (0..lost).flat_map(|number| [(number, "Pod"), (number, "PersistentVolumeClaim")])
+            {
+                super::strangers::removed(&mut lock(&story.world), kind, &format!("main-{number}"));
+            }
+            super::kubelet::wait(&mut lock(&story.world), 10_000);
+            story.until(false, |world| phase(world) == "Complete").await;
+            let journal = lock(&story.world).journal.clone();
+            let begins = journal.iter().find(|line| line.contains("restarts from the data that"));
+            assert!(begins.is_some_and(|line| line.contains(said) && !line.contains("main-0")), "{begins:?}");
+        });
+    }
+}
+
+#[test]
 fn a_recovery_starts_from_its_survivor_also_if_the_operator_crashes_after_every_effect() {
     for crashes in [false, true] {
         run_recovery(&majority_wiped(), async |story| {

@@ -18,18 +18,18 @@ use quorate_etcd::survey::Answer;
 use quorate_plan::names;
 use serde_json::{Value, json};
 
-use super::bundle::{self, Bundle};
+use super::bundle;
+use super::bundle::Bundle;
 use super::screen::paragraph;
-use super::source::{Failure, metrics, parsed};
+use super::source::{metrics, parsed, require_permission};
 use crate::comparison::{compare, settled};
 use crate::exit::Exit;
 use crate::fences::read_orphans;
 use crate::output::Output;
-use crate::problem::{self, Problem};
 use crate::reach::{Members, Target};
 use crate::style::{Ink, Style, printable};
 use crate::terminal::Appearance;
-use crate::{clusters, status, terminal};
+use crate::{clusters, problem, status, terminal};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
@@ -145,13 +145,7 @@ async fn observe(
     pods: &[Pod],
     mut bundle: Option<&mut Bundle>,
 ) -> anyhow::Result<Vec<Member>> {
-    if let Some(Failure::Denied(why)) =
-        members.survey.values().find_map(|answer| answer.as_ref().err()).map(|why| Failure::of(why))
-    {
-        return Err(
-            Problem::Forbidden(format!("etcd refuses to tell its status ({why}). Log in as root")).into()
-        );
-    }
+    require_permission(members, &members.survey).await?;
     let before = metrics(members).await;
     if before.iter().any(Result::is_ok) {
         terminal::print_error(&format!("Measuring for {} s.", arguments.interval.as_secs()));

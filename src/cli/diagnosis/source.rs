@@ -14,7 +14,7 @@ use quorate_client::http::read_from;
 use quorate_diagnosis::DatabaseFile;
 use quorate_etcd::address::Address;
 use quorate_etcd::metrics::Metrics;
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::{Silence, Survey};
 
 use crate::problem::Problem;
 use crate::reach::Members;
@@ -97,18 +97,24 @@ pub(super) async fn at_any<T>(
     Err(Problem::Other(format!("no member serves the request ({seen}); `doctor` shows what is wrong")).into())
 }
 
-/// Fails if etcd refuses this user a read with quorum. In a survey, that looks like a member without quorum.
-pub(crate) async fn require_permission(members: &Members) -> Result<(), Problem> {
-    let read = async |address| {
-        let connected = members.dialer.connect(address).await;
-        let mut client = connected.map_err(|error| Failure::of(&quorate_client::error::chain(&error)))?;
-        answer(client.get("\0", Some(GetOptions::new().with_count_only()))).await
+/// Fails if etcd refuses this user its status, or a read with quorum. In a survey, that looks like a member that is down, or
+/// that has a leader and no quorum.
+pub(crate) async fn require_permission(members: &Members, survey: &Survey) -> Result<(), Problem> {
+    let has_quorum = survey.values().flatten().any(|answer| answer.quorum.is_some());
+    let read = async |(name, address)| match survey.get(name) {
+        Some(Err(why)) => Err(Failure::of(why)),
+        Some(Ok(seen)) if !has_quorum && seen.leader.is_some() => {
+            let connected = members.dialer.connect(address).await;
+            let mut client = connected.map_err(|error| Failure::of(&quorate_client::error::chain(&error)))?;
+            answer(client.get("\0", Some(GetOptions::new().with_count_only()))).await.map(drop)
+        }
+        Some(Ok(_)) | None => Ok(()),
     };
-    let reads = members.addresses.values().map(|address| tokio::time::timeout(DEADLINE, read(address)));
+    let reads = members.addresses.iter().map(|member| tokio::time::timeout(DEADLINE, read(member)));
     for result in join_all(reads).await {
         if let Ok(Err(Failure::Denied(why))) = result {
             return Err(Problem::Forbidden(format!(
-                "etcd refuses the check of the quorum ({why}). Log in as root"
+                "etcd refuses to tell its status ({why}). Log in as root"
             )));
         }
     }

@@ -13,7 +13,7 @@ use quorate_api::cluster::ClusterState;
 use quorate_api::condition::{READY, is_true};
 use quorate_api::restore::RestoreFrom;
 use quorate_api::{EtcdCluster, EtcdRestore};
-use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
+use quorate_plan::desired::restore_order::RestoreOrder;
 use quorate_plan::restore::recovery;
 use quorate_plan::restore::recovery::Voter;
 use serde_json::json;
@@ -84,11 +84,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             return Err(wrong_id(name, given).into());
         }
     }
-    let is_running = |order: &RestoreOrder| {
-        !matches!(order.stage, RestoreStage::Failed(_))
-            && found.cluster_id().is_none_or(|id| order.from.gives_up.as_deref() == Some(id))
-    };
-    if let Some(order) = RestoreOrder::on(found).filter(|order| gives_up.is_none() && is_running(order)) {
+    if let Some(order) = RestoreOrder::running(found).filter(|_| gives_up.is_none()) {
         let message = format!(
             "the EtcdRestore {0} is already replacing the data of {name}. To follow it: kubectl -n {1} get etcdrestores.quorate.dev {0} --watch",
             printable(&order.name),

@@ -53,27 +53,33 @@ impl RestoreOrder {
     pub fn on(cluster: &EtcdCluster) -> Option<Self> {
         serde_json::from_str(cluster.annotations().get(names::RESTORE_ORDER)?).ok()
     }
+
+    /// The order on a cluster, if it counts and has not failed.
+    pub fn running(cluster: &EtcdCluster) -> Option<Self> {
+        let counts = |order: &Self| match cluster.cluster_id() {
+            Some(id) => order.from.gives_up.as_deref() == Some(id),
+            None => begun(cluster).is_some_and(|begun| begun.uid == order.uid),
+        };
+        Self::on(cluster).filter(|order| !matches!(order.stage, RestoreStage::Failed(_)) && counts(order))
+    }
+}
+
+/// The restore for which the cluster gives its data up.
+fn begun(cluster: &EtcdCluster) -> Option<&RestoreRecord> {
+    let status = cluster.status.as_ref();
+    status?.restore.as_ref().filter(|_| Record::of(status).gives_data_up())
 }
 
 /// The spec with the backup of an order that counts, its EtcdRestore, and its stage.
 pub(crate) fn overlaid(cluster: &EtcdCluster) -> (EtcdClusterSpec, Option<(RestoreRecord, RestoreStage)>) {
-    let (mut spec, status) = (cluster.spec.clone(), cluster.status.as_ref());
-    let id = status.and_then(|status| status.cluster_id.as_ref());
-    let begun =
-        status.and_then(|status| status.restore.as_ref()).filter(|_| Record::of(status).gives_data_up());
+    let mut spec = cluster.spec.clone();
     let overrules = spec.start_from.as_ref().map(mark);
-    if begun.is_some_and(|begun| begun.overrules == overrules) {
+    if begun(cluster).is_some_and(|begun| begun.overrules == overrules) {
         spec.start_from = None;
     }
-    let counts = |order: &RestoreOrder| match id {
-        Some(id) => order.from.gives_up.as_ref() == Some(id),
-        None => begun.is_some_and(|begun| begun.uid == order.uid),
-    };
-    let order = RestoreOrder::on(cluster).filter(|order| !matches!(order.stage, RestoreStage::Failed(_)));
-    let Some(RestoreOrder { name, uid, stage, from }) = order.filter(counts) else {
+    let Some(RestoreOrder { name, uid, stage, from }) = RestoreOrder::running(cluster) else {
         return (spec, None);
     };
-
     spec.start_from = Some(from);
     (spec, Some((RestoreRecord { name, uid, overrules }, stage)))
 }

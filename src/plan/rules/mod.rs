@@ -76,12 +76,15 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
     if let Some(until) =
         cluster.defers(Work::Objects).filter(|_| cluster.mode == Mode::Paused && changes_objects(&cluster))
     {
-        let message = format!(
-            "Changes of certificates, Services, the PodDisruptionBudget or the ConfigMap wait until {until}."
-        );
-        draft.report(Finding::waiting(Reason::RollOutPending, message));
+        draft.report(Finding::waiting(Reason::RollOutPending, ObjectsWait { until }));
     }
     draft.finish()
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("Changes of certificates, Services, the PodDisruptionBudget or the ConfigMap wait until {until}.")]
+struct ObjectsWait {
+    until: &'static str,
 }
 
 /// Whether the rules for objects would change one. Only their plan shows that.
