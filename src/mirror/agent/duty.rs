@@ -93,6 +93,11 @@ impl Records {
         gives_up.attempt <= self.refusals.of(gives_up.term)
     }
 
+    /// Whether its own agent has work left from its promotion.
+    fn opens(&self) -> bool {
+        self.must_be_raised() || (self.opening.is_some() && !self.keys.begun)
+    }
+
     fn must_be_raised(&self) -> bool {
         self.opening.is_some_and(|opening| opening.above.is_some())
     }
@@ -226,7 +231,7 @@ impl<'a> Situation<'a> {
         let is_needed =
             |site: &&str| match (self.sight(site).records(), self.sight(self.other(site)).records()) {
                 (Some(own), Some(other)) => other.keys.site.promoted_in() != own.term().saturating_add(1),
-                (Some(own), None) => latest.site != *site || (own.keys.fenced && own.opening.is_none()),
+                (Some(own), None) => latest.site != *site || (own.keys.fenced && !own.opens()),
                 (None, _) => false,
             };
         self.own().filter(is_needed).find_map(|site| self.failover(site))
@@ -257,7 +262,7 @@ impl<'a> Situation<'a> {
             return self.config.site.is_some().then_some(Duty::Withdraw { site, fenced: own.keys.fenced });
         }
         // If the other site is active too, the steps of its return do this.
-        if own.opening.is_some() && other.is_none_or(|other| own.must_be_raised() && !other.is_active()) {
+        if other.map_or(own.opens(), |other| own.must_be_raised() && !other.is_active()) {
             return Some(Duty::Open { site });
         }
         // A switch cannot be cancelled at an active site. The steps of that site's return lift the fence instead.

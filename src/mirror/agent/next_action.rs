@@ -19,7 +19,7 @@ pub struct SiteKeys {
     pub site: SiteRecord,
     /// Whether the key `fence` exists: writers there may have lost permissions.
     pub fenced: bool,
-    /// Whether the key `switch` exists: an agent has begun to make this site active.
+    /// Whether the key `switch` exists: an agent has begun to make this site active, or to make an active one follow.
     pub begun: bool,
     /// Whether the key `unsent` is that of this agent's attempt: it has not sent the promotion of the other site.
     pub unsent: bool,

@@ -446,6 +446,7 @@ impl Agent {
         let kept_out = welcome(old, &pair, to).await;
         let_expire(&pair, to).await;
         if old.site.is_some() {
+            loss::retire(&pair.old, &pair.id, term).await.map_err(|error| waits(error.into()))?;
             withdraw(old, &pair.id, &old.active).await.map_err(waits)?;
             let (request, writers) = (engine_settings::run_request(old, false)?, writers(old, &old.active)?);
             let copied = self.reading(to).checkpoint.map_or(0, |stored| stored.position.whole());
@@ -500,6 +501,7 @@ impl Agent {
         self.step("Fence");
         let writers = writers(old, &old.active)?;
         if writers.is_some() {
+            loss::retire(&pair.old, &pair.id, term).await?;
             withdraw(old, &pair.id, &old.active).await?;
         }
         raise(old, &pair, to).await?;

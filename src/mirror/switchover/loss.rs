@@ -11,7 +11,8 @@
 //!
 //! The key `opening` is written with every promotion, and deleted when writers are let in. It tells the fence of a former
 //! follower, which must be lifted, from that of a later switch. A switch deletes it when it begins, so an agent that comes too late
-//! leaves the new fence alone.
+//! leaves the new fence alone. A site that must return before it has opened keeps the key, which may still say that its revision is
+//! not raised. There the key `switch` ends the opening.
 
 use etcd_client::{Compare, CompareOp, KeyValue, Txn, TxnOp};
 
@@ -103,11 +104,33 @@ pub(crate) async fn forget(site: &Access, id: &MirrorId, name: &str) -> Result<(
     transact(site, Txn::new().and_then([TxnOp::delete(id.key(name), None)])).await.map(drop)
 }
 
-/// Begins to let writers into a site that has become active. Returns `false` if that is done, or if a switch has begun since.
+/// Begins to let writers into a site that has become active. Returns `false` if that is done, or if a switch or its return has begun since.
 pub async fn begin_opening(site: &Access, id: &MirrorId) -> Result<bool, SwitchError> {
-    let is_opening = Compare::create_revision(id.key("opening"), CompareOp::Greater, 0);
-    transact(site, Txn::new().when([is_opening]).and_then([TxnOp::put(id.key("unsent"), LIFTING, None)]))
+    transact(site, Txn::new().when(is_opening(id)).and_then([TxnOp::put(id.key("unsent"), LIFTING, None)]))
         .await
+}
+
+/// Keeps a site that is active in a term before `term` from opening. Its own agent may not know that it has been replaced, and would
+/// lift the fence of its return.
+pub async fn retire(site: &Access, id: &MirrorId, term: u64) -> Result<(), SwitchError> {
+    let Some(stored) = timed(async { own(&client(site).await?, site, id).await }).await?.site else {
+        return Ok(());
+    };
+    let record = parsed(&stored)?;
+    if record.role != SiteRole::Active || record.term >= term {
+        return Ok(());
+    }
+    let when = [is_opening(id), vec![is(id.key("site"), &stored)]].concat();
+    transact(site, Txn::new().when(when).and_then([TxnOp::put(id.key("switch"), epoch(), None)]))
+        .await
+        .map(drop)
+}
+
+fn is_opening(id: &MirrorId) -> Vec<Compare> {
+    vec![
+        Compare::create_revision(id.key("opening"), CompareOp::Greater, 0),
+        Compare::create_revision(id.key("switch"), CompareOp::Equal, 0),
+    ]
 }
 
 /// Notes that writers are let into a site that has become active, so that a switch can begin.

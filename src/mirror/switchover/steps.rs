@@ -407,6 +407,8 @@ fn follows(
             TxnOp::put(key("site"), next.text(), None),
             TxnOp::put(key("owner"), owner.text(), None),
             TxnOp::put(key("checkpoint"), checkpoint.text(), None),
+            // At a follower it would request a switch back.
+            TxnOp::delete(key("switch"), None),
         ])
 }
 

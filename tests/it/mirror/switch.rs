@@ -467,7 +467,7 @@ async fn a_promotion_after_its_cancellation_has_no_effect() {
 /// Invariant P5: the agent that has taken over may be slower than the one that begins the next switch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs etcd"]
-async fn the_opening_of_a_site_and_a_switch_exclude_each_other() {
+async fn the_opening_of_a_site_excludes_a_switch_and_ends_with_its_return() {
     let pair = Pair::of("3.6").await;
     let file = File::of(&pair);
     let agent = Mirror::by_file(&file.path());
@@ -490,6 +490,14 @@ async fn the_opening_of_a_site_and_a_switch_exclude_each_other() {
     steps::note_unsent(&sites.old, &sites, &attempt).await.unwrap();
     assert!(!loss::begin_opening(&sites.old, &sites.id).await.unwrap());
     assert!(steps::is_unsent(&sites.old, &sites.id, &attempt).await.unwrap());
+
+    take_over(7).await;
+    for (later_term, opens) in [(6, true), (8, false)] {
+        loss::retire(&sites.old, &sites.id, later_term).await.unwrap();
+        assert_eq!(loss::begin_opening(&sites.old, &sites.id).await.unwrap(), opens);
+    }
+    steps::reverse_from(&sites, Some(7), 8, "b", Scan::new(0)).await.unwrap();
+    assert_eq!(own(&pair.source, "switch").await, None);
 }
 
 /// Case 4 for a switch: whenever the agent dies, the next one finishes its work.

@@ -45,8 +45,10 @@ pub(super) enum Step {
     Sends,
     Promote,
     Raise,
-    /// Goes on only if no switch has begun since the site became active.
+    /// Goes on only if neither a switch nor its retirement has begun since the site became active.
     BeginOpening,
+    /// Ends the opening of this site, if it is active in an earlier term than that.
+    Retire(u64),
     EndOpening,
     ForgetUnsent,
     /// Goes on only if the follower is still one.
@@ -286,7 +288,9 @@ impl World {
                 NextAction::Reverse { to, term, .. } | NextAction::Return { to, term, .. } => {
                     let (new, old) = (index(&to), 1 - index(&to));
                     agent.is_switching = true;
+                    let retire = (self.bug != Bug::NotRetired).then(|| (old, Step::Retire(term)));
                     [
+                        retire.into_iter().collect(),
                         fence(old),
                         open(new),
                         vec![(old, Step::List), (old, Step::Reverse(seen(NAMES[old]).term, term))],
@@ -337,7 +341,11 @@ impl World {
                 site.is_raised |= self.bug != Bug::NotRaised;
                 site.opening.iter_mut().for_each(|opening| opening.above = None);
             }
-            Step::BeginOpening if site.opening.is_none() => return false,
+            Step::Retire(term) if site.is_active() && site.record.term < term && site.opening.is_some() => {
+                site.switch = Some(now);
+            }
+            Step::Retire(_) => {}
+            Step::BeginOpening if site.opening.is_none() || site.switch.is_some() => return false,
             Step::BeginOpening => site.unsent = Some(LIFTING),
             Step::EndOpening => {
                 (site.opening, site.unsent) = (None, site.unsent.filter(|word| *word != LIFTING));
@@ -359,7 +367,7 @@ impl World {
             Step::Reverse(_, term) => {
                 site.record =
                     SiteRecord::new(term, SiteRole::Follower, String::new(), NAMES[1 - at].to_owned());
-                (site.is_exact, site.is_raised) = (false, false);
+                (site.is_exact, site.is_raised, site.switch) = (false, false, None);
                 self.seen.returns += u64::from(other.record.handled_active.is_empty());
             }
             Step::TakeOver(seen, _) | Step::Rejoin(seen, _) if site.record != seen => return false,

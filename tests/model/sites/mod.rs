@@ -54,6 +54,8 @@ enum Bug {
     NotRaised,
     /// A site that has taken over lifts whatever fence it finds.
     OpensAtOnce,
+    /// A site that has taken over may still open while it returns.
+    NotRetired,
 }
 
 const BUGS: [(Bug, &str); 7] = [
@@ -361,18 +363,42 @@ fn an_unfinished_lift_does_not_hold_up_the_return_of_the_other_site() {
     assert_eq!(world.violation, None);
 }
 
+/// Lets one agent work until its next step is such a one.
+fn run(world: &mut World, side: usize, until: fn(&Step) -> bool) -> bool {
+    (0..ROUNDS).any(|_| {
+        world.step(side);
+        world.agents[side].is_about_to(until)
+    })
+}
+
+/// Both sites have taken over. North has not opened yet, and does not reach south, whose agent makes north follow.
+#[test]
+fn a_slow_failover_does_not_lift_the_fence_of_its_return() {
+    let violation = |bug| {
+        let mut world = World::new(0, bug);
+        let [north, south] = &mut world.sites;
+        north.record = SiteRecord::new(3, SiteRole::Active, String::new(), String::new());
+        south.record = SiteRecord::new(4, SiteRole::Active, String::new(), String::new());
+        (north.opening, south.is_raised, world.cut[0]) = (Some(Opening { term: 3, above: None }), true, true);
+        assert!(run(&mut world, 1, |step| matches!(step, Step::List)));
+        world.step(1);
+        world.approve(1);
+        assert!(run(&mut world, 1, |step| matches!(step, Step::Reverse(..))));
+        run(&mut world, 0, |step| matches!(step, Step::EndOpening));
+        world.step(1);
+        world.write(0);
+        world.settle();
+        world.violation
+    };
+    assert!(violation(Bug::NotRetired).is_some_and(|what| what.starts_with("P6")));
+    assert_eq!(violation(Bug::None), None);
+}
+
 /// North has given up its follower, and is slow to finish. South returns, and fences north for a switch.
 #[test]
 fn a_slow_failover_does_not_lift_the_fence_of_a_later_switch() {
     let violation = |bug| {
         let mut world = World::new(0, bug);
-        let run = |world: &mut World, side: usize, until: fn(&Step) -> bool| {
-            let is_there = |_| {
-                world.step(side);
-                world.agents[side].is_about_to(until)
-            };
-            (0..ROUNDS).any(is_there)
-        };
         world.cut = [true; 2];
         world.give_up(0);
         world.sync(0);
