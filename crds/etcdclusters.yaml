@@ -2843,6 +2843,14 @@ spec:
                     x-kubernetes-validations:
                     - messageExpression: "'repair.compareInterval ' + self + ' is not a duration of at least 10s. Use one such as 10m or 1h30m.'"
                       rule: self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('10s')
+                  disconnectAfter:
+                    description: "How long a member that has stopped serving, and that the leader no longer hears, may go on failing its readiness check. Then its etcd is stopped and started again, so that its clients move to the other members. From 1s to 999s, or Never. Default: 2s, which is about seven seconds after the fault."
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: "'repair.disconnectAfter ' + self + ' is neither a number of seconds nor Never. Use a value from 1s to 999s, or Never.'"
+                      rule: self.matches('^([1-9][0-9]{0,2}s|Never)$')
                   keepOldData:
                     default: 24h
                     description: "How long the old data of a replaced member are kept, as a duration of at least 10s: its volume, or the directory bak-N on the volume if the new member uses the same one, which needs room for three more databases and 256Mi. The volume's annotation quorate.dev/delete-after has the time of deletion; remove it to keep the volume permanently. Volumes are deleted only while all members are healthy and have the same data. Default: 24h. An edit applies to the next replacement."
@@ -2853,7 +2861,7 @@ spec:
                       rule: self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('10s')
                   maxPerHour:
                     default: 3
-                    description: "How many members may be replaced within an hour only because they were down, from 0 (none) to 100. Default: 3."
+                    description: "How many members may be replaced within an hour only because they were down or slow, from 0 (none) to 100. Default: 3."
                     format: int32
                     maximum: 100.0
                     minimum: 0.0
@@ -2864,6 +2872,14 @@ spec:
                     enum:
                     - Auto
                     - Manual
+                    type: string
+                  slowMembers:
+                    description: "What is done about a member whose disk, CPU or network is much slower than those of the others: Report; Avoid (it gives up the leadership, leaves the Service and restarts once, so that its clients move); or Replace (the same, and it is replaced after unhealthyAfter). Default: Avoid."
+                    enum:
+                    - Report
+                    - Avoid
+                    - Replace
+                    nullable: true
                     type: string
                   unhealthyAfter:
                     default: 10m
@@ -2889,7 +2905,7 @@ spec:
                   requests:
                     cpu: 100m
                     memory: 256Mi
-                description: "CPU and memory of the etcd container, as in a Pod. etcd maps the whole database into memory, so give it more memory than quotaBackend. Default: requests of 100m CPU and 256Mi memory, no limits. An edit takes effect while the members run, where Kubernetes can do that; otherwise they restart one at a time."
+                description: "CPU and memory of the etcd container, as in a Pod. Give it memory for quotaBackend and the index of its keys. etcd's log takes up to half of a memory limit. Default: requests of 100m CPU and 256Mi memory, no limits. An edit takes effect while the members run, where Kubernetes can do that; otherwise they restart one at a time."
                 properties:
                   limits:
                     additionalProperties:
@@ -3710,6 +3726,10 @@ spec:
                       default: ""
                       description: Healthy, or the reason why it is not.
                       type: string
+                    illness:
+                      description: "What the member lacks, if that is known: Disk, CPU, CPULimit, Network or Memory; or Unresponsive."
+                      nullable: true
+                      type: string
                     joining:
                       description: "Whether the member is still joining: as a learner it copies the data and does not vote yet."
                       type: boolean
@@ -3722,7 +3742,9 @@ spec:
                       nullable: true
                       type: string
                     message:
-                      description: What is wrong with the member, in one sentence, while it is not healthy.
+                      description: >-
+                        What is wrong with the member, in one sentence, while it is not healthy or has
+                        an illness.
                       nullable: true
                       type: string
                     name:
@@ -3847,7 +3869,7 @@ spec:
                     description: The newest repair.
                     properties:
                       cause:
-                        description: DataDiffer, DataUnusable, VolumeLost or MemberDown.
+                        description: DataDiffer, DataUnusable, VolumeLost, MemberDown or MemberSlow.
                         type: string
                       member:
                         description: Name of the failed member.
@@ -4003,6 +4025,46 @@ spec:
                 description: Label selector of the members' Pods.
                 nullable: true
                 type: string
+              slowMember:
+                description: >-
+                  The member that is much slower than the others, or was so within the last ten
+                  minutes.
+                nullable: true
+                properties:
+                  cause:
+                    description: Disk, CPU, CPULimit or Network.
+                    type: string
+                  memberID:
+                    description: etcd's ID of the member.
+                    type: string
+                  milliseconds:
+                    description: >-
+                      How long it took to sync its log, to answer, or to be reached, when it was
+                      found.
+                    format: int64
+                    type: integer
+                  othersMilliseconds:
+                    description: The longest such time of the other members.
+                    format: int64
+                    type: integer
+                  recovered:
+                    description: Since when it has been fast again.
+                    nullable: true
+                    type: string
+                  restartPodUID:
+                    description: UID of the member's Pod, if that is restarted to end its clients' connections.
+                    nullable: true
+                    type: string
+                  since:
+                    description: When it was found.
+                    type: string
+                required:
+                - cause
+                - memberID
+                - milliseconds
+                - othersMilliseconds
+                - since
+                type: object
               summary:
                 description: "The state of the cluster in one sentence: its most serious problem, if it has any."
                 nullable: true

@@ -67,6 +67,16 @@ groups:
         annotations:
           description: '{{ $labels.cluster }} has needed {{ $value }} repairs within a day.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdrepeatedrepairs
+      - alert: EtcdMemberIll
+        expr: >-
+          max by (cluster, member, member_node, cause) (label_join(quorate_cluster_member_ill, "cluster", "/",
+          "namespace", "name")) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'Member {{ $labels.member }} of {{ $labels.cluster }} on node {{ $labels.member_node }} is ill: {{ $labels.cause }}.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdmemberill
       - alert: EtcdCertificateExpiring
         expr: >-
           max by (cluster, reason) (label_join(quorate_cluster_condition{type="CertificatesValid", status="False"},

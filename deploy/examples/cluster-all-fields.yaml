@@ -130,6 +130,10 @@ spec:
     keepOldData: 24h
     # How often all data of all members are compared. Default: 1h for each started Gi.
     # compareInterval: 24h
+    # How long the guard checks a member that does not serve before it stops etcd, or Never.
+    # disconnectAfter: 2s
+    # Report, Avoid or Replace a member that is much slower than the others.
+    # slowMembers: Avoid
   disruption:
     # true: members leave cordoned nodes by themselves, the new one first; none is evicted.
     surge: false

@@ -27,6 +27,12 @@ reasons! {
     Recovering,
     /// A member is down; the others have quorum.
     MemberDown,
+        /// A running member lacks its disk, CPU, network or memory.
+    MemberIll,
+    /// A member is much slower than the others.
+    MemberSlow,
+    /// A member is close to its memory limit.
+    MemoryLow,
     /// Too few voters answer.
     QuorumLost,
     /// Members answer, but none of them sees a leader.

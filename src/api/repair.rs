@@ -28,7 +28,7 @@ pub struct Repair {
     /// Node of the failed member; absent if it had no Pod on a node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// DataDiffer, DataUnusable, VolumeLost or MemberDown.
+    /// DataDiffer, DataUnusable, VolumeLost, MemberDown or MemberSlow.
     pub cause: String,
     /// What the operator has found.
     pub message: String,
@@ -47,11 +47,14 @@ pub enum RepairCause {
     VolumeLost,
     /// It was down for longer than `spec.repair.unhealthyAfter`.
     MemberDown,
+    /// It was slow for that long, and `spec.repair.slowMembers` is `Replace`.
+    MemberSlow,
 }
 
 impl RepairCause {
     /// All causes.
-    pub const ALL: [Self; 4] = [Self::DataDiffer, Self::DataUnusable, Self::VolumeLost, Self::MemberDown];
+    pub const ALL: [Self; 5] =
+        [Self::DataDiffer, Self::DataUnusable, Self::VolumeLost, Self::MemberDown, Self::MemberSlow];
 }
 
 impl fmt::Display for RepairCause {

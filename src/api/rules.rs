@@ -659,6 +659,16 @@ pub(crate) fn is_duration(field: &str) -> Rule {
 }
 
 /// `field` is the path below `spec`.
+pub(crate) fn is_seconds_or_never(field: &str) -> Rule {
+    explained(
+        "self.matches('^([1-9][0-9]{0,2}s|Never)$')".to_owned(),
+        &format!(
+            "'{field} ' + self + ' is neither a number of seconds nor Never. Use a value from 1s to 999s, or Never.'"
+        ),
+    )
+}
+
+/// `field` is the path below `spec`.
 pub(crate) fn is_hexadecimal(field: &str) -> Rule {
     explained(
         "self.matches('^[0-9a-fA-F]+$')".to_owned(),

@@ -31,6 +31,7 @@ pub struct Database<P> {
     length: u64,
     page_size: u64,
     root: u64,
+    free: u64,
     size: u64,
 }
 
@@ -40,6 +41,7 @@ type Each<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Damage> + 'a;
 pub(crate) const MAGIC: u32 = 0xED0C_DAED;
 pub(crate) const BRANCH: u16 = 1;
 pub(crate) const LEAF: u16 = 2;
+pub(crate) const FREE: u16 = 16;
 /// Length of a page's header, and of each row after it.
 pub(crate) const HEADER: usize = 16;
 pub(crate) const ROW: usize = 16;
@@ -54,6 +56,8 @@ const DEEPEST: usize = 32;
 struct Meta {
     page_size: u64,
     root: u64,
+    /// The page with the list of free pages. etcd usually stores none, and then it is the largest number.
+    free: u64,
     /// Number of pages, free ones included.
     pages: u64,
     transaction: u64,
@@ -69,6 +73,7 @@ impl Meta {
         valid.then_some(Self {
             page_size,
             root: u64_at(meta, 16)?,
+            free: u64_at(meta, 32)?,
             pages: u64_at(meta, 40)?,
             transaction: u64_at(meta, 48)?,
         })
@@ -107,13 +112,39 @@ impl<P: Pages> Database<P> {
             None => PAGE_SIZES.into_iter().find_map(meta),
         };
         let newest = first.into_iter().chain(second).max_by_key(|meta| meta.transaction);
-        let Meta { page_size, root, pages: count, .. } = newest.ok_or(Damage::NoDatabase)?;
-        Ok(Self { pages, length, page_size, root, size: count.saturating_mul(page_size) })
+        let Meta { page_size, root, free, pages: count, .. } = newest.ok_or(Damage::NoDatabase)?;
+        Ok(Self { pages, length, page_size, root, free, size: count.saturating_mul(page_size) })
     }
 
     /// Bytes of all its pages. A member's file may be longer.
     pub fn size(&self) -> u64 {
         self.size
+    }
+
+    /// Checks the list of free pages, which no bucket refers to. bbolt panics at a damaged one, or overwrites what it names.
+    pub fn check_free_pages(&self) -> Result<(), Damage> {
+        if self.free == u64::MAX {
+            return Ok(());
+        }
+        let page = self.page(self.free)?;
+        let own = self.free..self.free + page.len() as u64 / self.page_size;
+        let is_whole = || {
+            let count = u16_at(&page, 10).filter(|_| u16_at(&page, 8) == Some(FREE))?;
+            // A longer list begins with its length.
+            let (skipped, count) = if count == u16::MAX {
+                (1, usize::try_from(u64_at(&page, HEADER)?).ok()?)
+            } else {
+                (0, count.into())
+            };
+            let (all, _) = page.get(HEADER..)?.as_chunks::<8>();
+            let mut numbers: Vec<u64> =
+                all.get(skipped..)?.get(..count)?.iter().copied().map(u64::from_le_bytes).collect();
+            numbers.sort_unstable();
+            let exists =
+                |number: &u64| (2..self.size / self.page_size).contains(number) && !own.contains(number);
+            (numbers.is_sorted_by(|one, next| one < next) && numbers.iter().all(exists)).then_some(())
+        };
+        is_whole().ok_or(Damage::Page(self.free))
     }
 
     fn root(&self) -> Result<Bucket<'_, P>, Damage> {

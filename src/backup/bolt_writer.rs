@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::FileExt as _;
 
-use crate::bolt::{BRANCH, HEADER, LEAF, MAGIC, ROW, sum};
+use crate::bolt::{BRANCH, FREE, HEADER, LEAF, MAGIC, ROW, sum};
 
 /// The usual size of a page.
 const PAGE: usize = 4096;
@@ -14,7 +14,7 @@ const FULL: usize = PAGE / 10 * 9;
 /// Two pages that describe the database, and one with the list of free pages, which is empty.
 const FIRST: u64 = 3;
 const DESCRIBES: u16 = 4;
-const FREE: u16 = 16;
+
 /// Marks an entry that is a bucket.
 const BUCKET: u32 = 1;
 /// The version of the format.

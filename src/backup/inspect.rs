@@ -70,7 +70,7 @@ pub enum InvalidSnapshot {
     NoSum,
     /// The checksum is missing, but the database can be read.
     #[error(
-        "it does not end with a checksum, like a copy of member/snap/db, which may lack the last writes or be torn. To use it all the same, give --member-file, or memberFile: true in a manifest"
+        "it does not end with a checksum, like a copy of member/snap/db, which may lack the last writes or be torn. To restore it all the same, give --member-file to `restore` or `backup fetch`, or memberFile: true in a manifest"
     )]
     MemberFile,
     #[error("its checksum is wrong: it was damaged or cut")]
@@ -95,7 +95,7 @@ pub fn inspect(path: &Path) -> Result<Snapshot, InvalidSnapshot> {
     let has_all_pages = |snapshot: Snapshot| snapshot.database.size() <= length;
     std::thread::scope(|scope| {
         let sum = scope.spawn(|| Sum::of(file));
-        let snapshot = read(path, length.saturating_sub(SUM as u64));
+        let snapshot = read_as_it_is(path, length.saturating_sub(SUM as u64));
         let sum = sum.join().unwrap_or_else(|_| Err(io::Error::other("its checksum was not computed")));
         match sum.map_err(Damage::Read)?.checked() {
             Err(InvalidSnapshot::NoSum) if inspect_member_file(path).is_ok_and(has_all_pages) => {
@@ -109,12 +109,19 @@ pub fn inspect(path: &Path) -> Result<Snapshot, InvalidSnapshot> {
 
 /// Reads a file of which this is the checksum.
 pub fn examine(path: &Path, sum: Sum) -> Result<Snapshot, InvalidSnapshot> {
-    read(path, sum.checked()?)
+    read_as_it_is(path, sum.checked()?)
 }
 
 /// Reads a database that has no checksum, such as a copy of `member/snap/db`.
 pub fn inspect_member_file(path: &Path) -> Result<Snapshot, InvalidSnapshot> {
     read(path, std::fs::metadata(path).map_err(Damage::Read)?.len())
+}
+
+/// Reads a database that etcd gets unchanged. A member's file is written anew first, without its free pages.
+fn read_as_it_is(path: &Path, bytes: u64) -> Result<Snapshot, InvalidSnapshot> {
+    let snapshot = read(path, bytes)?;
+    snapshot.database.check_free_pages()?;
+    Ok(snapshot)
 }
 
 fn read(path: &Path, bytes: u64) -> Result<Snapshot, InvalidSnapshot> {
@@ -140,6 +147,34 @@ mod tests {
             assert_eq!(sum(&file), Ok(5 * 512), "{step}");
             assert_eq!(sum(&file[..file.len() - 1]), Err(InvalidSnapshot::NoSum.to_string()), "{step}");
             assert_eq!(sum(&file[512..]), Err(InvalidSnapshot::WrongSum.to_string()), "{step}");
+        }
+    }
+
+    #[test]
+    fn a_damaged_list_of_free_pages_is_found() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut writer = crate::bolt_writer::Writer::new(file.reopen().unwrap()).unwrap();
+        for name in [b"key".as_slice(), b"meta"] {
+            writer.bucket(name).finish().unwrap();
+        }
+        drop(writer.finish().unwrap());
+        let whole = std::fs::read(file.path()).unwrap();
+        for (kind, numbers, is_whole) in [
+            (16_u16, &[][..], true),
+            (2, &[], false),
+            (16, &[3_u64, 3], false),
+            (16, &[2], false),
+            (16, &[900], false),
+        ] {
+            let (mut bytes, count) = (whole.clone(), u16::try_from(numbers.len()).unwrap());
+            let list = [kind.to_le_bytes(), count.to_le_bytes(), [0; 2], [0; 2]]
+                .concat()
+                .into_iter()
+                .chain(numbers.iter().flat_map(|number| number.to_le_bytes()));
+            bytes.iter_mut().skip(2 * 4096 + 8).zip(list).for_each(|(byte, new)| *byte = new);
+            bytes.extend(Sha256::digest(&bytes).as_slice());
+            std::fs::write(file.path(), &bytes).unwrap();
+            assert_eq!(inspect(file.path()).is_ok(), is_whole, "{kind} {numbers:?}");
         }
     }
 

@@ -7,7 +7,7 @@ use prost::Message;
 use crate::bolt::{Damage, Database, Pages};
 use crate::contents::{KEYS, decoded};
 
-pub(crate) const LEASES: &[u8] = b"lease";
+pub const LEASES: &[u8] = b"lease";
 pub(crate) const ALARMS: &[u8] = b"alarm";
 const AUTH: &[u8] = b"auth";
 const USERS: &[u8] = b"authUsers";

@@ -61,9 +61,41 @@ pub(crate) struct Target {
     pub(crate) connection: connect::Options,
 }
 
+/// Where an etcd has its metrics.
+#[derive(clap::Args, Debug)]
+pub(crate) struct MetricsUrls {
+    /// One URL for each of --endpoints, such as http://10.0.0.1:2381, if etcd does not serve its metrics at its client URLs.
+    #[arg(long, value_name = "URLS", value_delimiter = ',', requires = "endpoints")]
+    metrics: Vec<String>,
+}
+
+impl MetricsUrls {
+    /// The same as [`Target::open`], for a command that reads metrics.
+    pub(crate) async fn open(&self, target: &Target, name: Option<&str>) -> anyhow::Result<Members> {
+        let urls: Vec<String> =
+            self.metrics.iter().map(|url| url.trim_end_matches("/metrics").to_owned()).collect();
+        if let Some(url) = urls.iter().find(|url| Address::of_url(url).is_none()) {
+            return Err(Problem::Usage(format!(
+                "{url} in --metrics is not a URL with a port; use one such as http://10.0.0.1:2381"
+            ))
+            .into());
+        }
+        let (given, needed) = (urls.len(), target.endpoints.urls.len());
+        if given > 0 && given != needed {
+            return Err(Problem::Usage(format!("--metrics has {given} URLs and --endpoints has {needed}: give one for each, in the same order")).into());
+        }
+        Ok(Members {
+            metrics: target.endpoints.urls.iter().cloned().zip(urls).collect(),
+            ..target.open(name).await?
+        })
+    }
+}
+
 /// Members that can be asked. Forwarded ports are closed when this is dropped.
 pub(crate) struct Members {
     reached: Reached,
+    /// The URLs of the metrics that are not at a member's client URL.
+    pub(crate) metrics: BTreeMap<String, String>,
     _forwards: Vec<Forward>,
 }
 
@@ -128,6 +160,7 @@ pub(crate) async fn forward(connection: &connect::Options, name: &str) -> anyhow
                 is_tie: dispute.is_some_and(Dispute::is_tie),
                 ..Reached::at(addresses, Dialer::new(identity.as_ref())).await
             },
+            metrics: BTreeMap::new(),
             _forwards: forwards,
         }),
     }
@@ -158,7 +191,11 @@ impl Endpoints {
                 }
             }
         }
-        Ok(Members { reached: Reached::at(addresses, dialer).await, _forwards: Vec::new() })
+        Ok(Members {
+            reached: Reached::at(addresses, dialer).await,
+            metrics: BTreeMap::new(),
+            _forwards: Vec::new(),
+        })
     }
 
     /// Reads the URLs and the certificates.

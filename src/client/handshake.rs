@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use quorate_etcd::address::{Address, ClientIdentity};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{AlertDescription, ClientConfig, RootCertStore, SupportedProtocolVersion};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::time_provider::TimeProvider;
+use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -32,6 +33,41 @@ pub async fn probe(address: &Address, identity: &ClientIdentity) -> Handshake {
         Err(_) => Handshake::Failed(format!("no answer within {}s", DEADLINE.as_secs())),
         Ok(Ok(served)) => Handshake::Accepted(served),
         Ok(Err(error)) => failed(&error),
+    }
+}
+
+/// A clock that is ahead.
+#[derive(Debug)]
+struct Later(Duration);
+
+impl TimeProvider for Later {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(UnixTime::since_unix_epoch(Duration::from_secs(UnixTime::now().as_secs()) + self.0))
+    }
+}
+
+/// When the certificate that is served at `address` expires, in seconds of the Unix epoch, if that is within `time`. The validity is
+/// checked before the issuer, so this needs neither the CA nor a client certificate, and the handshake never completes.
+pub async fn expiry(address: &Address, time: Duration) -> Result<Option<u64>, String> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_details(provider, Arc::new(Later(time)))
+        .with_safe_default_protocol_versions();
+    let config = config
+        .map_err(|error| error.to_string())?
+        .with_root_certificates(RootCertStore::empty())
+        .with_no_client_auth();
+    let Err(error) = tokio::time::timeout(DEADLINE, secure(address, config))
+        .await
+        .map_err(|_| format!("no answer within {}s", DEADLINE.as_secs()))?
+    else {
+        return Ok(None);
+    };
+    match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
+            Ok(Some(not_after.as_secs()))
+        }
+        Some(rustls::Error::InvalidCertificate(_)) => Ok(None),
+        Some(_) | None => Err(error.to_string()),
     }
 }
 
@@ -72,7 +108,9 @@ pub(crate) fn config(
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(versions)?
-        .with_root_certificates(roots)
-        .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&identity.key)?)?;
-    Ok(config)
+        .with_root_certificates(roots);
+    if chain.is_empty() {
+        return Ok(config.with_no_client_auth());
+    }
+    Ok(config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&identity.key)?)?)
 }

@@ -1,4 +1,4 @@
-//! Asks one member for its status again and again, over one connection.
+//! Asks one member for its status, or for a linearizable read, again and again over one connection.
 //!
 //! It speaks gRPC by h2 alone: an operator holds thousands of these connections, and a whole client for each would need several
 //! times the memory.
@@ -16,10 +16,12 @@ use tokio::task::JoinSet;
 
 use crate::handshake::{config, open, secure};
 
-/// A status needs neither the disk nor another member.
+/// A read takes milliseconds, and an election up to two seconds.
 const DEADLINE: Duration = Duration::from_secs(2);
 /// A message of gRPC begins with a flag for compression and its length. That of the request is empty.
 const EMPTY_MESSAGE: [u8; 5] = [0; 5];
+/// A `RangeRequest` with `key: "\0"` and `count_only: true`.
+const RANGE: [u8; 10] = [0, 0, 0, 0, 5, 0x0a, 1, 0, 0x48, 1];
 /// A status has a hundred bytes, and a line for each alarm.
 const LONGEST: usize = 16 * 1024;
 
@@ -59,6 +61,8 @@ impl Pulse {
 /// Fields of `StatusResponse` (etcd, api/etcdserverpb/rpc.proto).
 #[derive(Message)]
 struct Status {
+    #[prost(message, optional, tag = "1")]
+    header: Option<Header>,
     #[prost(uint64, tag = "4")]
     leader: u64,
     #[prost(uint64, tag = "6")]
@@ -69,10 +73,17 @@ struct Status {
     learner: bool,
 }
 
+#[derive(Message)]
+struct Header {
+    #[prost(int64, tag = "3")]
+    revision: i64,
+}
+
 pub struct Heartbeat {
     address: Address,
     identity: Option<ClientIdentity>,
     connection: Option<Connection>,
+    revision: i64,
 }
 
 struct Connection {
@@ -84,13 +95,13 @@ struct Connection {
 impl Heartbeat {
     /// It connects with its first request.
     pub fn new(address: Address, identity: Option<ClientIdentity>) -> Self {
-        Self { address, identity, connection: None }
+        Self { address, identity, connection: None, revision: 0 }
     }
 
     pub async fn ask(&mut self) -> Pulse {
         let answer = tokio::time::timeout(DEADLINE, self.status()).await;
         answer.map_or(Pulse::Silent, |status| {
-            status.map_or(Pulse::Refused, |Status { leader, term, errors, learner }| Pulse::Answered {
+            status.map_or(Pulse::Refused, |Status { leader, term, errors, learner, .. }| Pulse::Answered {
                 leader,
                 term,
                 learner,
@@ -99,30 +110,45 @@ impl Heartbeat {
         })
     }
 
-    /// The connection is kept only if it has answered. So one that was closed is reported once, as it is when etcd has restarted.
+    /// The revision in the last status.
+    pub fn revision(&self) -> i64 {
+        self.revision
+    }
+
+    /// Whether a linearizable read ends in time. One that is refused has ended.
+    pub async fn reads(&mut self) -> bool {
+        tokio::time::timeout(DEADLINE, self.call("KV/Range", &RANGE)).await.is_ok()
+    }
+
     async fn status(&mut self) -> Option<Status> {
+        // An error has no message.
+        let message = self.call("Maintenance/Status", &EMPTY_MESSAGE).await?;
+        let status = Status::decode(message.get(EMPTY_MESSAGE.len()..)?).ok()?;
+        self.revision = status.header.as_ref()?.revision;
+        Some(status)
+    }
+
+    /// The connection is kept only if it has answered. So one that was closed is reported once, as it is when etcd has restarted.
+    async fn call(&mut self, method: &str, message: &'static [u8]) -> Option<Vec<u8>> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => Box::pin(self.connect()).await?,
         };
         let scheme = if self.identity.is_some() { "https" } else { "http" };
-        let request =
-            http::Request::post(format!("{scheme}://{}/etcdserverpb.Maintenance/Status", self.address.dial))
-                .header("content-type", "application/grpc")
-                .header("te", "trailers");
+        let request = http::Request::post(format!("{scheme}://{}/etcdserverpb.{method}", self.address.dial))
+            .header("content-type", "application/grpc")
+            .header("te", "trailers");
         connection.requests = connection.requests.ready().await.ok()?;
         let (response, mut body) = connection.requests.send_request(request.body(()).ok()?, false).ok()?;
-        body.send_data(Bytes::from_static(&EMPTY_MESSAGE), true).ok()?;
+        body.send_data(Bytes::from_static(message), true).ok()?;
         let (mut body, mut message) = (response.await.ok()?.into_body(), Vec::new());
         while let Some(part) = body.data().await {
             let part = part.ok().filter(|part| message.len() + part.len() <= LONGEST)?;
             body.flow_control().release_capacity(part.len()).ok()?;
             message.extend_from_slice(&part);
         }
-        // An error has no message.
-        let status = Status::decode(message.get(EMPTY_MESSAGE.len()..)?).ok()?;
         self.connection = Some(connection);
-        Some(status)
+        Some(message)
     }
 
     async fn connect(&self) -> Option<Connection> {

@@ -1,7 +1,7 @@
 //! Reads one page over HTTP, with a deadline and a size limit.
 
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::header::{CONNECTION, HOST};
@@ -53,6 +53,16 @@ pub(crate) async fn fails(host: &str, path: &str) -> bool {
     let Ok(Ok(stream)) = tokio::time::timeout(DEADLINE, TcpStream::connect(host)).await else { return false };
     let Ok(answer) = tokio::time::timeout(DEADLINE, ask(stream, host, path)).await else { return true };
     matches!(answer, Ok((StatusCode::SERVICE_UNAVAILABLE, _)))
+}
+
+/// How long `host` takes to accept a connection, and then to answer that it has no such page; at most the deadline. `None` if it
+/// accepts none.
+pub(crate) async fn latency(host: &str) -> Option<(Duration, Duration)> {
+    let begun = Instant::now();
+    let stream = tokio::time::timeout(DEADLINE, TcpStream::connect(host)).await.ok()?.ok()?;
+    let connect = begun.elapsed();
+    let answer = tokio::time::timeout(DEADLINE, ask(stream, host, "/")).await;
+    (!matches!(answer, Ok(Err(_)))).then(|| (connect, begun.elapsed().saturating_sub(connect)))
 }
 
 async fn ask(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, host: &str, path: &str) -> Answer {

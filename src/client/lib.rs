@@ -14,3 +14,4 @@ pub mod members;
 pub mod reached;
 pub mod survey;
 pub mod users;
+pub mod vitals;

@@ -7,8 +7,9 @@ use std::time::Duration;
 use etcd_client::{AlarmAction, AlarmType, Client, DowngradeOptions, Error, GetOptions, MemberAddOptions};
 use futures::{StreamExt, TryStreamExt};
 use quorate_etcd::address::{Address, ClientIdentity, Login};
-use quorate_etcd::hash::{Compared, Depth, KeyHash, Participants};
+use quorate_etcd::hash::{Compared, Copies, Depth, KeyHash, Participants};
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
+use quorate_etcd::metrics::STARTED;
 use quorate_etcd::survey::{Alarm, GuestMetrics, Inspection, Peers, Silence, Survey};
 use quorate_etcd::{ClusterId, MemberId};
 
@@ -17,7 +18,7 @@ use crate::connect::{Dialer, Sessions};
 use crate::error::{chain, error_message};
 use crate::guest;
 use crate::key_hash::{LONG_DEADLINE, hash_keys, turn};
-use crate::survey::{HASH_DEADLINE, hash, heard, is_cut_off, is_ready, listed, peers, survey};
+use crate::survey::{HASH_DEADLINE, hash, heard, is_cut_off, is_ready, listed, metrics, peers, survey};
 
 /// Deadline of one change. etcd itself gives up after 5 s plus two election timeouts (`ReqTimeout`), so a change
 /// without an answer by then has an unknown outcome.
@@ -118,6 +119,14 @@ impl Members for Dialled {
                 Ok(answer) => answer.map(drop).map_err(|error| error_message(&error)),
                 Err(_) => Err(format!("no answer within {} minutes", LONG_DEADLINE.as_secs() / 60)),
             }
+        })
+    }
+
+    fn copies(&self, member: Address) -> Asked<'_, Option<Copies>> {
+        Box::pin(async move {
+            let metrics = metrics(&member).await.ok()?;
+            let count = metrics.sum("etcd_network_snapshot_receive_success", "");
+            Some(Copies { started: metrics.get(STARTED)?, count })
         })
     }
 

@@ -151,7 +151,12 @@ pub(crate) async fn peers(members: BTreeMap<String, Address>) -> Peers {
 /// The members from which one receives a message within this time. Its connection with a dead node stays for minutes.
 pub(crate) async fn heard(address: &Address, within: Duration) -> Result<BTreeSet<MemberId>, Silence> {
     let received = async || {
-        let bytes = metrics(address).await?.by_member("etcd_network_peer_received_bytes_total", "From");
+        let metrics = metrics(address).await?;
+        // The sync of the new file can hold up its log, like a stalled disk.
+        if metrics.sum("etcd_disk_defrag_inflight", "") > 0.0 {
+            return Err("it is being defragmented".to_owned());
+        }
+        let bytes = metrics.by_member("etcd_network_peer_received_bytes_total", "From");
         if bytes.is_empty() { Err("its metrics do not count what it receives".to_owned()) } else { Ok(bytes) }
     };
     let before = received().await?;
@@ -160,7 +165,7 @@ pub(crate) async fn heard(address: &Address, within: Duration) -> Result<BTreeSe
     Ok(after.into_iter().filter(|(id, bytes)| before.get(id) != Some(bytes)).map(|(id, _)| id).collect())
 }
 
-async fn metrics(address: &Address) -> Result<Metrics, Silence> {
+pub(crate) async fn metrics(address: &Address) -> Result<Metrics, Silence> {
     Ok(Metrics::parse(&String::from_utf8_lossy(&read(&metrics_address(address), "/metrics").await?)))
 }
 
@@ -173,7 +178,7 @@ pub(crate) async fn is_cut_off(address: &Address) -> bool {
     fails(&metrics_address(address), "/readyz/linearizable_read").await
 }
 
-fn metrics_address(address: &Address) -> String {
+pub(crate) fn metrics_address(address: &Address) -> String {
     let host = address.dial.rsplit_once(':').map_or(address.dial.as_str(), |(host, _)| host);
     format!("{host}:{METRICS_PORT}")
 }

@@ -8,6 +8,7 @@ use std::os::unix::fs::FileExt as _;
 use prost::encoding::decode_varint;
 use quorate_backup::bolt::{Damage, Database, Pages};
 use quorate_backup::contents::{COMPACTED, KEYS, META, revision};
+use quorate_backup::metadata::LEASES;
 
 /// Bytes of one read while the walk moves backwards through the file, and the longest step that counts as such a move.
 const WINDOW: u64 = 256 << 10;
@@ -111,6 +112,16 @@ impl DatabaseFile {
     /// The size that counts for the quota.
     pub fn size(&self) -> u64 {
         self.database.size()
+    }
+
+    /// The number of leases, and the bytes of their pages.
+    pub(crate) fn leases(&self) -> Result<(u64, u64), Damage> {
+        let (Some(bucket), mut count) = (self.database.bucket(LEASES)?, 0) else { return Ok((0, 0)) };
+        let bytes = bucket.for_each_reversed(&mut |_, _| {
+            count += 1;
+            Ok(())
+        })?;
+        Ok((count, bytes))
     }
 
     /// Calls `each` for every record, the newest first. Returns the bytes of all pages that hold records, leases, users and the like.

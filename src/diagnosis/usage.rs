@@ -67,6 +67,8 @@ pub struct Usage {
     /// Size of the database, and the part of it that a defragmentation would free at least.
     pub bytes: u64,
     pub free: u64,
+    /// The number of leases, and the bytes of their pages.
+    pub leases: (u64, u64),
     /// All keys, with any prefix.
     pub all: Size,
     pub prefixes: Tree<Size>,
@@ -86,7 +88,7 @@ impl Usage {
         let mut shares = 1;
         loop {
             if let Some(usage) = Self::in_shares(file, grouping, remembered, shares)? {
-                return Ok(usage);
+                return Ok(Self { leases: file.leases()?, ..usage });
             }
             shares *= 4;
         }

@@ -27,6 +27,13 @@ const DEFRAGMENTATION: &str = "bootstrap-defrag-threshold-megabytes";
 const MOST_ENTRIES: u64 = 10_000;
 /// Lower values slow down a busy member: it writes nothing else for the 10 ms of a snapshot.
 const FEWEST_ENTRIES: u64 = 100;
+/// The same with a memory limit that is too low for any log.
+const FEWEST_IN_MEMORY: u64 = 20;
+/// From 3.6 on, etcd shortens the log in its memory after this many entries (`memorySnapshotCount` in server/etcdserver/server.go).
+const TRIMMED_ENTRIES: u64 = 100;
+const CATCH_UP: &str = "snapshot-catchup-entries";
+/// etcd's default for it.
+pub const CATCH_UP_ENTRIES: u64 = 5000;
 /// etcd's default for `--max-request-bytes`.
 const LARGEST_ENTRY: u64 = 3 << 19;
 /// The WAL segments with the last snapshot, the current one and the preallocated one: 64 MB each.
@@ -187,10 +194,41 @@ pub fn snapshot_count(
     quota_bytes: u64,
     extra: &BTreeMap<String, String>,
 ) -> Option<String> {
+    log_limits(Minor::V3_6, Some((volume_bytes, quota_bytes)), None, extra).pop()
+}
+
+/// The flags that keep etcd's log within the volume, as in [`snapshot_count`], and within half of the memory limit, unless the user
+/// sets them. A member holds in memory the entries for followers that lag, and those since its last snapshot. From 3.6 on it holds
+/// only 100 of the latter while it runs, but still reads all of them when it starts.
+pub fn log_limits(
+    minor: Minor,
+    volume_and_quota: Option<(u64, u64)>,
+    memory_bytes: Option<u64>,
+    extra: &BTreeMap<String, String>,
+) -> Vec<String> {
     let largest = extra.get("max-request-bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or_default();
-    let room = volume_bytes.saturating_sub(quota_bytes).saturating_sub(SEGMENTS) / 2;
-    let count = (room / LARGEST_ENTRY.max(largest)).clamp(FEWEST_ENTRIES, MOST_ENTRIES);
-    (!extra.contains_key(SNAPSHOT_COUNT)).then(|| format!("--{SNAPSHOT_COUNT}={count}"))
+    let entries = |room: u64| room / 2 / LARGEST_ENTRY.max(largest);
+    let on_volume = volume_and_quota.map(|(volume, quota)| {
+        entries(volume.saturating_sub(quota).saturating_sub(SEGMENTS)).clamp(FEWEST_ENTRIES, MOST_ENTRIES)
+    });
+    let in_memory = memory_bytes.map(|bytes| entries(bytes).max(FEWEST_IN_MEMORY));
+    let trims = |all: u64| minor > Minor::V3_5 && all >= 2 * TRIMMED_ENTRIES;
+    let fits = in_memory.map(|all| if trims(all) { all } else { all / 2 }.min(MOST_ENTRIES));
+    let count = on_volume.into_iter().chain(fits).min();
+    let kept =
+        in_memory.zip(count).map(|(all, count)| all - if trims(all) { TRIMMED_ENTRIES } else { count });
+    let kept =
+        kept.filter(|kept| *kept < CATCH_UP_ENTRIES && !extra.keys().any(|flag| flag.ends_with(CATCH_UP)));
+    let prefix = if minor == Minor::V3_5 { "experimental-" } else { "" };
+    let count = count
+        .filter(|_| !extra.contains_key(SNAPSHOT_COUNT))
+        .map(|count| format!("--{SNAPSHOT_COUNT}={count}"));
+    count.into_iter().chain(kept.map(|kept| format!("--{prefix}{CATCH_UP}={kept}"))).collect()
+}
+
+/// How many entries these arguments make etcd keep for a member that lags.
+pub fn kept_entries(arguments: &[String]) -> Option<u64> {
+    arguments.iter().rev().find_map(|argument| argument.split_once(&format!("{CATCH_UP}="))?.1.parse().ok())
 }
 
 /// Free space in a database file that is worth a defragmentation: a twentieth of the quota, from 1 to 100 MiB.
@@ -222,8 +260,8 @@ pub fn heartbeat(extra: &BTreeMap<String, String>) -> std::time::Duration {
 /// How many log entries a leader keeps for a member that lags. One that lacks more gets the leader's database
 /// (`DefaultSnapshotCatchUpEntries` in server/etcdserver/server.go).
 pub fn catch_up_entries(extra: &BTreeMap<String, String>) -> u64 {
-    let given = extra.iter().find(|(flag, _)| flag.ends_with("snapshot-catchup-entries"));
-    given.and_then(|(_, entries)| entries.parse().ok()).unwrap_or(5000)
+    let given = extra.iter().find(|(flag, _)| flag.ends_with(CATCH_UP));
+    given.and_then(|(_, entries)| entries.parse().ok()).unwrap_or(CATCH_UP_ENTRIES)
 }
 
 /// Flags that make a member a cluster of its own, which nothing outside its Pod can reach.
@@ -304,6 +342,26 @@ mod tests {
         }
         // There is no room for a log, and no value would help.
         assert_eq!(count(GIB, 972 << 20, &[]), Some(FEWEST_ENTRIES));
+    }
+
+    #[test]
+    fn the_log_of_the_largest_entries_fits_into_half_of_the_memory_limit() {
+        let flags = |minor, memory: u64, extra: &[(&str, &str)]| {
+            let extra = extra.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+            log_limits(minor, Some((8 * GIB, 2 * GIB)), Some(memory), &extra).join(" ")
+        };
+        assert_eq!(flags(Minor::V3_6, 192 << 20, &[]), "--snapshot-count=32 --snapshot-catchup-entries=32");
+        assert_eq!(flags(Minor::V3_6, 3 * GIB, &[]), "--snapshot-count=1024 --snapshot-catchup-entries=924");
+        assert_eq!(
+            flags(Minor::V3_5, 3 * GIB, &[]),
+            "--snapshot-count=512 --experimental-snapshot-catchup-entries=512"
+        );
+        assert_eq!(flags(Minor::V3_7, 16 * GIB, &[]), "--snapshot-count=1986");
+        assert_eq!(
+            flags(Minor::V3_6, 1, &[("snapshot-count", "9"), ("experimental-snapshot-catchup-entries", "9")]),
+            ""
+        );
+        assert_eq!(kept_entries(&["--experimental-snapshot-catchup-entries=512".to_owned()]), Some(512));
     }
 
     #[test]

@@ -124,6 +124,14 @@ pub fn compare(hashes: &Hashes) -> Comparison {
     })
 }
 
+/// How often one process of etcd has got the leader's database.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Copies {
+    /// When the process started, in seconds of the Unix epoch.
+    pub started: f64,
+    pub count: f64,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

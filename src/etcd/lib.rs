@@ -13,5 +13,6 @@ pub mod quorum;
 pub mod survey;
 pub mod users;
 pub mod version;
+pub mod vitals;
 
 pub use identity::{ClusterId, MemberId};

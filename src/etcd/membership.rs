@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::address::{Address, ClientIdentity, Login};
 use crate::error::{EtcdError, is_from_server};
-use crate::hash::{Compared, Depth, KeyHash, Participants};
+use crate::hash::{Compared, Copies, Depth, KeyHash, Participants};
 use crate::survey::{Alarm, GuestMetrics, Inspection, ListedMember, Peers, Silence, Survey};
 use crate::version::Minor;
 use crate::{ClusterId, MemberId};
@@ -106,6 +106,11 @@ pub trait Members: Send + Sync {
     ) -> Asked<'_, Result<Compared, Silence>> {
         // Implementations that were written against a released version lack this method.
         Box::pin(std::future::ready(Err("this client cannot compare members".to_owned())))
+    }
+
+    /// How often a member has got the leader's database; `None` if that is not known.
+    fn copies(&self, _member: Address) -> Asked<'_, Option<Copies>> {
+        Box::pin(std::future::ready(None))
     }
 
     /// Defragments one member. Until it has answered it votes and stores the log, but serves no client.

@@ -10,6 +10,7 @@ pub const ROUND_TRIP: &str = "etcd_network_peer_round_trip_time_seconds";
 pub const WATCHERS: &str = "etcd_debugging_mvcc_watcher_total";
 pub const SLOW_WATCHERS: &str = "etcd_debugging_mvcc_slow_watcher_total";
 pub const LEASES_GRANTED: &str = "etcd_debugging_lease_granted_total";
+pub const SENT: &str = "etcd_network_client_grpc_sent_bytes_total";
 pub const IS_LEADER: &str = "etcd_server_is_leader";
 pub const HAS_LEADER: &str = "etcd_server_has_leader";
 pub const QUOTA: &str = "etcd_server_quota_backend_bytes";
@@ -41,6 +42,25 @@ impl Metrics {
     pub fn whole(&self, name: &str) -> Option<u64> {
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
         self.get(name).map(|number| number as u64)
+    }
+
+    /// The sum of a metric's values whose labels contain this text.
+    pub fn sum(&self, name: &str, label: &str) -> f64 {
+        let of_name = self
+            .0
+            .range(name.to_owned()..)
+            .map_while(|(series, value)| Some((series.strip_prefix(name)?, value)));
+        let is_meant =
+            |labels: &str| (labels.is_empty() || labels.starts_with('{')) && labels.contains(label);
+        of_name.filter(|(labels, _)| is_meant(labels)).map(|(_, value)| value).sum()
+    }
+
+    /// The memory that Go's runtime holds, which `GOMEMLIMIT` limits.
+    pub fn heap_bytes(&self) -> Option<u64> {
+        Some(
+            self.whole("go_memstats_sys_bytes")?
+                .saturating_sub(self.whole("go_memstats_heap_released_bytes")?),
+        )
     }
 
     /// The values of a metric by the member whose ID is in `label`.

@@ -3,8 +3,8 @@
 //! etcd is ready before it has finished the compaction that a restore leaves to it, and it is ready on a database that takes no
 //! write. So this Pod's readiness probe asks a port that opens only after a write, a compaction and another write.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::io::{self, Read as _};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::Sender;
@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use crate::config::{Check, Config};
 use crate::log;
+use crate::probe::is_ready;
 use crate::supervise::Event;
 
 /// etcd may take so long to read its database.
@@ -36,7 +37,7 @@ pub fn begin(config: &Config, sender: &Sender<Event>) {
 impl Check {
     fn run(&self, etcdctl: &Path) -> Result<(), String> {
         let end = Instant::now() + START;
-        while !self.is_ready().unwrap_or(false) {
+        while !is_ready((Ipv4Addr::LOCALHOST, self.metrics_port).into(), PAUSE * 10) {
             if Instant::now() > end {
                 return Err("etcd is not ready with the backup after an hour".to_owned());
             }
@@ -64,16 +65,6 @@ impl Check {
         write().map_err(|why| format!("etcd takes no write after a compaction: {why}"))?;
         log::info("etcd has taken a write, and has compacted the backup");
         Ok(())
-    }
-
-    fn is_ready(&self) -> io::Result<bool> {
-        let mut stream =
-            TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, self.metrics_port).into(), PAUSE * 10)?;
-        stream.set_read_timeout(Some(PAUSE * 10))?;
-        stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n")?;
-        let mut status = [0; 12];
-        stream.read_exact(&mut status)?;
-        Ok(status.ends_with(b" 200"))
     }
 
     /// Runs etcdctl, and returns the rest of the line that begins with `success`. Its exit code goes to the supervisor, which reaps all.

@@ -2,7 +2,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fmt::Display;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
@@ -48,6 +48,8 @@ pub struct Config {
     pub keep_old_data: Option<Duration>,
     /// While this file says `true`, they are kept longer.
     pub hold_file: Option<PathBuf>,
+    /// The file in which the operator orders that an ill etcd is stopped.
+    pub order_file: Option<PathBuf>,
     /// The data from which the member's first start begins.
     pub restore: Option<Source>,
     /// In the Pod that tries a backup: how it is checked.
@@ -139,6 +141,7 @@ impl Config {
             leader_db_bytes: optional(lookup, "QUORATE_LEADER_DB_BYTES")?,
             keep_old_data: optional(lookup, "QUORATE_KEEP_OLD_DATA_SECONDS")?.map(Duration::from_secs),
             hold_file: optional(lookup, "QUORATE_HOLD_FILE")?,
+            order_file: optional(lookup, "QUORATE_ORDER_FILE")?,
             restore: source(lookup)?,
             check: check(lookup)?,
             name: own_name(lookup)?,
@@ -158,6 +161,17 @@ impl Config {
             argument.trim_start_matches('-').split_once('=').is_some_and(|(flag, _)| names.contains(&flag))
         };
         self.command.iter().filter_map(|argument| argument.to_str()).filter(is_named).collect()
+    }
+
+    /// Where etcd is reached at the first URL of this flag.
+    pub fn listener(&self, flag: &str) -> Option<SocketAddr> {
+        let (_, urls) = self.flags(&[flag]).last()?.split_once("://")?;
+        let address: SocketAddr = urls.split(',').next()?.parse().ok()?;
+        Some(if address.ip().is_unspecified() {
+            (Ipv4Addr::LOCALHOST, address.port()).into()
+        } else {
+            address
+        })
     }
 
     /// etcd and its arguments for a database of this size. For the check at its start every peer, the leader too, reads its whole

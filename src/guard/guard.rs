@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::{self, Sender};
 use std::{io, thread};
 
@@ -17,10 +18,11 @@ use crate::resolve::{self, PATIENCE, Waited};
 use crate::restore::restore;
 use crate::stamp::{Phase, Stamp};
 use crate::steps::{perform, steps};
+use crate::stop::Stopper;
 use crate::supervise::{Ended, Event, Status, Supervisor};
 use crate::tail::Tail;
 use crate::volume::{self, LogFound, Volume};
-use crate::{check, lock, log, version};
+use crate::{check, disconnect, lock, log, version};
 
 /// How the guard ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +44,8 @@ pub fn run(lookup: Lookup<'_>, command: &[OsString]) -> Ending {
 
 fn guard(config: &Config) -> (Report, Ending) {
     let (sender, events) = mpsc::channel();
-    if let Err(error) = listen(sender.clone()) {
+    let stopper = Stopper::start(config);
+    if let Err(error) = listen(sender.clone(), Arc::clone(&stopper)) {
         let refusal = Refusal::new(Cause::BadConfiguration, format!("could not listen to signals: {error}"));
         return refused(Report::default(), &refusal);
     }
@@ -81,9 +84,10 @@ fn guard(config: &Config) -> (Report, Ending) {
         Some(Err(refusal)) => return refused(report, &refusal),
     }
     check::begin(config, &sender);
-    let mut supervisor = Supervisor::new(config, (&events, &sender), (stamp, tail, mark));
+    disconnect::begin(config, &stopper);
+    let mut supervisor = Supervisor::new(config, (&events, &sender), &stopper, (stamp, tail, mark));
     let result = supervisor.run();
-    after_etcd(report, &supervisor, result)
+    after_etcd(Report { disconnected: stopper.has_disconnected(), ..report }, &supervisor, result)
 }
 
 /// Inspects the volume, and fills an empty one first if the member starts from a backup.
@@ -144,6 +148,12 @@ fn after_etcd(
         return refused(report, &refusal);
     }
     match status {
+        // It has ended as requested, also if it had to be killed. An exit code may tell of a failed disk.
+        Status::Signal(_) if report.disconnected => {
+            let message =
+                "etcd did not serve, and was stopped so that its clients move to other members".to_owned();
+            (Report { signal: Some(SIGTERM), message, ..report }, Ending::Signal(SIGTERM))
+        }
         Status::Exit(code) => {
             let message = format!("etcd ended with exit code {code}");
             (
@@ -174,10 +184,11 @@ fn write_report(report: &Report, path: &Path) {
 }
 
 /// Listens to all signals that a kubelet or a user sends. The thread ends with the process.
-fn listen(sender: Sender<Event>) -> io::Result<()> {
+fn listen(sender: Sender<Event>, stopper: Arc<Stopper>) -> io::Result<()> {
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGCHLD])?;
     thread::spawn(move || {
         for signal in signals.forever() {
+            stopper.forward(signal);
             if sender.send(Event::Signal(signal)).is_err() {
                 return;
             }

@@ -43,6 +43,7 @@
 //! - **G-5** the mark is never above the log that remains after a crash of the node: the log is synced before the mark
 //!   is written.
 //! - **G-6** a volume that is not proven to be this member's is only read.
+//! - **G-7** an etcd that serves is not stopped by an order ([`disconnect`]).
 //!
 //! # Crash points
 //!
@@ -73,6 +74,7 @@
 pub mod check;
 pub mod config;
 pub mod decide;
+pub mod disconnect;
 pub mod durable;
 pub mod guard;
 pub mod identity;
@@ -82,6 +84,8 @@ pub mod lines;
 pub mod lock;
 pub mod log;
 pub mod mark;
+pub mod output;
+pub mod probe;
 pub mod refusal;
 pub mod report;
 pub mod resolve;
@@ -89,6 +93,7 @@ pub mod restore;
 pub mod salvage;
 pub mod stamp;
 pub mod steps;
+pub mod stop;
 pub mod supervise;
 pub mod tail;
 pub mod version;

@@ -1,7 +1,7 @@
 //! Passes etcd's log through unchanged, and keeps its last fatal lines.
 
 use std::collections::VecDeque;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Read};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
@@ -97,9 +97,8 @@ fn is_last_word(line: &str) -> bool {
         || PARTS.iter().any(|part| line.contains(part))
 }
 
-/// Copies line by line until `source` is closed. If the sink fails, `source` is still read, because etcd must not block
-/// on its log.
-pub fn pump(source: impl Read, mut sink: impl Write, lines: &Arc<Mutex<Lines>>) {
+/// Copies line by line until `source` is closed.
+pub fn pump(source: impl Read, mut sink: impl FnMut(&[u8]), lines: &Arc<Mutex<Lines>>) {
     let mut source = BufReader::new(source);
     let mut piece = Vec::new();
     let mut at_line_start = true;
@@ -109,7 +108,7 @@ pub fn pump(source: impl Read, mut sink: impl Write, lines: &Arc<Mutex<Lines>>) 
             Ok(0) | Err(_) => return,
             Ok(_) => (),
         }
-        drop(sink.write_all(&piece));
+        sink(&piece);
         if at_line_start {
             lines.lock().unwrap_or_else(PoisonError::into_inner).note(&piece);
         }
@@ -129,7 +128,7 @@ mod tests {
         });
         let lines = Arc::new(Mutex::new(Lines::default()));
         let mut copy = Vec::new();
-        pump(log.as_bytes(), &mut copy, &lines);
+        pump(log.as_bytes(), |line| copy.extend_from_slice(line), &lines);
         assert_eq!(copy, log.as_bytes(), "the log is passed through unchanged");
         let expected: Vec<_> =
             (4..9).map(|number| format!("{{\"level\":\"fatal\",\"msg\":\"{number}\"}}")).collect();
@@ -188,7 +187,7 @@ mod tests {
         let log = format!("{}panic: not at a line's start\nend without a newline", "y".repeat(70_000));
         let lines = Arc::new(Mutex::new(Lines::default()));
         let mut copy = Vec::new();
-        pump(log.as_bytes(), &mut copy, &lines);
+        pump(log.as_bytes(), |line| copy.extend_from_slice(line), &lines);
         assert_eq!(copy, log.as_bytes());
         assert_eq!(lines.lock().unwrap().kept(), Vec::<String>::new());
     }

@@ -1,7 +1,8 @@
 //! The guard's own log lines, in etcd's format: one JSON object per line on standard error.
 
 use std::error::Error;
-use std::io::{self, Write};
+
+use crate::output::{STDERR, line};
 
 /// Logs a change.
 pub fn info(message: &str) {
@@ -30,8 +31,6 @@ pub fn chain(error: &dyn Error) -> String {
     text
 }
 
-/// A failure to write the log is ignored, because it is no reason to stop a database.
 fn write(level: &str, message: &str) {
-    let line = serde_json::json!({"level": level, "caller": "quorate-guard", "msg": message});
-    drop(writeln!(io::stderr(), "{line}"));
+    STDERR.push(line(level, message).as_bytes());
 }

@@ -6,12 +6,18 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use quorate_guard::guard::{self, Ending};
-use quorate_guard::{inspect, install, log};
+use quorate_guard::{inspect, install, log, output};
 
 /// `EX_USAGE` of sysexits: the arguments are invalid.
 const USAGE: u8 = 64;
 
 fn main() -> ExitCode {
+    let code = run();
+    output::flush();
+    code
+}
+
+fn run() -> ExitCode {
     let arguments: Vec<_> = env::args_os().skip(1).collect();
     match arguments.as_slice() {
         [verb, directory] if verb == "install" => match install::install(Path::new(directory)) {
@@ -49,6 +55,7 @@ fn end(ending: Ending) -> ExitCode {
     match ending {
         Ending::Exit(code) => ExitCode::from(code),
         Ending::Signal(signal) => {
+            output::flush();
             if std::process::id() != 1
                 && let Err(error) = signal_hook::low_level::emulate_default_handler(signal)
             {

@@ -42,6 +42,9 @@ pub struct Report {
     pub member_id: Option<HexId>,
     /// Whether the volume ever had a log; only then the member may have voted.
     pub etcd_ran: bool,
+    /// Whether the guard has stopped etcd by the operator's order.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub disconnected: bool,
     /// The stamp on a volume that is refused as another's, by which the operator can adopt it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stamp: Option<Stamp>,

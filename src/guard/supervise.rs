@@ -1,6 +1,7 @@
-//! Runs etcd: passes signals and its log on, keeps the mark up to date, and reports its end.
+//! Runs etcd: passes its log on, keeps the mark up to date, and reports its end.
 //!
-//! One thread makes all decisions from a queue of events; two threads copy etcd's log, and one listens to signals.
+//! This thread uses the volume, and so may hang. Others copy etcd's log and [send it signals](crate::stop).
+//!
 //! **Invariant:** as process 1 of the container the guard reaps every orphan, and never misses etcd's own end among
 //! them.
 
@@ -11,8 +12,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 use std::{fs, io, thread};
 
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
-use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
+use rustix::process::{Pid, Signal, WaitOptions, wait};
+use signal_hook::consts::SIGCHLD;
 
 use crate::config::{Config, DATA};
 use crate::decide::check_new_log;
@@ -22,8 +23,9 @@ use crate::mark::{MARK, Mark};
 use crate::refusal::{Cause, Refusal};
 use crate::stamp::{Phase, Stamp};
 use crate::steps::{discard, finish_discarding, perform, stamping};
+use crate::stop::Stopper;
 use crate::tail::{Tail, TailError};
-use crate::{durable, log, volume};
+use crate::{durable, log, output, volume};
 
 /// Interval of the checks for the log of a first boot. A member can vote for this long before its stamp says so.
 const FIRST_LOOK: Duration = Duration::from_millis(50);
@@ -37,12 +39,6 @@ const PROVEN: Duration = Duration::from_mins(10);
 
 /// Interval of the later checks for expired data.
 const PRUNE_INTERVAL: Duration = Duration::from_mins(10);
-
-/// etcd is killed this long before the kubelet would kill the guard, too, so that the end can still be reported.
-const REPORT_TIME: Duration = Duration::from_secs(5);
-
-/// etcd gets at least this long to stop, however short the grace period is.
-const SHORTEST_GRACE: Duration = Duration::from_secs(1);
 
 /// Pause before a failed first boot is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -114,9 +110,7 @@ pub struct Supervisor<'a> {
     mark: Option<Mark>,
     lines: Arc<Mutex<Lines>>,
     open_logs: u32,
-    /// When etcd is told to stop, until it has been.
-    stop_at: Option<Instant>,
-    kill_at: Option<Instant>,
+    stopper: &'a Stopper,
     refusal: Option<Refusal>,
     publication: Publication,
 }
@@ -142,6 +136,7 @@ impl<'a> Supervisor<'a> {
     pub fn new(
         config: &'a Config,
         (events, sender): (&'a Receiver<Event>, &'a Sender<Event>),
+        stopper: &'a Stopper,
         (stamp, tail, mark): (Stamp, Tail, Option<Mark>),
     ) -> Self {
         let lines = Arc::new(Mutex::new(Lines::default()));
@@ -156,8 +151,7 @@ impl<'a> Supervisor<'a> {
             mark,
             lines,
             open_logs: 0,
-            stop_at: None,
-            kill_at: None,
+            stopper,
             refusal: None,
             publication,
         }
@@ -182,14 +176,14 @@ impl<'a> Supervisor<'a> {
         let mut boots_left = FIRST_BOOTS;
         loop {
             let ended = self.run_once()?;
-            if self.publication == Publication::Lost && self.kill_at.is_none() && ended.refusal.is_none() {
+            if self.publication == Publication::Lost && !self.stopper.is_ending() && ended.refusal.is_none() {
                 self.publication = Publication::Done;
                 continue;
             }
             boots_left -= 1;
             let in_vain =
                 ended.status == Status::Exit(0) || ended.lines.last().is_some_and(|line| refuses_flags(line));
-            if in_vain || self.has_started() || self.kill_at.is_some() || boots_left == 0 {
+            if in_vain || self.has_started() || self.stopper.is_ending() || boots_left == 0 {
                 return Ok(ended);
             }
             log::warn("etcd ended before it wrote an entry; it is tried again in a second");
@@ -208,6 +202,7 @@ impl<'a> Supervisor<'a> {
             Refusal::new(Cause::BadConfiguration, format!("could not start {program}: {error}"))
         })?;
         let pid = Pid::from_child(&child);
+        self.stopper.watch(pid);
         self.open_logs = 2;
         // Lines of an earlier attempt do not explain this attempt's end.
         self.lines = Arc::default();
@@ -237,14 +232,14 @@ impl<'a> Supervisor<'a> {
         if let Some(source) = child.stdout.take() {
             let (lines, sender) = (Arc::clone(&self.lines), self.sender.clone());
             thread::spawn(move || {
-                lines::pump(source, io::stdout(), &lines);
+                lines::pump(source, |line| output::STDOUT.push(line), &lines);
                 drop(sender.send(Event::LogClosed));
             });
         }
         if let Some(source) = child.stderr.take() {
             let (lines, sender) = (Arc::clone(&self.lines), self.sender.clone());
             thread::spawn(move || {
-                lines::pump(source, io::stderr(), &lines);
+                lines::pump(source, |line| output::STDERR.push(line), &lines);
                 drop(sender.send(Event::LogClosed));
             });
         }
@@ -255,7 +250,7 @@ impl<'a> Supervisor<'a> {
         let mut look_at = Instant::now() + self.poll_interval();
         let mut prune_at = self.config.keep_old_data.map(|kept| Instant::now() + kept.min(PROVEN));
         loop {
-            if let Some(status) = reap(etcd) {
+            if let Some(status) = self.stopper.reap(|| reap(etcd)) {
                 return status;
             }
             let now = Instant::now();
@@ -267,40 +262,38 @@ impl<'a> Supervisor<'a> {
                 self.prune();
                 prune_at = Some(Instant::now() + PRUNE_INTERVAL);
             }
-            self.check_publication(etcd);
-            if self.stop_at.take_if(|stop_at| now >= *stop_at).is_some() {
-                send(etcd, Signal::TERM);
+            self.check_publication();
+            if self.refusal.is_some() {
+                self.stopper.send(Signal::KILL);
             }
-            if self.refusal.is_some() || self.kill_at.is_some_and(|kill_at| now >= kill_at) {
-                send(etcd, Signal::KILL);
-            }
-            let kill_at = self.kill_at.filter(|kill_at| *kill_at > now);
             let publication = (self.publication == Publication::Awaited).then(|| now + PUBLICATION_LOOK);
-            let next = [self.stop_at, kill_at, publication].into_iter().flatten().fold(look_at, Instant::min);
+            let next = publication.map_or(look_at, |at| at.min(look_at));
             match self.events.recv_timeout(next.saturating_duration_since(now)) {
-                Ok(Event::Signal(signal)) => self.forward(signal, etcd),
                 Ok(Event::LogClosed) => self.open_logs = self.open_logs.saturating_sub(1),
                 Ok(Event::CheckFailed(why)) => self.refusal = Some(Refusal::new(Cause::RestoreFailed, why)),
-                Ok(Event::Answer(_)) | Err(_) => (),
+                Ok(Event::Signal(_) | Event::Answer(_)) | Err(_) => (),
             }
         }
     }
 
     /// Stops an etcd that has missed its publication, once.
-    fn check_publication(&mut self, etcd: Pid) {
+    fn check_publication(&mut self) {
         if self.publication != Publication::Awaited {
             return;
         }
         let lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
         let lost = lines.unpublished_since().is_some_and(|since| since.elapsed() >= PUBLICATION_TIME);
-        if lines.has_published() || (lost && !self.starts_quickly()) {
+        let has_published = lines.has_published();
+        // The log must not wait for the volume.
+        drop(lines);
+        if has_published || (lost && !self.starts_quickly()) {
             self.publication = Publication::Done;
         } else if lost {
             self.publication = Publication::Lost;
             log::info(
                 "etcd has the data and does not serve: it lost its publication to the snapshot; it is started once more",
             );
-            send(etcd, Signal::TERM);
+            self.stopper.send(Signal::TERM);
         }
     }
 
@@ -311,23 +304,6 @@ impl<'a> Supervisor<'a> {
 
     fn poll_interval(&self) -> Duration {
         if self.has_started() { MARK_INTERVAL } else { FIRST_LOOK }
-    }
-
-    fn forward(&mut self, signal: i32, etcd: Pid) {
-        if signal == SIGCHLD {
-            return;
-        }
-        // Kubernetes takes a Pod out of its Services while it stops it. A client that etcd sends away before that comes back to
-        // a closed port, and waits a second before it tries again.
-        if signal == SIGTERM && self.kill_at.is_none() {
-            self.stop_at = Some(Instant::now() + self.config.drain.min(self.config.grace / 2));
-        } else if let Some(signal) = Signal::from_named_raw(signal) {
-            send(etcd, signal);
-        }
-        if matches!(signal, SIGTERM | SIGINT) && self.kill_at.is_none() {
-            let grace = self.config.grace.saturating_sub(REPORT_TIME).max(SHORTEST_GRACE);
-            self.kill_at = Some(Instant::now() + grace);
-        }
     }
 
     /// Waits a second between two first boots; returns `true` if a signal tells the guard to end.
@@ -460,10 +436,4 @@ fn reap(etcd: Pid) -> Option<Status> {
         }
     }
     found
-}
-
-fn send(etcd: Pid, signal: Signal) {
-    if let Err(error) = kill_process(etcd, signal) {
-        log::warn(&format!("could not send {signal:?} to etcd: {error}"));
-    }
 }

@@ -4,7 +4,7 @@
 
 use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, Taint};
@@ -18,6 +18,7 @@ use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::nat::Translated;
 
 use crate::clock::Clock;
+use crate::cluster::examiner::Findings;
 use crate::lock::lock;
 use crate::refusals::Refusals;
 
@@ -63,6 +64,7 @@ struct ObjectState {
     background: HashMap<TypeId, Box<dyn Any + Send>>,
     /// When the members' logs were read, and what they say about refused peers.
     translated: Option<(Timestamp, Option<Translated>)>,
+    findings: Arc<Findings>,
     /// When the last member began to restart or move for an edit.
     turn: Option<Timestamp>,
 }
@@ -158,6 +160,11 @@ impl Memory {
             let known = state.marks.entry(member).or_default();
             *known = (*known).max(end);
         });
+    }
+
+    /// What is known about the speed and the memory of a cluster's members.
+    pub fn findings(&self, uid: &str) -> Arc<Findings> {
+        self.change(uid, |state| state.findings.clone())
     }
 
     /// Whether it is time to ask a question about a cluster again. If so, the question counts as asked now.
@@ -312,8 +319,6 @@ impl Memory {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     #[test]

@@ -98,6 +98,7 @@ impl<'a> Cluster<'a> {
             | Work::Replacement
             | Work::Repair
             | Work::Objects
+            | Work::IllMembers
             | Work::Bootstrap
             | Work::Records
             | Work::Handover

@@ -57,8 +57,16 @@ pub fn violation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<
 
 /// Returns the first invariant that a plan breaks.
 pub fn check(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
-    let rules: [Rule; 7] =
-        [no_action, bootstrap, beside_guests, deletions, creations, records_on_objects, membership];
+    let rules: [Rule; 8] = [
+        no_action,
+        bootstrap,
+        beside_guests,
+        deletions,
+        creations,
+        records_on_objects,
+        membership,
+        disconnections,
+    ];
     rules.iter().find_map(|rule| rule(desired, observed, plan))
 }
 
@@ -264,6 +272,8 @@ fn restart(desired: &Desired, observed: &Observed, precondition: &Precondition) 
         .defragmentation
         .as_ref()
         .is_some_and(|record| record.restart_pod_uid.as_ref() == Some(&pod.uid));
+    let is_slow =
+        observed.record.slow.as_ref().is_some_and(|slow| slow.restart_pod_uid.as_ref() == Some(&pod.uid));
     let expands =
         observed.volumes.get(&precondition.name).is_some_and(|volume| volume.resize_pending.is_some());
     let wanted = desired.version.minor;
@@ -274,7 +284,7 @@ fn restart(desired: &Desired, observed: &Observed, precondition: &Precondition) 
         .or_else(|| when(too_new, Violation::RestartWithOldEtcd))
         .or_else(|| when(leads && listed.len() > 1, Violation::LeaderRestarted))
         .or_else(|| {
-            let wanted = edited || pod.restart_requested || retiring || defragments || expands;
+            let wanted = edited || pod.restart_requested || retiring || defragments || is_slow || expands;
             when(!wanted, Violation::RestartWithoutCause)
         })
 }
@@ -391,6 +401,22 @@ fn membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Vio
             let mut list = List::of(observed, listed);
             change.calls.iter().find_map(|call| list.make(desired, observed, change, call))
         })
+}
+
+/// I-16: a guard is ordered to stop only a member that does not vote, while the others are a quorum, and one at a time.
+fn disconnections(_: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
+    let mut orders = plan.ensure.iter().filter_map(|ensure| {
+        let Ensure::Disconnect { member, witnesses, .. } = ensure else { return None };
+        Some((member, witnesses))
+    });
+    let (member, witnesses) = orders.next()?;
+    let is_ready = observed.pods.get(member).is_none_or(|pod| pod.ready);
+    let votes = observed.serves(member) || is_ready && !observed.unheard.contains(member);
+    let voters = observed.listed().unwrap_or_default().iter().filter(|listed| !listed.learner).count();
+    let serving = witnesses.iter().filter(|witness| observed.serves(witness)).collect::<BTreeSet<_>>().len();
+    when(votes, Violation::VoterDisconnected).or_else(|| {
+        when(serving < quorum(voters) || orders.next().is_some(), Violation::DisconnectionWithoutQuorum)
+    })
 }
 
 /// IDs of the members that have answered a linearizable read in this observation.
@@ -555,7 +581,9 @@ violations! {
     LeaderRestarted: "restarts the leader",
     RestartWithoutCause: "restarts a member without a reason",
     ServingMemberDefragmented: "defragments a member that clients need",
-    VolumeNotObserved: "deletes a volume that was not observed",
+        VoterDisconnected: "orders the guard to stop a member that may vote",
+    DisconnectionWithoutQuorum: "orders the guard to stop a member without a quorum of others, or two at once",
+    VolumeNotObserved:  "deletes a volume that was not observed",
     MemberVolumeDeleted: "deletes the volume of a member",
     MemberListUnchecked: "deletes a volume without checking the member list",
     ForeignVolumeDeleted: "deletes the volume of another owner",

@@ -105,6 +105,8 @@ pub enum Work {
     Replacement,
     /// Creates one by itself.
     Repair,
+    /// Takes the clients and the leadership from members that are slow or do not serve.
+    IllMembers,
     RollOut,
     Defragmentation,
     /// Disarms alarms that are over.
@@ -118,7 +120,7 @@ pub enum Work {
 }
 
 impl Work {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Bootstrap,
         Self::Records,
         Self::Objects,
@@ -131,6 +133,7 @@ impl Work {
         Self::Scaling,
         Self::Replacement,
         Self::Repair,
+        Self::IllMembers,
         Self::RollOut,
         Self::Defragmentation,
         Self::Alarms,
@@ -170,6 +173,7 @@ fn row(work: Work) -> [Permit; Mode::ALL.len()] {
         Work::Scaling         => [NO,    RUN,     NO,   NO,   WAIT,  WAIT,   WAIT, WAIT, WAIT,   NO],
         Work::Replacement     => [WAIT,  RUN,     WAIT, WAIT, RUN,   WAIT,   WAIT, WAIT, WAIT,   NO],
         Work::Repair          => [NO,    RUN,     NO,   WAIT, WAIT,  WAIT,   WAIT, WAIT, WAIT,   NO],
+        Work::IllMembers      => [NO,    RUN,     NO,   WAIT, NO,    NO,     NO,   NO,   WAIT,   NO],
         Work::RollOut         => [NO,    RUN,     NO,   WAIT, NO,    NO,     NO,   NO,   WAIT,   NO],
         Work::Defragmentation => [NO,    RUN,     NO,   WAIT, WAIT,  WAIT,   WAIT, WAIT, WAIT,   NO],
         Work::Alarms          => [NO,    RUN,     NO,   RUN,  NO,    NO,     NO,   NO,   WAIT,   NO],

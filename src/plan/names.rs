@@ -83,6 +83,8 @@ pub const DEFRAGMENT: &str = "quorate.dev/defragment";
 pub const ROTATE_AUTHORITY: &str = "quorate.dev/rotate-authority";
 /// Annotation on an EtcdCluster: the member whose data a user has chosen with `kubectl quorate resolve`.
 pub const KEEP_DATA_OF: &str = "quorate.dev/keep-data-of";
+/// Annotation on a Pod: why its member does not serve, and until when the guard may stop etcd so that its clients move.
+pub const DISCONNECT: &str = "quorate.dev/disconnect";
 /// Annotation on a Pod: while it is `true`, the guard deletes no data that it has put aside.
 pub const HOLD_OLD_DATA: &str = "quorate.dev/hold-old-data";
 /// Annotation on a Pod: the certificates in its Secret. A change makes the kubelet update the mounted files at once,

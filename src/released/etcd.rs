@@ -107,6 +107,7 @@ mod login {
             hash(member: Address, identity: Identity, revision: i64) -> Result<KeyHash, Silence>;
             hash_keys(member: Address, identity: Identity, revision: i64) -> Result<KeyHash, Silence>;
             compare(members: Participants, identity: Identity, depth: Depth) -> Result<Compared, Silence>;
+                        copies(member: Address) -> Option<quorate_etcd::hash::Copies>;
             defragment(member: Address, identity: Identity) -> Result<(), Silence>;
             heard(leader: Address, within: Duration) -> Result<BTreeSet<MemberId>, Silence>;
             peers(members: Addresses) -> Peers;

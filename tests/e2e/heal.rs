@@ -6,15 +6,16 @@ use std::time::Instant;
 use quorate::api::cluster::MemberStatus;
 use serde_json::json;
 
-use crate::faults::Fault;
 use crate::faults::cell::cell;
 use crate::faults::harm::change_value_unnoticed;
+use crate::faults::{FAULTS, Fault};
 use crate::operator::Operator;
 use crate::support::{Story, eventually, kubectl, measured, quorate, story};
 
 /// Runs the fault in one of three members.
 async fn heals(version: &str, fault: Fault) {
-    story(&format!("heal{}", (fault as u8)), async |story| {
+    let number = FAULTS.iter().position(|known| *known == fault).unwrap();
+    story(&format!("heal{number}"), async |story| {
         story.create(json!({"version": version})).await;
         let before = story.healthy().await.members;
         let told = cell(story, fault, false).await;
@@ -23,7 +24,7 @@ async fn heals(version: &str, fault: Fault) {
             let cause = if fault == Fault::ValueChanged { "DataDiffer" } else { "DataUnusable" };
             repair_is_reported(story, &before, cause).await;
         }
-        let verdict = told.verdict.expect("it was under load");
+        let verdict = told.load.expect("it was under load").verdict;
         measured(&format!(
             "{fault:?} on {version}: three voters again after {:.1} s; {}",
             told.took.as_secs_f64(),

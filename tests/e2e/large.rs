@@ -113,7 +113,8 @@ async fn a_member_without_room_for_a_copy_starts_and_is_not_defragmented() {
 #[tokio::test]
 async fn a_voter_that_is_only_busy_keeps_its_pod() {
     story("busy", async |story| {
-        story.create(json!({})).await;
+        // A stopped process stands for a busy one here, but the leader does not hear it.
+        story.create(json!({"repair": {"disconnectAfter": "Never"}})).await;
         let status = story.healthy().await;
         let follower = &status.members.iter().find(|member| member.role == "follower").unwrap().name;
         let uid = story.pod(follower).await.unwrap().uid().unwrap();

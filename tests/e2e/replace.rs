@@ -162,6 +162,7 @@ async fn an_impossible_replacement_is_rejected_with_the_reason_and_changes_nothi
             assert!(said.contains(words) && said.contains("Nothing was touched"), "{name}: {said}");
         }
         // One of three members is stopped: the removal of any other would cost the quorum.
+                story.patch(json!({"repair": {"disconnectAfter": "Never"}})).await;
         let pod = story.pod("main-1").await.unwrap().uid().unwrap();
         crate::support::signal_in_pod(&pod, "/usr/local/bin/etcd", "-STOP");
         story.member_health("main-1", "MemberDown").await;

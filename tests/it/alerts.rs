@@ -135,7 +135,7 @@ fn different_data_and_failing_comparisons_cause_alerts() {
 
 #[test]
 #[ignore = "needs promtool"]
-fn repeated_repairs_cause_an_alert() {
+fn repeated_repairs_and_lasting_illnesses_cause_alerts() {
     judge("alerts_of_repairs.yaml");
 }
 

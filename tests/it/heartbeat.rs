@@ -30,7 +30,12 @@ async fn a_heartbeat_says_what_a_survey_says_and_tells_a_silent_member_from_one_
         for _ in 0..2000 {
             assert_eq!(heartbeat.ask().await, first);
         }
+        let revision = heartbeat.revision();
+        etcd.put("key", "value").await;
+        assert!(heartbeat.reads().await);
+        assert_eq!((heartbeat.ask().await, heartbeat.revision()), (first, revision + 1));
         etcd.pause(0);
+        assert!(!heartbeat.reads().await);
         assert_eq!(heartbeat.ask().await, Pulse::Silent);
         etcd.resume(0);
         until("it answers again", async || heartbeat.ask().await == first).await;

@@ -29,6 +29,7 @@ fn sample() -> ClusterSample {
             ("operator", 1_800_000_002),
         ]),
         repairs: BTreeMap::from([("DataDiffer".to_owned(), 2)]),
+        ill: vec![["main-1", "node-b", "Disk"].map(str::to_owned)],
     }
 }
 
@@ -129,6 +130,7 @@ fn a_cluster_has_these_series() {
         quorate_cluster_ready{namespace="team",name="main"} 1
         quorate_cluster_members{namespace="team",name="main",state="known"} 3
         quorate_cluster_members{namespace="team",name="main",state="healthy"} 2
+        quorate_cluster_member_ill{namespace="team",name="main",member="main-1",member_node="node-b",cause="Disk"} 1
         quorate_cluster_quorum_margin{namespace="team",name="main"} 0
         quorate_cluster_condition{namespace="team",name="main",type="Ready",status="True",reason="Healthy"} 1
         quorate_cluster_condition{namespace="team",name="main",type="QuorumSafe",status="False",reason="OneFailureFromOutage"} 1
@@ -141,6 +143,7 @@ fn a_cluster_has_these_series() {
         quorate_cluster_repairs_total{namespace="team",name="main",cause="DataUnusable"} 0
         quorate_cluster_repairs_total{namespace="team",name="main",cause="VolumeLost"} 0
         quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberDown"} 0
+        quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberSlow"} 0
     "#]].assert_eq(&of_clusters(&all()));
 }
 
@@ -163,6 +166,7 @@ fn a_new_sample_replaces_all_earlier_series() {
         quorate_cluster_repairs_total{namespace="team",name="main",cause="DataUnusable"} 0
         quorate_cluster_repairs_total{namespace="team",name="main",cause="VolumeLost"} 0
         quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberDown"} 0
+        quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberSlow"} 0
     "#]].assert_eq(&of_clusters(&metrics));
 }
 

@@ -237,6 +237,7 @@ fn the_table_of_modes_is_current() {
         Work::Scaling => Some("scale"),
         Work::Replacement => Some("start an EtcdMemberReplacement"),
         Work::Repair => Some("repair members"),
+        Work::IllMembers => Some("stop or avoid [ill members](ill-members.md)"),
         Work::RollOut => Some("roll out an edit, restart members"),
         Work::Defragmentation => Some("defragment"),
         Work::Alarms => Some("disarm alarms that are over"),

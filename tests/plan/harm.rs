@@ -45,6 +45,7 @@ fn written(plan: &Plan) -> Vec<String> {
         | Ensure::ChangeAuthority(_)
         | Ensure::Leaf(_)
         | Ensure::Annotate { .. }
+        | Ensure::Disconnect { .. }
         | Ensure::Try { .. }
         | Ensure::EndTrial { .. }
         | Ensure::EndAlias { .. }

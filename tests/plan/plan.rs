@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_api::illness::Illness;
 use quorate_api::reason::Reason;
 use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
 use quorate_etcd::hash::KeyHash;
@@ -27,6 +28,7 @@ use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::member_volume::{Intent, Volume, VolumeState};
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::replacement::Replacement;
+use quorate_plan::observed::silence::SilenceNote;
 use quorate_plan::rules::plan;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -493,7 +495,7 @@ fn add(observed: &Observed, plan: Plan, number: u64) -> Plan {
     change(observed, plan, vec![Call::AddLearner(url)])
 }
 
-const BUGS: [(Violation, Bug); 48] = [
+const BUGS: [(Violation, Bug); 50] = [
     (Violation::StopsBesideGuests, |_, observed, plan| restart(observed, plan, 1)),
     (Violation::RunningGuestRemoved, |_, observed, plan| remove(observed, plan, 1)),
     (Violation::GuestsOutvoted, |_, observed, plan| promote(observed, plan)),
@@ -596,6 +598,8 @@ const BUGS: [(Violation, Bug); 48] = [
         step: observed.pods.keys().next().cloned().map(Step::Defragment),
         ..plan
     }),
+    (Violation::VoterDisconnected, |_, observed, plan| disconnect(observed, plan, true)),
+    (Violation::DisconnectionWithoutQuorum, |_, observed, plan| disconnect(observed, plan, false)),
     (Violation::PodExists, |desired, observed, plan| {
         let usable = |name: &&String| {
             let volume = observed.volumes.get(*name);
@@ -607,6 +611,20 @@ const BUGS: [(Violation, Bug); 48] = [
         apply(plan, ObjectKind::PersistentVolumeClaim, named(observed.volumes.keys()))
     }),
 ];
+
+/// Orders the guard of a member that serves, or does not, to stop it. No other member is asked.
+fn disconnect(observed: &Observed, mut plan: Plan, serves: bool) -> Plan {
+    let order =
+        SilenceNote { cause: Illness::Disk, since: observed.now, until: observed.now, check_seconds: 2 };
+    let member = observed.pods.keys().find(|name| observed.serves(name) == serves).cloned();
+    plan.ensure.extend(member.map(|member| Ensure::Disconnect {
+        member,
+        uid: String::new(),
+        order,
+        witnesses: Vec::new(),
+    }));
+    plan
+}
 
 #[test]
 fn a_planner_that_breaks_an_invariant_is_found() {

@@ -9,7 +9,7 @@ use super::scripted_bugs::SCRIPTED;
 
 /// Invariants that the simulator does not check, and where they are tested.
 const ELSEWHERE: [(&[&str], &str); 3] = [
-    (&["G-1", "G-2", "G-3", "G-4", "G-5", "G-6"], "src/guard/tests"),
+    (&["G-1", "G-2", "G-3", "G-4", "G-5", "G-6", "G-7"], "src/guard/tests"),
     (&["H-5"], "tests/plan/plan.rs"),
     (&["U-1", "U-2", "U-3", "U-4", "U-5"], "tests/plan/users.rs"),
 ];

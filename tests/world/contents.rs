@@ -7,11 +7,12 @@
 //! | `change MEMBER` | one of its keys differs |
 //! | `diverge MEMBER` | its revision differs, too, so that no revision can be hashed on all members |
 //! | `churn now` | clients write so much that every member that is away, or joins later, gets the leader's database |
+//! | `copy MEMBER` | it gets the leader's database between two observations |
 //! | `comparisons fail`, `comparisons work` | whether members answer requests for a comparison |
 //! | `keep MEMBER` | a user chooses its data |
 //! | `verify now` | the interval of the comparison passes, and then every voter must have the right data |
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use quorate_api::consistency::Dispute;
@@ -41,6 +42,9 @@ const CHURN: u64 = 6000;
 #[derive(Clone, Default)]
 pub(crate) struct Contents {
     pub(crate) comparisons_fail: bool,
+    /// How often each process was made to copy the leader.
+    pub(crate) copies: BTreeMap<String, u32>,
+
     /// Damage that came while the comparison before a removal had begun already.
     too_late: BTreeSet<u64>,
     /// Whether a user has chosen a member's data.
@@ -74,6 +78,13 @@ pub(crate) async fn perform(shared: &Shared, operators: &mut [Operator; 2], verb
             match verb {
                 "keep" => keep(world, id),
                 "change" => damage(world, &process),
+                "copy" => {
+                    let leader = member(world, "leader").and_then(|(id, name)| data(world, id, &name));
+                    for key in leader.map(damage_of).unwrap_or_default() {
+                        world.etcd.forge(&process, key);
+                    }
+                    *world.contents.copies.entry(process).or_default() += 1;
+                }
                 "diverge" => {
                     damage(world, &process);
                     world.etcd.raise_revision(&process);
@@ -357,6 +368,22 @@ pub(crate) fn story(seed: u64) -> Vec<Act> {
 
 fn acts(lines: &str) -> Vec<Act> {
     lines.split("; ").map(|line| Act::parse(line).unwrap_or_else(|| panic!("{line:?} is no act"))).collect()
+}
+
+#[test]
+fn with_a_short_log_an_unseen_copy_is_no_witness() {
+    let short =
+        r#"create 3 3.6; settle; set resources {"limits": {"memory": "512Mi"}}; log-level Debug; settle"#;
+    for (faults, result) in [
+        ("contents change leader; contents copy follower", "conditions quorate resolve"),
+        ("contents copy follower; contents verify now; contents change leader", "events RepairStarted"),
+    ] {
+        let story = acts(&format!(
+            "{short}; {faults}; hours 24; work 20; expect {result}; settle; contents verify now"
+        ));
+        let report = super::story::run_story(&story, quorate_plan::invariants::checked_plan);
+        assert_eq!(report.violation, None, "{faults}");
+    }
 }
 
 #[test]

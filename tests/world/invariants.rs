@@ -211,6 +211,7 @@ pub(crate) fn before_write(world: &mut World, request: &Request) {
         return before_record(world, request);
     };
     super::contents::before_write(world, request, &truth);
+    super::illness::before_write(world, request, &truth);
     match (request.method.as_str(), request.kind) {
         ("POST", "Pod") if request.evicts => restarts(world, request, &truth),
         ("DELETE", "Pod") => deletes_pod(world, request, &truth),
@@ -387,6 +388,7 @@ fn has_cause(world: &World, truth: &Truth, process: &str) -> bool {
     is_edited(world, process)
         || pod["metadata"]["annotations"][names::RESTART].is_string()
         || cluster["status"]["defragmentation"]["restartPodUID"] == process
+        || cluster["status"]["slowMember"]["restartPodUID"] == process
         || is_spare(pod, &cluster["spec"], truth)
         || !has_voter_label(pod) && super::contents::is_discarded(world, process)
         || !has_voter_label(pod) && (is_replaced || cluster["spec"]["handover"]["goal"] == "Give")
@@ -533,6 +535,7 @@ pub(crate) fn before_call(world: &mut World, truth: Option<&Truth>, call: &Call)
     // any more.
     let Some(truth) = truth else { return };
     super::contents::before_call(world, truth, call);
+    super::illness::before_call(world, truth, call);
     handover_invariants::before_call(world, truth, call);
     match call {
         Call::Remove(id) if truth.voters.contains_key(id) => {

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::apiserver::policy::mounts_an_image;
 use super::apiserver::{Key, identity, text, uid_of};
 use super::etcd::{self, Millis, Start};
-use super::{NAMESPACE, World, disruption, invariants, size};
+use super::{NAMESPACE, World, disruption, illness, invariants, size};
 
 /// How often a kubelet looks at its Pods.
 const TICK: Millis = 500;
@@ -159,7 +159,7 @@ fn pod(world: &mut World, name: &str, uid: &str) {
         return trial(world, name);
     }
     let node = node_of(world, name);
-    if deleting && node.as_ref().is_none_or(|(_, up)| *up) {
+    if deleting && node.as_ref().is_none_or(|(_, up)| *up) && !illness::cannot_end(world, uid) {
         last_event(world, name, uid);
         stop(world, uid);
         world.containers.remove(uid);
@@ -383,6 +383,8 @@ fn run(world: &mut World, name: &str, uid: &str) {
     }
     if container.runs {
         container.mark = world.etcd.data(uid).map(|data| Mark::of(&summary(data))).or(container.mark);
+        let started = container.since.clone();
+        illness::guard(world, name, uid, &started);
     } else if now >= container.not_before
         && let Some(pod) = world.api.get("Pod", name).cloned()
         && (world.mounts_images || !mounts_an_image(&pod))

@@ -6,6 +6,7 @@
 //! - [`kubelet`]: nodes, scheduling and containers; the guard's real code decides whether etcd starts
 //! - [`size`]: large databases, with which starts, hashes and defragmentations take time
 //! - [`contents`]: silent damage to the data, which a snapshot copies
+//! - [`illness`]: members that are slow or do not serve, and the guard's orders
 //! - [`disruption`]: evictions, and the counts of the PodDisruptionBudget
 //! - [`strangers`]: objects of other applications under names that Quorate uses
 //! - [`guests`]: handovers, with members that the operator does not run
@@ -48,6 +49,7 @@ mod events;
 mod guests;
 mod handover_invariants;
 mod held_steps;
+mod illness;
 mod invariants;
 mod kubelet;
 mod mirror_reconcile;
@@ -126,6 +128,7 @@ pub(crate) struct World {
     /// Whether another node holds the volume with the backups, so that Pods wait to mount it.
     pub(crate) store_is_held: bool,
     pub(crate) sizes: size::Sizes,
+    pub(crate) illnesses: illness::Illnesses,
     pub(crate) contents: contents::Contents,
     /// How long a volume takes to attach to a new Pod.
     pub(crate) attaching: Millis,
@@ -184,6 +187,7 @@ impl World {
             backup_is_lost: false,
             store_is_held: false,
             sizes: size::Sizes::default(),
+            illnesses: illness::Illnesses::default(),
             contents: contents::Contents::default(),
             attaching: 0,
             last_events: Vec::new(),

@@ -12,10 +12,13 @@ use super::guests::run;
 use super::story::{Act, run_story};
 
 /// Faults of a member, its volume, its node, the network, Kubernetes and the operator; and requests of a user.
-const FAULTS: [&str; 30] = [
+const FAULTS: [&str; 33] = [
     "kill main-1",
     "stop main-1",
     "starve main-1",
+    "wait 4000ms; ill stall main-1",
+    "wait 4000ms; ill isolate main-1",
+    "ill slow main-0",
     "delete-pod main-1",
     "evict main-1",
     "guests alarm main-1",

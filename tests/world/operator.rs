@@ -15,7 +15,7 @@ use quorate_api::EtcdCluster;
 use quorate_client::survey::HASH_DEADLINE;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity};
-use quorate_etcd::hash::{Compared, Depth, KeyHash, Participants};
+use quorate_etcd::hash::{Compared, Copies, Depth, KeyHash, Participants};
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
 use quorate_etcd::survey::{
     Answer, GuestMetrics, Inspection, ListedMember, Peers, QuorumAnswer, Silence, Survey,
@@ -262,6 +262,11 @@ impl Operator {
         }
         self.reads = Reads::default();
         self.watch();
+        let uid = lock(&self.world).cluster().map(|cluster| uid_of(cluster).to_owned());
+        if let Some(uid) = uid {
+            *lock(&self.context.memory.findings(&uid).examination) =
+                super::illness::examination(&lock(&self.world));
+        }
         // The metadata that a watch delivers.
         let metadata = ObjectMeta {
             name: Some(name.to_owned()),
@@ -672,8 +677,15 @@ impl Members for Way {
 
     fn heard(&self, leader: Address, _: Duration) -> Asked<'_, Result<BTreeSet<MemberId>, Silence>> {
         let world = lock(&self.0.world);
-        let heard = process(&world, &leader).map(|process| world.etcd.heard(&process));
-        Box::pin(async move { heard })
+        let heard = process(&world, &leader)
+            .map_or_else(|error| Some(Err(error)), |process| super::illness::received(&world, &process));
+        Box::pin(async move {
+            let Some(heard) = heard else {
+                tokio::time::sleep(Duration::from_secs(2)).await;
+                return Err("no answer".to_owned());
+            };
+            heard
+        })
     }
 
     fn peers(&self, members: BTreeMap<String, Address>) -> Asked<'_, Peers> {
@@ -707,6 +719,14 @@ impl Members for Way {
     }
 
     /// In the world, a kubelet sees at once that etcd is ready.
+    fn copies(&self, member: Address) -> Asked<'_, Option<Copies>> {
+        let world = lock(&self.0.world);
+        let count = process(&world, &member)
+            .ok()
+            .map(|process| world.contents.copies.get(&process).copied().unwrap_or_default());
+        Box::pin(async move { Some(Copies { started: 0.0, count: count?.into() }) })
+    }
+
     fn is_ready(&self, _: Address) -> Asked<'_, bool> {
         Box::pin(async { false })
     }

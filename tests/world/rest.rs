@@ -30,6 +30,7 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
         clear(&mut lock(shared));
     }
     let (mut quiet, mut passed, mut pause) = (0, 0, 1);
+    let mut probations = 0;
     // Every start of a large member takes more than a minute.
     let patience = PATIENCE * if lock(shared).sizes.is_large() { 10 } else { 1 };
     while passed < patience {
@@ -48,6 +49,14 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
         // keeps reporting it.
         let calm = wrote == 0 || invariants::is_beyond_repair(world);
         quiet = if calm && at_rest(world).is_none() { quiet + 1 } else { 0 };
+        // A member that was ill stays out of the Service for a while, and another one may recover after it.
+        if probations < 3
+            && world
+                .cluster()
+                .is_some_and(|cluster| cluster["status"]["conditions"].to_string().contains("has recovered"))
+        {
+            (probations, world.now) = (probations + 1, world.now + super::illness::PROBATION);
+        }
         if quiet >= 3 {
             return at_last(world);
         }
@@ -126,6 +135,7 @@ pub(crate) fn remove_faults(world: &mut World) {
     world.unreachable.clear();
     world.backup_is_lost = false;
     world.starving.clear();
+    world.illnesses.cure();
     world.skews.clear();
     for disk in world.disks.values_mut() {
         disk.full = false;

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::bugs::{change, learners, precondition, restarts_after_a_write, rewritten, rolls_without_looking};
 use super::search::{rule_of, scenario};
 use super::story::{Act, run_story, run_story_from};
-use super::{StatusBug, World, contents_bugs, size_bugs, status};
+use super::{StatusBug, World, contents_bugs, illness, size_bugs, status};
 
 pub(crate) struct Scripted {
     pub(crate) rule: &'static str,
@@ -361,6 +361,27 @@ pub(crate) const SCRIPTED: &[Scripted] = &[
         planted: Planted::Status(contents_bugs::takes_not_compared_for_equal),
         story: Story::Acts("create 3 3.6; settle; contents comparisons fail; contents verify now"),
         found: "cannot be compared",
+    },
+    Scripted {
+        rule: "I-16 ill members",
+        what: "stops a member that is only busy",
+        planted: Planted::Planner(illness::stops_a_busy_member),
+        story: Story::Acts("create 3 3.6; settle; work 5; occupy main-1 60; work 8"),
+        found: "although it votes",
+    },
+    Scripted {
+        rule: "I-17 slow members",
+        what: "follows every new verdict at once",
+        planted: Planted::Planner(illness::follows_every_verdict),
+        story: Story::Acts("create 3 3.6; settle; ill slow main-0; work 10; ill slow main-1; work 10"),
+        found: "a second member",
+    },
+    Scripted {
+        rule: "I-17 slow members",
+        what: "hands the leadership to the slow member",
+        planted: Planted::Planner(illness::prefers_the_slow_member),
+        story: Story::Acts("create 3 3.6; settle; ill slow main-1; work 20; log-level Debug; work 40"),
+        found: "to the slow member",
     },
     Scripted {
         rule: "judge",

@@ -167,6 +167,8 @@ pub(crate) enum Act {
     Settle,
     /// Something happens in a handover (`guests.rs`).
     Guests(String, String),
+    /// An act of [`super::illness`] on a member.
+    Ill(String, String),
     /// An act of [`super::contents`].
     Contents(String, String),
     /// Checks a value.
@@ -292,6 +294,7 @@ impl fmt::Display for Act {
             Self::Blind(member) => write!(formatter, "blind {member}"),
             Self::See(member) => write!(formatter, "see {member}"),
             Self::Unanswered(millis) => write!(formatter, "unanswered {millis}ms"),
+            Self::Ill(verb, member) => write!(formatter, "ill {verb} {member}"),
             Self::Contents(verb, word) => write!(formatter, "contents {verb} {word}"),
             Self::Guests(verb, word) => write!(formatter, "guests {verb} {word}"),
             Self::Settle => formatter.write_str("settle"),
@@ -412,6 +415,7 @@ impl Act {
             "see" => Self::See(own(1)?),
             "unanswered" => Self::Unanswered(number(1)? as u64),
             "settle" => Self::Settle,
+            "ill" => Self::Ill(own(1)?, own(2)?),
             "contents" => Self::Contents(own(1)?, own(2)?),
             "guests" => Self::Guests(own(1)?, own(2)?),
             "expect" => Self::Expect(own(1)?, words.get(2..)?.join(" ")),
@@ -732,6 +736,7 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         Act::Blind(member) => drop(world.unreachable.insert(member.clone())),
         Act::See(member) => drop(world.unreachable.remove(member)),
         Act::Unanswered(millis) => world.unanswered = *millis,
+        Act::Ill(verb, member) => super::illness::perform(world, verb, member),
         Act::Expect(what, value) => expect(world, what, value),
         Act::Pass(..)
         | Act::Contents(..)

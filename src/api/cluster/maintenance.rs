@@ -4,6 +4,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::illness::SlowMembers;
 use crate::rules;
 use crate::window::MaintenanceWindow;
 
@@ -50,7 +51,7 @@ pub struct RepairSpec {
     #[schemars(length(max = 16))]
     #[x_kube(validation = rules::is_duration("repair.unhealthyAfter"))]
     pub unhealthy_after: String,
-    /// How many members may be replaced within an hour only because they were down, from 0 (none) to 100. Default: 3.
+    /// How many members may be replaced within an hour only because they were down or slow, from 0 (none) to 100. Default: 3.
     #[serde(default = "default_max_per_hour")]
     #[schemars(range(min = 0, max = 100))]
     pub max_per_hour: i32,
@@ -69,6 +70,16 @@ pub struct RepairSpec {
     #[schemars(length(max = 16))]
     #[x_kube(validation = rules::is_duration("repair.compareInterval"))]
     pub compare_interval: Option<String>,
+    /// How long a member that has stopped serving, and that the leader no longer hears, may go on failing its readiness check.
+    /// Then its etcd is stopped and started again, so that its clients move to the other members. From 1s to 999s, or Never.
+    /// Default: 2s, which is about seven seconds after the fault.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    #[x_kube(validation = rules::is_seconds_or_never("repair.disconnectAfter"))]
+    pub disconnect_after: Option<String>,
+    /// What is done about a slow member. (`kubectl explain` shows the comment on the type instead.)
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slow_members: Option<SlowMembers>,
 }
 
 /// Work on the database that the operator does by itself.
@@ -160,6 +171,8 @@ impl Default for RepairSpec {
             max_per_hour: default_max_per_hour(),
             keep_old_data: default_keep_old_data(),
             compare_interval: None,
+            disconnect_after: None,
+            slow_members: None,
         }
     }
 }

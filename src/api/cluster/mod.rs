@@ -206,8 +206,8 @@ pub struct EtcdClusterSpec {
     /// Log level of etcd: Debug, Info, Warn or Error. Default: Info. An edit restarts the members one at a time.
     #[serde(default)]
     pub log_level: LogLevel,
-    /// CPU and memory of the etcd container, as in a Pod. etcd maps the whole database into memory, so give it more
-    /// memory than quotaBackend. Default: requests of 100m CPU and 256Mi memory, no limits. An edit takes
+    /// CPU and memory of the etcd container, as in a Pod. Give it memory for quotaBackend and the index of its keys. etcd's
+    /// log takes up to half of a memory limit. Default: requests of 100m CPU and 256Mi memory, no limits. An edit takes
     /// effect while the members run, where Kubernetes can do that; otherwise they restart one at a time.
     #[serde(default = "default_resources")]
     #[x_kube(validation = rules::resource_is_a_quantity("cpu"))]

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::backup::RestoredFrom;
 use crate::consistency::{Dispute, RemovalCheck};
 use crate::handover::HandoverStatus;
+use crate::illness::SlowMemberStatus;
 use crate::repair::RepairsStatus;
 use crate::restore::RestoreRecord;
 
@@ -103,6 +104,9 @@ pub struct EtcdClusterStatus {
     /// The member that is being defragmented.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defragmentation: Option<DefragmentationStatus>,
+    /// The member that is much slower than the others, or was so within the last ten minutes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slow_member: Option<SlowMemberStatus>,
     /// Present while members have different data. Until it ends no old data and no backup expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dispute: Option<Dispute>,
@@ -264,7 +268,10 @@ pub struct MemberStatus {
     /// Since when the member has not been healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unhealthy_since: Option<String>,
-    /// What is wrong with the member, in one sentence, while it is not healthy.
+    /// What the member lacks, if that is known: Disk, CPU, CPULimit, Network or Memory; or Unresponsive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub illness: Option<String>,
+    /// What is wrong with the member, in one sentence, while it is not healthy or has an illness.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// Node of the member's Pod.

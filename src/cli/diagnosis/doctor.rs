@@ -9,7 +9,6 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use quorate_api::quantity::parse_billionths;
 use quorate_api::reason::Reason;
-use quorate_client::handshake::{Handshake, probe};
 use quorate_client::survey::survey;
 use quorate_diagnosis::doctor::agreement::Data;
 use quorate_diagnosis::doctor::{Check, Facts, Finding, Member, Report};
@@ -21,12 +20,12 @@ use serde_json::{Value, json};
 use super::bundle;
 use super::bundle::Bundle;
 use super::screen::paragraph;
-use super::source::{metrics, parsed, require_permission};
+use super::source::{leases, metrics, parsed, quota_in_status, require_permission};
 use crate::comparison::{compare, settled};
 use crate::exit::Exit;
 use crate::fences::read_orphans;
 use crate::output::Output;
-use crate::reach::{Members, Target};
+use crate::reach::{Members, MetricsUrls, Target};
 use crate::style::{Ink, Style, printable};
 use crate::terminal::Appearance;
 use crate::{clusters, problem, status, terminal};
@@ -47,6 +46,8 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     appearance: Appearance,
     #[command(flatten)]
+    metrics: MetricsUrls,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -58,6 +59,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         interval: *interval,
         members: Vec::new(),
         data: Data::NotAsked,
+        leases: Ok(0),
+        certificates: Vec::new(),
         cluster: None,
         schedules: None,
     };
@@ -75,10 +78,14 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         (facts.cluster, kubernetes) = (Some(cluster), Some((host, name)));
     }
     let (mut unreached, mut fences) = (None, Vec::new());
-    match target.open(name.as_deref()).await {
+    match arguments.metrics.open(target, name.as_deref()).await {
         Ok(members) => {
             facts.members = observe(&members, &arguments, &pods, bundle.as_mut()).await?;
             let survey = facts.survey();
+            facts.leases = leases(&members).await;
+            if name.is_none() {
+                facts.certificates = super::certificates::read(&members, &survey).await;
+            }
             let depth = match (survey.values().flatten().any(Answer::is_large), name) {
                 // The operator reads the keys without a forwarded port, and its condition has the result.
                 (true, Some(_)) => Depth::Lists,
@@ -154,15 +161,10 @@ async fn observe(
     // A member may have ended meanwhile.
     let (after, answers) = tokio::join!(metrics(members), survey(members.addresses.clone(), &members.dialer));
     let answers = settled(members, answers).await;
-    let certificates = join_all(members.addresses.values().map(async |address| {
-        match probe(address, members.dialer.identity.as_ref().filter(|_| arguments.name.is_none())?).await {
-            Handshake::Accepted(certificate) => Some(certificate),
-            Handshake::UnknownAuthority | Handshake::Failed(_) => None,
-        }
-    }));
+    let quotas = join_all(answers.keys().map(|name| quota_in_status(members, name)));
     let mut all = Vec::new();
-    for (((name, answer), (before, after)), certificate) in
-        answers.iter().zip(before.iter().zip(&after)).zip(certificates.await)
+    for (((name, answer), (before, after)), quota) in
+        answers.iter().zip(before.iter().zip(&after)).zip(quotas.await)
     {
         for (when, page) in [("before", before), ("after", after)] {
             if let (Some(bundle), Ok(page)) = (&mut bundle, page) {
@@ -179,7 +181,7 @@ async fn observe(
             metrics,
             memory: pod.and_then(memory),
             killed: pod.and_then(killed),
-            certificate,
+            quota,
         });
     }
     for pod in pods.iter().filter(|pod| !members.survey.contains_key(&pod.name_any())) {
@@ -190,7 +192,7 @@ async fn observe(
             metrics: Err(silence()),
             memory: None,
             killed: killed(pod),
-            certificate: None,
+            quota: None,
         });
     }
     Ok(all)

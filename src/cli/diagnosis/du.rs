@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::Prefixes;
 use super::screen::{headings, name, paragraph, plain, row_json, section, share, size};
-use super::source::{Source, is_outage, metrics_of, parsed};
+use super::source::{Source, is_outage, metrics_of, parsed, quota_in_status};
 use crate::backup::location::StoreOptions;
 use crate::backup::schedule::ScheduleChoice;
 use crate::backup::state::{newest, refused};
@@ -23,7 +23,7 @@ use crate::backup::time::utc;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::reach::{Members, Target};
+use crate::reach::{Members, MetricsUrls, Target};
 use crate::style::Style;
 use crate::terminal::Appearance;
 use crate::{connect, terminal};
@@ -60,6 +60,8 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     access: StoreOptions,
     #[command(flatten)]
+    metrics: MetricsUrls,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -81,7 +83,10 @@ struct Quota {
 }
 
 async fn quota(members: &Members, member: &str) -> Option<Quota> {
-    let bytes = parsed(&metrics_of(members, members.addresses.get(member)?).await).ok()?.whole(QUOTA)?;
+    let bytes = match quota_in_status(members, member).await {
+        Some(bytes) => bytes,
+        None => parsed(&metrics_of(members, member).await).ok()?.whole(QUOTA)?,
+    };
     let has_alarm = members
         .survey
         .values()
@@ -94,8 +99,8 @@ async fn quota(members: &Members, member: &str) -> Option<Quota> {
 async fn running(arguments: &Arguments) -> anyhow::Result<(Source, Option<Quota>)> {
     let hint = "the members cannot be reached; --backup and --from need none";
     let members = arguments
-        .target
-        .open(arguments.name.as_deref())
+        .metrics
+        .open(&arguments.target, arguments.name.as_deref())
         .await
         .map_err(|error| if is_outage(&error) { error.context(hint) } else { error })?;
     let source = Source::snapshot(&members, NEEDS).await?;
@@ -220,6 +225,13 @@ impl Report {
             &format!("{whole} = {live} live + {history} history + {overhead} overhead + {free} free pages"),
             style,
         );
+        let (leases, lease_bytes) = usage.leases;
+        if lease_bytes > 0 && lease_bytes >= usage.bytes / 20 {
+            text += &paragraph(
+                &format!("{} of the overhead are {} leases.", size(lease_bytes), grouped(leases)),
+                style,
+            );
+        }
         if let Some(Quota { bytes, has_alarm }) = self.quota {
             let alarm = if has_alarm { " etcd refuses writes: it has raised the alarm NOSPACE." } else { "" };
             let percent = usage.bytes.saturating_mul(100) / bytes;
@@ -247,7 +259,7 @@ impl Report {
             let first = if earlier.is_some() {
                 plain(signed(row.sum.growth()))
             } else {
-                share(row.sum.bytes(), usage.prefixes.sum().bytes(), style)
+                share(row.sum.bytes(), usage.prefixes.sum().bytes() + usage.leases.1, style)
             };
             vec![first, plain(size(live)), plain(size(history)), plain(grouped(keys)), name(row)]
         };
@@ -295,6 +307,8 @@ impl Report {
             "noSpaceAlarm": quota.map(|quota| quota.has_alarm),
             "freeBytes": usage.free,
             "overheadBytes": self.overhead(),
+                        "leases": usage.leases.0,
+            "leaseBytes": usage.leases.1,
             "all": sums(usage.all),
             "folded": usage.prefixes.is_folded,
             "prefixes": rows.iter().map(|row| row_json(row, sums(row.sum))).collect::<Value>(),

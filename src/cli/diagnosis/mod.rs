@@ -1,6 +1,7 @@
 //! `du`, `top`, `history` and `doctor`. `quorate_diagnosis` has their counting and judging.
 
 mod bundle;
+mod certificates;
 pub(super) mod doctor;
 pub(super) mod du;
 pub(super) mod history;

@@ -23,6 +23,8 @@ use crate::terminal::Progress;
 
 /// How long a member may take for one small request.
 const DEADLINE: Duration = Duration::from_secs(5);
+/// A list of leases that exceeds the client's 4 MiB has more than this many.
+const MOST_LEASES: u64 = 300_000;
 
 /// Why a member has not done a request.
 pub(super) enum Failure {
@@ -121,16 +123,38 @@ pub(crate) async fn require_permission(members: &Members, survey: &Survey) -> Re
     Ok(())
 }
 
-pub(super) async fn metrics_of(members: &Members, address: &Address) -> Result<String, Silence> {
-    let page = read_from(address, members.dialer.identity.as_ref(), "/metrics")
-        .await
-        .map_err(|why| printable(&why))?;
+pub(super) async fn metrics_of(members: &Members, member: &str) -> Result<String, Silence> {
+    let url = members.metrics.get(member);
+    let address = url
+        .map_or_else(|| members.addresses.get(member).cloned(), |url| Address::of_url(url))
+        .ok_or("its address is not known")?;
+    let identity =
+        members.dialer.identity.as_ref().filter(|_| url.is_none_or(|url| url.starts_with("https://")));
+    let page = read_from(&address, identity, "/metrics").await.map_err(|why| printable(&why))?;
     Ok(String::from_utf8_lossy(&page).into_owned())
 }
 
 /// The metrics of all members, in the order of their addresses.
 pub(super) async fn metrics(members: &Members) -> Vec<Result<String, Silence>> {
-    join_all(members.addresses.values().map(|address| metrics_of(members, address))).await
+    join_all(members.addresses.keys().map(|member| metrics_of(members, member))).await
+}
+
+/// etcd tells its quota in its status from 3.6 on.
+pub(super) async fn quota_in_status(members: &Members, member: &str) -> Option<u64> {
+    let mut client = members.dialer.connect(members.addresses.get(member)?).await.ok()?;
+    u64::try_from(answer(client.status()).await.ok()??.db_size_quota()).ok().filter(|quota| *quota > 0)
+}
+
+/// The number of leases. etcd has no count of them, and no pages for their list.
+pub(super) async fn leases(members: &Members) -> Result<u64, Silence> {
+    let (_, address) = members.best().map_err(|_| "no member serves")?;
+    let client = members.dialer.connect(address).await.map_err(|_| "no member serves")?;
+    match tokio::time::timeout(DEADLINE, client.lease_client().leases()).await {
+        Ok(Ok(list)) => Ok(list.leases().len() as u64),
+        Ok(Err(error)) if classify(&error) == Some(EtcdError::ResponseTooLarge) => Ok(MOST_LEASES),
+        Ok(Err(error)) => Err(printable(&error_message(&error))),
+        Err(_) => Err(format!("no answer within {}s", DEADLINE.as_secs())),
+    }
 }
 
 /// Whether etcd could not be reached or did not serve, so that a backup may still tell.

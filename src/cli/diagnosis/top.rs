@@ -9,7 +9,9 @@ use jiff::Timestamp;
 use quorate_diagnosis::activity::{Activity, Writes};
 use quorate_diagnosis::tree::{Amount, Grouping, Row, RowKind};
 use quorate_etcd::key::escaped;
-use quorate_etcd::metrics::{COMMIT, FSYNC, IS_LEADER, LEASES_GRANTED, Metrics, SLOW_WATCHERS, WATCHERS};
+use quorate_etcd::metrics::{
+    COMMIT, FSYNC, IS_LEADER, LEASES_GRANTED, Metrics, SENT, SLOW_WATCHERS, WATCHERS,
+};
 use quorate_etcd::survey::Silence;
 use quorate_report::grouped;
 use serde_json::{Value, json};
@@ -21,7 +23,7 @@ use super::source::{Failure, answer, at_any, metrics, parsed};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::sentences;
-use crate::reach::{Members, Target};
+use crate::reach::{Members, MetricsUrls, Target};
 use crate::style::{Cell, Ink, Style};
 use crate::terminal;
 use crate::terminal::Appearance;
@@ -50,6 +52,8 @@ pub(crate) struct Arguments {
     output: Output,
     #[command(flatten)]
     appearance: Appearance,
+    #[command(flatten)]
+    metrics: MetricsUrls,
     #[command(flatten)]
     target: Target,
 }
@@ -93,6 +97,10 @@ struct Load {
     watchers: f64,
     slow_watchers: f64,
     leases: f64,
+    /// Bytes of its answers and events.
+    sent: u64,
+    /// Bytes of its Go runtime.
+    memory: u64,
 }
 
 impl Watch {
@@ -183,7 +191,7 @@ async fn begin(
     arguments: &Arguments,
     prefix: &[u8],
 ) -> anyhow::Result<(Members, Vec<Result<Metrics, Silence>>, Watch)> {
-    let members = arguments.target.open(arguments.name.as_deref()).await?;
+    let members = arguments.metrics.open(&arguments.target, arguments.name.as_deref()).await?;
     let before = metrics(&members).await.iter().map(parsed).collect();
     let watch = Watch::open(&members, prefix).await?;
     Ok((members, before, watch))
@@ -255,6 +263,8 @@ impl Load {
             watchers,
             slow_watchers,
             leases: interval.get(LEASES_GRANTED).unwrap_or_default(),
+            sent: interval.whole(SENT).unwrap_or_default(),
+            memory: now.heap_bytes().unwrap_or_default(),
         }
     }
 }
@@ -277,10 +287,15 @@ impl Frame {
         most / self.length.as_secs_f64()
     }
 
-    /// Puts, deletes and bytes a second. They are rounded up, so that a rare write is not shown as none.
+    /// A number for each second. It is rounded up, so that a rare write is not shown as none.
+    fn rate(&self, number: u64) -> u64 {
+        number
+            .saturating_mul(1000)
+            .div_ceil(u64::try_from(self.length.as_millis()).unwrap_or(u64::MAX).max(1))
+    }
+
     fn rates(&self, Writes { puts, deletes, bytes }: Writes) -> [u64; 3] {
-        let milliseconds = u64::try_from(self.length.as_millis()).unwrap_or(u64::MAX).max(1);
-        [puts, deletes, bytes].map(|number| number.saturating_mul(1000).div_ceil(milliseconds))
+        [puts, deletes, bytes].map(|number| self.rate(number))
     }
 
     /// Draws over the last screen. Its last row stays free for the cursor.
@@ -308,16 +323,32 @@ impl Frame {
                     if load.slow_watchers > 0.0 { Ink::Warning } else { Ink::Plain },
                 );
                 let name = plain(format!("{} {name}", if load.is_leader { '*' } else { ' ' }));
-                vec![latency(load.fsync), latency(load.commit), plain(load.watchers.to_string()), slow, name]
+                vec![
+                    latency(load.fsync),
+                    latency(load.commit),
+                    plain(load.watchers.to_string()),
+                    slow,
+                    plain(size(self.rate(load.sent))),
+                    plain(size(load.memory)),
+                    name,
+                ]
             }
             Err(_) => [
                 vec![("no metrics".to_owned(), Ink::Bad)],
-                vec![latency(None); 3],
+                vec![latency(None); 5],
                 vec![(format!("  {name}"), Ink::Bad)],
             ]
             .concat(),
         };
-        let head = headings(&["FSYNC p99", "COMMIT p99", "WATCHERS", "SLOW", "MEMBER (* leader)"]);
+        let head = headings(&[
+            "FSYNC p99",
+            "COMMIT p99",
+            "WATCHERS",
+            "SLOW",
+            "SENT/s",
+            "MEMORY",
+            "MEMBER (* leader)",
+        ]);
         above.extend(lines(
             &[head].into_iter().chain(self.members.iter().map(member)).collect::<Vec<_>>(),
             style,
@@ -374,13 +405,15 @@ impl Frame {
         }
         all.extend(self.members.iter().map(|(name, load)| match load {
             Ok(load) => format!(
-                "member fsync={} commit={} watchers={} slow={} {name}",
+                "member fsync={} commit={} watchers={} slow={} sent/s={} memory={} {name}",
                 latency(load.fsync).0,
                 latency(load.commit).0,
                 load.watchers,
-                load.slow_watchers
+                                load.slow_watchers,
+                self.rate(load.sent),
+                load.memory
             ),
-            Err(why) => format!("warning The metrics of {name} cannot be read: {why}."),
+            Err(why) => format!("warning The metrics of {name} cannot be read: {why}. With --endpoints, --metrics takes another address."),
         }));
         let time = format!("{:.0} ", self.time);
         all.iter().map(|line| [&time, line, "\n"].concat()).collect()
@@ -393,6 +426,7 @@ impl Frame {
         let member = |(name, load): &(String, Result<Load, Silence>)| match load {
             Ok(load) => json!({
                 "name": name, "leader": load.is_leader, "watchers": load.watchers, "slowWatchers": load.slow_watchers, "leasesGranted": load.leases,
+                "sentBytes": load.sent, "memoryBytes": load.memory,
                 "fsyncP99Seconds": load.fsync.map(|seconds| seconds.min(f64::MAX)), "commitP99Seconds": load.commit.map(|seconds| seconds.min(f64::MAX)),
             }),
             Err(why) => json!({"name": name, "error": why}),

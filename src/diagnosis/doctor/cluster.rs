@@ -9,14 +9,18 @@ use quorate_api::{EtcdBackupSchedule, EtcdCluster};
 use quorate_etcd::address::own_client_url;
 
 use super::agreement::{Data, split, voters};
-use super::facts::Facts;
+use super::facts::{Facts, Member};
 use super::report::{Check, Report};
 
+/// So many leases without a key take about a megabyte of the database, and more of the memory.
+const UNUSED_LEASES: u64 = 10_000;
 /// A backup may take this long, as in the alert EtcdBackupOverdue.
 const OVERDUE: SignedDuration = SignedDuration::from_hours(1);
 
 pub(super) fn check(facts: &Facts, report: &mut Report) {
     together(facts, report);
+    blindness(facts, report);
+    leases(facts, report);
     let Some(cluster) = &facts.cluster else { return foreign(facts, report) };
     conditions(cluster, report);
     match facts.schedules.as_deref() {
@@ -27,6 +31,29 @@ pub(super) fn check(facts: &Facts, report: &mut Report) {
                 schedules.iter().map(|schedule| problem(schedule, facts.now)).collect();
             problems.into_iter().flatten().for_each(|problem| report.add(Check::NoBackup, problem));
         }
+    }
+}
+
+/// Most checks need the metrics, so without them no result is no good news.
+fn blindness(facts: &Facts, report: &mut Report) {
+    let answering = || facts.members.iter().filter(|member| member.answer.is_ok());
+    let (blind, all) = (answering().filter(|member| member.metrics.is_err()).count(), answering().count());
+    if 2 * blind > all {
+        report.add(
+            Check::NoMetrics,
+            format!("The metrics of {blind} of {all} members cannot be read, so most checks did not run."),
+        );
+    }
+}
+
+fn leases(facts: &Facts, report: &mut Report) {
+    let count = |member: &Member| member.metrics.as_ref().ok()?.1.whole("etcd_debugging_mvcc_keys_total");
+    match (&facts.leases, facts.members.iter().find_map(count)) {
+        (Ok(leases), Some(keys)) if *leases >= keys.saturating_add(UNUSED_LEASES) => {
+            report.add(Check::UnusedLeases, format!("etcd has at least {leases} leases for {keys} keys."));
+        }
+        (Err(why), Some(_)) => report.unchecked.push(format!("the number of leases: {why}")),
+        (Ok(_), _) | (Err(_), None) => {}
     }
 }
 

@@ -16,6 +16,10 @@ pub struct Facts {
     pub interval: Duration,
     pub members: Vec<Member>,
     pub data: Data,
+    /// There are at least this many leases.
+    pub leases: Result<u64, Silence>,
+    /// Those that no operator watches.
+    pub certificates: Vec<Certificate>,
     /// `None` for an etcd that Quorate does not run.
     pub cluster: Option<EtcdCluster>,
     /// `None` if they cannot be listed.
@@ -38,6 +42,15 @@ pub struct Member {
     pub memory: Option<u64>,
     /// When its container was last killed for lack of memory.
     pub killed: Option<Timestamp>,
-    /// The certificate that it serves (DER), if no operator watches that.
-    pub certificate: Option<Vec<u8>>,
+    /// The quota in its status, from etcd 3.6 on.
+    pub quota: Option<u64>,
+}
+
+pub struct Certificate {
+    /// Whose it is, as the subject of a sentence.
+    pub what: String,
+    /// `None` if that is not soon.
+    pub expires: Result<Option<Timestamp>, Silence>,
+    /// The members that cannot be asked without it.
+    pub needed_for: Vec<String>,
 }

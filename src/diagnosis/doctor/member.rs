@@ -1,15 +1,17 @@
 //! The checks of one member.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use quorate_api::cluster::CompactionMode;
 use quorate_api::quantity::format_bytes;
 use quorate_etcd::flags::much_free_space;
 use quorate_etcd::metrics::{
-    COMMIT, FSYNC, HAS_LEADER, Histogram, Metrics, QUOTA, ROUND_TRIP, SLOW_WATCHERS, STARTED,
+    COMMIT, FSYNC, HAS_LEADER, Histogram, Metrics, QUOTA, ROUND_TRIP, SENT, SLOW_WATCHERS, STARTED,
 };
 use quorate_etcd::survey::Answer;
 use quorate_etcd::version::{InvalidVersion, Minor, Version};
+use quorate_etcd::vitals::is_near_limit;
 
+use super::certificates;
 use super::facts::{Facts, Member};
 use super::report::{Check, Report};
 
@@ -22,7 +24,8 @@ const DISK: [(&str, &str, f64, f64); 2] =
     [(FSYNC, "WAL syncs", 0.016, 0.128), (COMMIT, "database commits", 0.064, 0.256)];
 /// Half of the heartbeat interval.
 const SLOW_ROUND_TRIP: f64 = 0.0512;
-const CERTIFICATE_WARNING: SignedDuration = SignedDuration::from_hours(14 * 24);
+/// A member that sends this many bytes a second to its clients spends much of its CPU and memory on that.
+const HEAVY_READS: u64 = 50 << 20;
 /// An older kill for lack of memory is not reported.
 const RECENT_KILL: SignedDuration = SignedDuration::from_hours(24);
 
@@ -45,6 +48,7 @@ pub(super) fn check(facts: &Facts, member: &Member, report: &mut Report) {
         Err(_) if member.metrics.as_ref().is_ok_and(|(_, now)| now.whole(HAS_LEADER) == Some(0)) => {
             return report.add(Check::NoLeader, format!("{name}: it has no leader."));
         }
+        Err(_) if certificates::block(facts, name) => return,
         Err(silence) => {
             return report.add(Check::SilentMember, format!("{name} does not answer: {silence}."));
         }
@@ -52,27 +56,20 @@ pub(super) fn check(facts: &Facts, member: &Member, report: &mut Report) {
     let mut checks = Checks { facts, name, answer, report };
     checks.status();
     checks.memory(member.memory);
-    member.certificate.as_deref().and_then(end_of).inspect(|ends| checks.certificate(*ends));
+    checks.space(member);
     match &member.metrics {
         Ok((before, now)) => {
             let interval = now.since(before);
             checks.disk(now, &interval);
             checks.peers(now, &interval);
             checks.load(before, now, &interval);
-            checks.space(before, now);
+            checks.heap(now, member.memory);
             checks.compaction(now);
         }
         Err(why) => report
             .unchecked
-            .push(format!("disk, network and quota of {name}, whose metrics cannot be read: {why}")),
+            .push(format!("disk, network and load of {name}, whose metrics cannot be read: {why}")),
     }
-}
-
-fn end_of(certificate: &[u8]) -> Option<Timestamp> {
-    Timestamp::from_second(
-        x509_parser::parse_x509_certificate(certificate).ok()?.1.validity().not_after.timestamp(),
-    )
-    .ok()
 }
 
 impl Checks<'_> {
@@ -114,9 +111,15 @@ impl Checks<'_> {
         }
     }
 
-    fn certificate(&mut self, ends: Timestamp) {
-        if ends.duration_since(self.facts.now) < CERTIFICATE_WARNING {
-            self.add(Check::CertificateEnds, &format!("its certificate expires at {ends}"));
+    fn heap(&mut self, now: &Metrics, limit: Option<u64>) {
+        if let Some((heap, limit)) =
+            now.heap_bytes().zip(limit).filter(|(heap, limit)| is_near_limit(*heap, *limit))
+        {
+            let [heap, limit] = [heap, limit].map(format_bytes);
+            self.add(
+                Check::LowMemory,
+                &format!("it uses {heap} of its {limit} of memory, without the pages of its database"),
+            );
         }
     }
 
@@ -184,21 +187,36 @@ impl Checks<'_> {
         if slow >= 2.0 * FEWEST_SLOW {
             self.add(Check::SlowRequests, &format!("{slow} requests in {seconds} s were slow to apply"));
         }
+        let sent = interval.whole(SENT).unwrap_or_default();
+        // etcd counts the snapshot of a backup, too.
+        let has_sent_snapshot = interval.sum("grpc_server_msg_sent_total", "grpc_method=\"Snapshot\"") > 0.0;
+        if sent >= HEAVY_READS * seconds.max(1) && !has_sent_snapshot {
+            self.add(
+                Check::HeavyReads,
+                &format!("it has sent {} to its clients in {seconds} s", format_bytes(sent)),
+            );
+        }
         if of(before, SLOW_WATCHERS) > 0.0 && of(now, SLOW_WATCHERS) > 0.0 {
             self.add(Check::SlowWatchers, &format!("{} watchers are behind", of(now, SLOW_WATCHERS)));
         }
     }
 
-    fn space(&mut self, before: &Metrics, now: &Metrics) {
+    fn space(&mut self, member: &Member) {
         const SIZE: &str = "etcd_mvcc_db_total_size_in_bytes";
-        let of = |name| now.whole(name);
-        let (Some(size), Some(used), Some(quota @ 1..)) =
-            (of(SIZE), of("etcd_mvcc_db_total_size_in_use_in_bytes"), of(QUOTA))
-        else {
+        let (before, now) =
+            member.metrics.as_ref().map_or((None, None), |(before, now)| (Some(before), Some(now)));
+        let of = |name, status: i64| {
+            now.and_then(|now| now.whole(name)).unwrap_or(u64::try_from(status).unwrap_or_default())
+        };
+        let (size, used) = (
+            of(SIZE, self.answer.db_size_bytes),
+            of("etcd_mvcc_db_total_size_in_use_in_bytes", self.answer.db_used_bytes),
+        );
+        let Some(quota @ 1..) = now.and_then(|now| now.whole(QUOTA)).or(member.quota) else {
             return self
                 .report
                 .unchecked
-                .push(format!("the quota of {}, which its metrics do not have", self.name));
+                .push(format!("the quota of {}, which etcd 3.5 tells only in its metrics", self.name));
         };
         let (bytes, free) = (format_bytes, size.saturating_sub(used));
         if size >= quota / 5 * 4 {
@@ -210,8 +228,10 @@ impl Checks<'_> {
                 &format!("{} of its database's {} are free pages", bytes(free), bytes(size)),
             );
         }
-        let (grown, seconds) =
-            (size.saturating_sub(before.whole(SIZE).unwrap_or(size)), self.facts.interval.as_secs());
+        let (grown, seconds) = (
+            size.saturating_sub(before.and_then(|before| before.whole(SIZE)).unwrap_or(size)),
+            self.facts.interval.as_secs(),
+        );
         let minutes = quota
             .saturating_sub(size)
             .saturating_mul(seconds)
@@ -246,6 +266,13 @@ impl Checks<'_> {
             self.add(
                 Check::NoCompaction,
                 &format!("it keeps {revisions} revisions, and has not compacted for {hours:.0} hours"),
+            );
+        } else if compacted <= 0.0
+            && revisions > 100_000.0_f64.max(10.0 * of("keys_total").unwrap_or_default())
+        {
+            self.add(
+                Check::NoCompaction,
+                &format!("it keeps {revisions} revisions, and has not compacted yet"),
             );
         }
     }

@@ -1,6 +1,7 @@
 //! Judges an etcd by its members' answers and metrics, and by its EtcdCluster. Pure. `docs/operations.md` has each threshold.
 
 pub mod agreement;
+pub mod certificates;
 mod cluster;
 mod facts;
 mod member;
@@ -8,7 +9,7 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-pub use self::facts::{Facts, Member};
+pub use self::facts::{Certificate, Facts, Member};
 pub use self::report::{Check, Finding, Report};
 
 impl Report {
@@ -17,6 +18,7 @@ impl Report {
         for member in &facts.members {
             member::check(facts, member, &mut report);
         }
+        certificates::check(facts, &mut report);
         cluster::check(facts, &mut report);
         report.findings.sort_by_key(|finding| !finding.check.is_critical());
         report

@@ -14,6 +14,8 @@ pub enum Check {
     SlowPeer,
     SlowRequests,
     SlowWatchers,
+    HeavyReads,
+    UnusedLeases,
     LeaderChanges,
     NearQuota,
     FastGrowth,
@@ -22,6 +24,8 @@ pub enum Check {
     LowMemory,
     OldRelease,
     CertificateEnds,
+    CertificateExpired,
+    NoMetrics,
     FewVoters,
     NoBackup,
     /// A condition that the operator has set, or would set.
@@ -84,7 +88,7 @@ impl Check {
             Self::NoLeader | Self::SilentMember | Self::SplitCluster if cluster.is_some() => format!("{} names the next step.", command("status")),
             Self::NoLeader | Self::SilentMember => "Check that the members run and reach each other, and read their logs.".to_owned(),
             Self::NoSpaceAlarm => format!(
-                "{du} shows what fills it. Delete keys, compact and defragment, or raise {quota}.{}",
+                "{du} shows what fills it. Delete keys or revoke leases, compact and defragment, or raise {quota}.{}",
                 setting("", " Once it is below the quota, run `etcdctl alarm disarm`.")
             ),
             Self::CorruptAlarm => format!("{} shows whose data differ. Replace that member.", command(&setting("status", "health"))),
@@ -102,10 +106,14 @@ impl Check {
                 "The operator defragments within a day, unless spec.maintenance forbids it. The annotation quorate.dev/defragment requests it now.".to_owned()
             }
             Self::FreePages => "Run `etcdctl defrag` for one member at a time, the leader last. A member does not answer meanwhile.".to_owned(),
-            Self::NoCompaction => format!("History fills the quota. Set {}.", setting("spec.compaction", "--auto-compaction-retention")),
-            Self::LowMemory => format!("Give etcd more memory than its database has bytes{}.", setting(" (spec.resources)", "")),
+            Self::NoCompaction => format!("History fills the quota. Set {}, or shorten its period.",  setting("spec.compaction", "--auto-compaction-retention")),
+            Self::LowMemory => format!("Give etcd more memory{}. Beside its database it holds the last entries of its log, which large values make large, and its answers to reads. {top} shows both.", setting(" (spec.resources)", "")),
+            Self::HeavyReads => format!("Clients list large ranges again and again, or many watch large values. Let them read in pages, or watch instead of listing. {du} shows the large prefixes."),
+            Self::UnusedLeases => "A client grants leases and neither uses nor revokes them. `etcdctl lease list` and `etcdctl lease timetolive` show their TTL, which hints at the client.".to_owned(),
+            Self::NoMetrics if cluster.is_some() => "Check that spec.extraArgs does not move the members' metrics from their client port.".to_owned(),
+            Self::NoMetrics => "If etcd serves its metrics at another address (--listen-metrics-urls), give one URL for each endpoint with --metrics.".to_owned(),
             Self::OldRelease => format!("Upgrade etcd{}, one minor version at a time.", setting(" (spec.version)", "")),
-            Self::CertificateEnds => "Renew the certificate. etcd reads the new file without a restart.".to_owned(),
+            Self::CertificateEnds | Self::CertificateExpired => "Renew the certificate. etcd reads a new certificate without a restart, but a new CA only when it starts.".to_owned(),
             Self::FewVoters => "Run three or five voters.".to_owned(),
             Self::NoBackup => "Create an EtcdBackupSchedule, or see `kubectl get ebs -o wide` for why it makes none.".to_owned(),
             Self::SplitCluster => "Check --endpoints. If they are meant to be one cluster, take the stray member away from the clients, save a snapshot of it, and add it again without its data.".to_owned(),

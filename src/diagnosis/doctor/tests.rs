@@ -48,13 +48,15 @@ fn facts(before: &str, after: &str) -> Facts {
         metrics,
         memory: None,
         killed: None,
-        certificate: None,
+        quota: None,
     };
     Facts {
         now: Timestamp::from_second(1_000_000).unwrap(),
         interval: Duration::from_secs(35),
         members: vec![member],
         data: Data::NotAsked,
+        leases: Ok(0),
+        certificates: Vec::new(),
         cluster: None,
         schedules: None,
     }
@@ -92,6 +94,8 @@ fn each_problem_in_the_metrics_is_found_and_no_other() {
         (size("9e6", "1e6"), ""),
         ("etcd_server_leader_changes_seen_total 60".to_owned(), "LeaderChanges"),
         ("etcd_debugging_mvcc_db_compaction_last 0".to_owned(), "NoCompaction"),
+        ("etcd_debugging_mvcc_compact_revision -1".to_owned(), "NoCompaction"),
+        ("etcd_debugging_mvcc_compact_revision -1\netcd_debugging_mvcc_keys_total 4e6".to_owned(), ""),
         (format!("{SLOW_WATCHERS} 2"), "SlowWatchers"),
     ];
     for (metrics, expected) in lasting {
@@ -100,6 +104,7 @@ fn each_problem_in_the_metrics_is_found_and_no_other() {
     for (after, expected) in [
         (size("5.5e8", "5e8"), "FastGrowth"),
         (size("5.05e8", "5e8"), ""),
+        ("etcd_network_client_grpc_sent_bytes_total 3e9".to_owned(), "HeavyReads"),
         ("etcd_server_leader_changes_seen_total 7".to_owned(), "LeaderChanges"),
         ("etcd_server_slow_apply_total 30".to_owned(), "SlowRequests"),
         (format!("{SLOW_WATCHERS} 2"), ""),
@@ -120,13 +125,22 @@ fn answers_are_judged_without_metrics_and_the_gap_is_reported() {
     facts.members[0].metrics = Err("refused".to_owned());
     let answer = facts.members[0].answer.as_mut().unwrap();
     (answer.version, answer.errors) = ("3.4.3".to_owned(), vec!["memberID:1 alarm:NOSPACE ".to_owned()]);
-    assert_eq!(found(&facts), "NoSpaceAlarm OldRelease");
-    assert!(Report::of(&facts).unchecked[0].contains("metrics cannot be read: refused"));
+    assert_eq!(found(&facts), "NoSpaceAlarm OldRelease NoMetrics");
+    assert!(Report::of(&facts).unchecked[1].contains("metrics cannot be read: refused"));
     facts.members[0].answer.as_mut().unwrap().version = "3.5.2".to_owned();
     facts.members[0].memory = Some(300_000_000);
-    assert_eq!(found(&facts), "NoSpaceAlarm OldRelease LowMemory");
+    assert_eq!(found(&facts), "NoSpaceAlarm OldRelease LowMemory NoMetrics");
     (facts.members[0].answer, facts.members[0].killed) = (Err("refused".to_owned()), Some(facts.now));
     assert_eq!(found(&facts), "LowMemory SilentMember");
+}
+
+#[test]
+fn memory_is_reported_before_a_kill() {
+    for (limit, expected) in [(900_000_000, "LowMemory"), (1_000_000_000, "")] {
+        let mut facts = facts("", "go_memstats_sys_bytes 9e8\ngo_memstats_heap_released_bytes 1e8");
+        facts.members[0].memory = Some(limit);
+        assert_eq!(found(&facts), expected);
+    }
 }
 
 #[test]

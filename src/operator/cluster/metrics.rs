@@ -35,6 +35,8 @@ pub struct ClusterSample {
     pub certificate_ends: BTreeMap<&'static str, i64>,
     /// Number of repairs, by cause.
     pub repairs: BTreeMap<String, i64>,
+    /// Name, node and cause of each ill member.
+    pub ill: Vec<[String; 3]>,
 }
 
 impl Sample for ClusterSample {
@@ -49,6 +51,19 @@ impl Sample for ClusterSample {
             |sample| {
                 let of = |state: &str, count| (vec![("state", state.to_owned())], Amount::Whole(count));
                 vec![of("known", sample.known), of("healthy", sample.healthy)]
+            },
+        ),
+        (
+            "cluster_member_ill",
+            "1 for each member that lacks something, by cause: Disk, CPU, CPULimit, Network, Memory or Unresponsive.",
+            |sample| {
+                let of = |ill: &[String; 3]| {
+                    (
+                        ["member", "member_node", "cause"].into_iter().zip(ill.clone()).collect(),
+                        Amount::Whole(1),
+                    )
+                };
+                sample.ill.iter().map(of).collect()
             },
         ),
         ("cluster_quorum_margin", "How many more voters may fail; -1: quorum is lost.", |sample| {
@@ -74,7 +89,7 @@ impl Sample for ClusterSample {
         ),
         (
             "cluster_repairs_total",
-            "Repairs of failed members, by cause: DataDiffer, DataUnusable, VolumeLost or MemberDown. A restart of the operator does not reset it.",
+            "Repairs of failed members, by cause: DataDiffer, DataUnusable, VolumeLost, MemberDown or MemberSlow. A restart of the operator does not reset it.",
             |sample| {
                 // Prometheus sees no increase in a series that begins with 1, so each begins with 0.
                 let of = |cause: String| {
@@ -102,6 +117,17 @@ impl ClusterSample {
             db_size_bytes: status.members.iter().filter_map(|member| member.db_size).max(),
             db_quota_bytes: seen
                 .and_then(|(desired, observed)| i64::try_from(in_force(Inputs { desired, observed })).ok()),
+            ill: status
+                .members
+                .iter()
+                .filter_map(|member| {
+                    Some([
+                        member.name.clone(),
+                        member.node.clone().unwrap_or_default(),
+                        member.illness.clone()?,
+                    ])
+                })
+                .collect(),
             repairs: status.repairs.as_ref().map(|repairs| repairs.counts.clone()).unwrap_or_default(),
             certificate_ends: seen
                 .map(|(desired, observed)| certificate_ends(desired, observed))

@@ -4,6 +4,7 @@
 
 pub mod apply;
 pub(crate) mod defragmentation;
+pub mod examiner;
 mod finalizer;
 pub mod metrics;
 pub(crate) mod monitor;

@@ -1,8 +1,8 @@
-//! Asks the members of one cluster for their status between its reconciles, over connections that stay open. It only wakes the
-//! reconcile, which asks them again.
+//! Asks the members of one cluster for their status between its reconciles, over connections that stay open. While clients write,
+//! it also asks for a linearizable read, since a status does not show a stalled disk. It only wakes the reconcile, which asks again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -11,12 +11,16 @@ use quorate_client::survey::no_answer;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::membership::Members as Etcd;
 use quorate_etcd::survey::Survey;
+use quorate_etcd::vitals::Limits;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::examiner::{Examiner, Findings};
 use crate::lock::lock;
 
 const INTERVAL: Duration = Duration::from_secs(2);
+/// For this time after a write the heartbeats include a read.
+const BUSY: Duration = Duration::from_mins(1);
 /// How long an observation waits for a member that the monitor has just waited for in vain. With the full time, a zone of silent
 /// members would keep all places of the queue for minutes. No step is decided on such an observation.
 const HASTE: Duration = Duration::from_millis(250);
@@ -45,6 +49,8 @@ struct Members {
     identity: Option<ClientIdentity>,
     /// What the reconcile has seen that first had these addresses.
     first: Vec<Pulse>,
+    limits: Limits,
+    findings: Arc<Findings>,
 }
 
 impl Monitor {
@@ -53,15 +59,20 @@ impl Monitor {
         let mut receiver = self.members.subscribe();
         loop {
             let members = receiver.borrow_and_update().clone();
+            let Members { addresses, identity, limits, findings, .. } = &members;
+            let examiner = Examiner { addresses, identity: identity.as_ref(), limits: *limits, findings };
+            let reads = watch::Sender::new(None);
             tokio::select! {
-                () = Box::pin(self.ask(members, &changed)) => {}
+                () = Box::pin(self.ask(&members, &reads, &changed)) => {}
+                () = examiner.run(reads.subscribe(), &changed) => {}
                 _ = receiver.changed() => {}
             }
             self.silent.send_replace(BTreeSet::new());
         }
     }
 
-    async fn ask(&self, Members { addresses, identity, first: mut before }: Members, changed: impl Fn()) {
+    async fn ask(&self, members: &Members, reads: &watch::Sender<Option<Duration>>, changed: impl Fn()) {
+        let (Members { addresses, identity, .. }, mut before) = (members, members.first.clone());
         if addresses.is_empty() {
             return std::future::pending().await;
         }
@@ -69,9 +80,17 @@ impl Monitor {
         let mut heartbeats: Vec<_> = addresses.values().map(heartbeat).collect();
         let mut ticks = tokio::time::interval_at(Instant::now() + INTERVAL, INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut revision, mut written) = (None, None::<Instant>);
         loop {
             ticks.tick().await;
-            let now = join_all(heartbeats.iter_mut().map(Heartbeat::ask)).await;
+            let is_busy = written.is_some_and(|at| at.elapsed() < BUSY);
+            let answers = join_all(heartbeats.iter_mut().map(|heartbeat| pulse(heartbeat, is_busy))).await;
+            reads.send_replace(answers.iter().map(|(_, read)| *read).max().filter(|_| is_busy));
+            let now: Vec<Pulse> = answers.into_iter().map(|(pulse, _)| pulse).collect();
+            let newest = heartbeats.iter().map(Heartbeat::revision).max();
+            if std::mem::replace(&mut revision, newest).is_some_and(|before| Some(before) != newest) {
+                written = Some(Instant::now());
+            }
             let mut silent = self.silent.borrow().clone();
             for (name, (before, now)) in addresses.keys().zip(before.iter().zip(&now)) {
                 if *now == Pulse::Silent || (before.lacks_leader() && now.lacks_leader()) {
@@ -101,7 +120,7 @@ impl Monitor {
     }
 
     pub(crate) fn stop(&self) {
-        self.follow(&BTreeMap::new(), None, &Survey::new());
+        self.members.send_replace(Members::default());
     }
 
     fn follow(
@@ -109,16 +128,37 @@ impl Monitor {
         addresses: &BTreeMap<String, Address>,
         identity: Option<&ClientIdentity>,
         survey: &Survey,
+        (limits, findings): (Limits, &Arc<Findings>),
     ) {
         self.members.send_if_modified(|members| {
-            let is_new = members.addresses != *addresses || members.identity.as_ref() != identity;
+            let is_new = members.addresses != *addresses
+                || members.identity.as_ref() != identity
+                || members.limits != limits
+                || !Arc::ptr_eq(&members.findings, findings);
             if is_new {
                 let first =
                     survey.values().map(|answer| answer.as_ref().map_or(Pulse::Refused, Pulse::of)).collect();
-                *members = Members { addresses: addresses.clone(), identity: identity.cloned(), first };
+                *members = Members {
+                    addresses: addresses.clone(),
+                    identity: identity.cloned(),
+                    first,
+                    limits,
+                    findings: findings.clone(),
+                };
             }
             is_new
         });
+    }
+}
+
+/// A member's status, and the time of its read if one is wanted. A voter that does not end the read counts as silent.
+async fn pulse(heartbeat: &mut Heartbeat, reads: bool) -> (Pulse, Duration) {
+    let begun = Instant::now();
+    match heartbeat.ask().await {
+        pulse @ Pulse::Answered { learner: false, .. } if reads => {
+            (if heartbeat.reads().await { pulse } else { Pulse::Silent }, begun.elapsed())
+        }
+        pulse @ (Pulse::Answered { .. } | Pulse::Refused | Pulse::Silent) => (pulse, begun.elapsed()),
     }
 }
 
@@ -128,6 +168,7 @@ pub(super) async fn survey(
     monitor: Option<&Monitor>,
     addresses: &BTreeMap<String, Address>,
     identity: Option<&ClientIdentity>,
+    examination: (Limits, &Arc<Findings>),
 ) -> Survey {
     let ask = |members: BTreeMap<String, Address>| etcd.survey(members, identity.cloned());
 
@@ -151,6 +192,6 @@ pub(super) async fn survey(
         }
     };
     let survey: Survey = join_all(addresses.iter().map(one)).await.into_iter().flatten().collect();
-    monitor.follow(addresses, identity, &survey);
+    monitor.follow(addresses, identity, &survey, examination);
     survey
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
-use quorate_api::cluster::{EtcdCluster, EtcdClusterStatus};
+use quorate_api::cluster::{EtcdCluster, EtcdClusterStatus, MemberStatus};
 use quorate_api::condition::{DATA_CONSISTENT, READY, STALLED};
 use quorate_api::reason::Reason;
 use quorate_etcd::membership::Call;
@@ -84,7 +84,9 @@ impl Kind for EtcdCluster {
     }
 
     fn events(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Notes {
-        [leader_change, data_warning, new_repair].into_iter().filter_map(|note| note(before, after)).collect()
+        let notes =
+            [leader_change, data_warning, new_repair].into_iter().filter_map(|note| note(before, after));
+        notes.chain(new_illnesses(before, after)).collect()
     }
 
     fn measure_invalid(&self, context: &Context, status: &EtcdClusterStatus) {
@@ -108,6 +110,19 @@ fn leader_change(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Optio
     let (was, is) = (before.leader.as_ref()?, after.leader.as_ref()?);
     let note = || format!("leader {was} -> {is} (term {})", after.raft_term.unwrap_or_default());
     (was != is).then(|| (Reason::LeaderChanged, note()))
+}
+
+fn new_illnesses(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Notes {
+    let is_new = |member: &&MemberStatus| {
+        member.illness.is_some()
+            && !before.members.iter().any(|was| (&was.name, &was.illness) == (&member.name, &member.illness))
+    };
+    after
+        .members
+        .iter()
+        .filter(is_new)
+        .filter_map(|member| Some((Reason::MemberIll, member.message.clone()?)))
+        .collect()
 }
 
 fn new_repair(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<(Reason, String)> {

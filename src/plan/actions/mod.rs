@@ -19,6 +19,7 @@ use crate::kind::ObjectKind;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::Volume;
 use crate::observed::record::Record;
+use crate::observed::silence::SilenceNote;
 use crate::tls::credentials::Leaf;
 use crate::tls::rotation;
 
@@ -134,6 +135,9 @@ pub enum Ensure {
     ChangeAuthority(rotation::RotationStep),
     /// Sets an annotation of a Pod.
     Annotate { pod: String, uid: String, annotation: &'static str, value: String },
+    /// Orders the guard of a member to stop etcd, after each of the `witnesses` has committed an entry. Idle members on stalled
+    /// disks still read with quorum.
+    Disconnect { member: String, uid: String, order: SilenceNote, witnesses: Vec<String> },
     /// Gives a running Pod the resources of the spec.
     Resize {
         pod: Precondition,

@@ -20,9 +20,11 @@ use quorate_api::cluster::{
 };
 use quorate_api::duration::parse_duration;
 use quorate_api::handover::Goal;
-use quorate_api::quantity::{format_bytes, parse_bytes};
+use quorate_api::quantity::{format_bytes, parse_billionths, parse_bytes};
 use quorate_api::restore::RestoreRecord;
+use quorate_etcd::flags::heartbeat;
 use quorate_etcd::version::Version;
+use quorate_etcd::vitals::Limits;
 
 use self::restore_order::{RestoreStage, overlaid};
 use crate::installation::Installation;
@@ -242,6 +244,19 @@ impl Desired {
             .flatten()
             .map(|(name, amount)| (name.clone(), amount.clone()))
             .collect()
+    }
+
+    /// What each member may use.
+    pub fn limits(&self) -> Limits {
+        let limit = |name: &str| {
+            let billionths = parse_billionths(&self.spec.resources.limits.as_ref()?.get(name)?.0)?;
+            u64::try_from(billionths / 1_000_000).ok().filter(|thousandths| *thousandths > 0)
+        };
+        Limits {
+            millicores: limit("cpu"),
+            memory_bytes: limit("memory").map(|thousandths| thousandths / 1000),
+            heartbeat: heartbeat(&self.spec.extra_args),
+        }
     }
 
     pub fn tls(&self) -> bool {

@@ -1,11 +1,13 @@
 //! Why a member should be replaced. The rule `repair` decides whether it is.
 
 use jiff::{SignedDuration, Timestamp};
+use quorate_api::illness::SlowMembers;
 use quorate_api::repair::RepairCause;
 use quorate_api::replacement::ReplacementVolume;
 use quorate_etcd::MemberId;
 
 use super::defragmentation::may_be_working;
+use super::illness::SlowMember;
 use super::owned::{is_ours, is_usable};
 use super::rebalance::Crowded;
 use super::roster::{Member, Roster};
@@ -39,7 +41,10 @@ pub(crate) fn is_urgent(roster: &Roster, replacement: &Replacement) -> bool {
 
 /// Whether a repair counts for `maxPerHour`.
 pub(crate) fn counts(observed: &Observed, replacement: &Replacement) -> bool {
-    replacement.cause == ReplacementCause::Down && observed.now.duration_since(replacement.created) < COUNTED
+    let is_slow =
+        replacement.repair.as_ref().is_some_and(|repair| repair.cause == RepairCause::MemberSlow.to_string());
+    (replacement.cause == ReplacementCause::Down || is_slow)
+        && observed.now.duration_since(replacement.created) < COUNTED
 }
 
 /// Whether a member has been down for longer than the spec allows.
@@ -82,7 +87,7 @@ pub(crate) fn diagnose<'a>(inputs: Inputs, member: &'a Member<'a>) -> Option<Dia
         let goes = volume.is_some_and(|volume| volume.deleting);
         let why = goes.then_some(Symptom::VolumeDeleting(name));
         let node = || unfit_node::must_move(inputs, member).map(Symptom::Node);
-        if let Some(why) = why.or_else(node) {
+        if let Some(why) = why.or_else(node).or_else(|| slow_for_too_long(inputs, name)) {
             return of(ReplacementCause::Moves, ReplacementVolume::New, why);
         }
         let class = desired.spec.storage.storage_class_name.as_ref();
@@ -124,6 +129,18 @@ fn down_too_long_since(inputs: Inputs, name: &str, pod: Option<&MemberPod>) -> O
     let since = made.map_or(since, |made| since.max(made));
     let limit = duration_or(&desired.spec.repair.unhealthy_after, UNHEALTHY_AFTER);
     (observed.now.duration_since(since) >= limit).then_some(since)
+}
+
+fn slow_for_too_long(inputs: Inputs, name: &str) -> Option<Symptom<'static>> {
+    let Inputs { desired, observed } = inputs;
+    let repair = &desired.spec.repair;
+    let slow = SlowMember::current(observed).filter(|slow| slow.name == name && slow.yields(inputs))?;
+    let is_long = |since: &Timestamp| {
+        observed.now.duration_since(*since) >= duration_or(&repair.unhealthy_after, UNHEALTHY_AFTER)
+    };
+    slow.since()
+        .filter(|since| repair.slow_members == Some(SlowMembers::Replace) && is_long(since))
+        .map(Symptom::SlowSince)
 }
 
 /// The reason to replace a member whose data are discarded.
@@ -172,6 +189,8 @@ pub(crate) enum Symptom<'a> {
     SharesPlace(Crowded),
     #[error("it has been down since {0}")]
     DownSince(Timestamp),
+    #[error("it has been slow since {0}")]
+    SlowSince(Timestamp),
 }
 
 impl Diagnosis<'_> {
@@ -184,6 +203,7 @@ impl Diagnosis<'_> {
                 (!self.member.healthy).then_some(RepairCause::VolumeLost)
             }
             Symptom::DownSince(_) => Some(RepairCause::MemberDown),
+            Symptom::SlowSince(_) => Some(RepairCause::MemberSlow),
             Symptom::StorageEdited(_) | Symptom::Node(_) | Symptom::SharesPlace(_) => None,
         }
     }

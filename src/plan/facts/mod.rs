@@ -9,6 +9,7 @@ pub mod diagnosis;
 pub(crate) mod existing_volumes;
 pub mod handover;
 pub(crate) mod hibernation;
+pub mod illness;
 pub(crate) mod last_good;
 pub(crate) mod maintenance;
 pub(crate) mod owned;

@@ -11,6 +11,7 @@ use quorate_etcd::quorum::quorum;
 use quorate_etcd::survey::{Answer, ListedMember};
 use quorate_etcd::{ClusterId, MemberId};
 
+use super::illness::is_suspect;
 use super::owned::is_ours;
 use crate::names;
 use crate::observed::guard_report::GuardReport;
@@ -165,6 +166,13 @@ impl<'a> Roster<'a> {
     pub(crate) fn endpoint(&self) -> Option<&Member<'a>> {
         let healthy = || self.voters.iter().filter(|member| member.healthy);
         healthy().find(|member| Some(member.id) == self.leader).or_else(|| healthy().next())
+    }
+
+    /// The voter that gets the leadership: the first healthy candidate whose data count, but an ill one only if there is no other.
+    pub(crate) fn successor(&self, is_candidate: impl Fn(&Member) -> bool) -> Option<&Member<'a>> {
+        let fit =
+            self.voters.iter().filter(|member| member.healthy && !member.discarded && is_candidate(member));
+        fit.min_by_key(|member| is_suspect(self.inputs.observed, &member.name))
     }
 
     /// How many log entries the learner lacks; `None` if it does not answer.

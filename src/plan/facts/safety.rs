@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use quorate_etcd::quorum::{Needed, can_do_without, others_have_quorum};
 use quorate_etcd::survey::{Alarm, Answer, Survey};
 
+use super::illness::avoided;
 use super::owned::owns;
 use super::roster::{Member, Roster};
 use crate::desired::Desired;
@@ -141,14 +142,21 @@ pub(crate) fn awaits_edit(desired: &Desired, pod: &MemberPod) -> bool {
 fn restart(roster: &Roster, withdrawn: Option<&Member>) -> Result<(), Stays> {
     let Inputs { desired, observed } = roster.inputs;
     let voters = &roster.voters;
+    // The Pod of a removed member cannot end while its disk hangs.
     let settled = roster.learners.is_empty()
         && roster.unknown_ids.is_empty()
         && roster.guests.is_empty()
         && voters.len() == observed.record.members.len()
-        && voters.len() == observed.pods.len()
-        && voters.iter().all(|member| member.recorded);
+        && observed
+            .pods
+            .iter()
+            .all(|(name, pod)| roster.member(name).is_some() || pod.is_overdue(observed.now))
+        && voters.iter().all(|member| member.recorded && member.pod.is_some());
     require(settled, Stays::Unsettled)?;
-    let is_withdrawn = |member: &Member| withdrawn.is_some_and(|withdrawn| withdrawn.id == member.id);
+    let is_withdrawn = |member: &Member| {
+        withdrawn.is_some_and(|withdrawn| withdrawn.id == member.id)
+            || avoided(roster.inputs) == Some(&member.name)
+    };
     let serves = |member: &Member| {
         member.pod.is_some_and(|pod| {
             owns(desired, pod)

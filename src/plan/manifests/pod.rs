@@ -12,7 +12,7 @@ use quorate_api::backup::StartFrom;
 use quorate_api::cluster::{PodTemplateSpec, PullPolicy, TlsSecrets};
 use quorate_api::duration::parse_duration;
 use quorate_etcd::flags::{
-    CLIENT_PORT, Flags, InitialState, METRICS_PORT, PEER_PORT, SMALL_DATABASE, TLS_DIR, snapshot_count, url,
+    CLIENT_PORT, Flags, InitialState, METRICS_PORT, PEER_PORT, SMALL_DATABASE, TLS_DIR, log_limits, url,
 };
 use quorate_etcd::{ClusterId, MemberId};
 use serde_json::{Value, json};
@@ -82,9 +82,11 @@ pub struct PodIdentity<'a> {
     pub starts_from: Option<&'a StartFrom>,
 }
 
-/// Shows [`names::HOLD_OLD_DATA`] to the guard of a volume that was wiped. Unlike a variable, it can change while the Pod runs.
-const HOLD_VOLUME: &str = "quorate-hold";
-const HOLD_DIR: &str = "/etc/quorate/hold";
+/// Shows annotations to the guard. Unlike a variable, they can change while the Pod runs.
+const ORDERS_VOLUME: &str = "quorate-orders";
+const ORDERS_DIR: &str = "/etc/quorate/orders";
+/// The guard's variable for the file with [`names::DISCONNECT`].
+pub(crate) const ORDER_FILE: &str = "QUORATE_ORDER_FILE";
 
 static NO_LABELS: BTreeMap<String, String> = BTreeMap::new();
 static NO_PLACES: Places = Places { nodes: BTreeSet::new(), zones: BTreeSet::new() };
@@ -238,8 +240,8 @@ fn etcd(desired: &Desired, member: &PodIdentity) -> Container {
     if desired.spec.auth.jwt.is_some() {
         mounts.push(read_only_mount("quorate-jwt", JWT_DIR));
     }
-    if member.incarnation > 0 {
-        mounts.push(read_only_mount(HOLD_VOLUME, HOLD_DIR));
+    if !member.is_template {
+        mounts.push(read_only_mount(ORDERS_VOLUME, ORDERS_DIR));
     }
     let template = template(desired);
     mounts.extend(template.volume_mounts);
@@ -300,21 +302,26 @@ fn arguments(desired: &Desired, member: &PodIdentity) -> Vec<String> {
         extra: &desired.spec.extra_args,
     };
     let (quota, extra) = (desired.quota_bytes, &desired.spec.extra_args);
-    // What a volume determines is no part of the template, like the other properties of single members.
-    let of_volume = member.volume_bytes.and_then(|volume| snapshot_count(volume, quota, extra));
+    // The limits of the log are no part of the template: they depend on the member's volume, and released versions had fewer.
+    let memory = desired.limits().memory_bytes.filter(|_| !member.is_template);
+    let log =
+        log_limits(desired.version.minor, member.volume_bytes.map(|volume| (volume, quota)), memory, extra);
     let tokens = desired.spec.auth.jwt.as_ref().map(|jwt| {
         format!(
             "--auth-token=jwt,priv-key={JWT_DIR}/jwt-token.pem,sign-method={},ttl={}",
             jwt.sign_method, jwt.ttl
         )
     });
-    flags.arguments().into_iter().chain(tokens).chain(of_volume).collect()
+    flags.arguments().into_iter().chain(tokens).chain(log).collect()
 }
 
 /// The variables that earlier releases did not set, unless the user sets them.
 fn later_environment(desired: &Desired, is_set: impl Fn(&str) -> bool) -> Vec<EnvVar> {
-    let mut all =
-        vec![(DRAIN, DRAIN_SECONDS.to_string()), ("QUORATE_CHECKED_BYTES", SMALL_DATABASE.to_string())];
+    let mut all = vec![
+        (DRAIN, DRAIN_SECONDS.to_string()),
+        ("QUORATE_CHECKED_BYTES", SMALL_DATABASE.to_string()),
+        (ORDER_FILE, format!("{ORDERS_DIR}/disconnect")),
+    ];
     if desired.tls() {
         let files = [
             ("ETCDCTL_CACERT", "client-ca.crt"),
@@ -365,7 +372,7 @@ fn environment(desired: &Desired, member: &PodIdentity) -> Vec<EnvVar> {
     if let (true, Ok(kept_for)) = (member.incarnation > 0, parse_duration(&desired.spec.repair.keep_old_data))
     {
         environment.push(variable("QUORATE_KEEP_OLD_DATA_SECONDS", kept_for.as_secs().to_string()));
-        environment.push(variable("QUORATE_HOLD_FILE", format!("{HOLD_DIR}/old-data")));
+        environment.push(variable("QUORATE_HOLD_FILE", format!("{ORDERS_DIR}/old-data")));
     }
     if let Some(bytes) = member.database_bytes {
         environment.push(variable("QUORATE_LEADER_DB_BYTES", bytes.to_string()));
@@ -381,11 +388,15 @@ fn volumes(desired: &Desired, member: &PodIdentity) -> Vec<Volume> {
     if let Some(jwt) = &desired.spec.auth.jwt {
         volumes.push(secret_volume("quorate-jwt", &jwt.secret_ref.name));
     }
-    if member.incarnation > 0 {
-        let field_ref = Some(field(&format!("metadata.annotations['{}']", names::HOLD_OLD_DATA)));
-        let file = DownwardAPIVolumeFile { path: "old-data".to_owned(), field_ref, ..Default::default() };
-        let files = DownwardAPIVolumeSource { items: Some(vec![file]), default_mode: None };
-        volumes.push(Volume { downward_api: Some(files), ..volume(HOLD_VOLUME) });
+    if !member.is_template {
+        let file = |(path, annotation): (&str, &str)| DownwardAPIVolumeFile {
+            path: path.to_owned(),
+            field_ref: Some(field(&format!("metadata.annotations['{annotation}']"))),
+            ..Default::default()
+        };
+        let items = [("old-data", names::HOLD_OLD_DATA), ("disconnect", names::DISCONNECT)].map(file);
+        let files = DownwardAPIVolumeSource { items: Some(items.into()), default_mode: None };
+        volumes.push(Volume { downward_api: Some(files), ..volume(ORDERS_VOLUME) });
     }
     if let Some(secrets) = desired.secrets() {
         volumes.push(user_secrets_volume(secrets));

@@ -28,6 +28,8 @@ pub struct GuardReport {
     /// The member whose log that is.
     #[serde(rename = "memberID")]
     pub member_id: Option<String>,
+    /// Whether the guard has stopped etcd by the operator's order.
+    pub disconnected: bool,
     /// The stamp on the volume, if the guard has refused it as that of another EtcdCluster.
     pub stamp: Option<Stamp>,
 }

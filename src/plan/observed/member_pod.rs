@@ -11,6 +11,7 @@ use quorate_etcd::failure::{Exit, Failure, Remedy};
 use quorate_etcd::flags::PeerPorts;
 
 use super::guard_report::GuardReport;
+use super::silence::SilenceNote;
 use crate::names;
 
 /// Time in which a Pod gets its volumes and images, and its first container starts. A volume that comes from a dead node takes 6 min.
@@ -71,6 +72,14 @@ pub struct MemberPod {
     pub is_late: bool,
     /// Whether its guard delays etcd's end until the Pod has left the Services. Those of earlier releases do not.
     pub drains: bool,
+    /// Whether its guard stops etcd when the operator orders it. Those of earlier releases do not.
+    pub takes_orders: bool,
+    /// The annotation [`names::DISCONNECT`].
+    pub silence: Option<SilenceNote>,
+    /// When the etcd container last ended, if that was by such an order.
+    pub disconnected_at: Option<jiff::Timestamp>,
+    /// How many log entries its etcd keeps for a member that lags, if it has a flag for that.
+    pub catch_up_entries: Option<u64>,
     /// The member for which it was created, if that had an ID then.
     pub member_id: Option<MemberId>,
     /// Why the kubelet has not applied changed resources yet.

@@ -13,6 +13,7 @@ pub mod nat;
 mod pod_reader;
 pub mod record;
 pub mod replacement;
+pub mod silence;
 pub mod topology;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,21 +21,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::{Node, Taint};
 use kube::ResourceExt;
 use quorate_api::cluster::RollOutStatus;
+use quorate_api::illness::Illness;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::Address;
 use quorate_etcd::hash::{Comparison, Hashes, Participant, Participants, Subject, compare};
 use quorate_etcd::survey::{Answer, ListedMember, Peers, Survey};
+use quorate_etcd::vitals::Examination;
 use serde_json::Value;
 
+use self::alias::AliasState;
+use self::guests::{Guests, Route};
+use self::member_pod::MemberPod;
+use self::member_volume::Volume;
+use self::nat::Translated;
+use self::record::Record;
+use self::replacement::Replacement;
 use crate::desired::Desired;
 use crate::kind::ObjectKind;
-use crate::observed::alias::AliasState;
-use crate::observed::guests::{Guests, Route};
-use crate::observed::member_pod::MemberPod;
-use crate::observed::member_volume::Volume;
-use crate::observed::nat::Translated;
-use crate::observed::record::Record;
-use crate::observed::replacement::Replacement;
 use crate::ownership::Holder;
 use crate::tls::credentials::Credentials;
 
@@ -111,10 +114,16 @@ pub struct Observed {
     pub is_not_compared: bool,
     /// Why the last one has failed, if it has.
     pub comparison_error: Option<String>,
+    /// While data differ: voters that have got the leader's database since they were found equal, although they seemed to serve.
+    pub copied: BTreeSet<MemberId>,
     /// What this operator knows of its request for the recorded defragmentation; `None` if it has sent none.
     pub defragmentation: Option<Request>,
-    /// Members in the Service that answer neither the operator nor the leader.
+    /// Members that do not serve, and that the leader does not hear.
     pub unheard: BTreeSet<String>,
+    /// The causes, for those of them that still run.
+    pub silences: BTreeMap<String, Illness>,
+    /// Which members are slow or short of memory, as far as they were measured.
+    pub examination: Examination,
     /// EtcdMemberReplacements of this cluster, oldest first.
     pub replacements: Vec<Replacement>,
     /// Nodes of the Pods; only read with `spec.disruption.surge`.

@@ -8,14 +8,14 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 use quorate_api::backup::RestoredFrom;
-use quorate_etcd::MemberId;
-use quorate_etcd::flags::{PeerPorts, is_checked, is_defragmented, quota};
+
+use quorate_etcd::flags::{PeerPorts, is_checked, is_defragmented, kept_entries, quota};
 
 use super::guard_report::{GuardReport, OUT_OF_MEMORY};
 use super::member_pod::{MemberPod, READY, STARTING};
 use crate::manifests::backup_store::words;
 use crate::manifests::guard::{IMAGE_FOLDER, IMAGE_VOLUME};
-use crate::manifests::pod::DRAIN;
+use crate::manifests::pod::{DRAIN, ORDER_FILE};
 use crate::manifests::restore::CONTAINER;
 use crate::names;
 
@@ -65,8 +65,14 @@ impl MemberPod {
                 && containers.iter().any(|container| !container.ready),
             is_late: condition("Ready").is_some_and(|condition| condition.status != "True")
                 && running_since.is_some_and(|since| now.duration_since(since) > READY),
-            drains: etcd_of(pod)
-                .is_some_and(|etcd| etcd.env.iter().flatten().any(|variable| variable.name == DRAIN)),
+            drains: value_of(pod, DRAIN).is_some(),
+            takes_orders: value_of(pod, ORDER_FILE).is_some(),
+            silence: pod
+                .annotations()
+                .get(names::DISCONNECT)
+                .and_then(|note| serde_json::from_str(note).ok()),
+            disconnected_at: etcd.and_then(disconnected_at),
+            catch_up_entries: kept_entries(&command(pod)),
             phase: status.phase.clone().unwrap_or_default(),
             ip: status.pod_ip.clone(),
             node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
@@ -91,7 +97,7 @@ impl MemberPod {
                 .map(|condition| condition.message.unwrap_or_default())
                 // The kubelet has not seen the change yet.
                 .or_else(|| is_behind_its_spec(pod, etcd)?.then(String::new)),
-            member_id: member_id(pod),
+            member_id: value_of(pod, "QUORATE_MEMBER_ID").and_then(|id| id.parse().ok()),
             holds_old_data: pod.annotations().get(names::HOLD_OLD_DATA).is_some_and(|value| value == "true"),
             restart_requested: pod.annotations().contains_key(names::RESTART),
             image: etcd_of(pod).and_then(|etcd| etcd.image.clone()),
@@ -130,10 +136,14 @@ impl MemberPod {
     }
 }
 
-fn member_id(pod: &Pod) -> Option<MemberId> {
-    let variable =
-        etcd_of(pod)?.env.iter().flatten().find(|variable| variable.name == "QUORATE_MEMBER_ID")?;
-    variable.value.as_ref()?.parse().ok()
+/// A variable of the etcd container.
+fn value_of<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
+    let variable = etcd_of(pod)?.env.iter().flatten().find(|variable| variable.name == name)?;
+    Some(variable.value.as_deref().unwrap_or_default())
+}
+
+fn disconnected_at(etcd: &ContainerStatus) -> Option<jiff::Timestamp> {
+    Some(last_end(etcd).filter(|end| GuardReport::of(end).disconnected)?.finished_at.as_ref()?.0)
 }
 
 fn etcd_of(pod: &Pod) -> Option<&Container> {

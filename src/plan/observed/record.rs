@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::cluster::{BootstrapStatus, DefragmentationStatus, EtcdClusterStatus, MemberStatus};
 use quorate_api::consistency::{Dispute, RemovalCheck, RemovalCheckState};
+use quorate_api::illness::SlowMemberStatus;
 use quorate_etcd::version::Version;
 use quorate_etcd::{ClusterId, MemberId};
 
@@ -44,6 +45,7 @@ pub struct Record {
     pub proven_settings: Option<String>,
     /// The member that is being defragmented.
     pub defragmentation: Option<DefragmentationStatus>,
+    pub slow: Option<SlowMemberStatus>,
     /// When the last defragmentation of each member ended.
     pub defragmented: BTreeMap<String, jiff::Timestamp>,
     /// The guests in etcd's member list, with their client URLs.
@@ -92,6 +94,7 @@ impl Record {
             plain_peer_port: status.plain_peer_port,
             aliases: status.aliases.iter().cloned().collect(),
             defragmentation: status.defragmentation.clone(),
+            slow: status.slow_member.clone(),
             defragmented: status.members.iter().filter_map(defragmented).collect(),
             cluster_id: status.cluster_id.as_deref().and_then(|id| id.parse().ok()),
             members: status.members.iter().filter_map(named).collect(),

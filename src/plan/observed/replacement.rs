@@ -35,9 +35,9 @@ pub enum ReplacementCause {
     Requested,
     /// Its data are proven to be lost, damaged or rolled back, or its volume is gone.
     BadData,
-    /// It has been down for longer than the spec allows. Only this counts for `spec.repair.maxPerHour`.
+    /// It has been down for longer than the spec allows. This counts for `spec.repair.maxPerHour`.
     Down,
-    /// It is healthy, but its volume is being deleted, or it must leave its node.
+    /// It is healthy, but its volume is being deleted, it must leave its node, or it stays slow.
     Moves,
     /// It is healthy, but `spec.storage` asks for another kind of volume. That matters only until the
     /// EtcdMemberReplacement is created, which is then read as [`Self::Moves`].

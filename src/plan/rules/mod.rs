@@ -13,7 +13,9 @@ use quorate_api::reason::Reason;
 
 use self::lifecycle::{bootstrap, handover, records, restore, stop};
 use self::maintenance::{alarms, canary, defragmentation, downgrade, restart};
-use self::members::{membership, old_data, pods, repair, replacement, replacement_status, retire};
+use self::members::{
+    membership, old_data, pods, repair, replacement, replacement_status, retire, silent, slow,
+};
 use self::objects::{aliases, auth, shared};
 use crate::actions::finding::Finding;
 use crate::actions::{Draft, Plan};
@@ -35,6 +37,7 @@ const RULES: &[(Work, Rule)] = &[
     (Work::Bootstrap, bootstrap::rule),
     (Work::Records, records::rule),
     (Work::Records, defragmentation::end),
+    (Work::IllMembers, slow::record),
     (Work::Objects, shared::rule),
     (Work::Objects, aliases::rule),
     (Work::Objects, shared::certificates::refresh_in_pods),
@@ -47,13 +50,16 @@ const RULES: &[(Work, Rule)] = &[
     (Work::Stop, stop::rule),
     // All missing Pods are created at once, also without quorum, because a Pod on an existing volume can only help.
     (Work::Pods, pods::rule),
+    (Work::IllMembers, silent::rule),
     (Work::Cleanup, canary::rule),
     (Work::Scaling, membership::rule),
     (Work::Alarms, alarms::rule),
     (Work::Handover, handover::rule),
+    (Work::IllMembers, slow::rule),
     (Work::RollOut, downgrade::rule),
     (Work::RollOut, restart::rule),
     (Work::Defragmentation, defragmentation::rule),
+    (Work::Health, health::illness::rule),
     (Work::Health, health::members),
     (Work::Status, health::alarms::rule),
     (Work::Health, health::cluster),

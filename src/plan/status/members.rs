@@ -3,7 +3,8 @@
 use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
 use quorate_api::reason::Reason;
 
-use super::summary::Summary;
+use super::summary::{Summary, WARNINGS};
+use crate::facts::illness;
 use crate::observed::Observed;
 
 pub(crate) fn members(recorded: &EtcdClusterStatus, summary: &Summary) -> Vec<MemberStatus> {
@@ -34,18 +35,19 @@ pub(crate) fn member(summary: &Summary, name: &str, ran: Option<String>) -> Memb
         Some(answer) if answer.leader == Some(answer.member_id) => "leader",
         Some(_) => "follower",
     };
+    let illness = illness::of(observed, name).filter(|_| summary.stopped.is_none());
     let mark = observed.record.high_water.get(name);
     let since = observed.record.unhealthy_since.get(name).unwrap_or(&observed.now);
     let health = match finding {
         _ if healthy => Reason::Healthy,
         None if summary.stopped.is_some() => Reason::Hibernated,
-        Some(finding) => finding.reason,
+        Some(finding) if !WARNINGS.contains(&finding.reason) => finding.reason,
         None if observed.record.cluster_id.is_none() => Reason::Bootstrapping,
         None if observed.record.joining.contains(name) && !observed.record.guests.is_empty() => {
             Reason::HandingOver
         }
         None if observed.record.joining.contains(name) => Reason::Scaling,
-        None => Reason::MemberDown,
+        Some(_) | None => Reason::MemberDown,
     };
     MemberStatus {
         name: name.to_owned(),
@@ -61,7 +63,8 @@ pub(crate) fn member(summary: &Summary, name: &str, ran: Option<String>) -> Memb
         // A member that was stopped on purpose has not been down.
         unhealthy_since: (!healthy && observed.record.cluster_id.is_some() && summary.stopped.is_none())
             .then(|| since.to_string()),
-        message: finding.filter(|_| !healthy).map(|finding| finding.message.clone()),
+        illness: illness.map(|illness| illness.to_string()),
+        message: finding.filter(|_| !healthy || illness.is_some()).map(|finding| finding.message.clone()),
         node: observed.pods.get(name).and_then(|pod| pod.node.clone()),
         version: release(observed, name, ran),
         db_size: answer.map(|answer| answer.db_size_bytes),

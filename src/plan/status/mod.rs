@@ -118,6 +118,7 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
     status.cluster_id = record.cluster_id.map(|id| id.to_string());
     status.selector = Some(format!("{}={}", names::CLUSTER, desired.name));
     status.defragmentation.clone_from(&record.defragmentation);
+    status.slow_member.clone_from(&record.slow);
     status.dispute.clone_from(&record.dispute);
     status.removal_check.clone_from(&record.removal_check);
     status.handover = guests::recorded(before.handover.as_ref(), record);

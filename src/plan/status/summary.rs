@@ -14,6 +14,9 @@ use crate::observed::{Inputs, member_pod};
 /// Number of refused writes whose messages are in a condition.
 const MOST_REFUSALS: usize = 3;
 
+/// The reasons for a member that serves, but should be looked after.
+pub(super) const WARNINGS: [Reason; 2] = [Reason::MemberSlow, Reason::MemoryLow];
+
 /// The values from which the conditions are made.
 pub(crate) struct Summary<'a> {
     pub(super) cluster: Cluster<'a>,
@@ -156,7 +159,8 @@ impl<'a> Summary<'a> {
     }
 
     pub(super) fn finding(&self, member: &str) -> Option<&'a Finding> {
-        self.findings.iter().find(|finding| finding.member.as_deref() == Some(member))
+        let about = self.findings.iter().filter(|finding| finding.member.as_deref() == Some(member));
+        about.min_by_key(|finding| WARNINGS.contains(&finding.reason))
     }
 
     /// Progress towards `spec.replicas` voters, and what it waits for. A replacement changes their number, too.

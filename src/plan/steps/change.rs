@@ -55,6 +55,8 @@ pub(crate) enum ChangeCause<'a> {
     LeaderRestarts { successor: &'a str, leader: &'a str },
     #[error("the leadership moves to {successor}, because {leader} is defragmented")]
     LeaderDefragments { successor: &'a str, leader: &'a str },
+    #[error("the leadership moves to {successor}, because {leader} is slow")]
+    LeaderIsSlow { successor: &'a str, leader: &'a str },
     #[error("the alarm of {0} is disarmed: all databases are below the quota again")]
     SpaceFreed(&'a str),
     #[error("the alarm of the removed member {0} is disarmed")]

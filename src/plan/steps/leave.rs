@@ -39,10 +39,10 @@ pub(crate) fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: 
     if leaving.iter().any(|member| Some(member.id) == roster.leader) {
         let guests =
             roster.guests.iter().filter(|guest| guest.healthy).map(|guest| (guest.listed.id, &guest.name));
-        let stay = roster.voters.iter().filter(|member| {
-            member.healthy && !member.discarded && !leaving.iter().any(|left| left.id == member.id)
-        });
-        if let Some((id, successor)) = stay.map(|member| (member.id, &member.name)).chain(guests).next() {
+        let stay = roster.successor(|member| !leaving.iter().any(|left| left.id == member.id));
+        if let Some((id, successor)) =
+            stay.map(|member| (member.id, &member.name)).into_iter().chain(guests).next()
+        {
             change(roster, plan, vec![Call::MoveLeader(id)], ChangeCause::LeaderLeaves { successor, why });
         }
         return;

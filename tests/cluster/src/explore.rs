@@ -8,10 +8,11 @@ use crate::tally::Tally;
 use crate::{process, workspace};
 
 /// The test target and the filter of each search.
-const SEARCHES: [(&str, &str); 5] = [
+const SEARCHES: [(&str, &str); 6] = [
     ("world", "search::no_schedule"),
     ("world", "contents::no_schedule"),
     ("world", "guests::no_handover"),
+    ("world", "illness::no_schedule"),
     ("model", "no_history"),
     ("model", "sites::no_history"),
 ];

@@ -131,6 +131,14 @@ const MODULES: &[Module] = &[
         extents: &[Extent::WithoutCluster],
     },
     Module {
+        name: "clients",
+        apart: false,
+        packages: &["."],
+        flags: SMALL,
+        c: false,
+        extents: &[Extent::Verify, Extent::Tests],
+    },
+    Module {
         name: "helm",
         apart: false,
         packages: &["helm.sh/helm/v4/cmd/helm"],

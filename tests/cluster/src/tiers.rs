@@ -47,7 +47,7 @@ pub(crate) const TESTS: &[Tests] = &[
             "backup::a_backup_that_is_killed_after_any_request",
         ],
     },
-    Tests { target: "guard", only: &["refusals::", "rollback::", "wipes::"], except: &[] },
+    Tests { target: "guard", only: &["orders::", "refusals::", "rollback::", "wipes::"], except: &[] },
 ];
 
 /// The stories, on one Kubernetes 1.34.
@@ -62,6 +62,7 @@ pub(crate) const STORIES: &[&str] = &[
     // Heal
     "heal::a_member_with_a_wiped_volume",
     "heal::two_wiped_members",
+    "faults::ill::the_clients_of_a_member",
     "witnesses::a_replacement",
     "recovery::pods_that_are_deleted",
     // Replace

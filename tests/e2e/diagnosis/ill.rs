@@ -1,15 +1,14 @@
 //! Clusters that are each ill in one way. `doctor` must name it, and must not have named it before.
 
-use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::findings;
+use crate::faults::disk::Device;
 use crate::faults::harm::{Link, freeze, thaw};
 use crate::handover::old::shell;
-use crate::support::{Story, dial, eventually, measured, processes, story};
+use crate::support::{Story, dial, eventually, measured, story};
 
 /// Creates a cluster in which `finding` is not found.
 async fn well(story: &Story, spec: Value, finding: &str) {
@@ -43,30 +42,11 @@ async fn put(story: &Story, count: usize, bytes: usize, pause: u64) {
     }
 }
 
-/// Limits the writes of a member's processes to its volume, with either version of control groups.
-async fn throttle(story: &Story, member: &str, per_second: u32) {
-    let device = std::fs::metadata(story.volume(member).await).unwrap().dev();
-    let device = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
-    let process =
-        processes(&story.pod(member).await.unwrap().metadata.uid.unwrap(), "--data-dir").pop().unwrap();
-    let groups = std::fs::read_to_string(process.join("cgroup")).unwrap();
-    let group =
-        |name: &str| groups.lines().find_map(|line| line.split_once(name)).map(|(_, path)| Path::new(path));
-    let (file, limit) = match group(":blkio:/") {
-        Some(path) => (
-            Path::new("blkio").join(path).join("blkio.throttle.write_iops_device"),
-            format!("{device} {per_second}"),
-        ),
-        None => (group("0::/").unwrap().join("io.max"), format!("{device} wiops={per_second}")),
-    };
-    std::fs::write(Path::new("/sys/fs/cgroup").join(file), limit).unwrap();
-}
-
 #[tokio::test]
 async fn a_slow_disk() {
     story("slow-disk", async |story| {
         well(story, json!({"replicas": 1}), "SlowDisk").await;
-        throttle(story, "main-0", 10).await;
+        Device::of(story, "main-0").await.throttle(story, "main-0", Some(10)).await;
         is_found(story, "SlowDisk", 8, put(story, 10_000, 100, 0)).await;
     })
     .await;

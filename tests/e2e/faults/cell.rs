@@ -1,11 +1,13 @@
 //! One fault in one cluster under load, and a check of what the cluster makes of it.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
+use futures::future::join_all;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod, Secret};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
@@ -19,7 +21,9 @@ use quorate_etcd::quorum::quorum;
 use quorate_history::check::Verdict;
 use serde_json::json;
 
+use super::clients::{Clients, Seen};
 use super::harm::{self, Damage, FullDisk, Kept, Link};
+use super::ill::{self, Role};
 use super::{Expected, Fault};
 use crate::operator::Spared;
 use crate::support::{Story, cluster_tool, copy, eventually, identities, kubectl, node_is_ready};
@@ -28,6 +32,8 @@ use crate::support::{Story, cluster_tool, copy, eventually, identities, kubectl,
 const BAD_LINK: Duration = Duration::from_secs(30);
 /// How long a refusal is watched.
 const REFUSAL_HOLDS: Duration = Duration::from_secs(8);
+/// How long the clients' usual write is measured.
+const BEFORE: Duration = Duration::from_secs(3);
 /// How long clients go on after the cluster is healthy again.
 const AFTERWARDS: Duration = Duration::from_secs(3);
 /// Writes that are acknowledged while one member lags, or between a copy of its data and the restore.
@@ -42,7 +48,14 @@ pub(crate) struct Told {
     /// From the end of the fault until the cluster was as expected.
     pub(crate) took: Duration,
     /// `None`: there was no load, because clients could not have gone on.
-    pub(crate) verdict: Option<Verdict>,
+    pub(crate) load: Option<Load>,
+}
+
+pub(crate) struct Load {
+    pub(crate) verdict: Verdict,
+    pub(crate) seen: Seen,
+    /// The median write before and late in the illness of a member, in milliseconds.
+    pub(crate) medians: Option<(u64, u64)>,
 }
 
 /// A healthy cluster, and the member that will be harmed.
@@ -56,6 +69,9 @@ struct Scene<'a> {
     prefix: String,
     /// Whether all operators are killed with kill -9 every second meanwhile.
     operators_die: bool,
+    clients: Option<&'a Clients>,
+    /// The median write late in an illness.
+    median: Cell<Option<u64>>,
 }
 
 /// What was done, and how to undo it.
@@ -77,22 +93,33 @@ enum Undo {
 
 /// Runs the fault in a story's cluster, under load. The cluster is healthy before, and afterwards if that is possible.
 pub(crate) async fn cell(story: &Story, fault: Fault, operators_die: bool) -> Told {
-    let happens = happens(story, fault, 1, operators_die);
+    let scene = scene(story, fault, 1, operators_die).await;
     if fault.ends_clients() {
-        return Told { took: happens.await, verdict: None };
+        return Told { took: scene.play().await, load: None };
     }
-    let clients = async {
-        let took = happens.await;
+    // Their node must outlive the fault.
+    let mut nodes = scene.before.members.iter().rev().filter_map(|member| member.node.clone());
+    let clients =
+        Clients::connect(story, &nodes.find(|node| *node != scene.node()).unwrap_or_else(|| scene.node()))
+            .await;
+    let scene = Scene { clients: Some(&clients), ..scene };
+    let happens = async {
+        tokio::time::sleep(BEFORE).await;
+        let (usual, took) = (clients.report().median, scene.play().await);
         // Clients go on for a while, because the history must also cover the time after the fault.
         tokio::time::sleep(AFTERWARDS).await;
-        took
+        (usual, took, clients.report())
     };
-    let (took, verdict) = story.under_load(clients).await;
-    Told { took, verdict: Some(verdict) }
+    let ((usual, took, seen), verdict) = story.under_load(happens).await;
+    Told { took, load: Some(Load { verdict, seen, medians: usual.zip(scene.median.get()) }) }
 }
 
 /// Runs the fault without a load, in the member with this number. Returns the time until the cluster was as expected.
 pub(crate) async fn happens(story: &Story, fault: Fault, turn: usize, operators_die: bool) -> Duration {
+    scene(story, fault, turn, operators_die).await.play().await
+}
+
+async fn scene(story: &Story, fault: Fault, turn: usize, operators_die: bool) -> Scene<'_> {
     let patience = if fault.is_alone() { "20s" } else { "10m" };
     story.patch(json!({"repair": {"unhealthyAfter": patience}})).await;
     let before = story.healthy().await;
@@ -104,18 +131,34 @@ pub(crate) async fn happens(story: &Story, fault: Fault, turn: usize, operators_
     let lives_alone =
         |member: &&MemberStatus| before.members.iter().filter(|other| other.node == member.node).count() == 1;
     let is_candidate = |member: &&MemberStatus| {
-        (fault != Fault::LeaderKilled || leads(member)) && (!fault.is_alone() || lives_alone(member))
+        let has_role = if let Fault::Ill(_, role) = fault {
+            leads(member) == (role == Role::Leader)
+        } else {
+            fault != Fault::LeaderKilled || leads(member)
+        };
+        has_role && (!fault.is_alone() || lives_alone(member))
     };
     let candidates: Vec<&MemberStatus> = before.members.iter().filter(is_candidate).collect();
     let target = candidates.get(turn % candidates.len().max(1)).expect("there is such a member").name.clone();
     let prefix = format!("{:08x}-", rand::random::<u32>());
-    Scene { story, fault, expected, before, target, prefix, operators_die }.play().await
+    Scene {
+        story,
+        fault,
+        expected,
+        before,
+        target,
+        prefix,
+        operators_die,
+        clients: None,
+        median: Cell::default(),
+    }
 }
 
 impl Scene<'_> {
     async fn play(&self) -> Duration {
         let replacements = self.replacements().await;
         self.story.write(&self.prefix, 100).await;
+        let containers = self.containers().await;
         let struck = self.strike().await;
         let took = match self.expected {
             Expected::Stays | Expected::Replaced | Expected::Whole => {
@@ -146,6 +189,7 @@ impl Scene<'_> {
             let expected = if moment { &[Phase::Rejected, Phase::Complete][..] } else { &[Phase::Complete] };
             assert_eq!(phases, expected);
         }
+        assert!(!self.fault.stops_nothing() || self.containers().await == containers, "a member was stopped");
         let refused = matches!(self.expected, Expected::Refused { .. });
         self.undo(struck.undo).await;
         if refused {
@@ -156,6 +200,10 @@ impl Scene<'_> {
         let found = usize::try_from(self.story.count(&member, &self.prefix).await).unwrap();
         assert_eq!(found, expected, "acknowledged keys are lost");
         took
+    }
+
+    async fn containers(&self) -> Vec<Option<(Option<String>, i32)>> {
+        join_all(self.before.members.iter().map(|member| harm::restarts(self.story, &member.name))).await
     }
 
     /// UIDs of the existing replacements. Of the finished ones the operator keeps only the ten newest.
@@ -185,6 +233,17 @@ impl Scene<'_> {
         let (story, target) = (self.story, self.target.as_str());
         let harmed = vec![target.to_owned()];
         let undo = match self.fault {
+            Fault::Ill(illness, _) => {
+                let leader = self.before.leader.as_deref().filter(|leader| *leader != target);
+                self.median.set(
+                    illness.strike(story, (target, leader.unwrap_or(self.other(0))), self.clients).await,
+                );
+                Undo::Nothing
+            }
+            Fault::AllDisksStall => {
+                ill::stall_all(story, &self.names()).await;
+                Undo::Nothing
+            }
             Fault::MemberKilled | Fault::LeaderKilled => {
                 self.kill(&harmed).await;
                 Undo::Nothing

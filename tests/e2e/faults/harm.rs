@@ -66,8 +66,20 @@ pub(crate) async fn thaw(story: &Story, member: &str) {
     signal(&uid(story, member).await, "-CONT");
 }
 
+/// Sends a signal to etcd, and not to its guard.
+pub(crate) async fn signal_etcd(story: &Story, member: &str, signal: &str) {
+    let is_etcd = |process: &PathBuf| {
+        fs::read(process.join("cmdline")).is_ok_and(|command| command.starts_with(ETCD.as_bytes()))
+    };
+    send(processes(&uid(story, member).await, ETCD).into_iter().filter(is_etcd), signal);
+}
+
 fn signal(pod: &str, signal: &str) -> usize {
-    let sent = processes(pod, ETCD).into_iter().filter(|process| {
+    send(processes(pod, ETCD).into_iter(), signal)
+}
+
+fn send(processes: impl Iterator<Item = PathBuf>, signal: &str) -> usize {
+    let sent = processes.filter(|process| {
         let pid = process.file_name().expect("a process has a number");
         // A process may have ended meanwhile, which kill would report.
         Command::new("kill").arg(signal).arg(pid).stderr(Stdio::null()).status().unwrap().success()
@@ -415,7 +427,7 @@ impl Drop for SilentKubelet {
 pub(crate) struct Link {
     inside: String,
     node: String,
-    address: String,
+    pub(super) address: String,
 }
 
 impl Link {
@@ -424,7 +436,7 @@ impl Link {
         let process = processes(&pod.uid().unwrap(), "").pop().expect("the Pod runs");
         let status = pod.status.unwrap();
         let node = pod.spec.and_then(|spec| spec.node_name).expect("the Pod has a node");
-        let node = format!("/run/netns/quorate{}{node}", slot());
+        let node = network_of(&node);
         let address = status.pod_ip.expect("the Pod has an address");
         Self { inside: process.join("ns/net").display().to_string(), node, address }
     }
@@ -434,6 +446,13 @@ impl Link {
         for address in from {
             self.drop_packets("INPUT", &["-s", address]);
             self.drop_packets("OUTPUT", &["-d", address]);
+        }
+    }
+
+    /// Drops all packets from these addresses.
+    pub(crate) fn deafen(&self, from: &[String]) {
+        for address in from {
+            self.drop_packets("INPUT", &["-s", address]);
         }
     }
 
@@ -473,11 +492,18 @@ impl Link {
         for chain in ["INPUT", "OUTPUT"] {
             in_network(&self.inside, &[self.iptables(), "-w", "-F", chain]);
         }
-        if in_network(&self.inside, &["tc", "qdisc", "show", "dev", "eth0"]).contains("tbf") {
+        let queue = in_network(&self.inside, &["tc", "qdisc", "show", "dev", "eth0"]);
+        if queue.contains("tbf") {
             in_network(&self.inside, &["tc", "qdisc", "del", "dev", "eth0", "root"]);
+        }
+        if queue.contains("tbf") {
             in_network(&self.node, &["tc", "qdisc", "del", "dev", &self.device(), "root"]);
         }
     }
+}
+
+pub(super) fn network_of(node: &str) -> String {
+    format!("/run/netns/quorate{}{node}", slot())
 }
 
 fn in_network(network: &str, words: &[&str]) -> String {
@@ -505,7 +531,7 @@ pub(crate) async fn operators(story: &Story) -> Vec<String> {
     pods.into_iter().filter_map(|pod| pod.status?.pod_ip).collect()
 }
 
-fn run(words: &[&str]) -> String {
+pub(super) fn run(words: &[&str]) -> String {
     let (program, arguments) = words.split_first().expect("a command has a name");
     let output = Command::new(program).args(arguments).output().unwrap();
     let wrong = String::from_utf8_lossy(&output.stderr);

@@ -9,9 +9,11 @@ use std::thread;
 use std::time::Duration;
 
 use futures::FutureExt;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
 use serde_json::json;
 
-use super::cell::{Told, cell};
+use super::cell::{Load, Told, cell};
 use super::page::Page;
 use super::{Expected, FAULTS, Fault};
 use crate::operator::kill_operators;
@@ -86,7 +88,8 @@ fn the_fault_matrix() {
     let open = |column: &'static Column, is_alone: bool| {
         let wanted = |fault: &&Fault| {
             let named = format!("{}: {}", column.words, fault.words()).contains(&wanted);
-            let sensible = fault.expected(column.size).is_some() && fault.is_alone() == is_alone;
+            let sensible =
+                fault.expected(column.size).is_some() && (fault.is_alone() || fault.is_timed()) == is_alone;
             named && sensible && (again || !page.is_done(**fault, column))
         };
         FAULTS.iter().filter(wanted).copied().collect::<Vec<_>>()
@@ -112,7 +115,7 @@ fn the_fault_matrix() {
     let [calm, dying] = beside;
     let [calm_alone, dying_alone] = alone;
     matrix.run(calm);
-    // A fault of a node affects every cluster on it, so these run one at a time.
+    // A fault of a node affects every cluster on it, and other clusters would affect the times of an ill member.
     matrix.run_alone(calm_alone);
     if dying.len() + dying_alone.len() > 0 {
         let stop = AtomicBool::new(false);
@@ -194,7 +197,12 @@ impl Matrix {
                     std::panic::resume_unwind(panic);
                 }
             }
-            if fault.ends_clients() {
+            // A member that was ill gets no clients for ten minutes.
+            let rests = async || {
+                let out = ListParams::default().labels("quorate.dev/cluster=main,!quorate.dev/role");
+                !story.api::<Pod>().list(&out).await.unwrap().items.is_empty()
+            };
+            if fault.ends_clients() || fault.is_timed() || rests().await {
                 return;
             }
         }
@@ -237,9 +245,15 @@ fn in_words(fault: Fault, column: &Column, told: &Told) -> String {
         Some(Expected::Refused { condition: (_, reason), .. }) => &format!("refused ({reason})"),
         None => "–",
     };
-    let clients = told.verdict.as_ref().map_or("no load".to_owned(), |verdict| {
-        let gap = verdict.longest_gap.length().as_secs_f64();
-        format!("gap {gap:.1} s; lost {} of {}", verdict.violations.len(), verdict.acknowledged)
+    let clients = told.load.as_ref().map_or("no load".to_owned(), |Load { verdict, seen, medians }| {
+        let [pause, silence] =
+            [seen.pause, seen.silence].map(|time| Duration::from_millis(time).as_secs_f64());
+        let medians =
+            medians.map(|(before, during)| format!("; median {before} → {during} ms")).unwrap_or_default();
+        let (leases, lost, all) = (seen.leases_lost, verdict.violations.len(), verdict.acknowledged);
+        format!(
+            "pause {pause:.1} s; watch {silence:.1} s; leases lost {leases}{medians}; lost {lost} of {all}"
+        )
     });
     format!("{came}; {:.1} s; {clients}", told.took.as_secs_f64()).trim_end_matches("; ").to_owned()
 }

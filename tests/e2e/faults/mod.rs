@@ -4,15 +4,40 @@
 
 pub(crate) mod cell;
 mod chaos;
+mod clients;
+pub(crate) mod disk;
 pub(crate) mod harm;
+mod ill;
+
 mod matrix;
 mod page;
 
 use Expected::{Refused, Replaced, Stays, Whole};
 use Fault::*;
+use ill::{Illness, Role};
 
 /// All faults, in the order of the page.
 pub(crate) const FAULTS: &[Fault] = &[
+    Ill(Illness::DiskStalls, Role::Leader),
+    Ill(Illness::DiskStalls, Role::Follower),
+    Ill(Illness::DiskIsSlow, Role::Leader),
+    Ill(Illness::DiskIsSlow, Role::Follower),
+    Ill(Illness::DiskFails, Role::Leader),
+    Ill(Illness::DiskFails, Role::Follower),
+    Ill(Illness::ReadOnly, Role::Leader),
+    Ill(Illness::ReadOnly, Role::Follower),
+    Ill(Illness::CpuStarved, Role::Leader),
+    Ill(Illness::CpuStarved, Role::Follower),
+    Ill(Illness::Hangs, Role::Leader),
+    Ill(Illness::Hangs, Role::Follower),
+    Ill(Illness::CutOff, Role::Leader),
+    Ill(Illness::CutOff, Role::Follower),
+    Ill(Illness::CutOneWay, Role::Leader),
+    Ill(Illness::CutOneWay, Role::Follower),
+    Ill(Illness::CutFromOne, Role::Follower),
+    Ill(Illness::ComesAndGoes, Role::Leader),
+    Ill(Illness::ComesAndGoes, Role::Follower),
+    AllDisksStall,
     MemberKilled,
     LeaderKilled,
     AllKilled,
@@ -57,6 +82,8 @@ pub(crate) const FAULTS: &[Fault] = &[
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fault {
+    Ill(Illness, Role),
+    AllDisksStall,
     MemberKilled,
     LeaderKilled,
     AllKilled,
@@ -132,6 +159,8 @@ const fn refused(health: &'static str) -> Expected {
 impl Fault {
     pub(crate) const fn words(self) -> &'static str {
         match self {
+            Ill(illness, role) => illness.words(role),
+            AllDisksStall => "all disks stall for 20 s",
             MemberKilled => "a member killed -9",
             LeaderKilled => "the leader killed -9",
             AllKilled => "all members killed -9",
@@ -188,12 +217,14 @@ impl Fault {
     /// The expected result for this size; `None`: the fault makes no sense there.
     pub(crate) const fn expected(self, size: usize) -> Option<Expected> {
         Some(match (self, size) {
+            (Ill(illness, _), 3) if illness.is_permanent() => Replaced,
             (
                 MemberKilled | Stopped15Seconds | Stopped2Minutes | WalTorn | DatabaseUnused | DiskFull
                 | CutFromOperator | Lossy | Slow | WrongCertificate | ExpiredCertificate,
                 _,
             )
             | (LeaderKilled | AllKilled | CutFromPeers | CutFromBoth | CutFromControlPlane, 3..)
+            | (Ill(..) | AllDisksStall, 3)
             | (CreatedAgain, 1) => Stays,
             (VolumeWiped | WalGone | DatabaseGone, 1) | (MostWiped, 3..) | (FrozenWhileTheOthersWrote, 3) => {
                 lost("DataLost")
@@ -235,7 +266,13 @@ impl Fault {
     pub(crate) const fn needs_volume(self) -> bool {
         matches!(
             self,
-            ClaimDeleted | PodAndClaimDeleted | ClaimStuck | ForeignVolume | NodeKilled | NodeBackAfterRepair
+            ClaimDeleted
+                | PodAndClaimDeleted
+                | ClaimStuck
+                | ForeignVolume
+                | NodeKilled
+                | NodeBackAfterRepair
+                | Ill(..)
         )
     }
 
@@ -246,7 +283,17 @@ impl Fault {
 
     /// Whether it takes a minute or more.
     pub(crate) const fn is_long(self) -> bool {
-        self.is_alone() || matches!(self, Stopped2Minutes)
+        self.is_alone() || matches!(self, Stopped2Minutes | Ill(..) | AllDisksStall)
+    }
+
+    /// Whether its figures are worth a quiet machine, and a cluster of its own: an ill member gets no clients for ten minutes.
+    pub(crate) const fn is_timed(self) -> bool {
+        matches!(self, Ill(..) | AllDisksStall)
+    }
+
+    /// Whether it is a false alarm if a container restarts.
+    pub(crate) const fn stops_nothing(self) -> bool {
+        matches!(self, AllDisksStall | CutFromOperator)
     }
 
     /// Whether the clients of the cluster cannot go on, because its certificates or its data are gone for good.

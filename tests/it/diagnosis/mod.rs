@@ -8,9 +8,10 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use etcd_client::{CompactionOptions, GetOptions, Permission, PutOptions};
+use futures::StreamExt as _;
 use quorate_etcd::key::escaped;
 use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::{Running, until};
+use quorate_pair::programs::{Running, own_addresses, until};
 use quorate_pair::proxy::Proxy;
 use quorate_support::size::minors;
 use serde_json::{Value, json};
@@ -385,18 +386,93 @@ async fn doctor_follows_a_database_that_fills_up_and_a_member_that_hangs() {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn doctor_finds_a_certificate_that_ends() {
+async fn doctor_names_the_certificate_that_expires_or_has_expired() {
     let etcd = Etcd::start(Settings::of("3.6").tls()).await;
     let files = etcd.certificates().unwrap().client();
     let [authority, certificate, key] = files.each_ref().map(|file| file.to_str().unwrap());
     let found = async || {
         let arguments =
             ["doctor", "--interval=1s", "--cacert", authority, "--cert", certificate, "--key", key];
-        column(&of(&etcd, &arguments).await["findings"], "finding").contains(&json!("CertificateEnds"))
+        of(&etcd, &arguments).await["findings"].to_string()
     };
-    assert!(!found().await);
+    assert!(!found().await.contains("Certificate"));
+    for (life, finding, verb) in [
+        (Duration::from_hours(48), "CertificateEnds", "expires"),
+        (Duration::ZERO, "CertificateExpired", "expired"),
+    ] {
+        etcd.certificates().unwrap().renew_for(life);
+        tokio::time::sleep(Duration::from_millis(1100)).await;
+        let found = found().await;
+        let wanted =
+            [finding.to_owned(), format!("in --cert {verb} at 2"), format!("of {} {verb} at 2", urls(&etcd))];
+        assert!(wanted.iter().all(|text| found.contains(text)) && !found.contains("SilentMember"), "{found}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn doctor_names_a_peer_certificate_that_expires() {
+    let mut etcd = Etcd::start(Settings::of("3.6").tls()).await;
     etcd.certificates().unwrap().renew_for(Duration::from_hours(48));
-    assert!(found().await);
+    let [authority, certificate, key] =
+        etcd.certificates().unwrap().client().map(|file| file.display().to_string());
+    let peer = format!("https://{}", own_addresses()[0]);
+    let mut client = etcd.client().await;
+    let id = client.member_list().await.unwrap().members()[0].id();
+    client.member_update(id, [peer.clone()]).await.unwrap();
+    let served = |end| certificate.replace("client.pem", &format!("server.{end}"));
+    etcd.restart_with("peer-cert-file", served("pem")).await;
+    etcd.restart_with("peer-key-file", served("key")).await;
+    etcd.restart_with("listen-peer-urls", &peer).await;
+    let report = of(
+        &etcd,
+        &["doctor", "--interval=1s", "--cacert", &authority, "--cert", &certificate, "--key", &key],
+    )
+    .await;
+    assert!(report["findings"].to_string().contains(&format!("at {peer} expires at 2")), "{report:#}");
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn metrics_at_another_address_are_asked_for_and_read() {
+    let [http, metrics] = own_addresses().map(|address| format!("http://{address}"));
+    let settings =
+        Settings::of("3.6").flag("listen-client-http-urls", http).flag("listen-metrics-urls", &metrics);
+    let etcd = Etcd::start(settings.flag("quota-backend-bytes", 17_000_000)).await;
+    etcd.fill("/a/", 140, 100_000).await;
+    let found = async |flags: &[&str]| {
+        column(&of(&etcd, &[&["doctor", "--interval=1s"], flags].concat()).await["findings"], "finding")
+    };
+    let blind = found(&[]).await;
+    assert!(blind.contains(&json!("NoMetrics")) && blind.contains(&json!("NearQuota")), "{blind:?}");
+    assert!(!found(&["--metrics", &metrics]).await.contains(&json!("NoMetrics")));
+    assert_eq!(of(&etcd, &["du"]).await["quotaBytes"], 17_000_000);
+    let top = of(&etcd, &["top", "--count=1", "--interval=1s", "--metrics", &metrics]).await;
+    assert!(top["members"][0]["memoryBytes"].as_u64() > Some(1 << 20), "{top:#}");
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn leases_and_reads_are_seen_as_causes() {
+    let etcd = Etcd::start(Settings::of("3.6")).await;
+    let client = etcd.client().await;
+    let grant = async |_| drop(client.lease_client().grant(3600, None).await.unwrap());
+    futures::stream::iter(0..10_100).for_each_concurrent(64, grant).await;
+    etcd.put("/app/k", vec![b'v'; 100_000]).await;
+    assert!(
+        column(&of(&etcd, &["doctor", "--interval=1s"]).await["findings"], "finding")
+            .contains(&json!("UnusedLeases"))
+    );
+    assert_eq!(of(&etcd, &["du"]).await["leases"], 10_100);
+    let said = quorate(&["du", "--endpoints", &urls(&etcd)]);
+    assert!(format!("{said:?}").contains("of the overhead are 10,100 leases"), "{said:?}");
+    let reader = async {
+        loop {
+            drop(client.kv_client().get("/app/k", None).await.unwrap());
+        }
+    };
+    let top = tokio::select! { top = of(&etcd, &["top", "--count=1", "--interval=1s"]) => top, never = reader => never };
+    assert!(top["members"][0]["sentBytes"].as_u64() > Some(100_000), "{top:#}");
 }
 
 #[tokio::test]

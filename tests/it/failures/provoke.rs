@@ -1,6 +1,6 @@
 //! Ways to end an etcd, and to damage its data.
 
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
@@ -55,9 +55,9 @@ pub(super) fn run_unguarded(member: &Member) -> String {
     let lines = Arc::new(Mutex::new(Lines::default()));
     let (stdout, stderr) = (etcd.0.stdout.take().unwrap(), etcd.0.stderr.take().unwrap());
     let noted = Arc::clone(&lines);
-    let reader = thread::spawn(move || pump(stdout, io::sink(), &noted));
+    let reader = thread::spawn(move || pump(stdout, |_| (), &noted));
     let noted = Arc::clone(&lines);
-    let other = thread::spawn(move || pump(stderr, io::sink(), &noted));
+    let other = thread::spawn(move || pump(stderr, |_| (), &noted));
     let mut status = None;
     wait_until("etcd ends by itself", || {
         status = etcd.0.try_wait().unwrap();

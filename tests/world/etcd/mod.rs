@@ -391,6 +391,10 @@ impl Etcd {
         self.get(process).is_some_and(|process| process.occupied > self.now)
     }
 
+    pub(crate) fn is_paused(&self, process: &str) -> bool {
+        self.get(process).is_some_and(|process| process.paused)
+    }
+
     /// SIGCONT.
     pub(crate) fn resume(&mut self, process: &str) {
         let now = self.now;

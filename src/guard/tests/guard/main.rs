@@ -13,6 +13,7 @@ mod damage;
 mod fuzz;
 mod init;
 mod logs;
+mod orders;
 mod planted;
 mod refusals;
 mod restores;

@@ -47,6 +47,7 @@ pub(crate) fn config() -> Config {
         leader_db_bytes: None,
         keep_old_data: None,
         hold_file: None,
+        order_file: None,
         restore: None,
         name: None,
         grace: Duration::from_secs(30),

@@ -17,6 +17,7 @@ use super::auth::set_auth;
 use super::issue::change_authority;
 use super::objects::{Done, create, create_pod, fields_patch, merge, put, put_leaf};
 use super::pods::resize;
+use super::recheck::all_commit;
 use crate::context::Context;
 use crate::failure::ApplyError;
 use crate::write::{api, end_trial, write};
@@ -60,10 +61,14 @@ pub(super) async fn ensure(
             }
         }
         Ensure::Annotate { pod, uid, annotation, value } => {
-            let patch = json!({"metadata": {"uid": uid, "annotations": {*annotation: value}}});
-            let subject = Subject::of(ObjectKind::Pod, pod).part("/annotations");
-            let work = merge(context, desired, ObjectKind::Pod, pod, &patch);
-            applied.attempt(context, desired, subject, work).await?;
+            annotate(context, inputs, (pod, uid), (annotation, value), &mut applied).await?;
+        }
+        Ensure::Disconnect { member, uid, order, witnesses } => {
+            context.may_write()?;
+            if all_commit(context, observed, witnesses).await {
+                annotate(context, inputs, (member, uid), (names::DISCONNECT, &order.text()), &mut applied)
+                    .await?;
+            }
         }
         Ensure::Resize { pod, after, resources, annotations } => {
             let subject = Subject::of(ObjectKind::Pod, &pod.name).part("/resize");
@@ -143,4 +148,17 @@ pub(super) async fn ensure(
         }
     }
     Ok(applied)
+}
+
+async fn annotate(
+    context: &Context,
+    inputs: Inputs<'_>,
+    (pod, uid): (&str, &str),
+    (annotation, value): (&str, &str),
+    applied: &mut Applied,
+) -> Result<(), ApplyError> {
+    let patch = json!({"metadata": {"uid": uid, "annotations": {annotation: value}}});
+    let subject = Subject::of(ObjectKind::Pod, pod).part("/annotations");
+    let work = merge(context, inputs.desired, ObjectKind::Pod, pod, &patch);
+    applied.attempt(context, inputs.desired, subject, work).await.map(drop)
 }

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use kube::Api;
 use quorate_api::EtcdCluster;
 use quorate_api::reason::Reason;
-use quorate_etcd::membership::ChangeError;
+use quorate_etcd::membership::{Call, ChangeError};
 use quorate_plan::actions::Unlisted;
 use quorate_plan::actions::finding::Finding;
 use quorate_plan::facts::safety;
@@ -89,6 +89,19 @@ pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Resul
         tokio::join!(context.etcd.survey(members, observed.credentials.operator.clone()), guests);
     now.extend(guests);
     safety::same_answers(observed, &now).map_err(cancelled)
+}
+
+/// Whether each of these members commits an entry now.
+pub(super) async fn all_commit(context: &Context, observed: &Observed, members: &[String]) -> bool {
+    let commits = async |name: &String| {
+        let Some(address) = observed.addresses.get(name) else { return false };
+        context
+            .etcd
+            .change(address.clone(), observed.credentials.operator.clone(), Call::Nudge(1))
+            .await
+            .is_ok()
+    };
+    join_all(members.iter().map(commits)).await.into_iter().all(|commits| commits)
 }
 
 pub(super) fn refused(error: &ChangeError) -> Finding {

@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::StreamExt as _;
 use futures::future::{join_all, try_join_all};
+use futures::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 use quorate_api::cluster::EtcdClusterStatus;
@@ -32,6 +34,8 @@ use crate::read::get;
 
 /// Interval of the checks of etcd's auth while it matches the spec, because a user may change it by hand.
 const AUTH_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
+/// After this time the next member is asked, too.
+const AUTH_TURN: std::time::Duration = std::time::Duration::from_millis(250);
 /// Interval of the checks of mirrors' fences.
 const FENCES_PAUSE: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
 /// How long the leader may take to list them.
@@ -276,8 +280,14 @@ async fn auth(
             true => Auth::Unfinished,
         })
     };
-    for address in addresses.values() {
-        match ask(address).await {
+    // An ill member must not delay the observation, which its clients wait for.
+    let in_turn = async |(turn, address): (u32, &Address)| {
+        tokio::time::sleep(AUTH_TURN * turn).await;
+        ask(address).await
+    };
+    let mut answers: FuturesUnordered<_> = (0..).zip(addresses.values()).map(in_turn).collect();
+    while let Some(answer) = answers.next().await {
+        match answer {
             Ok(found) => return Some(found),
             Err(error) => {
                 tracing::debug!(error = %chain(&error), "a member has not answered whether auth is on");

@@ -23,6 +23,7 @@ use quorate_plan::observed::member_volume::Intent;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
+use super::copies::Counters;
 use super::revisions::Revisions;
 use crate::context::Context;
 
@@ -43,8 +44,8 @@ const ONE_COMPARISON: Duration = Duration::from_secs(4);
 #[derive(Debug, Default)]
 pub struct HashRounds {
     comparisons: Comparisons,
-    /// At most one request, with its answer and when that came. The next observation may be minutes later.
-    question: JoinSet<(Reply, Instant)>,
+    /// At most one request, with its answer, when that came, and the counters from before it. The next observation may be minutes later.
+    question: JoinSet<(Reply, Instant, Option<Counters>)>,
     /// Whether it compares all members together, so that none stops serving for it.
     reads_keys: bool,
     /// When the first comparison by this operator is due, while the cluster is healthy and these processes run.
@@ -54,6 +55,9 @@ pub struct HashRounds {
     /// Why the last round has failed, if it has.
     error: Option<Silence>,
     revisions: Revisions,
+    /// From the beginning of the running round, and of the last one that found the data equal.
+    begun: Counters,
+    verified: Counters,
 }
 
 /// Something for which a comparison that began before it does not count.
@@ -109,6 +113,9 @@ pub(crate) async fn verify(
         rounds.result = Some(diverged);
     }
     rounds.report(observed, &voters);
+    if observed.data_differ() {
+        observed.copied = Counters::read(&context.etcd, observed).await.copied_since(&rounds.verified);
+    }
     context.memory.keep(&desired.uid, rounds);
 }
 
@@ -155,8 +162,10 @@ impl HashRounds {
             }
             let end = if self.reads_keys && is_slow { end.min(Instant::now() + GLANCE) } else { end };
             let Ok(Some(answer)) = timeout_at(end, self.question.join_next()).await else { break };
-            let (reply, at) = answer
-                .unwrap_or_else(|error| (Reply::Together(Err(error.to_string()), None), Instant::now()));
+            let (reply, at, counters) = answer.unwrap_or_else(|error| {
+                (Reply::Together(Err(error.to_string()), None), Instant::now(), None)
+            });
+            self.begun = counters.unwrap_or_else(|| self.begun.clone());
             let ended = context.now() - at.elapsed();
             if let Err(error) = self.take(context, observed, voters, reply, ended) {
                 tracing::info!(cluster = desired.name, "the members' data were not compared: {error}");
@@ -215,7 +224,7 @@ impl HashRounds {
                     .collect::<Option<_>>()
                     .ok_or("a member has stopped serving")?;
                 self.comparisons.answered_together(voters, Some(hashes), ended);
-                (self.result, self.error) = (Some(compared), None);
+                self.end(compared);
             }
             Reply::Hash(Ok(hash), _)
                 if found.values().all(|other| other.compact_revision == hash.compact_revision) =>
@@ -228,7 +237,7 @@ impl HashRounds {
                     if compare(&hashes) == Comparison::Equal {
                         hashes.extend(learners(observed).into_iter().map(|id| (id, hash)));
                     }
-                    (self.result, self.error) = (Some(Compared { subject: Subject::History, hashes }), None);
+                    self.end(Compared { subject: Subject::History, hashes });
                 }
             }
             Reply::Hash(hash, took) if took >= REFUSED || is_doubted(observed) => {
@@ -239,6 +248,13 @@ impl HashRounds {
             Reply::Hash(..) => self.ask_all(context, observed, Depth::Keys, None),
         }
         Ok(())
+    }
+
+    fn end(&mut self, result: Compared) {
+        if !result.differs() {
+            self.verified.clone_from(&self.begun);
+        }
+        (self.result, self.error) = (Some(result), None);
     }
 
     fn ask_all(
@@ -252,8 +268,14 @@ impl HashRounds {
         let members = observed.participants(|answer| !answer.learner || learners.contains(&answer.member_id));
         let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
         self.reads_keys = true;
+        let counters = Counters::read(&etcd, observed);
         self.question.spawn(async move {
-            (Reply::Together(etcd.compare(members, identity, depth).await, next), Instant::now())
+            let counters = counters.await;
+            (
+                Reply::Together(etcd.compare(members, identity, depth).await, next),
+                Instant::now(),
+                Some(counters),
+            )
         });
     }
 
@@ -266,7 +288,7 @@ impl HashRounds {
             let hash = async {
                 etcd.hash(member.ok_or("a member has no address")?.address, identity, revision).await
             };
-            (Reply::Hash(hash.await, begun.elapsed()), Instant::now())
+            (Reply::Hash(hash.await, begun.elapsed()), Instant::now(), None)
         });
     }
 

@@ -2,12 +2,15 @@
 
 mod aliases;
 pub mod certificates;
+mod copies;
 pub(crate) mod guest_keys;
 pub mod guests;
 pub mod hashes;
 mod revisions;
+mod silence;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -18,13 +21,13 @@ use quorate_api::EtcdMemberReplacement;
 use quorate_api::cluster::{EtcdClusterStatus, PlacementSpec};
 use quorate_api::replacement::Phase;
 use quorate_etcd::address::Address;
-use quorate_etcd::flags::{CLIENT_PORT, heartbeat};
+use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::hash::Subject;
-use quorate_etcd::survey::{Answer, Peers};
+use quorate_etcd::survey::Peers;
 use quorate_plan::desired::Desired;
 use quorate_plan::facts::canary::failure;
 use quorate_plan::facts::diagnosis::has_been_down_too_long;
-use quorate_plan::facts::{rebalance, upgrade_backup};
+use quorate_plan::facts::{illness, rebalance, upgrade_backup};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::affinity;
 use quorate_plan::names;
@@ -40,13 +43,13 @@ use quorate_plan::ownership::{Holder, holder};
 use serde_json::Value;
 
 use self::certificates::{certificates, inspect, refused_by};
-use self::guests::HEARTBEATS;
 use self::hashes::{spare, verify};
 use super::{defragmentation, monitor};
 use crate::backup::observe::schedules;
 use crate::cache::Reads;
 use crate::context::Context;
 use crate::failure::ObserveError;
+use crate::lock::lock;
 use crate::memory::Question;
 use crate::read::{cached, child, get, list, read};
 
@@ -121,13 +124,17 @@ pub async fn observe(
     let addresses = addresses(desired, &pods);
     // Before the survey, which then sees the new size.
     let defragmentation = defragmentation::state(context, desired, record.defragmentation.as_ref()).await;
+    let findings = context.memory.findings(&desired.uid);
+    findings.awaits_recovery.store(illness::awaits_recovery(record.slow.as_ref()), Ordering::Relaxed);
+    let examination = lock(&findings.examination).clone();
     let (inspection, survey) = tokio::join!(
         inspect(context, desired, status, &credentials, &addresses),
         monitor::survey(
             &*context.etcd,
             context.view.object.as_ref().map(|object| &object.monitor),
             &addresses,
-            credentials.operator.as_ref()
+            credentials.operator.as_ref(),
+            (desired.limits(), &findings),
         ),
     );
     (credentials.presented, credentials.auth, credentials.fenced_by) = inspection;
@@ -152,6 +159,9 @@ pub async fn observe(
         is_not_compared: false,
         defragmentation,
         unheard: BTreeSet::new(),
+        copied: BTreeSet::new(),
+        silences: BTreeMap::new(),
+        examination,
         out_of_sight: BTreeSet::new(),
         homeless: false,
         translated: None,
@@ -178,7 +188,8 @@ pub async fn observe(
         now: context.now(),
     };
     observed.schedules = observed.note(Inquiry::Schedules, schedules);
-    observed.unheard = unheard(context, Inputs { desired, observed: &observed }).await;
+    (observed.unheard, observed.silences) =
+        silence::unheard(context, Inputs { desired, observed: &observed }).await;
     if let Some(name) = defragmentation::working(&observed) {
         spare(&mut observed, name, "it is being defragmented");
     }
@@ -223,28 +234,6 @@ async fn refused_peer(context: &Context, inputs: Inputs<'_>) -> Option<Translate
     let found = log.ok()?.ok().and_then(|log| translated(name, &log, &observed.pods));
     context.memory.keep_translated(&desired.uid, found.clone());
     found
-}
-
-/// Finds members that are dead while Kubernetes takes them for ready, which lasts up to a minute after a node has died. The leader is
-/// the witness, and it must be in the Service itself, so that this never empties it.
-async fn unheard(context: &Context, Inputs { desired, observed }: Inputs<'_>) -> BTreeSet<String> {
-    let is_in_service = |name: &String| {
-        observed.pods.get(name).is_some_and(|pod| pod.voter_label && pod.ready && !pod.deleting)
-    };
-    let is_silent = |name: &String| observed.survey.get(name).is_some_and(Result::is_err);
-    let silent: Vec<_> =
-        observed.record.members.iter().filter(|(name, _)| is_in_service(name) && is_silent(name)).collect();
-    let leads = |(name, answer): &(&String, &Answer)| {
-        answer.quorum.is_some() && answer.leader == Some(answer.member_id) && is_in_service(name)
-    };
-    let leader = observed.known_answers().find(leads).and_then(|(name, _)| observed.addresses.get(name));
-    let Some(leader) = leader.filter(|_| !silent.is_empty()) else { return BTreeSet::new() };
-    let Ok(heard) =
-        context.etcd.heard(leader.clone(), heartbeat(&desired.spec.extra_args) * HEARTBEATS).await
-    else {
-        return BTreeSet::new();
-    };
-    silent.into_iter().filter(|(_, id)| !heard.contains(id)).map(|(name, _)| name.clone()).collect()
 }
 
 /// Finds members that would be replaced, but whose kubelet does not report any more.

@@ -51,6 +51,10 @@ pub(crate) fn next(roster: &Roster) -> Option<Dispute> {
     Some(dispute)
 }
 
+fn is_witness(observed: &Observed, id: MemberId) -> bool {
+    observed.record.is_witness(id) && !observed.copied.contains(&id)
+}
+
 /// Whether a comparison could have found the difference again.
 fn covers(observed: &Observed, hashes: &Hashes, dispute: &Dispute) -> bool {
     let misses_history =
@@ -58,7 +62,7 @@ fn covers(observed: &Observed, hashes: &Hashes, dispute: &Dispute) -> bool {
     if misses_history && !observed.data_differ() {
         return false;
     }
-    let witnesses = hashes.keys().filter(|id| observed.record.is_witness(**id));
+    let witnesses = hashes.keys().filter(|id| is_witness(observed, **id));
     let compared: BTreeSet<i32> = witnesses.filter_map(|id| dispute.member(&id.to_string())?.group).collect();
     dispute.members.iter().filter_map(|member| member.group).all(|group| compared.contains(&group))
 }
@@ -68,7 +72,7 @@ fn judge(roster: &Roster, hashes: &Hashes, open: Option<&Dispute>) -> Dispute {
     let observed = roster.inputs.observed;
     let record = &observed.record;
     let count = |ids: &BTreeSet<MemberId>| {
-        i32::try_from(ids.iter().filter(|id| record.is_witness(**id)).count()).unwrap_or_default()
+        i32::try_from(ids.iter().filter(|id| is_witness(observed, **id)).count()).unwrap_or_default()
     };
     let witnesses =
         open.map_or_else(|| count(&record.members.values().copied().collect()), |open| open.witnesses);

@@ -43,7 +43,7 @@ pub(crate) fn record(roster: &Roster, removal: Option<Removal>, new: &mut Record
     }
     new.unverified
         .extend(roster.voters.iter().filter(|voter| will_copy(roster, voter)).map(|voter| voter.id));
-    new.unverified.extend(&joined);
+    new.unverified.extend(joined.iter().chain(&observed.copied));
     new.removal_check = removal::next(roster, removal).filter(|_| joined.is_empty() && new.dispute.is_none());
 }
 
@@ -53,8 +53,12 @@ fn will_copy(roster: &Roster, voter: &Member) -> bool {
     let Inputs { desired, observed } = roster.inputs;
     let Some((_, reached)) = observed.record.high_water.get(&voter.name) else { return false };
     let newest = observed.serving().map(|answer| answer.applied_index).max().unwrap_or_default();
-    !observed.serves(&voter.name)
-        && newest.saturating_sub(*reached) > catch_up_entries(&desired.spec.extra_args) / 2
+    let kept = observed
+        .pods
+        .values()
+        .filter_map(|pod| pod.catch_up_entries)
+        .fold(catch_up_entries(&desired.spec.extra_args), u64::min);
+    !observed.serves(&voter.name) && newest.saturating_sub(*reached) > kept / 2
 }
 
 /// The discarded voter that leaves now without an EtcdMemberReplacement: by a user's choice, as one too many, or because a voter

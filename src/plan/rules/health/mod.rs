@@ -1,6 +1,7 @@
 //! Messages for users: why Pods do not run, etcd's alarms, and parts of the spec that are not applied yet.
 
 pub(super) mod alarms;
+pub(super) mod illness;
 mod pods;
 mod roll_out;
 

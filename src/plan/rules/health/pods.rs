@@ -6,7 +6,7 @@ use quorate_etcd::survey::Answer;
 use quorate_etcd::{ClusterId, MemberId};
 
 use crate::actions::finding::Finding;
-use crate::facts::defragmentation;
+use crate::facts::{defragmentation, illness};
 use crate::observed::Observed;
 use crate::observed::guard_report::GuardReport;
 use crate::observed::member_pod::MemberPod;
@@ -23,7 +23,7 @@ pub(crate) fn pod_problem<'a>(
     pod: &'a MemberPod,
     repairs_wait: Option<&str>,
 ) -> Option<MemberProblem<'a>> {
-    if pod.ready || pod.deleting {
+    if pod.ready || pod.deleting || illness::silence(observed, name).is_some() {
         return None;
     }
     if let Some(report) = pod.refusal().filter(|_| pod.failure() != Some(Failure::DiskFull)) {

@@ -134,8 +134,7 @@ fn beginning(roster: &Roster, plan: &mut Plan) -> Option<Plan> {
 
 /// Moves the leadership away from a member, if it leads and is not alone.
 fn hands_over(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
-    let successor =
-        roster.voters.iter().find(|other| other.id != member.id && Some(member.id) == roster.leader);
+    let successor = roster.successor(|other| other.id != member.id && Some(member.id) == roster.leader);
     let Some(successor) = successor else { return false };
     let why = ChangeCause::LeaderDefragments { successor: &successor.name, leader: &member.name };
     change(roster, plan, vec![Call::MoveLeader(successor.id)], why);

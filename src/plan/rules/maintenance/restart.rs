@@ -80,7 +80,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         change(roster, plan, vec![Call::Nudge(lacking.min(MOST_ENTRIES))], "");
         return;
     }
-    let successor = roster.voters.iter().find(|member| member.id != next.id);
+    let successor = roster.successor(|member| member.id != next.id);
     match (successor, next.pod) {
         (Some(successor), _) if leads(next) => {
             let why = ChangeCause::LeaderRestarts { successor: &successor.name, leader: &next.name };

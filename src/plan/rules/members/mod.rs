@@ -7,3 +7,5 @@ pub(super) mod repair;
 pub(super) mod replacement;
 pub mod replacement_status;
 pub(super) mod retire;
+pub(super) mod silent;
+pub(super) mod slow;

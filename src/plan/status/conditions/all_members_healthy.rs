@@ -8,7 +8,7 @@ use quorate_api::replacement::Phase;
 use crate::facts::replacement::Running;
 use crate::observed::Observed;
 use crate::observed::member_volume::Intent;
-use crate::status::summary::{BesideGuests, Summary, citing, statement_of};
+use crate::status::summary::{BesideGuests, Summary, WARNINGS, citing, statement_of};
 
 pub(crate) fn all_members(summary: &Summary) -> Statement {
     if let Some(BesideGuests { stage, healthy, voters, count }) = summary.beside_guests() {
@@ -29,9 +29,10 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
         if let Some((reason, message)) = in_progress(summary.inputs.observed) {
             return statement_of(ALL_MEMBERS_HEALTHY, false, reason, message);
         }
-        let cramped = summary.first_of(&[Reason::DefragmentationFailed]);
+        let notes =
+            [Reason::DefragmentationFailed, Reason::MemberIll].map(|reason| summary.first_of(&[reason]));
         let mut sentences = vec![format!("All {wanted} members are healthy.")];
-        sentences.extend(cramped.map(|finding| finding.message.clone()));
+        sentences.extend(notes.into_iter().flatten().map(|finding| finding.message.clone()));
         return statement_of(ALL_MEMBERS_HEALTHY, true, Reason::Healthy, sentences.join(" "));
     }
     if healthy == summary.voters && summary.voters != desired.replicas && healthy > 0 {
@@ -48,7 +49,10 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
             format!("{}{rest}", replacing.message),
         );
     }
-    let worst = summary.findings.iter().find(|finding| finding.member.is_some());
+    let worst = summary
+        .findings
+        .iter()
+        .find(|finding| finding.member.is_some() && !WARNINGS.contains(&finding.reason));
     let reason = worst.map_or(Reason::MemberDown, |finding| finding.reason);
     statement_of(
         ALL_MEMBERS_HEALTHY,
@@ -56,6 +60,13 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
         reason,
         format!("{healthy} of {wanted} members are healthy. {}", summary.trouble()),
     )
+}
+
+/// The condition while all members serve, and one is slow or short of memory. The operator has no work left that could end that, so
+/// the cluster does not count as reconciling.
+pub(super) fn with_warning(summary: &Summary, statement: Statement) -> Statement {
+    let warning = summary.first_of(&WARNINGS).filter(|_| statement.status);
+    warning.map_or(statement, |warning| citing(ALL_MEMBERS_HEALTHY, false, warning))
 }
 
 /// Why the members are not all healthy although all of them answer, as one with wrong data does until it is removed.

@@ -12,17 +12,19 @@ mod up_to_date;
 use jiff::Timestamp;
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::condition;
-use quorate_api::condition::{DATA_CONSISTENT, HANDOVER, PAUSED, READY, RECONCILING, STALLED, Statement};
+use quorate_api::condition::{
+    ALL_MEMBERS_HEALTHY, DATA_CONSISTENT, HANDOVER, PAUSED, READY, RECONCILING, STALLED, Statement,
+};
 use quorate_api::reason::Reason;
 
-use self::all_members_healthy::all_members;
+use self::all_members_healthy::{all_members, with_warning};
 use self::certificates_valid::certificates;
 use self::foreign_volumes::foreign_volumes;
 use self::progress::{progress, standstill};
 use self::quorum_safe::quorum_safe;
 use self::ready::ready;
 use self::up_to_date::up_to_date;
-use super::summary::{Summary, citing};
+use super::summary::{Summary, WARNINGS, citing};
 
 pub(super) fn statements(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Vec<Statement> {
     let (ready, members) = (ready(before, summary, now), all_members(summary));
@@ -30,7 +32,7 @@ pub(super) fn statements(before: &EtcdClusterStatus, summary: &Summary, now: Tim
     let all = [
         // A cluster that is stopped on purpose is neither ready nor in trouble, and kstatus waits for a `Ready` that is False.
         Some(ready).filter(|_| summary.at_rest().is_none()),
-        Some(members),
+        Some(with_warning(summary, members)),
         Some(up_to_date(summary)),
         Some(quorum_safe(summary)),
         // Members are not compared with each other beside guests.
@@ -58,4 +60,5 @@ pub(crate) fn worst(statements: &[Statement]) -> Option<&Statement> {
         .or_else(|| of(RECONCILING))
         .or_else(|| of(DATA_CONSISTENT).filter(|data| !data.status && data.reason != Reason::ComparingData))
         .or_else(|| of(HANDOVER))
+        .or_else(|| of(ALL_MEMBERS_HEALTHY).filter(|members| WARNINGS.contains(&members.reason)))
 }

@@ -104,9 +104,11 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 
 /// Takes the leadership from a member whose data are discarded, because a voter that lags would get them (W-4).
 fn depose(roster: &Roster, plan: &mut Plan) {
-    let healthy = || roster.voters.iter().filter(|voter| voter.healthy);
-    let leader = healthy().find(|voter| voter.discarded && Some(voter.id) == roster.leader);
-    if let Some((leader, next)) = leader.zip(healthy().find(|voter| !voter.discarded)) {
+    let leader = roster
+        .voters
+        .iter()
+        .find(|voter| voter.healthy && voter.discarded && Some(voter.id) == roster.leader);
+    if let Some((leader, next)) = leader.zip(roster.successor(|_| true)) {
         let why =
             ChangeCause::LeaderLeaves { successor: &next.name, why: Departure::Discarded(&leader.name) };
         change(roster, plan, vec![Call::MoveLeader(next.id)], why);

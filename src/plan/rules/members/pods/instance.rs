@@ -4,7 +4,7 @@ use quorate_etcd::{ClusterId, MemberId};
 
 use crate::desired::Desired;
 use crate::facts::roster::{Member, Roster};
-use crate::facts::{budget, defragmentation, last_good};
+use crate::facts::{budget, defragmentation, illness, last_good};
 use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::{Intent, Volume};
@@ -98,7 +98,7 @@ impl<'a> Instance<'a> {
         let is_another =
             answer.is_some_and(|answer| Some((answer.cluster_id, answer.member_id)) != volume.identity);
         let differs = self.listed.is_some_and(|listed| listed.discarded);
-        let is_withdrawn = differs || self.leaves || defragmentation::is_withdrawn(self.inputs, self.name);
+        let is_withdrawn = differs || self.leaves || self.rests();
         // A label that the operator has removed returns when the member serves. It is removed only on the leader's evidence.
         let is_up = match self.pod {
             Some(pod) if pod.voter_label => !observed.unheard.contains(self.name),
@@ -124,7 +124,13 @@ impl<'a> Instance<'a> {
             && !self.joins
             && volume.intent.is_none()
             && !recorded.is_some_and(|(_, id)| record.is_discarded(id))
-            && !defragmentation::is_withdrawn(self.inputs, self.name)
+            && !self.rests()
+    }
+
+    /// Whether it stays out of the Service for a defragmentation, or because it is ill.
+    fn rests(&self) -> bool {
+        defragmentation::is_withdrawn(self.inputs, self.name)
+            || illness::avoided(self.inputs) == Some(self.name)
     }
 
     /// Whether the PodDisruptionBudget must select its Pod: each voter, and a learner that is promoted next, once the

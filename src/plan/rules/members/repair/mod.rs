@@ -10,6 +10,7 @@
 //! - A healthy member is replaced if its volume is being deleted or the spec asks for another kind of volume, if it must
 //!   leave its node (`facts/unfit_node.rs`), or if it shares a node or zone whose failure would stop writes (`facts/rebalance.rs`). The new
 //!   member joins first.
+//! - With `spec.repair.slowMembers: Replace` the same holds for a member that stays slow, as far as `maxPerHour` allows.
 //! - If two members have bad data at once, none is replaced: they have a common cause, which only a user can find. A copy
 //!   of wrong data does not count. None is replaced in a tie either (`facts/witnesses`).
 //! - The other healthy voters must have quorum. Only one member is replaced at a time, and every unfinished
@@ -131,7 +132,7 @@ fn obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<'a>> 
         return Some(Obstacle::FailedLately(failed));
     }
     if found.cause != ReplacementCause::Down {
-        return None;
+        return rate_limit(roster.inputs, command).filter(|_| matches!(found.why, Symptom::SlowSince(_)));
     }
     if observed.homeless && member.pod.is_some_and(|pod| pod.unschedulable.is_some()) {
         return Some(Obstacle::NoMatchingNode);
@@ -145,6 +146,10 @@ fn obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<'a>> 
     if safety::allows(roster, Disruption::OnlyFailure(member)).is_err() {
         return Some(Obstacle::AnotherDown { voters });
     }
+    rate_limit(roster.inputs, command)
+}
+
+fn rate_limit(Inputs { desired, observed }: Inputs, command: String) -> Option<Obstacle<'static>> {
     let recent = observed.replacements.iter().filter(|replacement| counts(observed, replacement));
     let (recent, most) = (recent.count(), desired.spec.repair.max_per_hour);
     (i32::try_from(recent).unwrap_or(i32::MAX) >= most).then_some(Obstacle::RateLimit {

@@ -1,0 +1,83 @@
+//! Measures the members at the port of their metrics.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::membership::{Call, Members};
+use quorate_etcd::metrics::{FSYNC, Metrics};
+use quorate_etcd::vitals::{Sample, Vitals};
+
+use crate::http::latency;
+use crate::members::Dialled;
+use crate::survey::{metrics, metrics_address};
+
+/// How long a sample takes. A CPU quota is granted for periods of up to a second.
+const WINDOW: Duration = Duration::from_secs(2);
+/// Pause between two probes of a member. It is no multiple of the usual period of a CPU quota.
+const PAUSE: Duration = Duration::from_millis(170);
+
+/// Gauges that are above 0 during work that takes a member's disk or CPU.
+const IN_FLIGHT: [&str; 4] = [
+    "etcd_disk_defrag_inflight",
+    "etcd_network_snapshot_send_inflights_total",
+    "etcd_network_snapshot_receive_inflights_total",
+    "etcd_server_snapshot_apply_in_progress_total",
+];
+
+/// Measures all members at the same time.
+pub async fn sample(members: &BTreeMap<String, Address>, identity: Option<&ClientIdentity>) -> Sample {
+    let measured =
+        join_all(members.iter().map(async |(name, address)| Some((name.clone(), vitals(address).await?))));
+    // An idle member does not sync, so each commits an entry that changes nothing. One that fails to has no samples.
+    let etcd = Dialled::default();
+    let entries = async {
+        tokio::time::sleep(WINDOW / 4).await;
+        join_all(
+            members.values().map(|address| etcd.change(address.clone(), identity.cloned(), Call::Nudge(1))),
+        )
+        .await
+    };
+    let (measured, _) = tokio::join!(measured, tokio::time::timeout(WINDOW, entries));
+    measured.into_iter().flatten().collect()
+}
+
+/// `None` if the port is closed.
+async fn vitals(address: &Address) -> Option<Vitals> {
+    let (before, begun) = (metrics(address).await.ok(), Instant::now());
+    let (mut connect, mut answer, mut count) = (Duration::ZERO, Duration::ZERO, 0);
+    while begun.elapsed() < WINDOW {
+        let times = latency(&metrics_address(address)).await?;
+        (connect, answer, count) = (connect + times.0, answer + times.1, count + 1);
+        tokio::time::sleep(PAUSE).await;
+    }
+    let after = metrics(address).await.ok();
+    let change = before.as_ref().zip(after.as_ref()).map(|(before, after)| after.since(before));
+    let ratio = |name: &str, divisor: Option<f64>| {
+        Duration::try_from_secs_f64(change.as_ref()?.get(name)? / divisor?).ok()
+    };
+    let syncs = change.as_ref().and_then(|change| change.get(&format!("{FSYNC}_count")));
+    let cpu = ratio("process_cpu_seconds_total", Some(begun.elapsed().as_secs_f64()));
+    Some(Vitals {
+        connect: connect.checked_div(count)?,
+        answer: answer.checked_div(count)?,
+        sync: ratio(&format!("{FSYNC}_sum"), syncs),
+        millicores: cpu.and_then(|cpu| cpu.as_millis().try_into().ok()),
+        is_occupied: before.iter().chain(&after).any(is_occupied),
+    })
+}
+
+fn is_occupied(metrics: &Metrics) -> bool {
+    let runs = |method: &str| {
+        let label = format!("grpc_method=\"{method}\"");
+        metrics.sum("grpc_server_started_total", &label) > metrics.sum("grpc_server_handled_total", &label)
+    };
+    IN_FLIGHT.iter().any(|name| metrics.sum(name, "") > 0.0)
+        || ["Snapshot", "HashKV", "Hash"].into_iter().any(runs)
+}
+
+/// The memory that a member's Go runtime holds. The resident size would include the database's pages, which the kernel can free.
+pub async fn heap_bytes(address: &Address) -> Option<u64> {
+    metrics(address).await.ok()?.heap_bytes()
+}

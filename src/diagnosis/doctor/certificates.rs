@@ -1,0 +1,42 @@
+//! The checks of the certificates of an etcd that no operator watches.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use x509_parser::pem::Pem;
+
+use super::facts::{Certificate, Facts};
+use super::report::{Check, Report};
+
+/// A certificate that expires within this time is reported.
+pub const WARNING: Duration = Duration::from_hours(14 * 24);
+
+/// When each certificate in a PEM file expires.
+pub fn expiries(pem: &[u8]) -> impl Iterator<Item = Timestamp> {
+    let expiry =
+        |block: Pem| Timestamp::from_second(block.parse_x509().ok()?.validity().not_after.timestamp()).ok();
+    Pem::iter_from_buffer(pem).map_while(Result::ok).filter_map(expiry)
+}
+
+pub(super) fn check(facts: &Facts, report: &mut Report) {
+    for Certificate { what, expires, .. } in &facts.certificates {
+        match expires {
+            Ok(Some(time)) if *time <= facts.now => {
+                report.add(Check::CertificateExpired, format!("{what} expired at {time}."));
+            }
+            Ok(Some(time)) if *time < facts.now + WARNING => {
+                report.add(Check::CertificateEnds, format!("{what} expires at {time}."));
+            }
+            Ok(_) => {}
+            Err(why) => report.unchecked.push(format!("{}: {why}", what.replacen("The", "the", 1))),
+        }
+    }
+}
+
+/// Whether an expired certificate explains that a member does not answer.
+pub(super) fn block(facts: &Facts, member: &str) -> bool {
+    facts.certificates.iter().any(|one| {
+        one.needed_for.iter().any(|name| name == member)
+            && matches!(one.expires, Ok(Some(time)) if time <= facts.now)
+    })
+}

@@ -1,0 +1,202 @@
+//! How fast the members are, measured at the same time, and which of them is slow.
+//!
+//! A member is slow only in comparison with all others, so a cause that they share makes none slow.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A member is slow if it takes this many times as long as each of the others.
+const FACTOR: u32 = 5;
+/// Shorter times never count. etcd's manual asks for syncs of 10 ms.
+pub const NOTICEABLE: Duration = Duration::from_millis(50);
+/// A member that gets more than a quarter of a core is slow because of its load, which would follow the leadership and the clients.
+const STARVED_MILLICORES: u64 = 250;
+/// This many samples in a row must agree.
+pub const SAMPLES: usize = 3;
+
+/// The mean times of one member during about two seconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Vitals {
+    /// To open a connection. The kernel answers that, so it shows the network alone.
+    pub connect: Duration,
+    /// For the process to answer a request that needs neither the disk nor a lock.
+    pub answer: Duration,
+    /// To sync the log; `None` if its metrics do not tell.
+    pub sync: Option<Duration>,
+    pub millicores: Option<u64>,
+    /// Whether it makes a backup, a hash or a defragmentation, or transfers its database.
+    pub is_occupied: bool,
+}
+
+/// The vitals of the members that could be reached, by name.
+pub type Sample = BTreeMap<String, Vitals>;
+
+/// What makes a member slow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bottleneck {
+    Disk,
+    /// Its node gives it too little.
+    Cpu,
+    /// It uses all that its limit allows.
+    CpuLimit,
+    Network,
+}
+
+/// A slow member, with its time and the longest of the others.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Slow {
+    pub member: String,
+    pub bottleneck: Bottleneck,
+    pub own: Duration,
+    pub others: Duration,
+}
+
+/// What the spec grants each member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Limits {
+    pub millicores: Option<u64>,
+    pub memory_bytes: Option<u64>,
+    /// The interval of etcd's heartbeats, which its users set to the longest round trip that they expect.
+    pub heartbeat: Duration,
+}
+
+/// What the last samples say.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Examination {
+    /// The member that was slow in all of them.
+    pub slow: Option<Slow>,
+    /// The members that were measured in all of them, and slow in none.
+    pub fast: BTreeSet<String>,
+    /// The members that are close to their memory limit.
+    pub short_of_memory: BTreeSet<String>,
+}
+
+impl Examination {
+    /// Takes the verdict of the last [`SAMPLES`] samples. Fewer prove nothing.
+    pub fn judge(&mut self, samples: &[Sample], limits: Limits) {
+        let last = samples.last_chunk::<SAMPLES>().map_or(&[][..], |last| last);
+        let found: Vec<Option<Slow>> = last.iter().map(|sample| slow(sample, limits)).collect();
+        let is = |name: &str, slow: &Option<Slow>| slow.as_ref().is_some_and(|slow| slow.member == name);
+        self.slow =
+            found.last().cloned().flatten().filter(|last| found.iter().all(|one| is(&last.member, one)));
+        let is_measured = |name: &str, sample: &Sample| {
+            sample.len() > 1 && sample.get(name).is_some_and(|own| own.sync.is_some() && !own.is_occupied)
+        };
+        let is_fast = |name: &&String| {
+            last.iter().all(|sample| is_measured(name, sample)) && !found.iter().any(|one| is(name, one))
+        };
+        self.fast = last.iter().flat_map(Sample::keys).filter(is_fast).cloned().collect();
+    }
+
+    /// Takes the bytes that a member's Go runtime holds. The warning ends at a lower level, so that it does not come and go.
+    pub fn weigh(&mut self, member: &str, bytes: u64, limit: u64) {
+        if is_near_limit(bytes, limit) {
+            self.short_of_memory.insert(member.to_owned());
+        } else if bytes <= limit / 5 * 4 {
+            self.short_of_memory.remove(member);
+        }
+    }
+}
+
+/// Whether a Go runtime that holds this many bytes is short of memory. Garbage may fill four fifths of the limit
+/// (`GOMEMLIMIT`), but Go exceeds that only with what is in use.
+pub fn is_near_limit(bytes: u64, limit: u64) -> bool {
+    bytes >= limit / 20 * 17
+}
+
+/// The slow member of one sample. A slow network also delays answers, and a lack of CPU also delays syncs, hence the order.
+pub fn slow(sample: &Sample, limits: Limits) -> Option<Slow> {
+    let outlier = |least: Duration, time: fn(&Vitals) -> Option<Duration>| {
+        let (member, vitals) = sample.iter().max_by_key(|(_, vitals)| time(vitals))?;
+        let others = sample.iter().filter(|(name, _)| *name != member).map(|(_, other)| time(other));
+        let (own, others) = (time(vitals)?, others.collect::<Option<Vec<_>>>()?.into_iter().max()?);
+        (own >= least.max(others * FACTOR)).then_some((member, vitals, own, others))
+    };
+    let of = |bottleneck, (member, vitals, own, others): (&String, &Vitals, _, _)| {
+        (!vitals.is_occupied).then(|| Slow { member: member.clone(), bottleneck, own, others })
+    };
+    if let Some(found) = outlier(NOTICEABLE.max(limits.heartbeat * 3 / 2), |vitals| Some(vitals.connect)) {
+        return of(Bottleneck::Network, found);
+    }
+    if let Some(found) = outlier(NOTICEABLE, |vitals| Some(vitals.answer.saturating_sub(vitals.connect))) {
+        // A member that is too slow to send its metrics uses little.
+        let used = found.1.millicores.unwrap_or_default();
+        return match limits.millicores {
+            Some(limit) if used >= limit / 5 * 4 => of(Bottleneck::CpuLimit, found),
+            Some(_) | None => of(Bottleneck::Cpu, found).filter(|_| used < STARVED_MILLICORES),
+        };
+    }
+    of(Bottleneck::Disk, outlier(NOTICEABLE, |vitals| vitals.sync)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMITS: Limits =
+        Limits { millicores: None, memory_bytes: None, heartbeat: Duration::from_millis(100) };
+
+    /// The milliseconds to connect, answer and sync, and the millicores.
+    fn vitals([connect, answer, sync, millicores]: [u64; 4]) -> Vitals {
+        let [connect, answer, sync] = [connect, answer, sync].map(Duration::from_millis);
+        Vitals { connect, answer, sync: Some(sync), millicores: Some(millicores), is_occupied: false }
+    }
+
+    fn sample(a: Vitals, others: [u64; 4]) -> Sample {
+        [("a", a), ("b", vitals(others)), ("c", vitals(WELL))]
+            .map(|(name, one)| (name.to_owned(), one))
+            .into()
+    }
+
+    const WELL: [u64; 4] = [1, 2, 3, 20];
+
+    #[test]
+    fn a_member_is_slow_only_by_a_cause_of_its_own() {
+        let limited = Limits { millicores: Some(500), ..LIMITS };
+        let far = Limits { heartbeat: Duration::from_millis(300), ..LIMITS };
+        for (own, other, limits, wanted) in [
+            (WELL, WELL, LIMITS, None),
+            ([1, 2, 200, 20], WELL, LIMITS, Some(Bottleneck::Disk)),
+            ([1, 2, 40, 20], WELL, LIMITS, None),
+            ([1, 2, 200, 20], [1, 2, 60, 20], LIMITS, None),
+            ([1, 400, 300, 20], WELL, LIMITS, Some(Bottleneck::Cpu)),
+            ([1, 400, 300, 900], WELL, LIMITS, None),
+            ([1, 80, 3, 490], WELL, limited, Some(Bottleneck::CpuLimit)),
+            ([250, 252, 3, 20], WELL, LIMITS, Some(Bottleneck::Network)),
+            ([250, 252, 3, 20], WELL, far, None),
+            ([80, 82, 3, 20], WELL, LIMITS, None),
+        ] {
+            let found = slow(&sample(vitals(own), other), limits).map(|slow| (slow.member, slow.bottleneck));
+            assert_eq!(found, wanted.map(|wanted| ("a".to_owned(), wanted)), "{own:?} {other:?}");
+        }
+        let occupied = Vitals { is_occupied: true, ..vitals([1, 2, 200, 20]) };
+        assert_eq!(slow(&sample(occupied, WELL), LIMITS), None);
+        assert_eq!(slow(&[("a".to_owned(), vitals([1, 2, 200, 20]))].into(), LIMITS), None);
+    }
+
+    #[test]
+    fn a_verdict_needs_three_samples_that_agree() {
+        let [ill, well] = [[1, 2, 200, 20], WELL].map(|own| sample(vitals(own), WELL));
+        let unknown = sample(Vitals { sync: None, ..vitals(WELL) }, WELL);
+        let verdict = |samples: &[&Sample]| {
+            let mut examination = Examination::default();
+            examination.judge(&samples.iter().copied().cloned().collect::<Vec<_>>(), LIMITS);
+            (examination.slow.is_some(), examination.fast.contains("a"))
+        };
+        assert_eq!(verdict(&[&well, &ill, &ill, &ill]), (true, false));
+        assert_eq!(verdict(&[&ill, &well, &well, &well]), (false, true));
+        for open in [&[&ill, &ill][..], &[&well, &well], &[&ill, &well, &ill], &[&well, &unknown, &well]] {
+            assert_eq!(verdict(open), (false, false));
+        }
+    }
+
+    #[test]
+    fn a_warning_about_memory_ends_below_the_level_at_which_it_begins() {
+        let mut examination = Examination::default();
+        let warns = [82, 90, 82, 80].map(|bytes| {
+            examination.weigh("a", bytes, 100);
+            examination.short_of_memory.contains("a")
+        });
+        assert_eq!(warns, [false, true, true, false]);
+    }
+}

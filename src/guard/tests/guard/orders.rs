@@ -1,0 +1,89 @@
+//! G-7: the operator's order to stop an etcd that does not serve.
+
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+use std::{fs, thread};
+
+use quorate_pair::guarded::cluster::{Cluster, Guard, Member};
+use quorate_pair::guarded::http;
+use quorate_pair::guarded::programs::on_every_minor;
+use rustix::process::{Signal, kill_process};
+use serde_json::json;
+
+/// Longer than the guard needs to obey.
+const OBEYED: Duration = Duration::from_millis(2500);
+
+fn file(member: &Member) -> PathBuf {
+    member.state.join("order")
+}
+
+/// Writes an order that was given, and expires, this many seconds from now.
+fn order(member: &Member, since: i64, until: i64) {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let [since, until] = [since, until].map(|seconds| now.saturating_add_signed(seconds));
+    fs::write(
+        file(member),
+        json!({"cause": "Disk", "since": since, "until": until, "checkSeconds": 1}).to_string(),
+    )
+    .unwrap();
+}
+
+fn start(minor: &'static str) -> (Cluster, Vec<Guard>) {
+    let mut cluster = Cluster::new(minor, 2);
+    for member in &mut cluster.members {
+        let metrics = format!("http://{}", quorate_pair::programs::own_addresses()[0]);
+        *member = member
+            .clone()
+            .variable("QUORATE_ORDER_FILE", file(member).display())
+            .flag("listen-metrics-urls", metrics);
+    }
+    let guards = cluster.start();
+    (cluster, guards)
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn only_a_current_order_stops_etcd_and_only_if_it_does_not_serve() {
+    on_every_minor(|minor| {
+        let (cluster, mut guards) = start(minor);
+        let (member, other) = (&cluster.members[0], guards.pop().unwrap());
+        order(member, 1, 60);
+        thread::sleep(OBEYED);
+        assert_eq!(http::count(member.client, 'x'), Ok(0), "it serves");
+        fs::write(file(member), "").unwrap();
+        drop(other);
+        for (since, until) in [(-60, 60), (1, -1)] {
+            order(member, since, until);
+            thread::sleep(OBEYED);
+            assert!(!guards[0].log().contains("it is stopped"), "an order from {since} s until {until} s");
+        }
+        order(member, 1, 60);
+        let ended = guards.pop().unwrap().wait();
+        assert_eq!(
+            (&ended.report["signal"], &ended.report["disconnected"]),
+            (&json!(15), &json!(true)),
+            "{ended:#?}"
+        );
+        assert!(
+            !ended.log.contains("is killed"),
+            "an etcd that closes its ports is not killed: {}",
+            ended.log
+        );
+    });
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn an_etcd_that_hangs_is_killed_and_its_end_counts_as_requested() {
+    let (cluster, mut guards) = start("3.6");
+    let guard = guards.pop().unwrap();
+    kill_process(guard.etcd(), Signal::STOP).unwrap();
+    order(&cluster.members[1], 1, 60);
+    let ended = guard.wait();
+    assert!(ended.log.contains("is killed"), "{}", ended.log);
+    assert_eq!(
+        (&ended.report["signal"], &ended.report["disconnected"]),
+        (&json!(15), &json!(true)),
+        "{ended:#?}"
+    );
+}

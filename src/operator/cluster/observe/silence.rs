@@ -1,0 +1,68 @@
+//! Finds out why a voter does not serve, from the raft messages that it and the leader receive.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_api::illness::Illness;
+use quorate_etcd::flags::heartbeat;
+use quorate_etcd::survey::Answer;
+use quorate_plan::facts::illness::is_examined;
+use quorate_plan::observed::Inputs;
+
+use super::guests::HEARTBEATS;
+use crate::context::Context;
+
+/// How long a member may take for two pages of metrics. Clients wait meanwhile.
+const PAGES: Duration = Duration::from_millis(500);
+
+/// The members that do not serve and that the leader does not hear, and the causes of those that still run. A member that is only
+/// busy, or that only the operator cannot reach, answers the leader's heartbeats. The leader must be in the Service itself, so that
+/// this never empties it.
+pub(super) async fn unheard(
+    context: &Context,
+    inputs: Inputs<'_>,
+) -> (BTreeSet<String>, BTreeMap<String, Illness>) {
+    let Inputs { desired, observed } = inputs;
+    let is_in_service = |name: &String| {
+        observed.pods.get(name).is_some_and(|pod| pod.voter_label && pod.ready && !pod.deleting)
+    };
+    // Kubernetes takes a member for ready up to a minute after its node has died.
+    let is_dead =
+        |name: &String| is_in_service(name) && observed.survey.get(name).is_some_and(Result::is_err);
+    let members = observed.record.members.iter();
+    let silent: Vec<_> = members.filter(|(name, _)| is_dead(name) || is_examined(observed, name)).collect();
+    let leads = |(name, answer): &(&String, &Answer)| {
+        answer.quorum.is_some() && answer.leader == Some(answer.member_id) && is_in_service(name)
+    };
+    let leader = observed.known_answers().find(leads).filter(|_| !silent.is_empty());
+    let Some((address, leader)) =
+        leader.and_then(|(name, answer)| Some((observed.addresses.get(name)?, answer.member_id)))
+    else {
+        return Default::default();
+    };
+    let within = heartbeat(&desired.spec.extra_args) * HEARTBEATS;
+    let cause = async |name: &String| {
+        let address = observed.addresses.get(name).filter(|_| is_examined(observed, name))?;
+        match tokio::time::timeout(within + PAGES, context.etcd.heard(address.clone(), within)).await {
+            // It receives the heartbeats. etcd answers them only after the write of its log that is under way.
+            Ok(Ok(heard)) if heard.contains(&leader) => Some(Illness::Disk),
+            Ok(Ok(_)) => Some(Illness::Network),
+            // Its etcd has ended, is stopping, or defragments.
+            Ok(Err(_)) => None,
+            Err(_) => Some(Illness::Unresponsive),
+        }
+    };
+    let causes = join_all(silent.iter().map(|(name, _)| cause(name)));
+    let (Ok(heard), causes) = tokio::join!(context.etcd.heard(address.clone(), within), causes) else {
+        return Default::default();
+    };
+    let unheard = || silent.iter().zip(&causes).filter(|((_, id), _)| !heard.contains(id));
+    (
+        unheard()
+            .filter(|((name, _), cause)| is_dead(name) || cause.is_some())
+            .map(|((name, _), _)| (*name).clone())
+            .collect(),
+        unheard().filter_map(|((name, _), cause)| Some(((*name).clone(), (*cause)?))).collect(),
+    )
+}

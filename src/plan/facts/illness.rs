@@ -1,0 +1,116 @@
+//! Members that run, but are slow or do not serve: what they lack, and which one gets neither clients nor the leadership.
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::illness::{Illness, SlowMemberStatus, SlowMembers};
+
+use crate::observed::member_pod::MemberPod;
+use crate::observed::silence::SilenceNote;
+use crate::observed::{Inputs, Observed};
+
+/// A fault that has ended may return. For this time the member stays out of the Service, and is not stopped again.
+pub(crate) const PROBATION: SignedDuration = SignedDuration::from_mins(10);
+/// For this time an order is renewed, after the time of its check.
+const RENEWALS: SignedDuration = SignedDuration::from_mins(1);
+
+/// The recorded slow member.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SlowMember<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) cause: Illness,
+    pub(crate) record: &'a SlowMemberStatus,
+}
+
+impl<'a> SlowMember<'a> {
+    /// Also one that has recovered lately.
+    pub(crate) fn recorded(observed: &'a Observed) -> Option<Self> {
+        let record = observed.record.slow.as_ref()?;
+        let (name, _) = observed.record.members.iter().find(|(_, id)| id.to_string() == record.member_id)?;
+        Some(Self { name, cause: Illness::parse(&record.cause)?, record })
+    }
+
+    pub(crate) fn current(observed: &'a Observed) -> Option<Self> {
+        Self::recorded(observed).filter(|slow| slow.record.recovered.is_none())
+    }
+
+    pub(crate) fn since(self) -> Option<Timestamp> {
+        self.record.since.parse().ok()
+    }
+
+    /// Whether the leadership leaves it. All members have the same limit, so the next leader would reach it, too.
+    pub(crate) fn yields(self, inputs: Inputs) -> bool {
+        self.cause != Illness::CpuLimit
+            && inputs.desired.spec.repair.slow_members != Some(SlowMembers::Report)
+    }
+
+    /// Whether its clients are better off with another member. Those of a distant one may be near it.
+    pub(crate) fn loses_clients(self, inputs: Inputs) -> bool {
+        self.yields(inputs) && self.cause != Illness::Network
+    }
+}
+
+/// Whether the operator has to measure the members until one has recovered.
+pub fn awaits_recovery(record: Option<&SlowMemberStatus>) -> bool {
+    record.is_some_and(|record| record.recovered.is_none())
+}
+
+/// When its guard stopped a member, if that was lately.
+pub(crate) fn disconnected_lately(observed: &Observed, pod: &MemberPod) -> Option<Timestamp> {
+    pod.disconnected_at.filter(|at| observed.now.duration_since(*at) < PROBATION)
+}
+
+/// Whether a member is ill or was so lately, so that another one should lead.
+pub(crate) fn is_suspect(observed: &Observed, name: &str) -> bool {
+    SlowMember::recorded(observed).is_some_and(|slow| slow.name == name)
+        || observed.pods.get(name).is_some_and(|pod| disconnected_lately(observed, pod).is_some())
+}
+
+/// The member that stays out of the Service although it may serve. There is at most one, and only while all others serve.
+pub(crate) fn avoided(inputs: Inputs<'_>) -> Option<&str> {
+    let (observed, record) = (inputs.observed, &inputs.observed.record);
+    let stopped = observed.pods.iter().filter(|(name, _)| record.members.contains_key(*name));
+    let stopped =
+        stopped.filter_map(|(name, pod)| Some((disconnected_lately(observed, pod)?, name.as_str())));
+    let slow = SlowMember::recorded(observed).filter(|slow| slow.loses_clients(inputs));
+    let name = slow.map(|slow| slow.name).or_else(|| Some(stopped.max()?.1))?;
+    let others = || record.members.keys().filter(|other| *other != name && !record.joining.contains(*other));
+    let stays = |other: &String| {
+        observed.serves(other)
+            && observed.pods.get(other).is_some_and(|pod| !pod.deleting)
+            && record.defragmentation.as_ref().is_none_or(|record| record.member != *other)
+    };
+    (record.guests.is_empty() && others().count() > 1 && others().all(stays)).then_some(name)
+}
+
+/// The note about a member's running etcd. That of an earlier container does not count.
+pub(crate) fn own_note(pod: &MemberPod) -> Option<SilenceNote> {
+    pod.silence.filter(|note| pod.running_since.is_some_and(|started| started <= note.since))
+}
+
+/// Whether the operator asks why a voter does not serve. It does so at once, for as long as an order may be renewed, and then every
+/// ten minutes. A member that has never served has no clients.
+pub fn is_examined(observed: &Observed, name: &str) -> bool {
+    let is_due = |note: SilenceNote| {
+        let age = observed.now.duration_since(note.since);
+        age < RENEWALS + SignedDuration::from_secs(note.check_seconds.into()) || age >= PROBATION
+    };
+    let runs = |pod: &MemberPod| pod.running && !pod.deleting && pod.has_served() && !pod.has_fallen_silent();
+    !observed.serves(name)
+        && !observed.record.joining.contains(name)
+        && observed.pods.get(name).is_some_and(|pod| runs(pod) && own_note(pod).is_none_or(is_due))
+}
+
+/// Why a member that does not serve has fallen silent, unless it has failed in another way since.
+pub(crate) fn silence(observed: &Observed, name: &str) -> Option<Illness> {
+    let pod = observed.pods.get(name).filter(|pod| !observed.serves(name) && !pod.has_fallen_silent())?;
+    let note =
+        own_note(pod).or(pod.silence.filter(|_| pod.disconnected_at.is_some() && pod.failure().is_none()));
+    observed.silences.get(name).copied().or(note.map(|note| note.cause))
+}
+
+/// What a member lacks.
+pub(crate) fn of(observed: &Observed, name: &str) -> Option<Illness> {
+    let slow = SlowMember::current(observed).filter(|slow| slow.name == name);
+    let is_killed = observed.pods.get(name).is_some_and(|pod| pod.out_of_memory && pod.ended_recently);
+    let lacks_memory = is_killed || observed.examination.short_of_memory.contains(name);
+    silence(observed, name).or(slow.map(|slow| slow.cause)).or(lacks_memory.then_some(Illness::Memory))
+}

@@ -1,0 +1,117 @@
+//! What a running member lacks, what the operator does about it, and what to check.
+
+use quorate_api::illness::Illness;
+use quorate_api::reason::Reason;
+
+use crate::actions::Draft;
+use crate::actions::finding::Finding;
+use crate::cluster::Cluster;
+use crate::facts::illness::{SlowMember, avoided, own_note, silence};
+use crate::observed::Inputs;
+use crate::observed::member_pod::MemberPod;
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let Inputs { desired, observed } = cluster.inputs;
+    let slow = SlowMember::current(observed);
+    for (name, pod) in
+        observed.record.members.keys().filter_map(|name| Some((name, observed.pods.get(name)?)))
+    {
+        let node = pod.node.as_deref().unwrap_or_default();
+        let mut report = |state: State| plan.report(Finding::from(state).about(name.as_str()));
+        if let Some(cause) = silence(observed, name) {
+            report(State::Silent { name, node, cause, clients: clients(pod) });
+        }
+        if let Some(slow) = slow.filter(|slow| slow.name == name) {
+            let action = match (slow.yields(cluster.inputs), slow.loses_clients(cluster.inputs)) {
+                (true, true) => " It gives up the leadership and gets no new clients, but it still votes.",
+                (true, false) => " It gives up the leadership.",
+                (false, _) => "",
+            };
+            report(State::Slow { slow, node, action });
+        }
+        if observed.examination.short_of_memory.contains(name) {
+            report(State::MemoryLow { name, node, cluster: &desired.name });
+        }
+    }
+    let rests = |name: &&str| observed.serves(name) && slow.is_none_or(|slow| slow.name != *name);
+    plan.report_all(avoided(cluster.inputs).filter(rests).map(State::Probation));
+}
+
+fn clients(pod: &MemberPod) -> &'static str {
+    match own_note(pod) {
+        _ if !pod.takes_orders => {
+            " Connected clients keep waiting for it, because its Pod is from an earlier release; a new Pod lets the operator disconnect them."
+        }
+        Some(note) if note.is_order() => {
+            "  Its guard was told to stop etcd, so that its clients move to the other members."
+        }
+        Some(_) | None => "",
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum State<'a> {
+    #[error("{}{clients} {}", silent(.name, .node, *.cause), advice(*.cause))]
+    Silent { name: &'a str, node: &'a str, cause: Illness, clients: &'static str },
+    #[error("{} is slow on the node {node}: {} {} ms, and {} ms at the other members.{action} {}", .slow.name, slow_part(.slow.cause), .slow.record.milliseconds, .slow.record.others_milliseconds, advice(.slow.cause))]
+    Slow { slow: SlowMember<'a>, node: &'a str, action: &'static str },
+    #[error(
+        "{name} on the node {node} uses 85 % of its memory limit, and is killed at the limit. {} `kubectl quorate top {cluster}` shows what its clients do.",
+        advice(Illness::Memory)
+    )]
+    MemoryLow { name: &'a str, node: &'a str, cluster: &'a str },
+    #[error("{0} has recovered. It gets new clients after ten minutes, or as soon as another member fails.")]
+    Probation(&'a str),
+}
+
+fn silent(name: &str, node: &str, cause: Illness) -> String {
+    match cause {
+        Illness::Disk => {
+            format!("{name} does not serve, because its disk on the node {node} does not complete writes.")
+        }
+        Illness::Network => format!(
+            "{name} does not serve, because the network does not connect its node {node} with the leader."
+        ),
+        Illness::Cpu | Illness::CpuLimit => {
+            format!("{name} does not serve, because it lacks CPU on the node {node}.")
+        }
+        Illness::Memory | Illness::Unresponsive => {
+            format!("{name} on the node {node} answers neither its peers nor the operator.")
+        }
+    }
+}
+
+fn slow_part(cause: Illness) -> &'static str {
+    match cause {
+        Illness::Disk => "a sync of its disk takes",
+        Illness::Network => "a round trip over the network takes",
+        Illness::Cpu | Illness::CpuLimit | Illness::Memory | Illness::Unresponsive => {
+            "a request waits for CPU for"
+        }
+    }
+}
+
+fn advice(cause: Illness) -> &'static str {
+    match cause {
+        Illness::Disk => "Check the volume of the same name, and what else uses that disk.",
+        Illness::Network => {
+            "Check the node's network, and that NetworkPolicies let the members reach each other on port 2380."
+        }
+        Illness::Cpu => "Check what else runs on the node, and request CPU in spec.resources.",
+        Illness::CpuLimit => "Raise or remove the CPU limit in spec.resources.",
+        Illness::Memory => "Raise the memory limit in spec.resources.",
+        Illness::Unresponsive => "Check that the node runs, and has CPU and memory left.",
+    }
+}
+
+impl From<State<'_>> for Finding {
+    fn from(state: State) -> Self {
+        let reason = match state {
+            State::Silent { .. } => Reason::MemberDown,
+            State::Slow { .. } => Reason::MemberSlow,
+            State::MemoryLow { .. } => Reason::MemoryLow,
+            State::Probation(_) => Reason::MemberIll,
+        };
+        Self::waiting(reason, state)
+    }
+}

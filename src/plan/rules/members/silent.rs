@@ -1,0 +1,116 @@
+//! Ends the connections of a member that runs and does not serve. Its clients would wait for as long as the fault lasts, because it
+//! still answers their pings (docs/decisions/0039). The guard stops etcd, by an order in an annotation of the Pod.
+//!
+//! **Invariant (I-16):** a member is stopped only
+//! - if it does not vote: the leader does not hear it, or it is slow and its Pod is not ready;
+//! - while the other voters are a quorum, and each of those has just committed an entry (`Ensure::Disconnect`);
+//! - one at a time, and each at most once in ten minutes.
+
+use std::time::Duration;
+
+use jiff::SignedDuration;
+use quorate_api::duration::parse_duration;
+use quorate_api::illness::Illness;
+
+use crate::actions::{Draft, Ensure};
+use crate::cluster::Cluster;
+use crate::facts::illness::{PROBATION, SlowMember, disconnected_lately, is_examined, own_note};
+use crate::facts::owned::owns;
+use crate::facts::roster::{Member, Roster};
+use crate::facts::safety::Disruption;
+use crate::facts::{defragmentation, safety};
+use crate::names;
+use crate::observed::Inputs;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::silence::SilenceNote;
+
+/// How long the guard checks by default. That is also the time in which the member leaves the Service.
+const CHECK: Duration = Duration::from_secs(2);
+/// How long an order is valid. The clock of the node decides, which may be some seconds off.
+const VALID: SignedDuration = SignedDuration::from_secs(15);
+/// It is renewed after this time, because the kubelet may miss a change.
+const RENEWED: SignedDuration = SignedDuration::from_secs(5);
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let Inputs { desired, observed } = cluster.inputs;
+    let Some(roster) = cluster.settled() else {
+        return plan
+            .ensure
+            .extend(observed.pods.iter().filter_map(|(name, pod)| withdrawal(cluster.inputs, name, pod)));
+    };
+    let has_order = |member: &&Member| {
+        !member.healthy && member.pod.and_then(own_note).is_some_and(|note| observed.now < note.until)
+    };
+    let mut ordered = roster.voters.iter().find(has_order).map(|member| member.id);
+    for member in &roster.voters {
+        let Some(pod) = member.pod.filter(|pod| owns(desired, pod) && !pod.deleting) else { continue };
+        let (name, uid) = (member.name.clone(), pod.uid.clone());
+        let annotate = |value| Ensure::Annotate {
+            pod: name.clone(),
+            uid: uid.clone(),
+            annotation: names::DISCONNECT,
+            value,
+        };
+        if member.healthy {
+            plan.ensure.extend(pod.silence.map(|_| annotate(String::new())));
+            continue;
+        }
+        let Some(cause) = cause(roster, member) else {
+            plan.ensure.extend(withdrawal(roster.inputs, &name, pod));
+            continue;
+        };
+        let before = own_note(pod).filter(|note| observed.now.duration_since(note.since) < PROBATION);
+        let since = before.map_or(observed.now, |note| note.since);
+        let note = SilenceNote { cause, since, until: since, check_seconds: 0 };
+        match check_seconds(roster, member, pod).filter(|_| *ordered.get_or_insert(member.id) == member.id) {
+            Some(_) if before.is_some_and(|note| note.until > observed.now + (VALID - RENEWED)) => {}
+            Some(check_seconds) => plan.ensure.push(Ensure::Disconnect {
+                member: name,
+                uid,
+                order: SilenceNote { until: observed.now + VALID, check_seconds, ..note },
+                witnesses: roster
+                    .voters
+                    .iter()
+                    .filter(|other| other.healthy)
+                    .map(|other| other.name.clone())
+                    .collect(),
+            }),
+            None if before.is_some() => plan.ensure.extend(withdrawal(roster.inputs, &name, pod)),
+            None => plan.ensure.push(annotate(note.text())),
+        }
+    }
+}
+
+/// Lets an order expire now, because this observation does not support it.
+fn withdrawal(Inputs { desired, observed }: Inputs, name: &str, pod: &MemberPod) -> Option<Ensure> {
+    let note =
+        own_note(pod).filter(|note| observed.now < note.until && owns(desired, pod) && !pod.deleting)?;
+    let value = SilenceNote { until: observed.now, ..note }.text();
+    Some(Ensure::Annotate {
+        pod: name.to_owned(),
+        uid: pod.uid.clone(),
+        annotation: names::DISCONNECT,
+        value,
+    })
+}
+
+/// Why a member does not vote, if that is known from this observation.
+fn cause(roster: &Roster, member: &Member) -> Option<Illness> {
+    let Inputs { observed, .. } = roster.inputs;
+    let slow = SlowMember::current(observed)
+        .filter(|slow| slow.name == member.name && slow.loses_clients(roster.inputs) && member.is_down());
+    let cause = observed.silences.get(&member.name).copied().or(slow.map(|slow| slow.cause));
+    cause.filter(|_| is_examined(observed, &member.name))
+}
+
+/// How long the guard checks before it stops etcd; `None` if it must not.
+fn check_seconds(roster: &Roster, member: &Member, pod: &MemberPod) -> Option<u16> {
+    let Inputs { desired, observed } = roster.inputs;
+    let check = desired.spec.repair.disconnect_after.as_deref().map_or(Ok(CHECK), parse_duration).ok()?;
+    let may_stop = pod.takes_orders
+        && roster.guests.is_empty()
+        && disconnected_lately(observed, pod).is_none()
+        && !defragmentation::may_be_working(observed, &member.name, pod)
+        && safety::allows(roster, Disruption::Absence(member)).is_ok();
+    u16::try_from(check.as_secs()).ok().filter(|_| may_stop)
+}

@@ -1,0 +1,125 @@
+//! Takes the leadership and the clients from a member that is much slower than the others (`src/etcd/vitals.rs`). It keeps its vote.
+//!
+//! | `status.slowMember` | the member | next |
+//! |---|---|---|
+//! | absent | was slow in three samples | it is recorded, and so leaves the Service |
+//! | names it | leads | the leadership moves |
+//! | names its Pod | follows, and all voters are healthy | it restarts, which ends its clients' connections |
+//! | names it | was fast in three samples | that is recorded, and ten minutes later the record ends |
+//!
+//! **Invariant (I-17):** one member at a time is avoided, for at least ten minutes, so a wrong verdict cannot move the leadership or
+//! restart members more often than that.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_api::illness::{Illness, SlowMemberStatus};
+use quorate_etcd::membership::Call;
+use quorate_etcd::vitals::{Bottleneck, Slow};
+
+use crate::actions::{Draft, Step, store};
+use crate::cluster::Cluster;
+use crate::facts::illness::{PROBATION, SlowMember};
+use crate::facts::restart_cause::cause;
+use crate::facts::roster::Roster;
+use crate::facts::safety;
+use crate::facts::safety::Disruption;
+use crate::observed::record::Record;
+use crate::observed::{Inputs, Observed};
+use crate::steps::change::{ChangeCause, change};
+
+pub(crate) fn record(cluster: &Cluster, plan: &mut Draft) {
+    let observed = cluster.inputs.observed;
+    let slow = next(observed);
+    plan.replace((slow != observed.record.slow).then(|| store(Record { slow, ..observed.record.clone() })));
+}
+
+fn next(observed: &Observed) -> Option<SlowMemberStatus> {
+    // A verdict needs two others to compare with.
+    if observed.record.members.len() < 3 {
+        return None;
+    }
+    let found =
+        observed.examination.slow.as_ref().and_then(|slow| Some((&slow.member, begun(observed, slow)?)));
+    let Some(SlowMember { name, record, .. }) = SlowMember::recorded(observed) else { return Some(found?.1) };
+    let is_past = |time: &str| {
+        time.parse().ok().is_none_or(|time: Timestamp| observed.now.duration_since(time) >= PROBATION)
+    };
+    let with = |recovered| Some(SlowMemberStatus { recovered, ..record.clone() });
+    match (found, &record.recovered) {
+        (Some((member, _)), None) if member == name => with(None),
+        (Some((member, _)), Some(_)) if member == name => {
+            Some(SlowMemberStatus { since: observed.now.to_string(), ..with(None)? })
+        }
+        (Some((_, other)), _) if is_past(&record.since) => Some(other),
+        (_, Some(recovered)) if is_past(recovered) => None,
+        (_, None) if observed.examination.fast.contains(name) => with(Some(observed.now.to_string())),
+        (_, _) => Some(record.clone()),
+    }
+}
+
+/// The record of a voter that was found slow. Members that join or are defragmented are slow for a reason that passes.
+fn begun(observed: &Observed, slow: &Slow) -> Option<SlowMemberStatus> {
+    let record = &observed.record;
+    let id = record
+        .members
+        .get(&slow.member)
+        .filter(|_| record.joining.is_empty() && record.defragmentation.is_none())?;
+    let cause = match slow.bottleneck {
+        Bottleneck::Disk => Illness::Disk,
+        Bottleneck::Cpu => Illness::Cpu,
+        Bottleneck::CpuLimit => Illness::CpuLimit,
+        Bottleneck::Network => Illness::Network,
+    };
+    let milliseconds = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+    // An upgrade of Quorate restarts no member.
+    let pod = observed.pods.get(&slow.member).filter(|pod| pod.takes_orders);
+    Some(SlowMemberStatus {
+        member_id: id.to_string(),
+        cause: cause.to_string(),
+        milliseconds: milliseconds(slow.own),
+        others_milliseconds: milliseconds(slow.others),
+        since: observed.now.to_string(),
+        recovered: None,
+        restart_pod_uid: pod.map(|pod| pod.uid.clone()),
+    })
+}
+
+pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
+    let Some(roster) = cluster.settled() else { return };
+    let Some(slow) = SlowMember::current(roster.inputs.observed).filter(|slow| slow.yields(roster.inputs))
+    else {
+        return;
+    };
+    let Some(member) = roster.member(slow.name) else { return };
+    if Some(member.id) == roster.leader {
+        if let Some(successor) = roster.successor(|other| other.id != member.id) {
+            let why = ChangeCause::LeaderIsSlow { successor: &successor.name, leader: &member.name };
+            change(roster, plan, vec![Call::MoveLeader(successor.id)], why);
+        }
+        return;
+    }
+    let has_clients = member.pod.filter(|pod| {
+        slow.record.restart_pod_uid.as_ref() == Some(&pod.uid)
+            && !pod.voter_label
+            && slow.loses_clients(roster.inputs)
+    });
+    if let Some(pod) = has_clients
+        && !plan.is_busy()
+        && is_up_to_date(roster)
+        && safety::allows(roster, Disruption::Restart).is_ok()
+    {
+        plan.step = Some(Step::Restart(pod.precondition(&member.name, ClientsMove)));
+    }
+}
+
+/// A restart would bring a waiting edit to the member.
+fn is_up_to_date(roster: &Roster) -> bool {
+    let Inputs { desired, .. } = roster.inputs;
+    let mut pods = roster.voters.iter().filter_map(|member| Some((&member.name, member.pod?)));
+    desired.release.next.is_none() && pods.all(|(name, pod)| cause(roster.inputs, name, pod).is_none())
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("its member is slow, and its clients move to the other members")]
+struct ClientsMove;
