@@ -288,7 +288,7 @@ impl World {
                 NextAction::Reverse { to, term, .. } | NextAction::Return { to, term, .. } => {
                     let (new, old) = (index(&to), 1 - index(&to));
                     agent.is_switching = true;
-                    let retire = (self.bug != Bug::NotRetired).then(|| (old, Step::Retire(term)));
+                    let retire = (self.bug != Bug::NotRetired).then_some((old, Step::Retire(term)));
                     [
                         retire.into_iter().collect(),
                         fence(old),
