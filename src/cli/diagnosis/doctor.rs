@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use super::bundle;
 use super::bundle::Bundle;
 use super::screen::paragraph;
-use super::source::{leases, metrics, parsed, quota_in_status, require_permission};
+use super::source::{leases, metrics, parsed, quota_in_status, require_status};
 use crate::comparison::{compare, settled};
 use crate::exit::Exit;
 use crate::fences::read_orphans;
@@ -152,7 +152,7 @@ async fn observe(
     pods: &[Pod],
     mut bundle: Option<&mut Bundle>,
 ) -> anyhow::Result<Vec<Member>> {
-    require_permission(members, &members.survey).await?;
+    require_status(&members.survey)?;
     let before = metrics(members).await;
     if before.iter().any(Result::is_ok) {
         terminal::print_error(&format!("Measuring for {} s.", arguments.interval.as_secs()));

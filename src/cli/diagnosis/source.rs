@@ -99,25 +99,34 @@ pub(super) async fn at_any<T>(
     Err(Problem::Other(format!("no member serves the request ({seen}); `doctor` shows what is wrong")).into())
 }
 
-/// Fails if etcd refuses this user its status, or a read with quorum. In a survey, that looks like a member that is down, or
-/// that has a leader and no quorum.
+/// Fails if etcd refuses this user its status. In a survey, that looks like a member that is down.
+pub(super) fn require_status(survey: &Survey) -> Result<(), Problem> {
+    refusal(
+        "to tell its status",
+        survey.values().filter_map(|answer| Some(Failure::of(answer.as_ref().err()?))),
+    )
+}
+
+/// The same, and if it refuses a read with quorum. That looks like a member that has a leader and no quorum.
 pub(crate) async fn require_permission(members: &Members, survey: &Survey) -> Result<(), Problem> {
-    let has_quorum = survey.values().flatten().any(|answer| answer.quorum.is_some());
-    let read = async |(name, address)| match survey.get(name) {
-        Some(Err(why)) => Err(Failure::of(why)),
-        Some(Ok(seen)) if !has_quorum && seen.leader.is_some() => {
-            let connected = members.dialer.connect(address).await;
-            let mut client = connected.map_err(|error| Failure::of(&quorate_client::error::chain(&error)))?;
-            answer(client.get("\0", Some(GetOptions::new().with_count_only()))).await.map(drop)
-        }
-        Some(Ok(_)) | None => Ok(()),
+    require_status(survey)?;
+    let read = async |address| {
+        let connected = members.dialer.connect(address).await;
+        let mut client = connected.map_err(|error| Failure::of(&quorate_client::error::chain(&error)))?;
+        answer(client.get("\0", Some(GetOptions::new().with_count_only()))).await
     };
-    let reads = members.addresses.iter().map(|member| tokio::time::timeout(DEADLINE, read(member)));
-    for result in join_all(reads).await {
-        if let Ok(Err(Failure::Denied(why))) = result {
-            return Err(Problem::Forbidden(format!(
-                "etcd refuses to tell its status ({why}). Log in as root"
-            )));
+    let has_leader = |name: &String| {
+        survey.get(name).is_some_and(|seen| seen.as_ref().is_ok_and(|seen| seen.leader.is_some()))
+    };
+    let asked = members.addresses.iter().filter(|(name, _)| has_leader(name));
+    let reads = join_all(asked.map(|(_, address)| tokio::time::timeout(DEADLINE, read(address)))).await;
+    refusal("the check of the quorum", reads.into_iter().filter_map(|read| read.ok()?.err()))
+}
+
+fn refusal(what: &str, failures: impl Iterator<Item = Failure>) -> Result<(), Problem> {
+    for failure in failures {
+        if let Failure::Denied(why) = failure {
+            return Err(Problem::Forbidden(format!("etcd refuses {what} ({why}). Log in as root")));
         }
     }
     Ok(())
