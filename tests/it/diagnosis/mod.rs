@@ -10,6 +10,7 @@ use std::time::Duration;
 use etcd_client::{CompactionOptions, GetOptions, Permission, PutOptions};
 use futures::StreamExt as _;
 use quorate_etcd::key::escaped;
+use quorate_pair::Certificates;
 use quorate_pair::etcd::{Etcd, Settings};
 use quorate_pair::programs::{Running, own_addresses, until};
 use quorate_pair::proxy::Proxy;
@@ -412,23 +413,16 @@ async fn doctor_names_the_certificate_that_expires_or_has_expired() {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn doctor_names_a_peer_certificate_that_expires() {
-    let mut etcd = Etcd::start(Settings::of("3.6").tls()).await;
-    etcd.certificates().unwrap().renew_for(Duration::from_hours(48));
-    let [authority, certificate, key] =
-        etcd.certificates().unwrap().client().map(|file| file.display().to_string());
-    let peer = format!("https://{}", own_addresses()[0]);
-    let mut client = etcd.client().await;
+    let (directory, [address, _]) = (tempfile::tempdir().unwrap(), own_addresses());
+    let files = directory.path().join("tls");
+    Certificates::new(&files, &[address.ip()]).renew_for(Duration::from_hours(48));
+    let settings = Settings::of("3.6").flag("peer-cert-file", files.join("server.pem").display());
+    let mut etcd = Etcd::start(settings.flag("peer-key-file", files.join("server.key").display())).await;
+    let (peer, mut client) = (format!("https://{address}"), etcd.client().await);
     let id = client.member_list().await.unwrap().members()[0].id();
     client.member_update(id, [peer.clone()]).await.unwrap();
-    let served = |end| certificate.replace("client.pem", &format!("server.{end}"));
-    etcd.restart_with("peer-cert-file", served("pem")).await;
-    etcd.restart_with("peer-key-file", served("key")).await;
     etcd.restart_with("listen-peer-urls", &peer).await;
-    let report = of(
-        &etcd,
-        &["doctor", "--interval=1s", "--cacert", &authority, "--cert", &certificate, "--key", &key],
-    )
-    .await;
+    let report = of(&etcd, &["doctor", "--interval=1s"]).await;
     assert!(report["findings"].to_string().contains(&format!("at {peer} expires at 2")), "{report:#}");
 }
 

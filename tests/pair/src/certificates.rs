@@ -25,7 +25,7 @@ pub(crate) fn signed_tokens(folder: &Path, seconds: u32) -> String {
 }
 
 impl Certificates {
-    pub(crate) fn new(folder: &Path, addresses: &[IpAddr]) -> Self {
+    pub fn new(folder: &Path, addresses: &[IpAddr]) -> Self {
         fs::create_dir_all(folder).unwrap();
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name.push(DnType::CommonName, "authority");
