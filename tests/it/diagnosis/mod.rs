@@ -434,6 +434,11 @@ async fn metrics_at_another_address_are_asked_for_and_read() {
         Settings::of("3.6").flag("listen-client-http-urls", http).flag("listen-metrics-urls", &metrics);
     let etcd = Etcd::start(settings.flag("quota-backend-bytes", 17_000_000)).await;
     etcd.fill("/a/", 140, 100_000).await;
+    // The size grows with etcd's next commit.
+    until("the database has its size", async || {
+        etcd.client().await.status().await.unwrap().db_size() > 14_000_000
+    })
+    .await;
     let found = async |flags: &[&str]| {
         column(&of(&etcd, &[&["doctor", "--interval=1s"], flags].concat()).await["findings"], "finding")
     };

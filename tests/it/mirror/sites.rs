@@ -134,8 +134,13 @@ impl Sites {
 
     /// Commits what the status offers, and waits until the site is published. Returns the time of the commit.
     pub(super) async fn give_up(&mut self, to: usize) -> Instant {
-        let (gives_up, begun) = (self.offered(to).await, Instant::now());
-        self.commit(to, Some(&gives_up));
+        let gives_up = self.offered(to).await;
+        self.accept(to, &gives_up).await
+    }
+
+    async fn accept(&mut self, to: usize, gives_up: &GivesUp) -> Instant {
+        let begun = Instant::now();
+        self.commit(to, Some(gives_up));
         let is_active =
             |said: &AgentStatus| said.active.as_deref() == Some(NAMES[to]) && said.term > Some(gives_up.term);
         self.says(to, "that it is active", is_active).await;
@@ -244,7 +249,8 @@ async fn a_lost_site_is_given_up_once_and_returns_with_approval() {
     assert!(took < FAILOVER, "{took:?}");
     assert!(must_list_again(sites.side(1), last).await);
     let is_told = |said: &AgentStatus| {
-        said.switch.is_some() && said.sites.iter().map(|site| site.reachable).eq([false, true])
+        said.switch.as_ref().is_some_and(|switch| switch.lost.is_some())
+            && said.sites.iter().map(|site| site.reachable).eq([false, true])
     };
     let said = sites.says(1, "which site is down", is_told).await;
     assert!(said.switch.unwrap().lost.unwrap().contains("a was given up: its writes after revision"));
@@ -300,15 +306,18 @@ async fn lose_in_step(lost: usize, step: &'static str) {
             && said.sites.iter().any(|site| !site.reachable)
             && own(sites.side(to), "fence").await.is_none()
     };
-    let mut is_needed = false;
+    // Just after a promotion the offer is there only until the agent reads its site again. To accept it must do no harm.
+    let mut offer = None;
     until("the remaining agent knows of the loss", async || {
         let Some(said) = status(sites.agent(to)).await else { return false };
-        is_needed = said.failover.is_some();
-        is_needed || needs_none(&said).await
+        offer.clone_from(&said.failover);
+        offer.is_some() || needs_none(&said).await
     })
     .await;
-    if is_needed {
-        println!("{} lost in {step}: a write after {:.1?}", NAMES[lost], sites.fail_over(to).await);
+    if let Some(offer) = offer {
+        let begun = sites.accept(to, &offer).await;
+        until("writers are let in", async || may_write(sites.side(to), "/k/after").await).await;
+        println!("{} lost in {step}: a write after {:.1?}", NAMES[lost], begun.elapsed());
     } else {
         sites.commit(to, None);
     }
