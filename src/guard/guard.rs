@@ -148,7 +148,7 @@ fn after_etcd(
         return refused(report, &refusal);
     }
     match status {
-        // It has ended as requested, also if it had to be killed. An exit code may tell of a failed disk.
+        // The stop was requested, so SIGKILL counts as SIGTERM. An exit code is still reported, because it may indicate a disk failure.
         Status::Signal(_) if report.disconnected => {
             let message =
                 "etcd did not serve, and was stopped so that its clients move to other members".to_owned();
