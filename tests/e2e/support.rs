@@ -174,6 +174,11 @@ fn at_once(said: &str) {
     drop(std::io::stderr().write_all(said.as_bytes()));
 }
 
+/// The install.yaml of the release that `cargo faults --baselines` runs in place of this checkout.
+pub(crate) fn baseline() -> Option<String> {
+    std::env::var("QUORATE_BASELINE").ok()
+}
+
 /// Applies `deploy/install.yaml` once for all stories and waits for both replicas.
 fn install() {
     static INSTALLED: OnceLock<()> = OnceLock::new();
@@ -183,8 +188,9 @@ fn install() {
         "KUBECONFIG must name a test cluster; `cargo verify` starts one"
     );
     INSTALLED.get_or_init(|| {
-        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/install.yaml");
-        kubectl(&["apply", "--server-side", "--force-conflicts", "-f", file]);
+        let file = baseline()
+            .unwrap_or_else(|| concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/install.yaml").to_owned());
+        kubectl(&["apply", "--server-side", "--force-conflicts", "-f", &file]);
         kubectl(&["wait", "--for=condition=Established", "crd/etcdclusters.quorate.dev", "--timeout=60s"]);
         kubectl(&[
             "-n",
@@ -360,7 +366,12 @@ impl Story {
 
     /// The folder on the host that holds a member's volume.
     pub(crate) async fn volume(&self, member: &str) -> PathBuf {
-        let claim: PersistentVolumeClaim = self.api().get(member).await.unwrap();
+        let claims = self.api::<PersistentVolumeClaim>();
+        let claim = match claims.get_opt(member).await.unwrap() {
+            Some(claim) => claim,
+            // That of a StatefulSet.
+            None => claims.get(&format!("data-{member}")).await.unwrap(),
+        };
         let volume = claim.spec.and_then(|spec| spec.volume_name).expect("the volume is bound");
         let volume: PersistentVolume = Api::all(self.client.clone()).get(&volume).await.unwrap();
         let spec = volume.spec.unwrap();

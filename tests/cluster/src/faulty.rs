@@ -1,9 +1,10 @@
 //! `cargo faults` and `cargo chaos`: faults on a separate cluster. `tests/e2e/faults` contains the faults and the
 //! expected results. `cargo verify --full` runs a short form of the same stories.
 
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 
 use crate::session::Job;
 use crate::stories::Plan;
@@ -24,6 +25,9 @@ pub(crate) struct Matrix {
     /// Also run the cells that docs/fault-matrix.md contains already.
     #[arg(long)]
     again: bool,
+    /// Measure the baselines instead. The directory has install.yaml and image.tar of the release that is compared.
+    #[arg(long, value_name = "DIRECTORY")]
+    baselines: Option<PathBuf>,
     /// Keep the cluster, to look at it after a failure.
     #[arg(long)]
     keep: bool,
@@ -49,7 +53,15 @@ pub(crate) fn matrix(options: &Matrix) -> Result<()> {
         ("QUORATE_FAULTS", options.only.clone()),
         ("QUORATE_FAULTS_AGAIN", u8::from(options.again).to_string()),
     ];
-    one_story("faults", "faults::matrix::the_fault_matrix", options.keep, LONGEST, &variables)
+    let mut plan = plan("faults", "faults::matrix::the_fault_matrix", options.keep, LONGEST, &variables)?;
+    if let Some(release) = &options.baselines {
+        let file = |name| {
+            release.join(name).canonicalize().with_context(|| format!("{} has no {name}", release.display()))
+        };
+        plan.image = file("image.tar")?;
+        plan.variables.push(("QUORATE_BASELINE".to_owned(), file("install.yaml")?.display().to_string()));
+    }
+    run(plan)
 }
 
 /// Runs random faults.
@@ -59,23 +71,28 @@ pub(crate) fn chaos(options: &Chaos) -> Result<()> {
     let variables =
         [("QUORATE_CHAOS_MINUTES", options.minutes.to_string()), ("QUORATE_CHAOS_SEED", seed.to_string())];
     let deadline = Duration::from_mins(options.minutes) + BESIDES;
-    let outcome = one_story("chaos", "faults::chaos::faults_by_lot", options.keep, deadline, &variables);
+    let outcome = run(plan("chaos", "faults::chaos::faults_by_lot", options.keep, deadline, &variables)?);
     println!("again: cargo chaos --minutes {} --seed {seed}", options.minutes);
     outcome
 }
 
-fn one_story(
+fn plan(
     name: &str,
     story: &str,
     keep: bool,
     deadline: Duration,
     variables: &[(&str, String)],
-) -> Result<()> {
-    let (root, stop) = (setup::for_a_cluster()?, process::stop_flag()?);
+) -> Result<Plan> {
+    setup::for_a_cluster()?;
     let mut plan = Plan::one_at_a_time(name, story, keep, deadline)?;
     plan.arguments.push("--nocapture".to_owned());
     plan.variables.push(("QUORATE_THOROUGH".to_owned(), "1".to_owned()));
     plan.variables.extend(variables.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
+    Ok(plan)
+}
+
+fn run(plan: Plan) -> Result<()> {
+    let (root, stop) = (setup::for_a_cluster()?, process::stop_flag()?);
     let mut tally = Tally::new();
     let outcome = session::checks(&root, &Job::Stories(plan), &stop, &mut tally);
     tally.ended(outcome);

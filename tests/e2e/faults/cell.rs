@@ -33,7 +33,7 @@ const BAD_LINK: Duration = Duration::from_secs(30);
 /// How long a refusal is watched.
 const REFUSAL_HOLDS: Duration = Duration::from_secs(8);
 /// How long the clients' usual write is measured.
-const BEFORE: Duration = Duration::from_secs(3);
+pub(super) const BEFORE: Duration = Duration::from_secs(3);
 /// How long clients go on after the cluster is healthy again.
 const AFTERWARDS: Duration = Duration::from_secs(3);
 /// Writes that are acknowledged while one member lags, or between a copy of its data and the restore.

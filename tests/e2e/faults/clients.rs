@@ -3,6 +3,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::Mutex;
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Secret, Service};
 use serde::Deserialize;
@@ -28,6 +29,17 @@ pub(crate) struct Seen {
     pub(crate) median: Option<u64>,
 }
 
+impl Seen {
+    /// The figures of a cell. `medians` are those before and late in an illness.
+    pub(crate) fn figures(self, medians: Option<(u64, u64)>) -> String {
+        let [pause, silence] =
+            [self.pause, self.silence].map(|time| Duration::from_millis(time).as_secs_f64());
+        let medians =
+            medians.map(|(before, during)| format!("; median {before} → {during} ms")).unwrap_or_default();
+        format!("pause {pause:.1} s; watch {silence:.1} s; leases lost {}{medians}", self.leases_lost)
+    }
+}
+
 pub(crate) struct Clients {
     program: Mutex<(Child, BufReader<ChildStdout>)>,
     _secret: TempDir,
@@ -49,7 +61,7 @@ impl Clients {
             .arg(secret.path());
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let mut output = BufReader::new(child.stdout.take().unwrap());
-        let members = story.status().await.members.len();
+        let members = story.addresses().await.len();
         let connected = tokio::task::spawn_blocking(move || {
             let mut count = String::new();
             output.read_line(&mut count).unwrap();

@@ -13,11 +13,12 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use serde_json::json;
 
+use super::baseline::{become_statefulset, measure};
 use super::cell::{Load, Told, cell};
 use super::page::Page;
 use super::{Expected, FAULTS, Fault};
 use crate::operator::kill_operators;
-use crate::support::{Story, story};
+use crate::support::{Story, baseline, story};
 
 /// A kind of cluster.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,6 +28,13 @@ pub(super) struct Column {
     pub(super) size: usize,
     /// Whether all operators are killed with kill -9 every second meanwhile.
     pub(super) operators_die: bool,
+}
+
+impl Column {
+    /// Whether the fault makes sense here.
+    pub(super) fn has(&self, fault: Fault) -> bool {
+        fault.expected(self.size).is_some() && (fault.is_timed() || !BASELINES.contains(self))
+    }
 }
 
 pub(super) const COLUMNS: &[Column] = &[
@@ -41,6 +49,12 @@ pub(super) const COLUMNS: &[Column] = &[
         size: 3,
         operators_die: true,
     },
+];
+
+/// The clusters that ill members are compared with: `cargo faults --baselines`.
+pub(super) const BASELINES: &[Column] = &[
+    Column { words: "Quorate 0.2.0", version: "3.6", size: 3, operators_die: false },
+    Column { words: "StatefulSet", version: "3.6", size: 3, operators_die: false },
 ];
 
 /// The number of clusters that are harmed at the same time.
@@ -88,14 +102,14 @@ fn the_fault_matrix() {
     let open = |column: &'static Column, is_alone: bool| {
         let wanted = |fault: &&Fault| {
             let named = format!("{}: {}", column.words, fault.words()).contains(&wanted);
-            let sensible =
-                fault.expected(column.size).is_some() && (fault.is_alone() || fault.is_timed()) == is_alone;
+            let sensible = column.has(**fault) && (fault.is_alone() || fault.is_timed()) == is_alone;
             named && sensible && (again || !page.is_done(**fault, column))
         };
         FAULTS.iter().filter(wanted).copied().collect::<Vec<_>>()
     };
     let lanes = |operators_die: bool, is_alone: bool| {
-        let columns = COLUMNS.iter().filter(|column| column.operators_die == operators_die);
+        let columns = if baseline().is_some() { BASELINES } else { COLUMNS };
+        let columns = columns.iter().filter(|column| column.operators_die == operators_die);
         let lanes = columns.flat_map(|column| {
             let share = |faults: &[Fault]| Lane { column, faults: faults.iter().copied().collect() };
             open(column, is_alone).chunks(SHARE).map(share).collect::<Vec<_>>()
@@ -116,7 +130,8 @@ fn the_fault_matrix() {
     let [calm_alone, dying_alone] = alone;
     matrix.run(calm);
     // A fault of a node affects every cluster on it, and other clusters would affect the times of an ill member.
-    matrix.run_alone(calm_alone);
+    // The pauses of the baselines are too long for that to matter.
+    matrix.run_with(calm_alone, if baseline().is_some() { AT_ONCE } else { 1 });
     if dying.len() + dying_alone.len() > 0 {
         let stop = AtomicBool::new(false);
         thread::scope(|scope| {
@@ -183,12 +198,20 @@ impl Matrix {
         let Column { version, size, .. } = lane.column;
         story.create(json!({"version": version, "replicas": size, "repair": {"maxPerHour": 100}})).await;
         story.healthy().await;
+        if Some(lane.column) == BASELINES.last() {
+            become_statefulset(story).await;
+        }
         while let Some(fault) = lane.faults.front().copied() {
-            let outcome =
-                AssertUnwindSafe(cell(story, fault, lane.column.operators_die)).catch_unwind().await;
+            let outcome = async {
+                if BASELINES.contains(lane.column) {
+                    return measure(story, fault).await;
+                }
+                in_words(fault, lane.column, &cell(story, fault, lane.column.operators_die).await)
+            };
+            let outcome = AssertUnwindSafe(Box::pin(outcome)).catch_unwind().await;
             lane.faults.pop_front();
             match outcome {
-                Ok(told) => self.told(fault, lane.column, Ok(in_words(fault, lane.column, &told))),
+                Ok(told) => self.told(fault, lane.column, Ok(told)),
                 Err(panic) => {
                     let why = panic.downcast_ref::<String>().map(String::as_str);
                     let why = why.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no words");
@@ -246,14 +269,7 @@ fn in_words(fault: Fault, column: &Column, told: &Told) -> String {
         None => "–",
     };
     let clients = told.load.as_ref().map_or("no load".to_owned(), |Load { verdict, seen, medians }| {
-        let [pause, silence] =
-            [seen.pause, seen.silence].map(|time| Duration::from_millis(time).as_secs_f64());
-        let medians =
-            medians.map(|(before, during)| format!("; median {before} → {during} ms")).unwrap_or_default();
-        let (leases, lost, all) = (seen.leases_lost, verdict.violations.len(), verdict.acknowledged);
-        format!(
-            "pause {pause:.1} s; watch {silence:.1} s; leases lost {leases}{medians}; lost {lost} of {all}"
-        )
+        format!("{}; lost {} of {}", seen.figures(*medians), verdict.violations.len(), verdict.acknowledged)
     });
     format!("{came}; {:.1} s; {clients}", told.took.as_secs_f64()).trim_end_matches("; ").to_owned()
 }

@@ -2,13 +2,13 @@
 //! cluster. `harm` causes a fault, `cell` runs one fault in one cluster under load and checks the result, `matrix` runs
 //! all of them in clusters of every kind, and `chaos` draws random ones.
 
+mod baseline;
 pub(crate) mod cell;
 mod chaos;
 mod clients;
 pub(crate) mod disk;
 pub(crate) mod harm;
 mod ill;
-
 mod matrix;
 mod page;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-use super::matrix::{COLUMNS, Column};
+use super::matrix::{BASELINES, COLUMNS, Column};
 use super::{FAULTS, Fault};
 
 const HEAD: &str = "\
@@ -19,6 +19,7 @@ watches, and holds a lease of 30 s. Beside them `tests/history` checks about 25 
 ## Members that are ill but alive
 
 Three members of etcd 3.6 with TLS. A fault lasts 40 s. The times are those of the worst client, and the median is that of the last ten seconds.
+The last columns have the longest pause and the lost leases of [the baselines](#baselines).
 
 ";
 const ALL: &str = "
@@ -37,6 +38,13 @@ A cell with a *gap* has only the longest time in which no client at all could wr
 
 For faults of nodes `repair.unhealthyAfter` is 20s, and failed containers restart after one second. The faults and what is expected of them are the
 table in `tests/e2e/faults/mod.rs`.
+
+";
+const BESIDE: &str = "
+## Baselines
+
+The same faults under Quorate 0.2.0, and in a [plain StatefulSet](../benches/floor-tls-statefulset.yaml) with a liveness probe on `/livez` that has
+Kubernetes' defaults. The figures end with the fault, so a pause of 40 s had not ended. `cargo faults --baselines` measures three clusters at a time.
 
 ";
 /// The beginning of a failed cell, which must be run again.
@@ -78,33 +86,38 @@ fn in_a_cell(text: &str) -> String {
 }
 
 fn page(cells: &BTreeMap<(&'static str, &'static str), String>) -> String {
+    let names = BASELINES.iter().map(|column| column.words).collect::<Vec<_>>().join(" | ");
     let mut text = format!(
-        "{HEAD}| illness | longest pause | longest watch gap | leases lost | median write |\n|---|---|---|---|---|\n"
+        "{HEAD}| illness | longest pause | longest watch gap | leases lost | median write | {names} |\n|---|---|---|---|---|---|---|\n"
     );
     for fault in FAULTS.iter().filter(|fault| fault.is_timed()) {
-        let cell = cells.get(&(fault.words(), COLUMNS[1].words)).map(String::as_str).unwrap_or_default();
-        let figure = |name| cell.split("; ").find_map(|part| part.strip_prefix(name)).unwrap_or_default();
+        let figure = |column: &Column, name| {
+            let cell = cells.get(&(fault.words(), column.words)).map(String::as_str).unwrap_or_default();
+            cell.split("; ").find_map(|part| part.strip_prefix(name)).unwrap_or("–")
+        };
+        let own =
+            ["pause ", "watch ", "leases lost ", "median "].map(|name| figure(&COLUMNS[1], name).to_owned());
+        let others = BASELINES
+            .iter()
+            .map(|column| format!("{}; {}", figure(column, "pause "), figure(column, "leases lost ")));
         text += &format!(
             "| {} | {} |\n",
             fault.words(),
-            ["pause ", "watch ", "leases lost ", "median "].map(figure).join(" | ")
+            own.into_iter().chain(others).collect::<Vec<_>>().join(" | ")
         );
     }
-    format!("{text}{ALL}{}", table(cells))
+    format!("{text}{ALL}{}{BESIDE}{}", table(cells, COLUMNS), table(cells, BASELINES))
 }
 
-fn table(cells: &BTreeMap<(&'static str, &'static str), String>) -> String {
-    let columns = || COLUMNS.iter().map(|column| column.words);
-    let mut text = format!("| fault | {} |\n", columns().collect::<Vec<_>>().join(" | "));
-    text += &format!("|---|{}\n", columns().map(|_| "---|").collect::<String>());
-    for fault in FAULTS {
+fn table(cells: &BTreeMap<(&'static str, &'static str), String>, columns: &[Column]) -> String {
+    let names = || columns.iter().map(|column| column.words);
+    let mut text = format!("| fault | {} |\n", names().collect::<Vec<_>>().join(" | "));
+    text += &format!("|---|{}\n", names().map(|_| "---|").collect::<String>());
+    for fault in FAULTS.iter().filter(|fault| columns.iter().any(|column| column.has(**fault))) {
         text += &format!("| {} |", fault.words());
-        for column in COLUMNS {
-            let cell = match (fault.expected(column.size), cells.get(&(fault.words(), column.words))) {
-                (None, _) => "–",
-                (Some(_), cell) => cell.map(String::as_str).unwrap_or_default(),
-            };
-            text += &format!(" {cell} |");
+        for column in columns {
+            let cell = cells.get(&(fault.words(), column.words)).map(String::as_str).unwrap_or_default();
+            text += &format!(" {} |", if column.has(*fault) { cell } else { "–" });
         }
         text += "\n";
     }
@@ -120,7 +133,9 @@ fn cells(text: &str) -> BTreeMap<(&'static str, &'static str), String> {
         let mut parts = row.split(" | ").map(str::trim);
         let first = parts.next().unwrap_or_default();
         if first == "fault" {
-            columns = parts.map(|words| COLUMNS.iter().find(|column| column.words == words)).collect();
+            columns = parts
+                .map(|words| COLUMNS.iter().chain(BASELINES).find(|column| column.words == words))
+                .collect();
             continue;
         }
         let Some(fault) = FAULTS.iter().find(|fault| fault.words() == first) else { continue };
@@ -137,7 +152,7 @@ fn cells(text: &str) -> BTreeMap<(&'static str, &'static str), String> {
 fn a_written_page_is_read_back_unchanged() {
     let mut written = BTreeMap::new();
     for (number, fault) in FAULTS.iter().enumerate() {
-        for column in COLUMNS.iter().filter(|column| fault.expected(column.size).is_some()) {
+        for column in COLUMNS.iter().chain(BASELINES).filter(|column| column.has(*fault)) {
             if number % 3 > 0 {
                 written.insert((fault.words(), column.words), format!("replaced; {number} s"));
             }
