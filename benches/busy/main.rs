@@ -224,6 +224,11 @@ impl Bench {
         // The leader of a drained node hands over by itself.
         let hand_overs = self.hand_overs().await - moved
             + i32::from(matches!(operation, Operation::Drain | Operation::HandOver));
+        assert_eq!(
+            self.events(|event| event.reason.as_deref() == Some("MemberIll")).await,
+            0,
+            "a false alarm"
+        );
         let seen = seen.borrow();
         let show = |Requests { all, failed, slow, longest }| {
             format!("{failed} of {all} | {slow} | {:.2}", Duration::as_secs_f64(&longest))
@@ -330,10 +335,13 @@ impl Bench {
 
     /// How often the operator has moved the leadership.
     async fn hand_overs(&self) -> i32 {
+        self.events(|event| event.note.as_ref().is_some_and(|note| note.starts_with("the leadership moves")))
+            .await
+    }
+
+    async fn events(&self, counts: impl Fn(&Event) -> bool) -> i32 {
         let events = self.api::<Event>().list(&ListParams::default()).await.unwrap().into_iter();
-        let moves = events
-            .filter(|event| event.note.as_ref().is_some_and(|note| note.starts_with("the leadership moves")));
-        moves.map(|event| event.series.map_or(1, |series| series.count)).sum()
+        events.filter(counts).map(|event| event.series.map_or(1, |series| series.count)).sum()
     }
 
     async fn settled(&self, wanted: impl Fn(&EtcdClusterStatus) -> bool) -> EtcdClusterStatus {

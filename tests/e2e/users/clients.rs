@@ -31,7 +31,7 @@ fn read(file: &str) -> String {
     std::fs::read_to_string(example(file)).unwrap()
 }
 
-async fn cluster(home: &Story, app: &Story, mut spec: Value) {
+pub(super) async fn cluster(home: &Story, app: &Story, mut spec: Value) {
     spec["auth"] = json!({"enabled": true});
     spec["access"] = json!({"namespaces": [{"name": app.namespace, "prefixes": ["/shop/", "/service/", "/tenant-"], "readOnlyPrefixes": ["compact_rev_key"]}]});
     home.create(spec).await;
@@ -48,42 +48,68 @@ fn python(application: &Application) -> (String, String) {
     ("PYTHONPATH".to_owned(), copy.display().to_string())
 }
 
+/// Starts the kube-apiserver of the example.
+pub(super) async fn apiserver<'a>(story: &'a Story, name: &str) -> Application<'a> {
+    let program = shell(story, "command -v kube-apiserver").await;
+    let (user, container) = documents(&read("kube-apiserver.yaml").replace("tenant-a", name));
+    let mut tenant = Application::new(story, story, name, user).await;
+    let (variables, mut arguments) = tenant.settings(&container).await;
+    let directory = tenant.directory.path().display();
+    shell(story, &format!("cd {directory}; openssl genrsa 2048 > accounts.key; echo secret,admin,admin,system:masters > tokens")).await;
+    let rest = "--cert-dir=. --token-auth-file=tokens --service-account-issuer=test --service-account-key-file=accounts.key \
+        --service-account-signing-key-file=accounts.key --advertise-address=192.0.2.1";
+    arguments.extend(rest.split(' ').map(str::to_owned));
+    tenant.start(Path::new(program.trim()), &arguments, &variables);
+    tenant
+}
+
+/// Its ConfigMaps, as soon as it is ready.
+pub(super) async fn config_maps(apiserver: &Application<'_>) -> kube::Api<ConfigMap> {
+    let mut config = kube::Config::new(format!("https://{}:6443", apiserver.ip).parse().unwrap());
+    // A request that the client repeats would hide a failure.
+    (config.accept_invalid_certs, config.default_retry) = (true, false);
+    config.auth_info.token = Some("secret".into());
+    let kubernetes: kube::Client = config.try_into().unwrap();
+    let ready =
+        async || kubernetes.request_text(http::Request::get("/readyz").body(Vec::new()).unwrap()).await.ok();
+    eventually("the apiserver is ready", ready).await;
+    kube::Api::namespaced(kubernetes, "default")
+}
+
 #[tokio::test]
 async fn two_apiservers_share_a_cluster_and_cannot_read_each_other() {
     story("apiservers", async |story| {
         cluster(story, story, json!({"replicas": 1})).await;
-        let program = shell(story, "command -v kube-apiserver").await;
         let mut tenants = Vec::new();
         for name in ["tenant-a", "tenant-b"] {
-            let (user, container) = documents(&read("kube-apiserver.yaml").replace("tenant-a", name));
-            let mut tenant = Application::new(story, story, name, user).await;
-            let (variables, mut arguments) = tenant.settings(&container).await;
-            shell(story, &format!("cd {}; openssl genrsa 2048 > accounts.key; echo secret,admin,admin,system:masters > tokens", tenant.directory.path().display())).await;
-            let rest = "--cert-dir=. --token-auth-file=tokens --service-account-issuer=test --service-account-key-file=accounts.key \
-                --service-account-signing-key-file=accounts.key --advertise-address=192.0.2.1";
-            arguments.extend(rest.split(' ').map(str::to_owned));
-            tenant.start(Path::new(program.trim()), &arguments, &variables);
-            tenants.push((name, tenant));
+            tenants.push((name, apiserver(story, name).await));
         }
         for (name, tenant) in &tenants {
-            let mut config = kube::Config::new(format!("https://{}:6443", tenant.ip).parse().unwrap());
-            (config.accept_invalid_certs, config.auth_info.token) = (true, Some("secret".into()));
-            let kubernetes: kube::Client = config.try_into().unwrap();
-            let ready = async || kubernetes.request_text(http::Request::get("/readyz").body(Vec::new()).unwrap()).await.ok();
-            eventually("the apiserver is ready", ready).await;
-            let maps = kube::Api::<ConfigMap>::namespaced(kubernetes, "default");
+            let maps = config_maps(tenant).await;
             let object = serde_json::from_value(json!({"metadata": {"name": name}})).unwrap();
-            eventually("it stores an object", async || maps.create(&kube::api::PostParams::default(), &object).await.ok()).await;
+            eventually("it stores an object", async || {
+                maps.create(&kube::api::PostParams::default(), &object).await.ok()
+            })
+            .await;
             assert_eq!(maps.list(&kube::api::ListParams::default()).await.unwrap().items.len(), 1);
         }
         for (name, tenant) in &tenants {
             let mut etcd = client(story, "main", &tenant.mount().await).await.unwrap();
             for (owner, _) in &tenants {
-                let found = etcd.get(format!("/{owner}/configmaps/default/{owner}"), None).await.inspect(|found| assert_eq!(found.count(), 1));
+                let found = etcd
+                    .get(format!("/{owner}/configmaps/default/{owner}"), None)
+                    .await
+                    .inspect(|found| assert_eq!(found.count(), 1));
                 assert_eq!(is_permitted(found), name == owner);
             }
         }
-        let denied = tenants[0].1.log().lines().filter(|line| line.contains("permission denied")).map(str::to_owned).collect::<Vec<_>>();
+        let denied = tenants[0]
+            .1
+            .log()
+            .lines()
+            .filter(|line| line.contains("permission denied"))
+            .map(str::to_owned)
+            .collect::<Vec<_>>();
         assert_eq!(denied.first(), None, "the example has all permissions that an apiserver uses");
         measured("two kube-apiservers share a cluster, and each is refused the other's keys");
     })

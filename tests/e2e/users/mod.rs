@@ -1,6 +1,7 @@
 //! EtcdUsers, judged by what etcd lets their Secrets do.
 
 mod clients;
+mod ill;
 mod many;
 mod matrix;
 mod pod;
