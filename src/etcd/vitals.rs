@@ -13,6 +13,8 @@ pub const NOTICEABLE: Duration = Duration::from_millis(50);
 const STARVED_MILLICORES: u64 = 250;
 /// This many samples in a row must agree.
 pub const SAMPLES: usize = 3;
+/// A write takes several such times, so clients begin to fail. One sample less is then enough.
+pub const GRAVE: Duration = Duration::from_millis(400);
 
 /// The mean times of one member during about two seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,9 +74,12 @@ pub struct Examination {
 }
 
 impl Examination {
-    /// Takes the verdict of the last [`SAMPLES`] samples. Fewer prove nothing.
+    /// Takes the verdict of the last [`SAMPLES`] samples. Fewer prove nothing, unless they are [`GRAVE`].
     pub fn judge(&mut self, samples: &[Sample], limits: Limits) {
-        let last = samples.last_chunk::<SAMPLES>().map_or(&[][..], |last| last);
+        let last = |count: usize| samples.get(samples.len().checked_sub(count)?..);
+        let is_grave = |sample: &Sample| slow(sample, limits).is_some_and(|slow| slow.own >= GRAVE);
+        let last =
+            last(SAMPLES - 1).filter(|last| last.iter().all(is_grave)).or(last(SAMPLES)).unwrap_or_default();
         let found: Vec<Option<Slow>> = last.iter().map(|sample| slow(sample, limits)).collect();
         let is = |name: &str, slow: &Option<Slow>| slow.as_ref().is_some_and(|slow| slow.member == name);
         self.slow =
@@ -185,7 +190,16 @@ mod tests {
         };
         assert_eq!(verdict(&[&well, &ill, &ill, &ill]), (true, false));
         assert_eq!(verdict(&[&ill, &well, &well, &well]), (false, true));
-        for open in [&[&ill, &ill][..], &[&well, &well], &[&ill, &well, &ill], &[&well, &unknown, &well]] {
+        let grave = sample(vitals([1, 2, 800, 20]), WELL);
+        assert_eq!(verdict(&[&well, &grave, &grave]), (true, false));
+        for open in [
+            &[&ill, &ill][..],
+            &[&grave],
+            &[&ill, &grave],
+            &[&well, &well],
+            &[&ill, &well, &ill],
+            &[&well, &unknown, &well],
+        ] {
             assert_eq!(verdict(open), (false, false));
         }
     }

@@ -128,7 +128,7 @@ fn beside_guests(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<
     let step = plan.step.as_ref().filter(|_| !guests.is_empty())?;
     let Step::Change(change) = step else {
         return when(
-            matches!(step, Step::Restart(_) | Step::Stop(_) | Step::Defragment(_)),
+            matches!(step, Step::Restart(_) | Step::Stop(_) | Step::Defragment(_) | Step::Resign { .. }),
             Violation::StopsBesideGuests,
         );
     };
@@ -184,7 +184,7 @@ fn deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Viol
         Step::DeleteVolume(precondition, unlisted) => {
             volume_deletion(desired, observed, precondition, unlisted.as_ref())
         }
-        Step::Change(_) => None,
+        Step::Resign { .. } | Step::Change(_) => None,
     }
 }
 
@@ -254,12 +254,16 @@ fn defragmentation(observed: &Observed, name: &str) -> Option<Violation> {
 }
 
 /// I-1 and I-8: a healthy member is restarted only for a reason, while every member serves, and the leader only if it is
-/// alone.
+/// alone. A slow member need not serve itself.
 fn restart(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
     let pod = observed.pods.get(&precondition.name)?;
     let listed = observed.listed().unwrap_or_default();
     let healthy = healthy(observed);
-    let all_serve = !listed.is_empty() && listed.iter().all(|member| healthy.contains(&member.id));
+    let is_slow =
+        observed.record.slow.as_ref().is_some_and(|slow| slow.restart_pod_uid.as_ref() == Some(&pod.uid));
+    let is_spared = |member: &ListedMember| is_slow && member.name == precondition.name && listed.len() > 2;
+    let all_serve =
+        !listed.is_empty() && listed.iter().all(|member| healthy.contains(&member.id) || is_spared(member));
     let member = listed.iter().find(|member| member.name == precondition.name);
     let leads = member.is_some_and(|member| leads(observed, member.id));
     let retiring = matches!(
@@ -272,8 +276,6 @@ fn restart(desired: &Desired, observed: &Observed, precondition: &Precondition) 
         .defragmentation
         .as_ref()
         .is_some_and(|record| record.restart_pod_uid.as_ref() == Some(&pod.uid));
-    let is_slow =
-        observed.record.slow.as_ref().is_some_and(|slow| slow.restart_pod_uid.as_ref() == Some(&pod.uid));
     let expands =
         observed.volumes.get(&precondition.name).is_some_and(|volume| volume.resize_pending.is_some());
     let wanted = desired.version.minor;

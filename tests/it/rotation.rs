@@ -381,7 +381,13 @@ fn restarted(secrets: &Secrets, observed: &Observed) -> Option<String> {
     match plan(&secrets.desired, observed).step {
         Some(Step::Restart(precondition) | Step::Stop(precondition)) => Some(precondition.name),
         Some(Step::Change(change)) => Some(format!("{} hands over", change.via)),
-        Some(Step::DeletePod(_) | Step::DeleteVolume(..) | Step::Drain { .. } | Step::Defragment(_))
+        Some(
+            Step::DeletePod(_)
+            | Step::DeleteVolume(..)
+            | Step::Drain { .. }
+            | Step::Defragment(_)
+            | Step::Resign { .. },
+        )
         | None => None,
     }
 }

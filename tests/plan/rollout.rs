@@ -63,6 +63,7 @@ fn calls(plan: &Plan) -> Vec<Call> {
             | Step::Stop(_)
             | Step::Drain { .. }
             | Step::Defragment(_)
+            | Step::Resign { .. }
             | Step::DeleteVolume(..),
         )
         | None => Vec::new(),

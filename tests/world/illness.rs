@@ -37,6 +37,8 @@ pub(crate) struct Illnesses {
     stalled: BTreeSet<String>,
     /// The member whose disk is slow.
     slow: Option<String>,
+    /// Whether it is so slow that no member answers the operator in time while it leads.
+    crawls: bool,
     /// Since when processes with an order have failed the guard's check.
     failing: BTreeMap<String, Millis>,
     /// Processes that have closed their ports, and end when their disk answers.
@@ -58,7 +60,9 @@ pub(crate) fn perform(world: &mut World, verb: &str, member: &str) {
                 world.etcd.cut(&other, &process);
             }
         }
-        "slow" => world.illnesses.slow = Some(member.to_owned()),
+        "slow" | "crawl" => {
+            (world.illnesses.slow, world.illnesses.crawls) = (Some(member.to_owned()), verb == "crawl");
+        }
         "cure" => {
             world.etcd.resume(&process);
             world.etcd.heal_all();
@@ -77,6 +81,13 @@ impl Illnesses {
 /// Whether a process waits for its disk, so that its Pod cannot end.
 pub(crate) fn cannot_end(world: &World, process: &str) -> bool {
     world.illnesses.stalled.contains(process) && world.etcd.is_paused(process)
+}
+
+/// Whether reads take longer than the operator waits.
+pub(crate) fn leader_crawls(world: &World) -> bool {
+    let slow = world.illnesses.slow.as_ref().filter(|_| world.illnesses.crawls);
+    let status = slow.and_then(|slow| world.etcd.status(&world.pod(slow)?.1).ok());
+    status.is_some_and(|status| status.leader == Some(status.member) && examination(world).slow.is_some())
 }
 
 /// What the operator's samples would say.
@@ -132,7 +143,7 @@ pub(crate) fn guard(world: &mut World, name: &str, process: &str, started: &str)
     }
 }
 
-fn slow_member(world: &World) -> Option<MemberId> {
+pub(crate) fn slow_member(world: &World) -> Option<MemberId> {
     let record = &world.cluster()?["status"]["slowMember"];
     text(record, "/memberID").filter(|_| record["recovered"].is_null())?.parse().ok()
 }
@@ -242,7 +253,7 @@ pub(crate) fn prefers_the_slow_member(desired: &Desired, observed: &Observed) ->
 fn story(seed: u64) -> Vec<Act> {
     let (mut acts, random) = (search::story(seed), &mut StdRng::seed_from_u64(!seed));
     for _ in 0..random.random_range(2..6) {
-        let verb = *["stall", "stall", "isolate", "slow", "slow", "cure"].choose(random).unwrap();
+        let verb = *["stall", "stall", "isolate", "slow", "crawl", "cure"].choose(random).unwrap();
         let member = format!("main-{}", random.random_range(0..3));
         let at = random.random_range(acts.len().min(4) - 1..acts.len());
         acts.splice(
@@ -321,6 +332,18 @@ fn a_slow_member_loses_the_leadership_and_its_clients_and_an_edit_still_reaches_
              ill cure {member}; work 2; expect summary Healthy; hours 1; work 2; expect in-service main-0 main-1 main-2"
         ));
     }
+}
+
+#[test]
+fn a_leader_under_which_no_read_ends_in_time_gives_up_the_leadership() {
+    let each = ["main-0", "main-1", "main-2"].map(|member| format!("{SERVING}; ill crawl {member}; work 20; expect Ready Healthy; expect AllMembersHealthy MemberSlow"));
+    let resigns = |story: &String| {
+        let acts: Vec<Act> = story.split("; ").map(|line| Act::parse(line).unwrap()).collect();
+        let report = super::story::run_story(&acts, quorate_plan::invariants::checked_plan);
+        assert_eq!(report.violation, None);
+        report.journal.iter().any(|line| line.contains("move leadership to"))
+    };
+    assert_eq!(each.iter().filter(|story| resigns(story)).count(), 1);
 }
 
 #[test]

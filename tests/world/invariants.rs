@@ -439,7 +439,11 @@ fn restarts(world: &mut World, request: &Request, truth: &Truth) {
     handover_invariants::stops(world, truth, &name);
     if !had_cause(world, truth, &process) {
         world.violate("I-2 restraint", &format!("restarts {name}, whose spec has not changed"));
-    } else if is_one_down(world, truth) {
+    } else if is_one_down_beside(
+        world,
+        truth,
+        super::illness::slow_member(world).filter(|id| *id == status.member),
+    ) {
         world.violate("I-1 quorum", &format!("restarts {name} while another member is down"));
     } else if is_known_leader(world, truth, status.member) {
         world.violate("I-8 leader", &format!("restarts the leader {name}"));
@@ -677,7 +681,11 @@ fn lacks_only_room(world: &World, truth: &Truth, id: MemberId) -> bool {
 
 /// Whether a voter is down, and the operator can know it. It cannot know of one that is evicted after it has read the Pods.
 fn is_one_down(world: &mut World, truth: &Truth) -> bool {
-    truth.voters.iter().any(|(id, name)| {
+    is_one_down_beside(world, truth, None)
+}
+
+fn is_one_down_beside(world: &mut World, truth: &Truth, spared: Option<MemberId>) -> bool {
+    truth.voters.iter().filter(|(id, _)| Some(**id) != spared).any(|(id, name)| {
         world.evicted.get(name).is_none_or(|at| world.now - at >= PASS) && is_known_down(world, truth, *id)
     })
 }

@@ -532,6 +532,9 @@ fn listed(members: Vec<etcd::Member>) -> Vec<ListedMember> {
 
 fn ask(world: &mut World, address: &Address) -> Result<Answer, Silence> {
     let process = process(world, address)?;
+    if super::illness::leader_crawls(world) {
+        return Err(quorate_client::survey::no_answer());
+    }
     let status = world.etcd.status(&process).map_err(|error| error.message().to_owned())?;
     let quorum = if status.learner { None } else { ask_quorum(world, &process).ok() };
     let (size, used) = world.sizes.of(status.member);

@@ -54,8 +54,17 @@ impl Examiner<'_> {
                 in_vain.filter(|(at, _)| at.elapsed() < IN_VAIN).map_or(Duration::ZERO, |(_, read)| read * 2);
             let is_suspect = read.is_some_and(|read| read >= NOTICEABLE.max(usual));
             if self.addresses.len() > 2 && (is_suspect || awaits_recovery) {
+                // Those of an earlier suspicion are too old.
+                if !awaits_recovery {
+                    samples.clear();
+                }
                 for _ in 0..if before.slow.is_some() { 1 } else { SAMPLES } {
                     samples.push(Box::pin(sample(self.addresses, self.identity)).await);
+                    samples.drain(..samples.len().saturating_sub(SAMPLES));
+                    after.judge(&samples, self.limits);
+                    if after.slow.is_some() {
+                        break;
+                    }
                     if samples.last().and_then(|last| slow(last, self.limits)).is_none() {
                         // The first may have straddled the beginning of a fault.
                         is_retry = !is_retry;
@@ -63,8 +72,6 @@ impl Examiner<'_> {
                         break;
                     }
                 }
-                samples.drain(..samples.len().saturating_sub(SAMPLES));
-                after.judge(&samples, self.limits);
             }
             if weighed.elapsed() >= if read.is_some() { WEIGHING.0 } else { WEIGHING.1 } {
                 Box::pin(self.weigh(&mut after)).await;
@@ -75,6 +82,9 @@ impl Examiner<'_> {
                 (slow, awaits_recovery.then(|| one.fast.clone()), one.short_of_memory.clone())
             };
             let (is_new, is_slow) = (verdict(&before) != verdict(&after), after.slow.is_some());
+            if is_new {
+                tracing::info!(slow = ?after.slow, short_of_memory = ?after.short_of_memory, "the members were measured");
+            }
             *lock(&self.findings.examination) = after;
             if is_new {
                 changed();

@@ -2,6 +2,7 @@
 //! it also asks for a linearizable read, since a status does not show a stalled disk. It only wakes the reconcile, which asks again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use quorate_client::survey::no_answer;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::membership::Members as Etcd;
 use quorate_etcd::survey::Survey;
-use quorate_etcd::vitals::Limits;
+use quorate_etcd::vitals::{GRAVE, Limits};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -19,17 +20,22 @@ use super::examiner::{Examiner, Findings};
 use crate::lock::lock;
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// For this time after a write the heartbeats include a read.
+/// For this time after a write the heartbeats include a read, and come twice as often, since clients wait during a fault.
 const BUSY: Duration = Duration::from_mins(1);
 /// How long an observation waits for a member that the monitor has just waited for in vain. With the full time, a zone of silent
 /// members would keep all places of the queue for minutes. No step is decided on such an observation.
 const HASTE: Duration = Duration::from_millis(250);
+/// For this time after a member is found so slow that its clients fail, an observation waits for no member that is slow to answer.
+/// Under a slow leader all are.
+const URGENT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct Monitor {
     members: watch::Sender<Members>,
     /// Members that have not answered since a heartbeat timed out, or that have had no leader twice, so that a linearizable read would time out.
     silent: watch::Sender<BTreeSet<String>>,
+    /// When such a member was last found.
+    found: watch::Sender<Option<Instant>>,
     haste: Mutex<Haste>,
 }
 
@@ -62,9 +68,15 @@ impl Monitor {
             let Members { addresses, identity, limits, findings, .. } = &members;
             let examiner = Examiner { addresses, identity: identity.as_ref(), limits: *limits, findings };
             let reads = watch::Sender::new(None);
+            let judged = || {
+                if lock(&findings.examination).slow.as_ref().is_some_and(|slow| slow.own >= GRAVE) {
+                    self.found.send_replace(Some(Instant::now()));
+                }
+                changed();
+            };
             tokio::select! {
                 () = Box::pin(self.ask(&members, &reads, &changed)) => {}
-                () = examiner.run(reads.subscribe(), &changed) => {}
+                () = examiner.run(reads.subscribe(), judged) => {}
                 _ = receiver.changed() => {}
             }
             self.silent.send_replace(BTreeSet::new());
@@ -84,7 +96,20 @@ impl Monitor {
         loop {
             ticks.tick().await;
             let is_busy = written.is_some_and(|at| at.elapsed() < BUSY);
-            let answers = join_all(heartbeats.iter_mut().map(|heartbeat| pulse(heartbeat, is_busy))).await;
+            if is_busy {
+                ticks.reset_after(INTERVAL / 2);
+            }
+            let answers = {
+                let mut answers =
+                    pin!(join_all(heartbeats.iter_mut().map(|heartbeat| pulse(heartbeat, is_busy))));
+                if let Ok(answers) = tokio::time::timeout(GRAVE, &mut answers).await {
+                    answers
+                } else {
+                    // The examiner need not wait for the deadline.
+                    reads.send_replace(is_busy.then_some(GRAVE));
+                    answers.await
+                }
+            };
             reads.send_replace(answers.iter().map(|(_, read)| *read).max().filter(|_| is_busy));
             let now: Vec<Pulse> = answers.into_iter().map(|(pulse, _)| pulse).collect();
             let newest = heartbeats.iter().map(Heartbeat::revision).max();
@@ -180,7 +205,13 @@ pub(super) async fn survey(
         let is_monitored = monitor.members.borrow().addresses.get(name) == Some(address);
         // The heartbeat may also time out while the survey waits.
         let is_late = async {
-            drop(monitor.silent.subscribe().wait_for(|silent| silent.contains(name)).await);
+            let (mut silent, mut found) = (monitor.silent.subscribe(), monitor.found.subscribe());
+            let is_urgent = async {
+                drop(found.wait_for(|at| at.is_some_and(|at| at.elapsed() < URGENT)).await);
+                tokio::time::sleep(HASTE).await;
+            };
+            let is_silent = async { drop(silent.wait_for(|silent| silent.contains(name)).await) };
+            tokio::select! { () = is_silent => {}, () = is_urgent => {} }
             tokio::time::sleep(HASTE).await;
         };
         tokio::select! {

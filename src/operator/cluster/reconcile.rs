@@ -170,7 +170,8 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     }
     let desired = fitting(desired, &observed);
     let mut plan = (context.planner)(&desired, &observed);
-    let decides = context.view.reads == Reads::Anew && plan.step.as_ref().is_some_and(|step| !is_nudge(step));
+    let decides = context.view.reads == Reads::Anew
+        && plan.step.as_ref().is_some_and(|step| !is_harmless(step, &observed));
     if decides && context.view.object.as_ref().is_some_and(|object| object.monitor.must_ask_again()) {
         context.memory.forget_questions(&desired.uid);
         return Ok(Pass::Again);
@@ -213,9 +214,19 @@ fn data_warning(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option
     Some((Reason::parse(&is.reason).filter(|reason| !reason.is_good_news())?, is.message.clone()))
 }
 
-/// An empty log entry does no harm if the silent member is alive after all, so the status need not wait for its whole deadline.
-fn is_nudge(step: &Step) -> bool {
-    matches!(step, Step::Change(change) if matches!(change.calls.as_slice(), [Call::Nudge(_)]))
+/// Whether a step is right also if a silent member is alive after all, so that it need not wait for that member's whole deadline.
+fn is_harmless(step: &Step, observed: &Observed) -> bool {
+    match step {
+        Step::Change(change) => matches!(change.calls.as_slice(), [Call::Nudge(_)]),
+        Step::Resign { .. } => true,
+        // All other members have answered.
+        Step::Restart(pod) => observed.examination.slow.as_ref().is_some_and(|slow| slow.member == pod.name),
+        Step::DeletePod(_)
+        | Step::Drain { .. }
+        | Step::Defragment(_)
+        | Step::Stop(_)
+        | Step::DeleteVolume(..) => false,
+    }
 }
 
 /// Whether other members serve than the status says.

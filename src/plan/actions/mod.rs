@@ -194,6 +194,14 @@ pub enum Step {
     Stop(Precondition),
     /// Deletes a volume that has never contained a member's data, or whose member is proven to have left.
     DeleteVolume(Precondition, Option<Unlisted>),
+    /// Asks a slow member to give up the leadership, if it has it. This needs no member list, since under a slow leader no read may
+    /// end in time, and raft hands over only to a voter that has the whole log.
+    Resign {
+        member: String,
+        successor: MemberId,
+        /// The reason, for the event.
+        why: String,
+    },
     /// Changes etcd's member list, or moves the leadership.
     Change(MemberChange),
 }

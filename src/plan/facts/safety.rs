@@ -39,6 +39,8 @@ pub(crate) enum Disruption<'a> {
     Restart,
     /// A healthy voter that clients do not reach stops answering.
     Defragmentation(&'a Member<'a>),
+    /// The restart of a slow member. It may serve at one moment and not at the next.
+    RestartOfSlow(&'a Member<'a>),
 }
 
 /// Why a member stays for now.
@@ -89,8 +91,9 @@ pub(crate) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stay
             require(roster.healthy_beside(member) + 1 == voters, Stays::OtherSilent)
         }
         Disruption::Removal(leaving) => removal(roster, leaving),
-        Disruption::Restart => restart(roster, None),
-        Disruption::Defragmentation(member) => restart(roster, Some(member)),
+        Disruption::Restart => restart(roster, None, None),
+        Disruption::Defragmentation(member) => restart(roster, Some(member), None),
+        Disruption::RestartOfSlow(member) => restart(roster, Some(member), Some(member)),
     }
 }
 
@@ -139,7 +142,8 @@ pub(crate) fn awaits_edit(desired: &Desired, pod: &MemberPod) -> bool {
     pod.awaits_sidecar && Drift::of(desired, pod) == Some(Drift::Edited)
 }
 
-fn restart(roster: &Roster, withdrawn: Option<&Member>) -> Result<(), Stays> {
+/// `withdrawn` may be out of the Service, and `slow` need not serve.
+fn restart(roster: &Roster, withdrawn: Option<&Member>, slow: Option<&Member>) -> Result<(), Stays> {
     let Inputs { desired, observed } = roster.inputs;
     let voters = &roster.voters;
     // The Pod of a removed member cannot end while its disk hangs.
@@ -164,7 +168,8 @@ fn restart(roster: &Roster, withdrawn: Option<&Member>) -> Result<(), Stays> {
                 && (pod.voter_label || is_withdrawn(member))
         })
     };
-    require(roster.all_healthy() && voters.iter().all(serves), Stays::NotServing)?;
+    let mut needed = voters.iter().filter(|member| slow.is_none_or(|slow| slow.id != member.id));
+    require(needed.all(|member| member.healthy && serves(member)), Stays::NotServing)?;
     require(have_settled(roster, withdrawn), Stays::NotServing)?;
     require(roster.leader.is_some(), Stays::NoLeader)?;
     // etcd compares the data when it starts, and may end on a member whose data are right. The alarm of a full database

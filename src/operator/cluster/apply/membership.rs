@@ -46,6 +46,26 @@ pub(super) async fn make(
     Ok(())
 }
 
+/// Asks a member to hand the leadership over. It refuses if it does not lead, which the next observation shows.
+pub(super) async fn resign(
+    context: &Context,
+    inputs: Inputs<'_>,
+    (member, successor): (&str, MemberId),
+    why: &str,
+    applied: &mut Applied,
+) -> Result<(), ApplyError> {
+    let Some(Route { address, identity, login }) = inputs.observed.route(member) else { return Ok(()) };
+    context.may_write()?;
+    match context.etcd_as(login).change(address, identity, Call::MoveLeader(successor)).await {
+        Ok(()) => {
+            applied.changed = true;
+            applied.notes.push((Reason::MembershipChanged, why.to_owned()));
+        }
+        Err(error) => tracing::info!(member, %error, "the slow member has not given up the leadership"),
+    }
+    Ok(())
+}
+
 /// The route to the member that is asked, if the change may still be made.
 async fn checked_route(
     context: &Context,

@@ -9,7 +9,7 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::observed::Inputs;
 
 use super::applied::{Applied, Subject};
-use super::membership::make;
+use super::membership::{make, resign};
 use super::objects::delete;
 use super::pods::{Stop, delete_pod, stop_healthy};
 use super::recheck::{has_same_record, still_answer, still_expendable, still_unlisted};
@@ -32,7 +32,7 @@ pub(super) fn concerns(step: &Step, inputs: Inputs, lacking: &BTreeSet<(ObjectKi
             lacks(&precondition.name)
         }
         Step::Drain { pod: Precondition { name, .. }, .. } | Step::Defragment(name) => lacks(name),
-        Step::Stop(_) => false,
+        Step::Stop(_) | Step::Resign { .. } => false,
         Step::Change(change) => change.calls.iter().any(|call| match call {
             Call::AddLearner(url) => {
                 desired.member_of(std::slice::from_ref(url)).is_some_and(|name| lacks(&name))
@@ -69,7 +69,7 @@ pub(super) async fn take(
             Step::DeletePod(pod) => still_expendable(context, inputs, &pod.name).await,
             Step::DeleteVolume(_, Some(evidence)) => still_unlisted(context, observed, evidence).await,
             // A change makes its checks itself, with the member that it asks.
-            Step::Stop(_) | Step::DeleteVolume(_, None) | Step::Change(_) => Ok(()),
+            Step::Stop(_) | Step::DeleteVolume(_, None) | Step::Resign { .. } | Step::Change(_) => Ok(()),
         };
     }
     if let Err(finding) = checked {
@@ -115,6 +115,9 @@ pub(super) async fn take(
             let kind = ObjectKind::PersistentVolumeClaim;
             let subject = Subject::of(kind, &volume.name).part("/deletion");
             applied.delete(context, desired, subject, delete(context, desired, kind, volume)).await
+        }
+        Step::Resign { member, successor, why } => {
+            resign(context, inputs, (member, *successor), why, applied).await
         }
         Step::Change(change) => make(context, inputs, change, applied).await,
     }

@@ -2,9 +2,9 @@
 //!
 //! | `status.slowMember` | the member | next |
 //! |---|---|---|
-//! | absent | was slow in three samples | it is recorded, and so leaves the Service |
-//! | names it | leads | the leadership moves |
-//! | names its Pod | follows, and all voters are healthy | it restarts, which ends its clients' connections |
+//! | absent | was slow in three samples, or very slow in two | it is recorded, and so leaves the Service |
+//! | names it | leads, or no read tells who does | the leadership moves |
+//! | names its Pod | follows, and all other voters are healthy | it restarts, which ends its clients' connections |
 //! | names it | was fast in three samples | that is recorded, and ten minutes later the record ends |
 //!
 //! **Invariant (I-17):** one member at a time is avoided, for at least ten minutes, so a wrong verdict cannot move the leadership or
@@ -14,19 +14,20 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_api::illness::{Illness, SlowMemberStatus};
-use quorate_etcd::membership::Call;
+use quorate_etcd::MemberId;
 use quorate_etcd::vitals::{Bottleneck, Slow};
 
 use crate::actions::{Draft, Step, store};
 use crate::cluster::Cluster;
-use crate::facts::illness::{PROBATION, SlowMember};
+use crate::facts::illness::{PROBATION, SlowMember, avoided};
+use crate::facts::owned::owns;
 use crate::facts::restart_cause::cause;
 use crate::facts::roster::Roster;
 use crate::facts::safety;
 use crate::facts::safety::Disruption;
 use crate::observed::record::Record;
 use crate::observed::{Inputs, Observed};
-use crate::steps::change::{ChangeCause, change};
+use crate::steps::change::ChangeCause;
 
 pub(crate) fn record(cluster: &Cluster, plan: &mut Draft) {
     let observed = cluster.inputs.observed;
@@ -86,31 +87,53 @@ fn begun(observed: &Observed, slow: &Slow) -> Option<SlowMemberStatus> {
 }
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
-    let Some(roster) = cluster.settled() else { return };
-    let Some(slow) = SlowMember::current(roster.inputs.observed).filter(|slow| slow.yields(roster.inputs))
-    else {
-        return;
-    };
-    let Some(member) = roster.member(slow.name) else { return };
-    if Some(member.id) == roster.leader {
-        if let Some(successor) = roster.successor(|other| other.id != member.id) {
-            let why = ChangeCause::LeaderIsSlow { successor: &successor.name, leader: &member.name };
-            change(roster, plan, vec![Call::MoveLeader(successor.id)], why);
-        }
+    let Inputs { desired, observed } = cluster.inputs;
+    let Some(slow) = SlowMember::current(observed).filter(|slow| slow.yields(cluster.inputs)) else { return };
+    if let Some((name, id)) = successor(cluster, slow.name) {
+        let why = ChangeCause::LeaderIsSlow { successor: name, leader: slow.name }.to_string();
+        plan.step.get_or_insert(Step::Resign { member: slow.name.to_owned(), successor: id, why });
         return;
     }
+    let Some(roster) = cluster.settled() else { return };
+    let Some(member) = roster.member(slow.name).filter(|member| Some(member.id) != roster.leader) else {
+        return;
+    };
     let has_clients = member.pod.filter(|pod| {
         slow.record.restart_pod_uid.as_ref() == Some(&pod.uid)
-            && !pod.voter_label
+            && pod.disconnected_at < slow.since()
+            && avoided(cluster.inputs) == Some(slow.name)
+            && pod.running
+            && !pod.deleting
+            && owns(desired, pod)
             && slow.loses_clients(roster.inputs)
     });
     if let Some(pod) = has_clients
-        && !plan.is_busy()
+        && plan.step.is_none()
+        && plan.findings.iter().all(|finding| !finding.stalled)
         && is_up_to_date(roster)
-        && safety::allows(roster, Disruption::Restart).is_ok()
+        && safety::allows(roster, Disruption::RestartOfSlow(member)).is_ok()
     {
         plan.step = Some(Step::Restart(pod.precondition(&member.name, ClientsMove)));
     }
+}
+
+/// The member that takes the leadership, if the slow one leads or may do so. While no read with quorum ends in time, that is one
+/// whose syncs show that it follows the log.
+fn successor<'a>(cluster: &'a Cluster, slow: &str) -> Option<(&'a str, MemberId)> {
+    let Observed { record, examination, pods, .. } = cluster.inputs.observed;
+    let id = *record.members.get(slow).filter(|_| record.guests.is_empty())?;
+    if let Some(roster) = cluster.roster.as_ref() {
+        let other = roster.successor(|other| other.id != id).filter(|_| roster.leader == Some(id))?;
+        return roster.unknown_ids.is_empty().then_some((&other.name, other.id));
+    }
+    examination.slow.as_ref().filter(|found| found.member == slow)?;
+    let is_fit = |(name, id): &(&String, &MemberId)| {
+        examination.fast.contains(*name)
+            && !record.joining.contains(*name)
+            && !record.is_discarded(**id)
+            && pods.get(*name).is_some_and(|pod| !pod.deleting)
+    };
+    record.members.iter().find(is_fit).map(|(name, id)| (name.as_str(), *id))
 }
 
 /// A restart would bring a waiting edit to the member.

@@ -109,6 +109,12 @@ fn no_service(summary: &Summary) -> Statement {
     if let Some(cause) = causes.iter().find_map(|cause| summary.first_of(&[*cause])) {
         return citing(READY, false, cause);
     }
+    // A slow leader delays the reads of all members.
+    if let Some(slow) =
+        summary.first_of(&[Reason::MemberSlow]).filter(|_| summary.inputs.observed.examination.slow.is_some())
+    {
+        return citing(READY, false, slow);
+    }
     if answering >= needed {
         return statement_of(
             READY,

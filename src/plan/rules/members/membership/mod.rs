@@ -148,7 +148,11 @@ fn nudge(roster: &Roster, plan: &mut Plan) {
         let runs = since.map(|since| roster.inputs.observed.now.duration_since(since));
         // After a while, once a minute is enough. Observations are up to 4 s apart while a member does not answer.
         let is_time = |runs: jiff::SignedDuration| runs < OFTEN || runs.as_secs() % 60 < 5;
+        // The samples of a slow member write entries.
+        let is_slow =
+            roster.inputs.observed.examination.slow.as_ref().is_some_and(|slow| slow.member == member.name);
         !member.healthy
+            && !is_slow
             && !member
                 .pod
                 .is_some_and(|pod| pod.ready && may_be_working(roster.inputs.observed, &member.name, pod))
