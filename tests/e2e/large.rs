@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::support::{Story, eventually, kubectl, quorate, signal_in_pod, story};
 
 /// Writes values of 1 MiB, and deletes and compacts the last `free` of them.
-pub(crate) async fn fill(story: &Story, used: usize, free: usize) {
+async fn fill(story: &Story, used: usize, free: usize) {
     let mut etcd = story.etcd("main-0").await;
     for number in 0..used + free {
         let key = format!("{}-{number}", if number < used { "used" } else { "free" });

@@ -4,20 +4,22 @@ use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use futures::StreamExt as _;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams};
+use quorate_etcd::address::ClientIdentity;
 use quorate_etcd::metrics::Metrics;
 use serde_json::json;
 
 use super::clients::{apiserver, cluster, config_maps};
+use super::secret;
 use crate::faults::disk::Device;
 use crate::faults::harm::restarts;
-use crate::handover::old::shell;
-use crate::large::fill;
-use crate::support::{Story, full, measured, story_alone};
+use crate::support::{Story, dial, eventually, full, measured, story_alone};
 
 const MEMBERS: [&str; 3] = ["main-0", "main-1", "main-2"];
+const VALUE: usize = 32 << 10;
 /// How long each fault lasts.
 const LASTS: Duration = Duration::from_secs(40);
 /// The number of threads that compete for each core.
@@ -34,9 +36,14 @@ struct Writes {
 #[tokio::test]
 async fn an_apiserver_leaves_a_member_whose_disk_stalls_and_a_busy_member_is_not_stopped() {
     story_alone("ill-apiserver", async |story| {
-        cluster(story, story, json!({"quotaBackend": "2Gi"})).await;
+        cluster(story, story, json!({"quotaBackend": "2Gi", "resources": {"limits": {"memory": "2Gi"}}})).await;
         let mebibytes = if full() { 1024 } else { 100 };
-        fill(story, mebibytes, 1).await;
+        let etcd = story.etcd("main-0").await;
+        let put = async |number: usize| {
+            let put = async || etcd.kv_client().put(format!("large-{number}"), vec![b'x'; VALUE], None).await.ok();
+            eventually("a value is written", put).await;
+        };
+        futures::stream::iter(0..(mebibytes << 20) / VALUE).for_each_concurrent(32, put).await;
         let process = apiserver(story, "tenant-a").await;
         let (maps, writes) = (config_maps(&process).await, RefCell::<Writes>::default());
         let report = |what: &str| {
@@ -48,8 +55,11 @@ async fn an_apiserver_leaves_a_member_whose_disk_stalls_and_a_busy_member_is_not
         let faults = async {
             let containers = async || join_all(MEMBERS.map(|member| restarts(story, member))).await;
             let before = containers().await;
-            for member in MEMBERS {
-                shell(story, &format!("kubectl exec {member} -- etcdctl defrag --command-timeout=10m")).await;
+            let fields = secret(story, "main-operator").await.unwrap();
+            let [authority, certificate, key] = ["ca.crt", "tls.crt", "tls.key"].map(|name| fields[name].clone().into_bytes());
+            let root = ClientIdentity { authority, certificate, key };
+            for address in story.addresses().await.values() {
+                dial(address, Some(&root)).await.defragment().await.unwrap();
                 story.healthy().await;
             }
             report("a user defragments each member");
