@@ -46,7 +46,7 @@ pub(super) fn check(facts: &Facts, member: &Member, report: &mut Report) {
         Ok(answer) => answer,
         // Without a leader, a login and the survey's read wait for one.
         Err(_) if member.metrics.as_ref().is_ok_and(|(_, now)| now.whole(HAS_LEADER) == Some(0)) => {
-            return report.add(Check::NoLeader, format!("{name}: it has no leader."));
+            return without_leader(facts, name, report);
         }
         Err(_) if certificates::block(facts, name) => return,
         Err(silence) => {
@@ -72,6 +72,20 @@ pub(super) fn check(facts: &Facts, member: &Member, report: &mut Report) {
     }
 }
 
+/// That is critical only if no other member serves.
+fn without_leader(facts: &Facts, name: &str, report: &mut Report) {
+    if facts.members.iter().any(|other| {
+        other.answer.as_ref().is_ok_and(|other| other.leader.is_some() && other.quorum.is_some())
+    }) {
+        report.add(
+            Check::SilentMember,
+            format!("{name} does not reach the leader, and the others have quorum without it."),
+        );
+    } else {
+        report.add(Check::NoLeader, format!("{name}: it has no leader."));
+    }
+}
+
 impl Checks<'_> {
     fn add(&mut self, check: Check, evidence: &str) {
         self.report.add(check, format!("{}: {evidence}.", self.name));
@@ -80,7 +94,7 @@ impl Checks<'_> {
     fn status(&mut self) {
         let Answer { leader, version, errors, .. } = self.answer;
         if leader.is_none() {
-            self.add(Check::NoLeader, "it has no leader");
+            without_leader(self.facts, self.name, self.report);
         }
         for (alarm, check) in [("NOSPACE", Check::NoSpaceAlarm), ("CORRUPT", Check::CorruptAlarm)] {
             if errors.iter().any(|error| error.contains(&format!("alarm:{alarm}"))) {

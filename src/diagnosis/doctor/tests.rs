@@ -153,6 +153,15 @@ fn a_member_that_waits_for_a_leader_is_not_called_silent() {
 }
 
 #[test]
+fn a_member_without_a_leader_is_not_critical_while_others_serve() {
+    let mut cut_off = facts("", "").members.remove(0);
+    cut_off.answer = cut_off.answer.map(|answer| Answer { leader: None, quorum: None, ..answer });
+    let mut facts = facts("", "");
+    facts.members.push(Member { name: "m2".to_owned(), ..cut_off });
+    assert_eq!(found(&facts), "SilentMember");
+}
+
+#[test]
 fn a_handover_is_reported_when_only_its_last_step_is_left() {
     for (reason, expected) in [("Trying", ""), ("HandedOver", "HandedOver")] {
         let condition = serde_json::json!({
