@@ -25,7 +25,7 @@ const NOTES: [(&[&str], &str); 12] = [
     (&["maintenance.growQuotaTo"], "a roll-out each time [the quota grows](placement.md#volumes-and-memory)"),
     (
         &["resources"],
-        "If nothing else is edited, running members are resized one at a time instead. That needs Kubernetes 1.33 or newer. Kubernetes refuses it for another QoS class, a removed limit, a lower memory limit on 1.33, or lower requests where an init container holds the old ones",
+        "If nothing else is edited, running members are resized one at a time instead, except for a new or lower memory limit. That needs Kubernetes 1.33 or newer. Kubernetes refuses it for another QoS class, a removed limit, or lower requests where an init container holds the old ones",
     ),
     (&["replicas"], "members [join or leave](scaling.md)"),
     (

@@ -49,7 +49,8 @@ impl Drift {
             (pod.template.as_deref() != Some(&template_hash(desired))).then_some(Self::AtNextRestart)
         } else if marked.is_none_or(|has| has.strip_prefix(BEFORE) == Some(&wanted)) {
             Some(Self::EditedBefore)
-        } else if with_its_resources(desired, pod).is_some_and(|then| marked == Some(&hash(&then)))
+        } else if with_its_resources(desired, pod)
+            .is_some_and(|then| marked == Some(&hash(&then)) && !has_less_memory(desired, &then))
             && !keeps_more(desired, pod)
         {
             Some(Self::Resources)
@@ -57,6 +58,11 @@ impl Drift {
             Some(Self::Edited)
         }
     }
+}
+
+/// Whether the memory limit is new or lower. The log and the heap of a running etcd would still grow to the old one.
+fn has_less_memory(desired: &Desired, then: &Desired) -> bool {
+    desired.limits().memory_bytes.is_some_and(|now| then.limits().memory_bytes.is_none_or(|then| now < then))
 }
 
 /// Whether lower requests would free nothing on the node, because an init container keeps the old ones.
@@ -152,6 +158,15 @@ mod tests {
         assert_eq!(Drift::of(&desired(&both, "quorate:1"), &old), Some(Drift::Edited));
         old.resources = None;
         assert_eq!(Drift::of(&larger, &old), Some(Drift::Edited), "Kubernetes has refused it");
+    }
+
+    #[test]
+    fn a_new_or_lower_memory_limit_restarts_a_member() {
+        let with = |limits: Value| desired(&json!({"resources": {"limits": limits}}), "quorate:1");
+        let [none, small, large] = [json!({}), json!({"memory": "1Gi"}), json!({"memory": "2Gi"})].map(with);
+        assert_eq!(Drift::of(&small, &pod(&none)), Some(Drift::Edited));
+        assert_eq!(Drift::of(&small, &pod(&large)), Some(Drift::Edited));
+        assert_eq!(Drift::of(&large, &pod(&small)), Some(Drift::Resources));
     }
 
     #[test]
