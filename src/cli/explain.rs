@@ -8,7 +8,7 @@ use crate::terminal;
 const RUNBOOK: &str = include_str!("reasons.md");
 const MANUAL: &str = "https://github.com/quorate/quorate/blob/main/docs/";
 
-/// Words with which `quorate mirror` ends, and the reasons that an EtcdMirror has for the same causes.
+/// Words with which `quorate mirror` ends, and the reasons that an EtcdMirror has for the same causes; and the illnesses of members.
 const OTHER_NAMES: &[(&str, &str)] = &[
     ("RangeClaimed", "ClaimOverlaps"),
     ("Fenced", "AnotherAgent"),
@@ -21,6 +21,12 @@ const OTHER_NAMES: &[(&str, &str)] = &[
     ("EmptyKey", "MappingInvalid"),
     ("RoleTooNarrow", "PermissionDenied"),
     ("Denied", "PermissionDenied"),
+    ("Disk", "MemberIll"),
+    ("CPU", "MemberIll"),
+    ("CPULimit", "MemberIll"),
+    ("Network", "MemberIll"),
+    ("Unresponsive", "MemberIll"),
+    ("Memory", "MemoryLow"),
 ];
 
 #[derive(clap::Args, Debug)]

@@ -115,6 +115,9 @@ impl<'a> Cluster<'a> {
         let Inputs { desired, observed } = self.inputs;
         let ordered = restore::ordered_by(desired).map(Stopped::ForRestore);
         let otherwise = match self.mode {
+            Mode::Stopping if !observed.pods.is_empty() => {
+                Stopped::Stopping(observed.pods.keys().map(String::as_str).collect())
+            }
             Mode::Stopping | Mode::Hibernated | Mode::RestoreStop => Stopped::Hibernated,
             Mode::RestoreTest if restore::test_failure(self.inputs).is_some() => Stopped::DataKept,
             Mode::RestoreTest => Stopped::Testing,
@@ -144,6 +147,8 @@ pub(crate) enum Stopped<'a> {
         "spec.state is Hibernated: no member runs, and the volumes are kept. To wake the cluster, set spec.state to Running."
     )]
     Hibernated,
+    #[error("spec.state is Hibernated, and the members are being stopped. These Pods have not ended yet: {}. If that lasts, check their disks and nodes.", .0.join(", "))]
+    Stopping(Vec<&'a str>),
     #[error(
         "The members are stopped for the EtcdRestore {0}. To restart the cluster with its current data, delete that EtcdRestore."
     )]

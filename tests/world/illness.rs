@@ -347,6 +347,28 @@ fn a_leader_under_which_no_read_ends_in_time_gives_up_the_leadership() {
 }
 
 #[test]
+fn a_second_slow_member_is_reported_while_the_first_is_still_avoided() {
+    run(&format!(
+        "{SERVING}; ill slow main-1; work 20; ill cure main-1; work 2; expect summary Healthy; ill slow main-2; work 2; \
+         expect AllMembersHealthy MemberSlow; expect events MemberIll: main-2 is slow; expect in-service main-0 main-2"
+    ));
+}
+
+#[test]
+fn an_edit_that_permits_a_disconnection_counts_during_the_fault() {
+    run(&format!(
+        r#"{SERVING}; set repair {{"disconnectAfter": "Never"}}; ill isolate main-1; work 8; wait 90000; work 4; set repair {{}}; work 8; expect events the guard of main-1 stops etcd"#
+    ));
+}
+
+#[test]
+fn hibernation_names_the_pod_that_cannot_end() {
+    run(&format!(
+        r#"{SERVING}; ill stall main-1; work 8; set state "Hibernated"; work 20; expect conditions have not ended yet; ill cure main-1; work 20; expect summary no member runs"#
+    ));
+}
+
+#[test]
 fn a_member_that_stays_ill_is_replaced_also_if_its_pod_cannot_end() {
     run(&format!(
         r#"{SERVING}; set repair {{"slowMembers": "Replace"}}; ill slow main-1; work 20; hours 1; work 60; expect members main-0 main-2 main-3"#

@@ -413,7 +413,7 @@ impl Frame {
                 self.rate(load.sent),
                 load.memory
             ),
-            Err(why) => format!("warning The metrics of {name} cannot be read: {why}. With --endpoints, --metrics takes another address."),
+            Err(why) => format!("warning The metrics of {name} cannot be read: {why}. Either it is down, or, with --endpoints, its metrics have another address, which --metrics takes."),
         }));
         let time = format!("{:.0} ", self.time);
         all.iter().map(|line| [&time, line, "\n"].concat()).collect()

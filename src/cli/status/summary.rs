@@ -170,6 +170,9 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
     // A cluster that sleeps has no condition Ready, and may also be paused.
     let members = find(status, condition::ALL_MEMBERS_HEALTHY);
     if members.is_some_and(|members| members.reason == Reason::Hibernated.to_string()) {
+        if is(status, condition::RECONCILING, "True") {
+            return verdict(State::Asleep, "the members are being stopped, their data are kept");
+        }
         return verdict(State::Asleep, "all members are stopped, their data are kept");
     }
     match ready {

@@ -2,6 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::illness::{Illness, SlowMemberStatus, SlowMembers};
+use quorate_etcd::vitals::{Bottleneck, Slow};
 
 use crate::observed::member_pod::MemberPod;
 use crate::observed::silence::SilenceNote;
@@ -46,6 +47,27 @@ impl<'a> SlowMember<'a> {
     pub(crate) fn loses_clients(self, inputs: Inputs) -> bool {
         self.yields(inputs) && self.cause != Illness::Network
     }
+}
+
+/// The voter that the last samples found slow. Members that join or are defragmented are slow for a reason that passes.
+pub(crate) fn measured(observed: &Observed) -> Option<(&Slow, Illness)> {
+    let (slow, record) = (observed.examination.slow.as_ref()?, &observed.record);
+    let cause = match slow.bottleneck {
+        Bottleneck::Disk => Illness::Disk,
+        Bottleneck::Cpu => Illness::Cpu,
+        Bottleneck::CpuLimit => Illness::CpuLimit,
+        Bottleneck::Network => Illness::Network,
+    };
+    let is_settled = record.members.contains_key(&slow.member)
+        && record.joining.is_empty()
+        && record.defragmentation.is_none();
+    is_settled.then_some((slow, cause))
+}
+
+/// A slow member that has to wait until the record of another one is ten minutes old (I-17).
+pub(crate) fn second_slow(observed: &Observed) -> Option<(&str, Illness)> {
+    let (slow, cause) = measured(observed)?;
+    (SlowMember::recorded(observed)?.name != slow.member).then_some((&slow.member, cause))
 }
 
 /// Whether the operator has to measure the members until one has recovered.
@@ -109,8 +131,9 @@ pub(crate) fn silence(observed: &Observed, name: &str) -> Option<Illness> {
 
 /// What a member lacks.
 pub(crate) fn of(observed: &Observed, name: &str) -> Option<Illness> {
-    let slow = SlowMember::current(observed).filter(|slow| slow.name == name);
+    let slow = SlowMember::current(observed).map(|slow| (slow.name, slow.cause));
+    let slow = slow.into_iter().chain(second_slow(observed)).find(|(slow, _)| *slow == name);
     let is_killed = observed.pods.get(name).is_some_and(|pod| pod.out_of_memory && pod.ended_recently);
     let lacks_memory = is_killed || observed.examination.short_of_memory.contains(name);
-    silence(observed, name).or(slow.map(|slow| slow.cause)).or(lacks_memory.then_some(Illness::Memory))
+    silence(observed, name).or(slow.map(|(_, cause)| cause)).or(lacks_memory.then_some(Illness::Memory))
 }

@@ -36,6 +36,8 @@ pub(crate) fn member(summary: &Summary, name: &str, ran: Option<String>) -> Memb
         Some(_) => "follower",
     };
     let illness = illness::of(observed, name).filter(|_| summary.stopped.is_none());
+    let probation =
+        summary.first_of(&[Reason::MemberIll]).filter(|_| illness::avoided(summary.inputs) == Some(name));
     let mark = observed.record.high_water.get(name);
     let since = observed.record.unhealthy_since.get(name).unwrap_or(&observed.now);
     let health = match finding {
@@ -64,7 +66,10 @@ pub(crate) fn member(summary: &Summary, name: &str, ran: Option<String>) -> Memb
         unhealthy_since: (!healthy && observed.record.cluster_id.is_some() && summary.stopped.is_none())
             .then(|| since.to_string()),
         illness: illness.map(|illness| illness.to_string()),
-        message: finding.filter(|_| !healthy || illness.is_some()).map(|finding| finding.message.clone()),
+        message: finding
+            .filter(|_| !healthy || illness.is_some())
+            .or(probation)
+            .map(|finding| finding.message.clone()),
         node: observed.pods.get(name).and_then(|pod| pod.node.clone()),
         version: release(observed, name, ran),
         db_size: answer.map(|answer| answer.db_size_bytes),

@@ -6,7 +6,7 @@ use quorate_api::reason::Reason;
 use crate::actions::Draft;
 use crate::actions::finding::Finding;
 use crate::cluster::Cluster;
-use crate::facts::illness::{SlowMember, avoided, own_note, silence};
+use crate::facts::illness::{SlowMember, avoided, own_note, second_slow, silence};
 use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
 
@@ -29,6 +29,9 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             };
             report(State::Slow { slow, node, action });
         }
+        if let Some((_, cause)) = second_slow(observed).filter(|(slow, _)| slow == name) {
+            report(State::SecondSlow { name, node, cause });
+        }
         if observed.examination.short_of_memory.contains(name) {
             report(State::MemoryLow { name, node, cluster: &desired.name });
         }
@@ -43,7 +46,7 @@ fn clients(pod: &MemberPod) -> &'static str {
             " Connected clients keep waiting for it, because its Pod is from an earlier release; a new Pod lets the operator disconnect them."
         }
         Some(note) if note.is_order() => {
-            "  Its guard was told to stop etcd, so that its clients move to the other members."
+            " Its guard was told to stop etcd, so that its clients move to the other members."
         }
         Some(_) | None => "",
     }
@@ -55,8 +58,10 @@ enum State<'a> {
     Silent { name: &'a str, node: &'a str, cause: Illness, clients: &'static str },
     #[error("{} is slow on the node {node}: {} {} ms, and {} ms at the other members.{action} {}", .slow.name, slow_part(.slow.cause), .slow.record.milliseconds, .slow.record.others_milliseconds, advice(.slow.cause))]
     Slow { slow: SlowMember<'a>, node: &'a str, action: &'static str },
+    #[error("{name} is slow on the node {node}: {} much longer than at the other members. The operator leaves it as it is until ten minutes after it found the last slow member. {}", slow_part(*.cause), advice(*.cause))]
+    SecondSlow { name: &'a str, node: &'a str, cause: Illness },
     #[error(
-        "{name} on the node {node} uses 85 % of its memory limit, and is killed at the limit. {} `kubectl quorate top {cluster}` shows what its clients do.",
+        "{name} on the node {node} uses 85 % or more of the memory limit in spec.resources, and would be killed at that limit. {} `kubectl quorate top {cluster}` shows what its clients do.",
         advice(Illness::Memory)
     )]
     MemoryLow { name: &'a str, node: &'a str, cluster: &'a str },
@@ -108,7 +113,7 @@ impl From<State<'_>> for Finding {
     fn from(state: State) -> Self {
         let reason = match state {
             State::Silent { .. } => Reason::MemberDown,
-            State::Slow { .. } => Reason::MemberSlow,
+            State::Slow { .. } | State::SecondSlow { .. } => Reason::MemberSlow,
             State::MemoryLow { .. } => Reason::MemoryLow,
             State::Probation(_) => Reason::MemberIll,
         };

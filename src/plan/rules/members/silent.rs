@@ -56,6 +56,12 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             continue;
         }
         let Some(cause) = cause(roster, member) else {
+            // An order has become possible, as by an edit of the spec. Without its note the member is examined again.
+            let was_spared =
+                own_note(pod).is_some_and(|note| !note.is_order()) && !is_examined(observed, &name);
+            if was_spared && ordered.is_none() && check_seconds(roster, member, pod).is_some() {
+                plan.ensure.push(annotate(String::new()));
+            }
             plan.ensure.extend(withdrawal(roster.inputs, &name, pod));
             continue;
         };

@@ -15,11 +15,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_api::illness::{Illness, SlowMemberStatus};
 use quorate_etcd::MemberId;
-use quorate_etcd::vitals::{Bottleneck, Slow};
+use quorate_etcd::vitals::Slow;
 
 use crate::actions::{Draft, Step, store};
 use crate::cluster::Cluster;
-use crate::facts::illness::{PROBATION, SlowMember, avoided};
+use crate::facts::illness::{PROBATION, SlowMember, avoided, measured};
 use crate::facts::owned::owns;
 use crate::facts::restart_cause::cause;
 use crate::facts::roster::Roster;
@@ -41,7 +41,7 @@ fn next(observed: &Observed) -> Option<SlowMemberStatus> {
         return None;
     }
     let found =
-        observed.examination.slow.as_ref().and_then(|slow| Some((&slow.member, begun(observed, slow)?)));
+        measured(observed).and_then(|(slow, cause)| Some((&slow.member, begun(observed, slow, cause)?)));
     let Some(SlowMember { name, record, .. }) = SlowMember::recorded(observed) else { return Some(found?.1) };
     let is_past = |time: &str| {
         time.parse().ok().is_none_or(|time: Timestamp| observed.now.duration_since(time) >= PROBATION)
@@ -49,8 +49,8 @@ fn next(observed: &Observed) -> Option<SlowMemberStatus> {
     let with = |recovered| Some(SlowMemberStatus { recovered, ..record.clone() });
     match (found, &record.recovered) {
         (Some((member, _)), None) if member == name => with(None),
-        (Some((member, _)), Some(_)) if member == name => {
-            Some(SlowMemberStatus { since: observed.now.to_string(), ..with(None)? })
+        (Some((member, again)), Some(_)) if member == name => {
+            Some(SlowMemberStatus { restart_pod_uid: record.restart_pod_uid.clone(), ..again })
         }
         (Some((_, other)), _) if is_past(&record.since) => Some(other),
         (_, Some(recovered)) if is_past(recovered) => None,
@@ -59,19 +59,9 @@ fn next(observed: &Observed) -> Option<SlowMemberStatus> {
     }
 }
 
-/// The record of a voter that was found slow. Members that join or are defragmented are slow for a reason that passes.
-fn begun(observed: &Observed, slow: &Slow) -> Option<SlowMemberStatus> {
-    let record = &observed.record;
-    let id = record
-        .members
-        .get(&slow.member)
-        .filter(|_| record.joining.is_empty() && record.defragmentation.is_none())?;
-    let cause = match slow.bottleneck {
-        Bottleneck::Disk => Illness::Disk,
-        Bottleneck::Cpu => Illness::Cpu,
-        Bottleneck::CpuLimit => Illness::CpuLimit,
-        Bottleneck::Network => Illness::Network,
-    };
+/// The record of a voter that was found slow.
+fn begun(observed: &Observed, slow: &Slow, cause: Illness) -> Option<SlowMemberStatus> {
+    let id = observed.record.members.get(&slow.member)?;
     let milliseconds = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
     // An upgrade of Quorate restarts no member.
     let pod = observed.pods.get(&slow.member).filter(|pod| pod.takes_orders);
