@@ -74,7 +74,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "clients",
-        shows: "two kube-apiservers, Patroni, and the examples in Go and Python work with the Secret of an EtcdUser",
+        shows: "two kube-apiservers, Patroni, and the examples in Go and Python work with the Secret of an EtcdUser; an apiserver leaves a member whose disk stalls",
         run: Run::Stories(CLIENTS),
         variables: &[],
         minutes: 30,

@@ -1,7 +1,6 @@
 //! EtcdUsers, judged by what etcd lets their Secrets do.
 
 mod clients;
-mod ill;
 mod many;
 mod matrix;
 mod pod;

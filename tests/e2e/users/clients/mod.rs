@@ -1,5 +1,7 @@
 //! Real programs, set up as in `deploy/examples/users`. `cargo verify --full --part clients` provides them.
 
+mod ill;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -31,7 +33,7 @@ fn read(file: &str) -> String {
     std::fs::read_to_string(example(file)).unwrap()
 }
 
-pub(super) async fn cluster(home: &Story, app: &Story, mut spec: Value) {
+async fn cluster(home: &Story, app: &Story, mut spec: Value) {
     spec["auth"] = json!({"enabled": true});
     spec["access"] = json!({"namespaces": [{"name": app.namespace, "prefixes": ["/shop/", "/service/", "/tenant-"], "readOnlyPrefixes": ["compact_rev_key"]}]});
     home.create(spec).await;
@@ -49,7 +51,7 @@ fn python(application: &Application) -> (String, String) {
 }
 
 /// Starts the kube-apiserver of the example.
-pub(super) async fn apiserver<'a>(story: &'a Story, name: &str) -> Application<'a> {
+async fn apiserver<'a>(story: &'a Story, name: &str) -> Application<'a> {
     let program = shell(story, "command -v kube-apiserver").await;
     let (user, container) = documents(&read("kube-apiserver.yaml").replace("tenant-a", name));
     let mut tenant = Application::new(story, story, name, user).await;
@@ -64,7 +66,7 @@ pub(super) async fn apiserver<'a>(story: &'a Story, name: &str) -> Application<'
 }
 
 /// Its ConfigMaps, as soon as it is ready.
-pub(super) async fn config_maps(apiserver: &Application<'_>) -> kube::Api<ConfigMap> {
+async fn config_maps(apiserver: &Application<'_>) -> kube::Api<ConfigMap> {
     let mut config = kube::Config::new(format!("https://{}:6443", apiserver.ip).parse().unwrap());
     // A request that the client repeats would hide a failure.
     (config.accept_invalid_certs, config.default_retry) = (true, false);

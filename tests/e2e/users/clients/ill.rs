@@ -12,11 +12,11 @@ use quorate_etcd::address::ClientIdentity;
 use quorate_etcd::metrics::Metrics;
 use serde_json::json;
 
-use super::clients::{apiserver, cluster, config_maps};
-use super::secret;
+use super::{apiserver, cluster, config_maps};
 use crate::faults::disk::Device;
 use crate::faults::harm::restarts;
 use crate::support::{Story, dial, eventually, full, measured, story_alone};
+use crate::users::secret;
 
 const MEMBERS: [&str; 3] = ["main-0", "main-1", "main-2"];
 const VALUE: usize = 32 << 10;
