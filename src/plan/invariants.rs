@@ -392,6 +392,10 @@ fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Op
 /// I-1: changes of the member list never cost quorum. Voters are added and removed only while all others are healthy, a
 /// learner is promoted only if it is recorded, and the leader is never removed.
 fn membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
+    if let Step::Resign { successor, .. } = plan.step.as_ref()? {
+        let is_silent = observed.listed().is_some() && !healthy(observed).contains(successor);
+        return when(is_silent, Violation::LeaderMovedToSilent);
+    }
     let Step::Change(change) = plan.step.as_ref()? else { return None };
     let listed = observed.listed().unwrap_or_default();
     let has_unknown_member = listed

@@ -208,7 +208,8 @@ pub struct EtcdClusterSpec {
     pub log_level: LogLevel,
     /// CPU and memory of the etcd container, as in a Pod. Give it memory for quotaBackend and the index of its keys. etcd's
     /// log takes up to half of a memory limit. Default: requests of 100m CPU and 256Mi memory, no limits. An edit takes
-    /// effect while the members run, where Kubernetes can do that; otherwise they restart one at a time.
+    /// effect while the members run, where Kubernetes can do that; otherwise they restart one at a time, as they do for a new or lower
+    /// memory limit.
     #[serde(default = "default_resources")]
     #[x_kube(validation = rules::resource_is_a_quantity("cpu"))]
     #[x_kube(validation = rules::request_fits_limit("cpu"))]

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// For this time after a write the heartbeats include a read, and come twice as often, since clients wait during a fault.
 const BUSY: Duration = Duration::from_mins(1);
 /// How long an observation waits for a member that the monitor has just waited for in vain. With the full time, a zone of silent
-/// members would keep all places of the queue for minutes. No step is decided on such an observation.
+/// members would keep all places of the queue for minutes. Only steps that are right whether or not the
+/// member is alive are decided on such an observation.
 const HASTE: Duration = Duration::from_millis(250);
 /// For this time after a member is found so slow that its clients fail, an observation waits for no member that is slow to answer.
 /// Under a slow leader all are.
@@ -39,14 +41,26 @@ pub(crate) struct Monitor {
     haste: Mutex<Haste>,
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Haste {
     #[default]
     Unused,
     /// The last observation has not waited for a member.
     Used,
+    /// The same, for a member that may be well ([`URGENT`]).
+    Urgent,
     /// The next one must.
     Forbidden,
+}
+
+/// What follows from an observation.
+#[derive(Clone, Copy)]
+pub(super) enum Outcome {
+    /// A record or a step that is right also if a silent member is alive after all.
+    Harmless,
+    /// Only a status, which must not call a member silent that was not waited for.
+    Status,
+    Step,
 }
 
 #[derive(Clone, Default)]
@@ -69,7 +83,9 @@ impl Monitor {
             let examiner = Examiner { addresses, identity: identity.as_ref(), limits: *limits, findings };
             let reads = watch::Sender::new(None);
             let judged = || {
-                if lock(&findings.examination).slow.as_ref().is_some_and(|slow| slow.own >= GRAVE) {
+                let is_grave =
+                    lock(&findings.examination).slow.as_ref().is_some_and(|slow| slow.own >= GRAVE);
+                if is_grave && !findings.awaits_recovery.load(Ordering::Relaxed) {
                     self.found.send_replace(Some(Instant::now()));
                 }
                 changed();
@@ -106,7 +122,7 @@ impl Monitor {
                     answers
                 } else {
                     // The examiner need not wait for the deadline.
-                    reads.send_replace(is_busy.then_some(GRAVE));
+                    reads.send_modify(|read| *read = (*read).max(Some(GRAVE)).filter(|_| is_busy));
                     answers.await
                 }
             };
@@ -134,14 +150,18 @@ impl Monitor {
         }
     }
 
-    /// Whether the last observation has not waited for a member. If so, the next one does.
-    pub(super) fn must_ask_again(&self) -> bool {
+    /// Whether the last observation has not waited long enough for what follows from it. If so, the next one waits.
+    pub(super) fn must_ask_again(&self, outcome: Outcome) -> bool {
         let mut haste = lock(&self.haste);
-        let was_used = *haste == Haste::Used;
-        if was_used {
+        let is_too_hasty = match outcome {
+            Outcome::Harmless => false,
+            Outcome::Status => *haste == Haste::Urgent,
+            Outcome::Step => matches!(*haste, Haste::Used | Haste::Urgent),
+        };
+        if is_too_hasty {
             *haste = Haste::Forbidden;
         }
-        was_used
+        is_too_hasty
     }
 
     pub(crate) fn stop(&self) {
@@ -211,13 +231,15 @@ pub(super) async fn survey(
                 tokio::time::sleep(HASTE).await;
             };
             let is_silent = async { drop(silent.wait_for(|silent| silent.contains(name)).await) };
-            tokio::select! { () = is_silent => {}, () = is_urgent => {} }
+            let haste = tokio::select! { () = is_silent => Haste::Used, () = is_urgent => Haste::Urgent };
             tokio::time::sleep(HASTE).await;
+            haste
         };
         tokio::select! {
             answer = ask([(name.clone(), address.clone())].into()) => answer,
-            () = is_late, if may_hurry && is_monitored => {
-                *lock(&monitor.haste) = Haste::Used;
+            now = is_late, if may_hurry && is_monitored => {
+                let mut haste = lock(&monitor.haste);
+                *haste = now.max(*haste);
                 [(name.clone(), Err(no_answer()))].into()
             }
         }

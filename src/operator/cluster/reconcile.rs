@@ -28,6 +28,7 @@ use super::apply::apply;
 use super::apply::objects::write_replacement_status;
 use super::finalizer;
 use super::metrics::ClusterSample;
+use super::monitor::Outcome;
 use super::observe::{observe, replacements};
 use super::restore_order::{has_orphan, put_order};
 use super::watch::watch;
@@ -170,9 +171,12 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     }
     let desired = fitting(desired, &observed);
     let mut plan = (context.planner)(&desired, &observed);
-    let decides = context.view.reads == Reads::Anew
-        && plan.step.as_ref().is_some_and(|step| !is_harmless(step, &observed));
-    if decides && context.view.object.as_ref().is_some_and(|object| object.monitor.must_ask_again()) {
+    let outcome = match &plan.step {
+        None if plan.record.is_none() => Outcome::Status,
+        Some(step) if context.view.reads == Reads::Anew && !is_harmless(step, &observed) => Outcome::Step,
+        Some(_) | None => Outcome::Harmless,
+    };
+    if context.view.object.as_ref().is_some_and(|object| object.monitor.must_ask_again(outcome)) {
         context.memory.forget_questions(&desired.uid);
         return Ok(Pass::Again);
     }

@@ -59,6 +59,11 @@ impl Plan {
                     | Ensure::EndTrial { .. }
             )
         };
+        self.step.is_some() || !self.ensure.iter().all(about_clients) || self.needs_user()
+    }
+
+    /// Whether a user has to solve a problem before members may be restarted.
+    pub(crate) fn needs_user(&self) -> bool {
         let harmless = |finding: &Finding| {
             // A member that serves can lack only the image of a sidecar.
             matches!(
@@ -69,7 +74,7 @@ impl Plan {
                     | Reason::ImagePullFailed
             ) || !finding.stalled
         };
-        self.step.is_some() || !self.ensure.iter().all(about_clients) || !self.findings.iter().all(harmless)
+        !self.findings.iter().all(harmless)
     }
 }
 

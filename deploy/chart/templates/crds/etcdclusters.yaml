@@ -2909,7 +2909,7 @@ spec:
                   requests:
                     cpu: 100m
                     memory: 256Mi
-                description: "CPU and memory of the etcd container, as in a Pod. Give it memory for quotaBackend and the index of its keys. etcd's log takes up to half of a memory limit. Default: requests of 100m CPU and 256Mi memory, no limits. An edit takes effect while the members run, where Kubernetes can do that; otherwise they restart one at a time."
+                description: "CPU and memory of the etcd container, as in a Pod. Give it memory for quotaBackend and the index of its keys. etcd's log takes up to half of a memory limit. Default: requests of 100m CPU and 256Mi memory, no limits. An edit takes effect while the members run, where Kubernetes can do that; otherwise they restart one at a time, as they do for a new or lower memory limit."
                 properties:
                   limits:
                     additionalProperties:

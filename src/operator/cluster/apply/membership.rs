@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
+use quorate_etcd::error::EtcdError;
 use quorate_etcd::membership::{Call, ChangeError, Roll};
 use quorate_etcd::survey::ListedMember;
 use quorate_plan::actions::MemberChange;
@@ -61,7 +62,8 @@ pub(super) async fn resign(
             applied.changed = true;
             applied.notes.push((Reason::MembershipChanged, why.to_owned()));
         }
-        Err(error) => tracing::info!(member, %error, "the slow member has not given up the leadership"),
+        Err(ChangeError::Wait(why)) if EtcdError::of(&why) == Some(EtcdError::Leadership) => {}
+        Err(error) => applied.refused = Some(refused(&error)),
     }
     Ok(())
 }

@@ -58,7 +58,7 @@ enum State<'a> {
     Silent { name: &'a str, node: &'a str, cause: Illness, clients: &'static str },
     #[error("{} is slow on the node {node}: {} {} ms, and {} ms at the other members.{action} {}", .slow.name, slow_part(.slow.cause), .slow.record.milliseconds, .slow.record.others_milliseconds, advice(.slow.cause))]
     Slow { slow: SlowMember<'a>, node: &'a str, action: &'static str },
-    #[error("{name} is slow on the node {node}: {} much longer than at the other members. The operator leaves it as it is until ten minutes after it found the last slow member. {}", slow_part(*.cause), advice(*.cause))]
+    #[error("{name} is slow on the node {node}: {} much longer than at the other members. Another member was found slow less than ten minutes ago, so this one is only reported. {}", slow_part(*.cause), advice(*.cause))]
     SecondSlow { name: &'a str, node: &'a str, cause: Illness },
     #[error(
         "{name} on the node {node} uses 85 % or more of the memory limit in spec.resources, and would be killed at that limit. {} `kubectl quorate top {cluster}` shows what its clients do.",

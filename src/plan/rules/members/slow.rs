@@ -88,6 +88,9 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Some(member) = roster.member(slow.name).filter(|member| Some(member.id) != roster.leader) else {
         return;
     };
+    // One that has stalled since, or that defragments, is not slow in the samples. The rule `silent` is for those.
+    let is_only_slow =
+        member.healthy || measured(observed).is_some_and(|(found, _)| found.member == slow.name);
     let has_clients = member.pod.filter(|pod| {
         slow.record.restart_pod_uid.as_ref() == Some(&pod.uid)
             && pod.disconnected_at < slow.since()
@@ -98,8 +101,9 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             && slow.loses_clients(roster.inputs)
     });
     if let Some(pod) = has_clients
+        && is_only_slow
         && plan.step.is_none()
-        && plan.findings.iter().all(|finding| !finding.stalled)
+        && !plan.needs_user()
         && is_up_to_date(roster)
         && safety::allows(roster, Disruption::RestartOfSlow(member)).is_ok()
     {

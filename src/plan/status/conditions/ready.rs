@@ -109,10 +109,10 @@ fn no_service(summary: &Summary) -> Statement {
     if let Some(cause) = causes.iter().find_map(|cause| summary.first_of(&[*cause])) {
         return citing(READY, false, cause);
     }
-    // A slow leader delays the reads of all members.
-    if let Some(slow) =
-        summary.first_of(&[Reason::MemberSlow]).filter(|_| summary.inputs.observed.examination.slow.is_some())
-    {
+    // A slow leader delays the reads of all members. That the others sync shows that they follow it.
+    let examination = &summary.inputs.observed.examination;
+    let has_quorum = examination.slow.is_some() && examination.fast.len() + 1 >= needed;
+    if let Some(slow) = summary.first_of(&[Reason::MemberSlow]).filter(|_| has_quorum) {
         return citing(READY, false, slow);
     }
     if answering >= needed {
