@@ -369,6 +369,13 @@ fn hibernation_names_the_pod_that_cannot_end() {
 }
 
 #[test]
+fn a_refused_return_to_the_service_is_reported_when_it_is_due() {
+    run(
+        "create 3 3.6; settle; ill crawl main-1; work 5; log-level Warn; ill stall main-1; refuse patch Pod; settle",
+    );
+}
+
+#[test]
 fn a_member_that_stays_ill_is_replaced_also_if_its_pod_cannot_end() {
     run(&format!(
         r#"{SERVING}; set repair {{"slowMembers": "Replace"}}; ill slow main-1; work 20; hours 1; work 60; expect members main-0 main-2 main-3"#

@@ -49,14 +49,7 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
         // keeps reporting it.
         let calm = wrote == 0 || invariants::is_beyond_repair(world);
         quiet = if calm && at_rest(world).is_none() { quiet + 1 } else { 0 };
-        // A member that was ill stays out of the Service for a while, and another one may recover after it.
-        if probations < 3
-            && world
-                .cluster()
-                .is_some_and(|cluster| cluster["status"]["conditions"].to_string().contains("has recovered"))
-        {
-            (probations, world.now) = (probations + 1, world.now + super::illness::PROBATION);
-        }
+        end_probation(world, &mut probations);
         if quiet >= 3 {
             return at_last(world);
         }
@@ -168,18 +161,27 @@ fn clear(world: &mut World) {
     world.restored.clear();
 }
 
+/// A member that was ill stays out of the Service for a while, and another one may recover after it.
+fn end_probation(world: &mut World, count: &mut u8) {
+    let waits = |cluster: &Value| cluster["status"]["conditions"].to_string().contains("has recovered");
+    if *count < 3 && world.cluster().is_some_and(waits) {
+        (*count, world.now) = (*count + 1, world.now + super::illness::PROBATION);
+    }
+}
+
 /// While they are in the way, the operator must do everything that does not need them, report them, and stop writing.
 async fn endure(shared: &Shared, operator: &mut Operator) {
     /// Seconds within which the operator repeats a refused write.
     const REPEATED: u64 = 35;
     lock(shared).refused.clear();
-    let (mut quiet, mut not_before) = (0, 0);
+    let (mut quiet, mut not_before, mut probations) = (0, 0, 0);
     for second in 0..PATIENCE {
         lock(shared).wrote = 0;
         operator.passes(None).await;
         let world = &mut *lock(shared);
         name_backup_again(world);
         choose_volumes(world);
+        end_probation(world, &mut probations);
         quiet = if world.wrote == 0 { quiet + 1 } else { 0 };
         // While a taken name holds the cluster up, an earlier write may no longer be needed. One that is needed is repeated.
         if second == PATIENCE / 2 && !world.foreign_objects.is_empty() {
