@@ -74,6 +74,11 @@ pub struct Examination {
 }
 
 impl Examination {
+    #[must_use]
+    pub fn is_slow(&self, member: &str) -> bool {
+        self.slow.as_ref().is_some_and(|slow| slow.member == member)
+    }
+
     /// Takes the verdict of the last [`SAMPLES`] samples. Fewer prove nothing, unless they are [`GRAVE`].
     pub fn judge(&mut self, samples: &[Sample], limits: Limits) {
         let last = |count: usize| samples.get(samples.len().checked_sub(count)?..);

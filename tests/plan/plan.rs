@@ -495,7 +495,7 @@ fn add(observed: &Observed, plan: Plan, number: u64) -> Plan {
     change(observed, plan, vec![Call::AddLearner(url)])
 }
 
-const BUGS: [(Violation, Bug); 50] = [
+const BUGS: [(Violation, Bug); 51] = [
     (Violation::StopsBesideGuests, |_, observed, plan| restart(observed, plan, 1)),
     (Violation::RunningGuestRemoved, |_, observed, plan| remove(observed, plan, 1)),
     (Violation::GuestsOutvoted, |_, observed, plan| promote(observed, plan)),
@@ -561,6 +561,10 @@ const BUGS: [(Violation, Bug); 50] = [
     (Violation::LastVoterRemoved, |_, observed, plan| remove(observed, plan, 7)),
     (Violation::LeaderMovedToSilent, |_, observed, plan| {
         change(observed, plan, vec![Call::MoveLeader(MemberId(6))])
+    }),
+    (Violation::LeaderMovedToSilent, |_, _, plan| {
+        let step = Step::Resign { member: "main-0".to_owned(), successor: MemberId(6), why: String::new() };
+        Plan { step: Some(step), ..plan }
     }),
     (Violation::AlarmNotOver, |_, observed, plan| {
         change(observed, plan, vec![Call::Disarm(MemberId(0), quorate_etcd::survey::Alarm::Corrupt)])

@@ -6,6 +6,7 @@ pub mod apply;
 pub(crate) mod defragmentation;
 pub mod examiner;
 mod finalizer;
+mod haste;
 pub mod metrics;
 pub(crate) mod monitor;
 pub mod observe;

@@ -18,17 +18,15 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::examiner::{Examiner, Findings};
+use super::haste::{Haste, Hurry};
 use crate::lock::lock;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// For this time after a write the heartbeats include a read, and come twice as often, since clients wait during a fault.
 const BUSY: Duration = Duration::from_mins(1);
-/// How long an observation waits for a member that the monitor has just waited for in vain. With the full time, a zone of silent
-/// members would keep all places of the queue for minutes. Only steps that are right whether or not the
-/// member is alive are decided on such an observation.
+/// How long a hasty observation still waits.
 const HASTE: Duration = Duration::from_millis(250);
-/// For this time after a member is found so slow that its clients fail, an observation waits for no member that is slow to answer.
-/// Under a slow leader all are.
+/// For this time after a member is found so slow that its clients fail, observations may use [`Haste::All`].
 const URGENT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -36,31 +34,9 @@ pub(crate) struct Monitor {
     members: watch::Sender<Members>,
     /// Members that have not answered since a heartbeat timed out, or that have had no leader twice, so that a linearizable read would time out.
     silent: watch::Sender<BTreeSet<String>>,
-    /// When such a member was last found.
+    /// When the samples last found a member so slow that its clients fail.
     found: watch::Sender<Option<Instant>>,
-    haste: Mutex<Haste>,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Haste {
-    #[default]
-    Unused,
-    /// The last observation has not waited for a member.
-    Used,
-    /// The same, for a member that may be well ([`URGENT`]).
-    Urgent,
-    /// The next one must.
-    Forbidden,
-}
-
-/// What follows from an observation.
-#[derive(Clone, Copy)]
-pub(super) enum Outcome {
-    /// A record or a step that is right also if a silent member is alive after all.
-    Harmless,
-    /// Only a status, which must not call a member silent that was not waited for.
-    Status,
-    Step,
+    hurry: Mutex<Hurry>,
 }
 
 #[derive(Clone, Default)]
@@ -150,18 +126,8 @@ impl Monitor {
         }
     }
 
-    /// Whether the last observation has not waited long enough for what follows from it. If so, the next one waits.
-    pub(super) fn must_ask_again(&self, outcome: Outcome) -> bool {
-        let mut haste = lock(&self.haste);
-        let is_too_hasty = match outcome {
-            Outcome::Harmless => false,
-            Outcome::Status => *haste == Haste::Urgent,
-            Outcome::Step => matches!(*haste, Haste::Used | Haste::Urgent),
-        };
-        if is_too_hasty {
-            *haste = Haste::Forbidden;
-        }
-        is_too_hasty
+    pub(super) fn must_ask_again(&self, tolerated: Haste) -> bool {
+        lock(&self.hurry).must_ask_again(tolerated)
     }
 
     pub(crate) fn stop(&self) {
@@ -220,7 +186,7 @@ pub(super) async fn survey(
     let Some(monitor) = monitor.filter(|monitor| !monitor.members.is_closed()) else {
         return ask(addresses.clone()).await;
     };
-    let may_hurry = std::mem::take(&mut *lock(&monitor.haste)) != Haste::Forbidden;
+    let allowed = lock(&monitor.hurry).begin();
     let one = async |(name, address): (&String, &Address)| {
         let is_monitored = monitor.members.borrow().addresses.get(name) == Some(address);
         // The heartbeat may also time out while the survey waits.
@@ -231,15 +197,17 @@ pub(super) async fn survey(
                 tokio::time::sleep(HASTE).await;
             };
             let is_silent = async { drop(silent.wait_for(|silent| silent.contains(name)).await) };
-            let haste = tokio::select! { () = is_silent => Haste::Used, () = is_urgent => Haste::Urgent };
+            let haste = tokio::select! {
+                () = is_silent => Haste::Silent,
+                () = is_urgent, if allowed == Haste::All => Haste::All,
+            };
             tokio::time::sleep(HASTE).await;
             haste
         };
         tokio::select! {
             answer = ask([(name.clone(), address.clone())].into()) => answer,
-            now = is_late, if may_hurry && is_monitored => {
-                let mut haste = lock(&monitor.haste);
-                *haste = now.max(*haste);
+            haste = is_late, if allowed != Haste::None && is_monitored => {
+                lock(&monitor.hurry).note(haste);
                 [(name.clone(), Err(no_answer()))].into()
             }
         }

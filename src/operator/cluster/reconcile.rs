@@ -27,8 +27,8 @@ use serde_json::{Value, json};
 use super::apply::apply;
 use super::apply::objects::write_replacement_status;
 use super::finalizer;
+use super::haste::Haste;
 use super::metrics::ClusterSample;
-use super::monitor::Outcome;
 use super::observe::{observe, replacements};
 use super::restore_order::{has_orphan, put_order};
 use super::watch::watch;
@@ -171,12 +171,13 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     }
     let desired = fitting(desired, &observed);
     let mut plan = (context.planner)(&desired, &observed);
-    let outcome = match &plan.step {
-        None if plan.record.is_none() => Outcome::Status,
-        Some(step) if context.view.reads == Reads::Anew && !is_harmless(step, &observed) => Outcome::Step,
-        Some(_) | None => Outcome::Harmless,
+    let tolerated = match &plan.step {
+        // The status must not call a member silent that nobody has waited for.
+        None if plan.record.is_none() => Haste::Silent,
+        Some(step) if context.view.reads == Reads::Anew && !is_harmless(step, &observed) => Haste::None,
+        Some(_) | None => Haste::All,
     };
-    if context.view.object.as_ref().is_some_and(|object| object.monitor.must_ask_again(outcome)) {
+    if context.view.object.as_ref().is_some_and(|object| object.monitor.must_ask_again(tolerated)) {
         context.memory.forget_questions(&desired.uid);
         return Ok(Pass::Again);
     }
@@ -224,7 +225,7 @@ fn is_harmless(step: &Step, observed: &Observed) -> bool {
         Step::Change(change) => matches!(change.calls.as_slice(), [Call::Nudge(_)]),
         Step::Resign { .. } => true,
         // All other members have answered.
-        Step::Restart(pod) => observed.examination.slow.as_ref().is_some_and(|slow| slow.member == pod.name),
+        Step::Restart(pod) => observed.examination.is_slow(&pod.name),
         Step::DeletePod(_)
         | Step::Drain { .. }
         | Step::Defragment(_)

@@ -91,9 +91,9 @@ pub(crate) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stay
             require(roster.healthy_beside(member) + 1 == voters, Stays::OtherSilent)
         }
         Disruption::Removal(leaving) => removal(roster, leaving),
-        Disruption::Restart => restart(roster, None, None),
-        Disruption::Defragmentation(member) => restart(roster, Some(member), None),
-        Disruption::RestartOfSlow(member) => restart(roster, Some(member), Some(member)),
+        Disruption::Restart => restart(roster, None, |_| true),
+        Disruption::Defragmentation(member) => restart(roster, Some(member), |_| true),
+        Disruption::RestartOfSlow(slow) => restart(roster, Some(slow), |member| member.id != slow.id),
     }
 }
 
@@ -142,8 +142,12 @@ pub(crate) fn awaits_edit(desired: &Desired, pod: &MemberPod) -> bool {
     pod.awaits_sidecar && Drift::of(desired, pod) == Some(Drift::Edited)
 }
 
-/// `withdrawn` may be out of the Service, and `slow` need not serve.
-fn restart(roster: &Roster, withdrawn: Option<&Member>, slow: Option<&Member>) -> Result<(), Stays> {
+/// `withdrawn` may be out of the Service.
+fn restart(
+    roster: &Roster,
+    withdrawn: Option<&Member>,
+    must_serve: impl Fn(&Member) -> bool,
+) -> Result<(), Stays> {
     let Inputs { desired, observed } = roster.inputs;
     let voters = &roster.voters;
     // The Pod of a removed member cannot end while its disk hangs.
@@ -168,7 +172,7 @@ fn restart(roster: &Roster, withdrawn: Option<&Member>, slow: Option<&Member>) -
                 && (pod.voter_label || is_withdrawn(member))
         })
     };
-    let mut needed = voters.iter().filter(|member| slow.is_none_or(|slow| slow.id != member.id));
+    let mut needed = voters.iter().filter(|member| must_serve(member));
     require(needed.all(|member| member.healthy && serves(member)), Stays::NotServing)?;
     require(have_settled(roster, withdrawn), Stays::NotServing)?;
     require(roster.leader.is_some(), Stays::NoLeader)?;

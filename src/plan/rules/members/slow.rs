@@ -120,14 +120,18 @@ fn successor<'a>(cluster: &'a Cluster, slow: &str) -> Option<(&'a str, MemberId)
         let other = roster.successor(|other| other.id != id).filter(|_| roster.leader == Some(id))?;
         return roster.unknown_ids.is_empty().then_some((&other.name, other.id));
     }
-    examination.slow.as_ref().filter(|found| found.member == slow)?;
     let is_fit = |(name, id): &(&String, &MemberId)| {
         examination.fast.contains(*name)
             && !record.joining.contains(*name)
             && !record.is_discarded(**id)
             && pods.get(*name).is_some_and(|pod| !pod.deleting)
     };
-    record.members.iter().find(is_fit).map(|(name, id)| (name.as_str(), *id))
+    record
+        .members
+        .iter()
+        .find(is_fit)
+        .filter(|_| examination.is_slow(slow))
+        .map(|(name, id)| (name.as_str(), *id))
 }
 
 /// A restart would bring a waiting edit to the member.
