@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 
 use etcd_client::{Client, Compare, CompareOp, Error, KeyValue, Txn, TxnOp};
+use quorate_client::error::{EtcdError, classify};
 use quorate_client::key_pages::KeyPages;
 
 use crate::bolt::Damage;
@@ -13,7 +14,7 @@ use crate::sorted_keys::{Entry, SortedKeys};
 
 /// Keys that are compared at a time.
 const BATCH: usize = 1000;
-/// Most keys and bytes in one transaction: below etcd's `--max-txn-ops` and `--max-request-bytes`.
+/// Most keys and bytes in one transaction: below etcd's defaults for `--max-txn-ops` and `--max-request-bytes`.
 const MOST_KEYS: usize = 100;
 const MOST_BYTES: usize = 1 << 20;
 
@@ -126,11 +127,7 @@ pub async fn restore(
         let is_full = next.is_none() || group.len() >= MOST_KEYS || bytes + size > MOST_BYTES;
         if is_full && !group.is_empty() {
             done += group.len();
-            if !write(client, &group).await? {
-                for one in &group {
-                    overtaken += usize::from(!write(client, std::slice::from_ref(one)).await?);
-                }
-            }
+            overtaken += write_in_parts(client, &group).await?;
             progress(done);
             (group, bytes) = (Vec::new(), 0);
         }
@@ -138,6 +135,25 @@ pub async fn restore(
         bytes += size;
         group.push(next);
     }
+}
+
+/// Halves a group in which a key has changed, or that is too large for this etcd. Returns how many keys have changed.
+async fn write_in_parts(client: &mut Client, group: &[(Vec<u8>, Vec<u8>, i64)]) -> Result<usize, Error> {
+    let (mut parts, mut overtaken) = (vec![group], 0);
+    while let Some(part) = parts.pop() {
+        match write(client, part).await {
+            Ok(true) => {}
+            Ok(false) if part.len() == 1 => overtaken += 1,
+            Err(error) if part.len() == 1 || classify(&error) != Some(EtcdError::RequestTooLarge) => {
+                return Err(error);
+            }
+            Ok(false) | Err(_) => {
+                let (first, second) = part.split_at(part.len() / 2);
+                parts.extend([second, first]);
+            }
+        }
+    }
+    Ok(overtaken)
 }
 
 /// Writes these keys (key, value, last revision) if none has changed. If an answer is lost, the next try finds them changed, which

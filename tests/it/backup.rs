@@ -224,6 +224,24 @@ async fn the_commands_of_the_manual_open_a_backup_without_quorate() {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
+async fn keys_come_back_to_an_etcd_that_takes_only_small_requests() {
+    let etcd = Etcd::start(Settings::of("3.6").flag("max-request-bytes", "65536")).await;
+    let mut client = etcd.client().await;
+    for number in 0..40 {
+        client.put(format!("/app/{number}"), vec![b'x'; 30_000], None).await.unwrap();
+    }
+    let folder = TempDir::new().unwrap();
+    let file = folder.path().join("main.db");
+    assert_eq!(save(&etcd, &file).0, Some(0));
+    etcd.ctl(&["del", "--prefix", "/app/"]).unwrap();
+    let from = ["restore-keys", "--from", file.to_str().unwrap(), "--prefix", "/app/", "--yes"];
+    let (code, said) = quorate(&[&from[..], &["--endpoints", &urls(&etcd)]].concat());
+    assert!(code == Some(0) && said.contains("Keys written: 40."), "{said}");
+    assert_eq!(etcd.held("/app/").await.len(), 40);
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_deleted_prefix_comes_back_and_newer_keys_stay() {
     let etcd = Etcd::start(Settings::of("3.6")).await;
     fill(&etcd).await;
