@@ -1,5 +1,6 @@
 //! `cargo bench --bench fleet [-- SIZE… [LABEL=PROGRAM]]`: one operator with 100, 300 and 1,000 clusters of three in one namespace. The
 //! apiserver is real; kubelets and members are fakes in this process. With a program, that one is measured, too, after this one at each size.
+//! With the word `quiet` it only counts the requests of quiet clusters, for an hour at each size.
 //!
 //! It runs in a network namespace of its own, and needs `cargo cluster programs`. Each row goes to docs/benchmarks.md when it is measured.
 
@@ -49,6 +50,8 @@ const NAMESPACE: &str = "fleet";
 const PATIENCE: Duration = Duration::from_mins(2);
 /// Time over which requests and CPU are counted.
 const WINDOW: Duration = Duration::from_mins(1);
+/// The same in minutes for the word `quiet`: three routine full reads of each cluster.
+const LONG_WINDOW: u32 = 60;
 const EDITS: u32 = 100;
 const DEATHS: u32 = 10;
 const HOMELESS: u32 = 300;
@@ -74,6 +77,15 @@ async fn run() {
     let sizes: Vec<u32> = words.iter().filter_map(|word| word.parse().ok()).collect();
     let other = words.iter().find_map(|word| word.split_once('='));
     let (load, fleet) = (results::load(), Fleet::start().await);
+    if words.iter().any(|word| word == "quiet") {
+        for size in if sizes.is_empty() { vec![2, 1000] } else { sizes } {
+            let row = format!("| {size} | {:.2} |", fleet.quiet(size).await);
+            println!("{row}");
+            let key = |row: &str| row.split('|').nth(1)?.trim().parse::<u32>().ok();
+            rows::write_row("quiet fleet", "| clusters | requests a minute and cluster |", &row, &load, key);
+        }
+        return;
+    }
     for size in if sizes.is_empty() { vec![100, 300, 1000] } else { sizes } {
         for (label, program) in std::iter::once(OWN).chain(other) {
             fleet.grow(size).await;
@@ -190,6 +202,17 @@ impl Fleet {
         };
         futures::stream::iter(0..size).for_each_concurrent(16, one).await;
         println!("{size} clusters are healthy after {:.0?}", begun.elapsed());
+    }
+
+    /// The requests a minute for each of this many quiet clusters.
+    async fn quiet(&self, size: u32) -> f64 {
+        self.grow(size).await;
+        let _operator = self.plane.operator(OWN.1);
+        within(PATIENCE * 3, async || reconciled().await >= size as usize).await.unwrap();
+        sleep(WINDOW * 2).await;
+        let before = self.plane.requests().await;
+        sleep(Duration::from_mins(LONG_WINDOW.into())).await;
+        (self.plane.requests().await - before) / f64::from(size * LONG_WINDOW)
     }
 
     /// The cells of a row, after those for the operator and the size.

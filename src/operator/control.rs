@@ -162,6 +162,7 @@ impl<C: Controller> Task<C> {
 
     async fn reconciles(&self) {
         let (mut failures, mut read_anew) = (0, None::<Instant>);
+        let mut secrets_read = Instant::now();
         // Objects that were read at the same time are not read at the same time again.
         let spread = rand::random_range(0.75..1.25);
         loop {
@@ -173,7 +174,10 @@ impl<C: Controller> Task<C> {
             let age = read_anew.filter(|_| C::IS_CACHED).map(|at| at.elapsed().div_f64(spread));
             let reads = age.map_or(Reads::Anew, |age| reads(cause, place.has_waited, age, pace));
             if reads == Reads::Anew {
-                read_anew = Some(Instant::now());
+                (read_anew, secrets_read) = (Some(Instant::now()), Instant::now());
+            } else if secrets_read.elapsed().div_f64(spread) >= pace.oldest_secret() {
+                self.object.cache.forget("Secret");
+                secrets_read = Instant::now();
             }
             let view = View {
                 reads,

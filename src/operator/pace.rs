@@ -7,9 +7,11 @@ use std::time::Duration;
 const CHECKS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(2));
 /// All objects of a kind together have one routine check in this time.
 const ONE_CHECK: Duration = Duration::from_millis(250);
-/// All quiet objects of a kind together have one routine read in this time.
+/// Secrets are not watched. Those of one of the quiet objects of a kind are read in this time.
 const ONE_QUIET_READ: Duration = Duration::from_secs(15);
-/// The same for those that wait. They may wait for something that is not watched: a Secret, or a storage class.
+/// In a small installation they are read this often.
+const SECRETS: Duration = Duration::from_mins(3);
+/// All objects of a kind that wait have one full read in this time together. They may wait for something that is not watched: a Secret, or a storage class.
 const ONE_WAITING_READ: Duration = Duration::from_millis(1500);
 /// No cached answer gets older than this, on average.
 pub(crate) const OLDEST: Duration = Duration::from_mins(20);
@@ -41,12 +43,17 @@ impl Pace {
 
     /// The age of the cache at which a check reads everything anew.
     pub fn oldest(self) -> Duration {
-        let age = if self.is_quiet && self.unchanged >= SETTLING {
-            ONE_QUIET_READ * self.objects
-        } else {
-            (ONE_WAITING_READ * self.waiting).max((self.unchanged / BACK_OFF).clamp(CHECKS.0, SETTLING))
-        };
-        age.min(OLDEST)
+        if self.is_quiet && self.unchanged >= SETTLING {
+            return OLDEST;
+        }
+        (ONE_WAITING_READ * self.waiting)
+            .max((self.unchanged / BACK_OFF).clamp(CHECKS.0, SETTLING))
+            .min(OLDEST)
+    }
+
+    /// The age of the cached Secrets at which a check reads them anew.
+    pub(crate) fn oldest_secret(self) -> Duration {
+        (ONE_QUIET_READ * self.objects).max(SECRETS)
     }
 }
 
@@ -63,7 +70,9 @@ mod tests {
     #[test]
     fn quiet_objects_share_a_fixed_load() {
         let quiet = [1, 10, 100, 1000, 5000].map(|objects| of(true, 3600, objects, 0));
-        assert_eq!(quiet, [(5, 15), (5, 150), (25, 1200), (120, 1200), (120, 1200)]);
+        assert_eq!(quiet, [(5, 1200), (5, 1200), (25, 1200), (120, 1200), (120, 1200)]);
+        let pace = |objects| Pace { is_quiet: true, unchanged: OLDEST, objects, waiting: 0 };
+        assert_eq!([1, 10, 40].map(|objects| pace(objects).oldest_secret().as_secs()), [180, 180, 600]);
         assert_eq!(of(true, 10, 1000, 1), (120, 5), "it has just changed");
     }
 

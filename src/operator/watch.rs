@@ -27,8 +27,9 @@ use crate::scope::{Scope, Seen};
 const PAUSE: Duration = Duration::from_millis(500);
 /// The same if the operator has no permission for the watch.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
-/// A watch is renewed after so many seconds, so a connection that is silent for longer is dead.
-const RENEWAL: u32 = 120;
+/// A watch is renewed after so many seconds, so a connection that is silent for longer is dead. Some load balancers drop one that is
+/// silent for four minutes.
+const RENEWAL: u32 = 180;
 /// Objects in a page of the list with which a watch begins.
 const PAGE: u32 = 200;
 
@@ -157,7 +158,47 @@ impl<K: Kind> Watches<K> {
         })
     }
 
+    /// Begins the other watches only when the first one has found a custom resource, because each costs a request at every renewal.
+    /// What has changed before is not missed: [`Change::Watched`] leads to a check.
+    pub(crate) fn on_demand(self) -> Self {
+        let mut all = self.0.into_iter();
+        let (found, mut is_found) = tokio::sync::watch::channel(false);
+        let own = futures::stream::iter(all.next()).flatten().inspect(move |change| {
+            if matches!(change, Change::Listed { .. } | Change::Own { .. }) {
+                found.send_replace(true);
+            }
+        });
+        let others = futures::stream::once(async move {
+            drop(is_found.wait_for(|is_found| *is_found).await);
+            futures::stream::select_all(all)
+        });
+        Self(vec![own.boxed(), others.flatten().boxed()], PhantomData)
+    }
+
     pub(crate) fn changes(self) -> impl Stream<Item = Change> + Unpin + use<K> {
         futures::stream::select_all(self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use futures::channel::mpsc;
+    use quorate_api::EtcdMirror;
+
+    use super::*;
+
+    #[test]
+    fn children_are_watched_from_the_first_custom_resource_on() {
+        let watched = |kind: &str| Change::Watched { kind: kind.to_owned() };
+        let (own, events) = mpsc::unbounded();
+        let all = vec![events.boxed(), futures::stream::iter([watched("Pod")]).boxed()];
+        let mut changes = Watches::<EtcdMirror>(all, PhantomData).on_demand().changes();
+        let mut count = || std::iter::from_fn(|| changes.next().now_or_never()?).count();
+        own.unbounded_send(watched("EtcdMirror")).unwrap();
+        assert_eq!(count(), 1);
+        let key = Key { namespace: "test".to_owned(), name: "main".to_owned() };
+        own.unbounded_send(Change::Own { key, version: None }).unwrap();
+        assert_eq!(count(), 2);
     }
 }

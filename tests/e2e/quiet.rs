@@ -52,8 +52,8 @@ async fn healthy_clusters_cause_no_writes() {
         let before = SCHEMAS.map(requests);
         tokio::time::sleep(Duration::from_secs(COUNTED)).await;
         let (reads, renewals) = (requests(SCHEMAS[0]) - before[0], requests(SCHEMAS[1]) - before[1]);
-        // One check of each cluster every 5 s that read anew would be 3 requests a second for each.
-        assert!(reads < 3 * COUNTED, "{reads} requests in {COUNTED} s");
+        // Each watch may be renewed in that time, and the Secrets of each cluster be read. One full read of each would be 16 more.
+        assert!(reads < 30 + 8 * clusters as u64, "{reads} requests in {COUNTED} s");
         assert!(renewals > COUNTED / 2, "only {renewals} requests have the FlowSchema of the lease");
         let found = writes(since);
         for write in &found {

@@ -16,5 +16,7 @@ pub(super) fn watch<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
     let backups = children::<_, Pod>(objects(scope, client), scope, client);
     let backups = children::<_, Job>(backups, scope, client);
     let backups = children::<_, Deployment>(backups, scope, client);
-    children::<_, CronJob>(backups, scope, client).and_shared(scope.api::<Seen<EtcdCluster>>(client))
+    children::<_, CronJob>(backups, scope, client)
+        .and_shared(scope.api::<Seen<EtcdCluster>>(client))
+        .on_demand()
 }

@@ -14,5 +14,5 @@ use crate::watch::{children, objects};
 pub(super) fn watch(scope: &Scope, client: &Client) -> Watches<EtcdMirror> {
     let mirrors = children::<_, Pod>(objects(scope, client), scope, client);
     let mirrors = children::<_, Deployment>(mirrors, scope, client);
-    children::<_, ConfigMap>(mirrors, scope, client)
+    children::<_, ConfigMap>(mirrors, scope, client).on_demand()
 }

@@ -74,7 +74,7 @@ impl Kind for EtcdRestore {
     }
 
     fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<Self> {
-        children::<Self, Pod>(objects(scope, &context.client), scope, &context.client)
+        children::<Self, Pod>(objects(scope, &context.client), scope, &context.client).on_demand()
     }
 }
 
