@@ -179,6 +179,8 @@ spec:
   #   - etcd.example.org
   #   # For clients outside Kubernetes that read the member list.
   #   advertise: https://etcd.example.org:2379
+  #   # SharedPort, BothPorts or OwnPort.
+  #   gateway: OwnPort
   #   namespaces:
   #   - name: shop
   #     prefixes: [/shop/]

@@ -6,6 +6,9 @@ metadata:
 spec:
   # A minor version means the newest patch that the operator knows when the cluster is created.
   version: "3.6"
+  access:
+    # gRPC is faster when it has port 2379 to itself. Clients of the HTTP gateway use 2383.
+    gateway: OwnPort
   storage:
     # Room for the quota, the log, and a second copy of the data.
     size: 20Gi

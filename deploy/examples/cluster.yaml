@@ -2,4 +2,4 @@ apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
   name: main
-spec: {}
+spec: {access: {gateway: OwnPort}}

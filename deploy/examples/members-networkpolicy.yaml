@@ -1,4 +1,5 @@
-# For a namespace that denies all traffic: what members of EtcdClusters in it need. Add your applications under port 2379.
+# For a namespace that denies all traffic: what members of EtcdClusters in it need. Add your applications under port 2379,
+# and clients of the HTTP gateway under 2383 if spec.access.gateway opens that port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

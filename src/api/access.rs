@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::rules;
 
-/// How clients reach the members, and which namespaces may have users. An edit takes effect at once and restarts nothing, except one of advertise.
+/// How clients reach the members, and which namespaces may have users. An edit takes effect at once and restarts nothing, except one of advertise or gateway.
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Default)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessSpec {
@@ -31,6 +31,9 @@ pub struct AccessSpec {
     #[schemars(length(max = 280))]
     #[x_kube(validation = rules::advertise_is_a_url())]
     pub advertise: Option<String>,
+    /// Where the HTTP gateway listens. (`kubectl explain` shows the comment on the type instead.)
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<Gateway>,
     /// The Service for clients. Default: a Service that is reachable inside the Kubernetes cluster only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ClientServiceSpec>,
@@ -44,6 +47,20 @@ pub struct AccessSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"], "maxItems" = 1000))]
     pub namespaces: Vec<NamespaceAccess>,
+}
+
+/// Where etcd's HTTP gateway (/v3/, /health, /metrics) listens: SharedPort (on 2379, with gRPC); OwnPort (on 2383, which makes
+/// gRPC with TLS much faster); or BothPorts, in which clients of the gateway move from one to the other. An edit restarts the
+/// members one at a time. Default: SharedPort.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Gateway {
+    /// On the port of gRPC.
+    #[default]
+    SharedPort,
+    /// On that port and on its own.
+    BothPorts,
+    /// Only on its own port.
+    OwnPort,
 }
 
 /// The keys that the EtcdUsers of one namespace may use.

@@ -21,6 +21,7 @@ const OWNED_FLAGS: &[(&str, &[&str])] = &[
     ("use spec.quotaBackend", &["quota-backend-bytes"]),
     ("use spec.compaction", &["auto-compaction-mode", "auto-compaction-retention"]),
     ("use spec.logLevel", &["log-level"]),
+    ("use spec.access.gateway", &["listen-client-http-urls"]),
     (
         "the operator mounts the certificates, use spec.tls",
         &[
@@ -52,7 +53,6 @@ const OWNED_FLAGS: &[(&str, &[&str])] = &[
             "data-dir",
             "wal-dir",
             "listen-client-urls",
-            "listen-client-http-urls",
             "listen-peer-urls",
             "listen-metrics-urls",
             "advertise-client-urls",

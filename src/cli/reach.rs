@@ -15,6 +15,7 @@ use quorate_client::connect::{ConnectError, Dialer};
 use quorate_client::error::{EtcdError, classify, error_message};
 use quorate_client::reached::Reached;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
+use quorate_etcd::flags::METRICS_PORT;
 use quorate_mirror::client::credential_files::{InvalidCredentialFile, certificates, key, text};
 use quorate_plan::backup::manifests::discarded;
 use quorate_plan::names;
@@ -84,10 +85,20 @@ impl MetricsUrls {
         if given > 0 && given != needed {
             return Err(Problem::Usage(format!("--metrics has {given} URLs and --endpoints has {needed}: give one for each, in the same order")).into());
         }
-        Ok(Members {
-            metrics: target.endpoints.urls.iter().cloned().zip(urls).collect(),
-            ..target.open(name).await?
-        })
+        let mut members = target.open(name).await?;
+        if target.is_foreign() {
+            members.metrics = target.endpoints.urls.iter().cloned().zip(urls).collect();
+            return Ok(members);
+        }
+        // A member's client port may have only gRPC.
+        let host = target.connection.open().await?;
+        for member in members.reached.addresses.keys() {
+            // Its Pod may have gone meanwhile.
+            let Ok(forward) = Forward::to_port(&host, member, METRICS_PORT).await else { continue };
+            members.metrics.insert(member.clone(), format!("http://127.0.0.1:{}", forward.port));
+            members.forwards.push(forward);
+        }
+        Ok(members)
     }
 }
 
@@ -96,7 +107,7 @@ pub(crate) struct Members {
     reached: Reached,
     /// The URLs of the metrics that are not at a member's client URL.
     pub(crate) metrics: BTreeMap<String, String>,
-    _forwards: Vec<Forward>,
+    forwards: Vec<Forward>,
 }
 
 impl Deref for Members {
@@ -161,7 +172,7 @@ pub(crate) async fn forward(connection: &connect::Options, name: &str) -> anyhow
                 ..Reached::at(addresses, Dialer::new(identity.as_ref())).await
             },
             metrics: BTreeMap::new(),
-            _forwards: forwards,
+            forwards,
         }),
     }
 }
@@ -194,7 +205,7 @@ impl Endpoints {
         Ok(Members {
             reached: Reached::at(addresses, dialer).await,
             metrics: BTreeMap::new(),
-            _forwards: Vec::new(),
+            forwards: Vec::new(),
         })
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use etcd_client::GetOptions;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
+use quorate_etcd::flags::{CLIENT_PORT, GATEWAY_PORT};
 use quorate_etcd::metrics::{Metrics, QUOTA, ROUND_TRIP};
 use quorate_etcd::survey::{GuestMetrics, Inspection, Silence, Tokens};
 
@@ -18,7 +19,22 @@ pub(crate) async fn metrics(
     address: &Address,
     identity: Option<&ClientIdentity>,
 ) -> Result<GuestMetrics, Silence> {
-    Ok(parse(&String::from_utf8_lossy(&read_from(address, identity, "/metrics").await?)))
+    Ok(parse(&String::from_utf8_lossy(&read_http(address, identity, "/metrics").await?)))
+}
+
+/// A page from the client port or, since that may have only gRPC, from the port that an EtcdCluster has for HTTP. The host of a
+/// forwarded port is not the guest.
+async fn read_http(
+    address: &Address,
+    identity: Option<&ClientIdentity>,
+    path: &str,
+) -> Result<Vec<u8>, Silence> {
+    let page = read_from(address, identity, path).await;
+    let (Err(_), Some(host)) = (&page, address.dial.strip_suffix(&format!(":{CLIENT_PORT}"))) else {
+        return page;
+    };
+    let gateway = Address { dial: format!("{host}:{GATEWAY_PORT}"), name: address.name.clone() };
+    read_from(&gateway, identity, path).await.or(page)
 }
 
 /// The round trip to a peer that cannot be dialled is recorded as 0 (server/etcdserver/api/rafthttp/probing_status.go).
@@ -50,7 +66,7 @@ pub(crate) async fn inspect(
         let is_it =
             |value: &[u8]| value.starts_with(b"k8s:enc:") || String::from_utf8_lossy(value).contains(&uid);
         let holds_object = found.is_ok_and(|found| found.kvs().iter().any(|pair| is_it(pair.value())));
-        let v2 = read_from(address, dialer.identity.as_ref(), "/v2/keys").await.unwrap_or_default();
+        let v2 = read_http(address, dialer.identity.as_ref(), "/v2/keys").await.unwrap_or_default();
         Ok(Inspection {
             auth,
             tokens,

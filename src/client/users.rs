@@ -71,8 +71,12 @@ impl Admin {
 
     /// The number of changes of users and roles, from the member's metrics: etcd's `AuthStatus` would write to the log.
     pub async fn auth_revision(&self) -> Option<u64> {
-        let metrics = read_from(&self.address, Some(&self.identity), "/metrics").await.ok()?;
-        Metrics::parse(&String::from_utf8_lossy(&metrics)).whole("etcd_debugging_auth_revision")
+        let metrics = match read_from(&self.address, Some(&self.identity), "/metrics").await {
+            Ok(page) => Metrics::parse(&String::from_utf8_lossy(&page)),
+            // The client port may have only gRPC.
+            Err(_) => crate::survey::metrics(&self.address).await.ok()?,
+        };
+        metrics.whole("etcd_debugging_auth_revision")
     }
 
     pub async fn is_auth_on(&self) -> Result<bool, Silence> {

@@ -8,12 +8,17 @@ pub const CLIENT_PORT: u16 = 2379;
 pub const PEER_PORT: u16 = 2380;
 /// Port for peers without TLS, beside [`PEER_PORT`]. Unlike the client port, a peer port cannot serve both.
 pub const PLAIN_PEER_PORT: u16 = 2382;
+/// Port of the HTTP gateway, unless that shares [`CLIENT_PORT`].
+pub const GATEWAY_PORT: u16 = 2383;
 /// Port for metrics and probes, in plain HTTP.
 pub const METRICS_PORT: u16 = 2381;
 /// etcd's data directory inside the member's volume.
 pub const DATA_DIR: &str = "/var/lib/etcd/data";
 /// Where the member's certificates are mounted.
 pub const TLS_DIR: &str = "/etc/quorate/tls";
+
+/// `GOGC`: Go collects garbage when the heap has grown by this percentage of what is in use. Its default is 100.
+pub const GC_PERCENT: u32 = 200;
 
 /// etcd hashes or defragments this many bytes within some tenths of a second. It answers no client meanwhile, so with more data
 /// it is asked for neither while it has clients.
@@ -32,10 +37,14 @@ const FEWEST_IN_MEMORY: u64 = 20;
 /// From 3.6 on, etcd shortens the log in its memory after this many entries (`memorySnapshotCount` in server/etcdserver/server.go).
 const TRIMMED_ENTRIES: u64 = 100;
 const CATCH_UP: &str = "snapshot-catchup-entries";
-/// etcd's default for it.
+/// etcd's default for it. A member that lacks more entries gets the leader's database.
 pub const CATCH_UP_ENTRIES: u64 = 5000;
 /// etcd's default for `--max-request-bytes`.
 const LARGEST_ENTRY: u64 = 3 << 19;
+/// What an entry is assumed to take however small requests are, with the structures around it.
+const SMALLEST_ENTRY: u64 = 4 << 10;
+/// A member replays this many entries in seconds. With more, a copy of the database is usually faster.
+const MOST_KEPT: u64 = 100_000;
 /// The WAL segments with the last snapshot, the current one and the preallocated one: 64 MB each.
 const SEGMENTS: u64 = 3 * 64_000_000;
 
@@ -200,14 +209,18 @@ pub fn snapshot_count(
 /// The flags that keep etcd's log within the volume, as in [`snapshot_count`], and within half of the memory limit, unless the user
 /// sets them. A member holds in memory the entries for followers that lag, and those since its last snapshot. From 3.6 on it holds
 /// only 100 of the latter while it runs, but still reads all of them when it starts.
+///
+/// Only `--max-request-bytes` bounds an entry. The usual size does not: it can change at any time, in all members at once, and a
+/// shorter log takes a restart.
 pub fn log_limits(
     minor: Minor,
     volume_and_quota: Option<(u64, u64)>,
     memory_bytes: Option<u64>,
     extra: &BTreeMap<String, String>,
 ) -> Vec<String> {
-    let largest = extra.get("max-request-bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or_default();
-    let entries = |room: u64| room / 2 / LARGEST_ENTRY.max(largest);
+    let largest =
+        extra.get("max-request-bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or(LARGEST_ENTRY);
+    let entries = |room: u64| room / 2 / SMALLEST_ENTRY.max(largest);
     let on_volume = volume_and_quota.map(|(volume, quota)| {
         entries(volume.saturating_sub(quota).saturating_sub(SEGMENTS)).clamp(FEWEST_ENTRIES, MOST_ENTRIES)
     });
@@ -218,7 +231,7 @@ pub fn log_limits(
     let kept =
         in_memory.zip(count).map(|(all, count)| all - if trims(all) { TRIMMED_ENTRIES } else { count });
     let kept =
-        kept.filter(|kept| *kept < CATCH_UP_ENTRIES && !extra.keys().any(|flag| flag.ends_with(CATCH_UP)));
+        kept.map(|kept| kept.min(MOST_KEPT)).filter(|_| !extra.keys().any(|flag| flag.ends_with(CATCH_UP)));
     let prefix = if minor == Minor::V3_5 { "experimental-" } else { "" };
     let count = count
         .filter(|_| !extra.contains_key(SNAPSHOT_COUNT))
@@ -257,13 +270,6 @@ pub fn heartbeat(extra: &BTreeMap<String, String>) -> std::time::Duration {
     std::time::Duration::from_millis(u64::clamp(millis, 100, 1000))
 }
 
-/// How many log entries a leader keeps for a member that lags. One that lacks more gets the leader's database
-/// (`DefaultSnapshotCatchUpEntries` in server/etcdserver/server.go).
-pub fn catch_up_entries(extra: &BTreeMap<String, String>) -> u64 {
-    let given = extra.iter().find(|(flag, _)| flag.ends_with(CATCH_UP));
-    given.and_then(|(_, entries)| entries.parse().ok()).unwrap_or(CATCH_UP_ENTRIES)
-}
-
 /// Flags that make a member a cluster of its own, which nothing outside its Pod can reach.
 pub fn alone(tls: bool, name: &str) -> Vec<String> {
     let (client, peer) = (url(tls, "localhost", CLIENT_PORT), url(tls, "localhost", PEER_PORT));
@@ -275,6 +281,21 @@ pub fn alone(tls: bool, name: &str) -> Vec<String> {
         format!("--listen-client-urls={client}"),
         format!("--listen-peer-urls={peer}"),
     ]
+}
+
+/// Makes these arguments open [`GATEWAY_PORT`] like their client port. With `is_only_port` HTTP leaves the client port, where etcd then
+/// runs gRPC's own server instead of a handler in Go's HTTP server. That server takes connections either with TLS or without
+/// (`serve` in server/embed/serve.go), so a client port with both keeps HTTP.
+pub fn add_gateway_port(arguments: &mut Vec<String>, is_only_port: bool) {
+    const LISTEN: &str = "--listen-client-urls=";
+    let Some(clients) = arguments.iter_mut().find(|argument| argument.starts_with(LISTEN)) else { return };
+    let urls =
+        clients.trim_start_matches(LISTEN).replace(&format!(":{CLIENT_PORT}"), &format!(":{GATEWAY_PORT}"));
+    if is_only_port && !urls.contains(',') {
+        arguments.push(format!("--listen-client-http-urls={urls}"));
+    } else {
+        *clients = format!("{clients},{urls}");
+    }
 }
 
 fn transport_security() -> Vec<String> {
@@ -356,7 +377,16 @@ mod tests {
             flags(Minor::V3_5, 3 * GIB, &[]),
             "--snapshot-count=512 --experimental-snapshot-catchup-entries=512"
         );
-        assert_eq!(flags(Minor::V3_7, 16 * GIB, &[]), "--snapshot-count=1986");
+        assert_eq!(
+            flags(Minor::V3_7, 16 * GIB, &[]),
+            "--snapshot-count=1986 --snapshot-catchup-entries=5361"
+        );
+        for (largest, kept) in [("65536", 40_860), ("100", MOST_KEPT)] {
+            assert_eq!(
+                flags(Minor::V3_6, 5 * GIB, &[("max-request-bytes", largest)]),
+                format!("--snapshot-count=10000 --snapshot-catchup-entries={kept}")
+            );
+        }
         assert_eq!(
             flags(Minor::V3_6, 1, &[("snapshot-count", "9"), ("experimental-snapshot-catchup-entries", "9")]),
             ""

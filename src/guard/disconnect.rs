@@ -56,6 +56,9 @@ struct Orders {
     started: u64,
     metrics: SocketAddr,
     clients: SocketAddr,
+    /// Whether gRPC has its own server. That sends no client away while one connection has not ended its handshake, for up to two
+    /// minutes (`stop` in grpc-go's server.go), so its closed port proves nothing.
+    has_grpc_server: bool,
     stopper: Arc<Stopper>,
 }
 
@@ -68,7 +71,9 @@ pub fn begin(config: &Config, stopper: &Arc<Stopper>) {
     ) else {
         return;
     };
-    let orders = Orders { file, started: now(), metrics, clients, stopper: Arc::clone(stopper) };
+    let has_grpc_server = !config.flags(&["listen-client-http-urls"]).is_empty();
+    let orders =
+        Orders { file, started: now(), metrics, clients, has_grpc_server, stopper: Arc::clone(stopper) };
     thread::spawn(move || {
         while !orders.stopper.has_disconnected() {
             thread::sleep(PAUSE);
@@ -121,10 +126,9 @@ impl Orders {
         self.stopper.disconnect();
         thread::sleep(REACTION);
         let connected = TcpStream::connect_timeout(&self.clients, PAUSE);
-        if !connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
-            && !self.waits_for_disk()
-        {
-            log::warn("etcd does not react to SIGTERM, and is killed");
+        let is_closed = connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
+        if (!is_closed || self.has_grpc_server) && !self.waits_for_disk() {
+            log::warn("etcd may still have clients a second after SIGTERM, and is killed");
             self.stopper.send(Signal::KILL);
         }
     }

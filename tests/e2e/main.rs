@@ -23,6 +23,7 @@ mod certificates;
 mod diagnosis;
 mod existing_volumes;
 mod faults;
+mod gateway;
 mod gitops;
 mod guard;
 mod handover;

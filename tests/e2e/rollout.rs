@@ -28,7 +28,7 @@ async fn members(story: &Story) -> BTreeMap<String, Option<String>> {
 }
 
 /// Edits the spec under load. Every member is restarted, none is replaced, and no acknowledged write is lost.
-async fn rolls_out(story: &Story, edit: Value) {
+pub(crate) async fn rolls_out(story: &Story, edit: Value) {
     let (before, had) = (pods(story).await, members(story).await);
     let begun = Instant::now();
     let (taken, verdict) = story

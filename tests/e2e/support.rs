@@ -267,7 +267,11 @@ impl Story {
         self.create_as(json!({"name": name}), spec).await
     }
 
-    async fn create_as(&self, metadata: Value, spec: Value) -> EtcdCluster {
+    /// `QUORATE_GATEWAY` is `spec.access.gateway` of the clusters that do not set it.
+    async fn create_as(&self, metadata: Value, mut spec: Value) -> EtcdCluster {
+        if let (Ok(gateway), None) = (std::env::var("QUORATE_GATEWAY"), spec.pointer("/access/gateway")) {
+            spec["access"]["gateway"] = gateway.into();
+        }
         let (group, kind) = ("quorate.dev/v1alpha1", "EtcdCluster");
         let object = json!({"apiVersion": group, "kind": kind, "metadata": metadata, "spec": spec});
         self.api().create(&PostParams::default(), &serde_json::from_value(object).unwrap()).await.unwrap()

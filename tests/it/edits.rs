@@ -59,6 +59,7 @@ fn another(path: &str, schema: &Value, present: &Value) -> Value {
     match (path, schema["type"].as_str().unwrap_or("string")) {
         ("version", _) => json!("3.7"),
         ("tls.mode", _) => json!("Disabled"),
+        ("access.gateway", _) => json!("OwnPort"),
         ("resources", _) => json!({"requests": {"memory": "3Gi"}}),
         ("placement.affinity", _) => {
             json!({"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "rack"}]}})

@@ -8,6 +8,7 @@ from etcd3gw.client import Etcd3Client
 from etcd3gw.exceptions import Etcd3Exception
 
 secret = Path(sys.argv[1])
+port = "gatewayPort" if (secret / "gatewayPort").exists() else "port"
 
 
 def text(name):
@@ -15,7 +16,7 @@ def text(name):
 
 
 etcd = Etcd3Client(
-    host=text("host"), port=int(text("port")), protocol="https", api_path="/v3/", timeout=20,
+    host=text("host"), port=int(text(port)), protocol="https", api_path="/v3/", timeout=20,
     ca_cert=str(secret / "ca.crt"), cert_cert=str(secret / "tls.crt"), cert_key=str(secret / "tls.key"),
 )
 

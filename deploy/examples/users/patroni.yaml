@@ -25,8 +25,9 @@ spec:
         - {name: PATRONI_ETCD3_PROTOCOL, value: https}
         - name: PATRONI_ETCD3_HOST
           valueFrom: {secretKeyRef: {name: shop-db-etcd, key: host}}
+        # For a cluster with access.gateway: OwnPort. Without that field the key is port.
         - name: PATRONI_ETCD3_PORT
-          valueFrom: {secretKeyRef: {name: shop-db-etcd, key: port}}
+          valueFrom: {secretKeyRef: {name: shop-db-etcd, key: gatewayPort}}
         - name: PATRONI_ETCD3_USERNAME
           valueFrom: {secretKeyRef: {name: shop-db-etcd, key: username}}
         - name: PATRONI_ETCD3_PASSWORD

@@ -1,4 +1,4 @@
-//! A port of this machine that is forwarded to one member's client port, through the Kubernetes API.
+//! A port of this machine that is forwarded to a port of one Pod, through the Kubernetes API.
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Once};
@@ -36,22 +36,26 @@ impl Forward {
     /// Opens the first connection to the member before etcdctl starts, so that a refusal is reported with its cause and
     /// not as etcdctl's "deadline exceeded".
     pub(crate) async fn open(host: &Host, pod: &str) -> anyhow::Result<Self> {
-        let first = dial(host, pod).await?;
+        Self::to_port(host, pod, CLIENT_PORT).await
+    }
+
+    pub(crate) async fn to_port(host: &Host, pod: &str, target: u16) -> anyhow::Result<Self> {
+        let first = dial(host, pod, target).await?;
         let listener =
             TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("could not listen on 127.0.0.1")?;
         let port = listener.local_addr().context("could not read the port that was opened")?.port();
-        let task = tokio::spawn(serve(listener, first, host.clone(), pod.to_owned()));
+        let task = tokio::spawn(serve(listener, first, host.clone(), pod.to_owned(), target));
         Ok(Self { port, task })
     }
 }
 
-async fn dial(host: &Host, pod: &str) -> Result<Portforwarder, Problem> {
+async fn dial(host: &Host, pod: &str, target: u16) -> Result<Portforwarder, Problem> {
     let pods = host.objects::<Pod>().subresource("portforward");
-    pods.send("create", Some(pod), pods.api.portforward(pod, &[CLIENT_PORT])).await
+    pods.send("create", Some(pod), pods.api.portforward(pod, &[target])).await
 }
 
 /// Forwards every connection separately. The first one uses the connection that is already open.
-async fn serve(listener: TcpListener, first: Portforwarder, host: Host, pod: String) {
+async fn serve(listener: TcpListener, first: Portforwarder, host: Host, pod: String, target: u16) {
     let mut ready = Some(first);
     let mut connections = JoinSet::new();
     // A client that retries would repeat the message without end.
@@ -68,17 +72,17 @@ async fn serve(listener: TcpListener, first: Portforwarder, host: Host, pod: Str
         connections.spawn(async move {
             let opened = match ready {
                 Some(ready) => Ok(ready),
-                None => dial(&host, &pod).await,
+                None => dial(&host, &pod, target).await,
             };
             let failure = match opened {
-                Ok(way) => relay(socket, way).await,
+                Ok(way) => relay(socket, way, target).await,
                 Err(problem) => Some(problem.to_string()),
             };
             if let Some(failure) = failure {
                 let failure = if failure.contains("connection refused") {
-                    "nothing listens on its client port"
+                    format!("nothing listens on its port {target}")
                 } else {
-                    &failure
+                    failure
                 };
                 reported.call_once(|| {
                     terminal::print_error(&format!("The connection to {pod} failed: {failure}."));
@@ -89,9 +93,9 @@ async fn serve(listener: TcpListener, first: Portforwarder, host: Host, pod: Str
 }
 
 /// Copies data in both directions until one side ends. Returns the kubelet's error, if there is one.
-async fn relay(mut socket: TcpStream, mut way: Portforwarder) -> Option<String> {
-    let mut stream = way.take_stream(CLIENT_PORT)?;
-    let complaint = way.take_error(CLIENT_PORT)?;
+async fn relay(mut socket: TcpStream, mut way: Portforwarder, target: u16) -> Option<String> {
+    let mut stream = way.take_stream(target)?;
+    let complaint = way.take_error(target)?;
     let failure = tokio::select! {
         // Either side may close the connection at any time; etcdctl reports it if that is an error.
         _ = tokio::io::copy_bidirectional(&mut socket, &mut stream) => None,

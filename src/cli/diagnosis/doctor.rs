@@ -61,6 +61,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         data: Data::NotAsked,
         leases: Ok(0),
         certificates: Vec::new(),
+        shares_port: false,
         cluster: None,
         schedules: None,
     };
@@ -85,6 +86,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             facts.leases = leases(&members).await;
             if name.is_none() {
                 facts.certificates = super::certificates::read(&members, &survey).await;
+                facts.shares_port = shares_port(&members).await;
             }
             let depth = match (survey.values().flatten().any(Answer::is_large), name) {
                 // The operator reads the keys without a forwarded port, and its condition has the result.
@@ -198,6 +200,11 @@ async fn observe(
     Ok(all)
 }
 
+async fn shares_port(members: &Members) -> bool {
+    let (Some(identity), Ok((_, address))) = (&members.dialer.identity, members.best()) else { return false };
+    quorate_client::http::read_from(address, Some(identity), "/version").await.is_ok()
+}
+
 fn memory(pod: &Pod) -> Option<u64> {
     let etcd = pod.spec.as_ref()?.containers.iter().find(|container| container.name == "etcd")?;
     (parse_billionths(&etcd.resources.as_ref()?.limits.as_ref()?.get("memory")?.0)? / 1_000_000_000)
@@ -221,7 +228,7 @@ fn as_json(report: &Report, cluster: Option<&str>) -> Value {
         json!({"finding": check.name(), "severity": severity, "evidence": evidence, "remedy": check.remedy(cluster)})
     };
     let unchecked: Value = report.unchecked.iter().map(|text| printable(text)).collect();
-    json!({"findings": report.findings.iter().map(finding).collect::<Value>(), "notChecked": unchecked})
+    json!({"findings": report.findings.iter().map(finding).collect::<Value>(), "notChecked": unchecked, "advice": report.advice})
 }
 
 fn as_text(report: &Report, cluster: Option<&str>, style: &Style) -> String {
@@ -251,5 +258,6 @@ fn as_text(report: &Report, cluster: Option<&str>, style: &Style) -> String {
                 .collect(),
         );
     }
+    parts.extend(report.advice.iter().map(|advice| paragraph(&format!("Advice: {advice}"), style)));
     parts.join("\n")
 }

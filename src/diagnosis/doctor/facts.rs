@@ -20,6 +20,8 @@ pub struct Facts {
     pub leases: Result<u64, Silence>,
     /// Those that no operator watches.
     pub certificates: Vec<Certificate>,
+    /// Whether an etcd that Quorate does not run has answered HTTP at a client URL with TLS.
+    pub shares_port: bool,
     /// `None` for an etcd that Quorate does not run.
     pub cluster: Option<EtcdCluster>,
     /// `None` if they cannot be listed.

@@ -4,6 +4,7 @@ pub mod agreement;
 pub mod certificates;
 mod cluster;
 mod facts;
+mod gateway;
 mod member;
 mod report;
 #[cfg(test)]
@@ -20,6 +21,7 @@ impl Report {
         }
         certificates::check(facts, &mut report);
         cluster::check(facts, &mut report);
+        report.advice.extend(gateway::advice(facts));
         report.findings.sort_by_key(|finding| !finding.check.is_critical());
         report
     }

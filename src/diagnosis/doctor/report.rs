@@ -45,6 +45,8 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// What could not be checked, and why.
     pub unchecked: Vec<String>,
+    /// What is no problem, and could be better.
+    pub advice: Vec<&'static str>,
 }
 
 impl Report {
@@ -110,7 +112,7 @@ impl Check {
             Self::LowMemory => format!("Give etcd more memory{}. Beside its database it holds the last entries of its log, which large values make large, and its answers to reads. {top} shows both.", setting(" (spec.resources)", "")),
             Self::HeavyReads => format!("Clients list large ranges again and again, or many watch large values. Let them read in pages, or watch instead of listing. {du} shows the large prefixes."),
             Self::UnusedLeases => "A client grants leases and neither uses nor revokes them. `etcdctl lease list` and `etcdctl lease timetolive` show their TTL, which hints at the client.".to_owned(),
-            Self::NoMetrics if cluster.is_some() => "Check that spec.extraArgs does not move the members' metrics from their client port.".to_owned(),
+            Self::NoMetrics if cluster.is_some() => "Check that the members' port 2381 can be forwarded, as by `kubectl port-forward`.".to_owned(),
             Self::NoMetrics => "If etcd serves its metrics at another address (--listen-metrics-urls), give one URL for each endpoint with --metrics.".to_owned(),
             Self::OldRelease => format!("Upgrade etcd{}, one minor version at a time.", setting(" (spec.version)", "")),
             Self::CertificateEnds | Self::CertificateExpired => "Renew the certificate. etcd reads a new certificate without a restart, but a new CA only when it starts.".to_owned(),

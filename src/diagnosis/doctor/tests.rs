@@ -57,6 +57,7 @@ fn facts(before: &str, after: &str) -> Facts {
         data: Data::NotAsked,
         leases: Ok(0),
         certificates: Vec::new(),
+        shares_port: false,
         cluster: None,
         schedules: None,
     }
@@ -216,4 +217,19 @@ fn member_lists_differ_by_their_members_and_not_by_their_order() {
         both.members.push(Member { name: "m3".to_owned(), ..other });
         assert_eq!(found(&both), expected);
     }
+}
+
+#[test]
+fn a_port_that_grpc_shares_is_advice_and_no_finding() {
+    let advises = |spec: serde_json::Value| {
+        let cluster = serde_json::json!({"metadata": {"name": "main"}, "spec": spec});
+        let facts = Facts { cluster: Some(serde_json::from_value(cluster).unwrap()), ..facts("", "") };
+        !Report::of(&facts).advice.is_empty()
+    };
+    assert!(advises(serde_json::json!({})));
+    assert!(!advises(serde_json::json!({"access": {"gateway": "OwnPort"}})));
+    assert!(!advises(serde_json::json!({"tls": {"mode": "Disabled"}})));
+    let report = Report::of(&Facts { shares_port: true, ..facts("", "") });
+    assert!(report.findings.is_empty() && report.advice[0].contains("--listen-client-http-urls"));
+    assert!(Report::of(&facts("", "")).advice.is_empty());
 }

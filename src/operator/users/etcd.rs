@@ -82,7 +82,10 @@ impl Known {
         let Some(members) = &self.members else { return true };
         let Ok((admin, fenced)) = members.connect().await else { return false };
         fenced == self.fenced
-            && admin.auth_revision().await == self.auth_revision.map(|(_, revision)| revision)
+            && admin
+                .auth_revision()
+                .await
+                .is_some_and(|now| self.auth_revision.is_some_and(|(_, known)| known == now))
     }
 
     /// There is nothing to check until the next sync.

@@ -35,6 +35,7 @@ fn settings(desired: &Desired) -> Value {
         ("compaction", json!(desired.compaction())),
         ("plainClients", json!(desired.plain_clients().then_some(true))),
         ("advertise", json!(desired.advertise())),
+        ("gateway", json!(desired.gateway())),
         ("peerPorts", json!(ports)),
         ("jwt", json!(spec.auth.jwt.as_ref().map(|jwt| [&jwt.secret_ref.name, &jwt.sign_method, &jwt.ttl]))),
         ("logLevel", json!(desired.log_level())),

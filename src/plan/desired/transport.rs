@@ -10,6 +10,7 @@
 //! **Invariant (I-15):** every member listens at its peer URL in the member list. A URL changes only while all members listen at the
 //! old and the new one, and the status keeps the port until no URL has it.
 
+use quorate_api::access::Gateway;
 use quorate_api::cluster::Plain;
 use quorate_etcd::flags::{PEER_PORT, PLAIN_PEER_PORT, PeerPorts, url};
 
@@ -25,6 +26,11 @@ impl Desired {
     /// Whether clients may connect without TLS beside those with it.
     pub fn plain_clients(&self) -> bool {
         self.gains_tls() || self.tls() && self.spec.tls.plain.contains(&Plain::Clients)
+    }
+
+    /// `spec.access.gateway`, if the gateway has a port of its own.
+    pub fn gateway(&self) -> Option<Gateway> {
+        self.spec.access.as_ref()?.gateway.filter(|gateway| *gateway != Gateway::SharedPort)
     }
 
     pub fn peer_ports(&self) -> PeerPorts {

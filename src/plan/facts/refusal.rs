@@ -202,7 +202,7 @@ fn one_guest(desired: &Desired, guests: &Guests, member: &ListedMember) -> Resul
     if minor != desired.version.minor.text() {
         return Err(Refusal::OtherMinor { runs: answer.version.clone(), minor });
     }
-    let metrics = asked.metrics.as_ref().map_err(|why| ill(&format!("its metrics cannot be read: {why}")))?;
+    let metrics = asked.metrics.as_ref().map_err(|why| ill(&format!("its metrics can be read neither at its client URL nor, for --listen-client-http-urls, at port 2383: {why}")))?;
     if let Some(quota) = metrics.quota_bytes.filter(|quota| *quota > desired.quota_bytes) {
         return Err(Refusal::Quota(quota));
     }

@@ -3,7 +3,7 @@
 //! **Invariant:** every selector has the UID of the EtcdCluster, because Pods of an earlier one may still run. Only while such
 //! Pods are adopted do the Services select both UIDs, so that they never lack endpoints.
 
-use quorate_etcd::flags::{CLIENT_PORT, METRICS_PORT, PEER_PORT, url};
+use quorate_etcd::flags::{CLIENT_PORT, GATEWAY_PORT, METRICS_PORT, PEER_PORT, url};
 use serde_json::{Value, json};
 
 use super::common::digest;
@@ -73,11 +73,15 @@ fn clients(desired: &Desired, selector: &Value, found: Option<&Value>) -> Value 
     if let (Some(port), Some(number)) = (port.as_object_mut(), access.node_port) {
         port.insert("nodePort".to_owned(), number.into());
     }
+    // By its name the port leads only to Pods that have it. It is added after the creation, so that an apply can remove it.
+    let gateway = desired.gateway().and(found).map(|_| {
+        json!({"name": names::GATEWAY_PORT, "port": GATEWAY_PORT, "targetPort": names::GATEWAY_PORT, "protocol": "TCP"})
+    });
     let mut metadata = metadata(desired, &desired.name);
     let mut spec = json!({
         "type": access.type_,
         "selector": selector,
-        "ports": [port],
+        "ports": std::iter::once(port).chain(gateway).collect::<Value>(),
     });
     if let (Some(metadata), Some(spec)) = (metadata.as_object_mut(), spec.as_object_mut()) {
         metadata.insert("annotations".to_owned(), json!(annotations));
@@ -152,8 +156,15 @@ fn disruption_budget(inputs: Inputs, budget: &Budget) -> Value {
 
 fn connection(Inputs { desired, observed }: Inputs, authority: Option<&str>) -> Value {
     let tls = desired.tls() && !desired.gains_tls();
-    let endpoint = url(tls, &format!("{}.{}.svc", desired.name, desired.namespace), CLIENT_PORT);
+    let service = format!("{}.{}.svc", desired.name, desired.namespace);
+    let endpoint = url(tls, &service, CLIENT_PORT);
     let mut data = serde_json::Map::new();
+    // An apply does not remove a key that the ConfigMap was created with.
+    let found = observed.children.get(&(ObjectKind::ConfigMap, names::connection(&desired.name)));
+    let earlier = found.and_then(|found| found.pointer("/data/gatewayEndpoints")).map(|_| CLIENT_PORT);
+    if let Some(port) = desired.gateway().map(|_| GATEWAY_PORT).or(earlier) {
+        data.insert("gatewayEndpoints".to_owned(), url(tls, &service, port).into());
+    }
     data.insert("endpoints".to_owned(), endpoint.clone().into());
     data.insert("ETCDCTL_ENDPOINTS".to_owned(), endpoint.into());
     let mut voters = observed.record.member_names(&desired.name);

@@ -8,11 +8,13 @@ use k8s_openapi::api::core::v1::{
     VolumeProjection,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use quorate_api::access::Gateway;
 use quorate_api::backup::StartFrom;
 use quorate_api::cluster::{PodTemplateSpec, PullPolicy, TlsSecrets};
 use quorate_api::duration::parse_duration;
 use quorate_etcd::flags::{
-    CLIENT_PORT, Flags, InitialState, METRICS_PORT, PEER_PORT, SMALL_DATABASE, TLS_DIR, log_limits, url,
+    CLIENT_PORT, Flags, GATEWAY_PORT, GC_PERCENT, InitialState, METRICS_PORT, PEER_PORT, SMALL_DATABASE,
+    TLS_DIR, add_gateway_port, log_limits, url,
 };
 use quorate_etcd::{ClusterId, MemberId};
 use serde_json::{Value, json};
@@ -251,15 +253,13 @@ fn etcd(desired: &Desired, member: &PodIdentity) -> Container {
         variables.extend(later_environment(desired, is_set));
     }
     variables.extend(template.env);
+    let mut ports = vec![port("client", CLIENT_PORT), port("peer", PEER_PORT), port("metrics", METRICS_PORT)];
+    ports.extend(desired.gateway().map(|_| port(names::GATEWAY_PORT, GATEWAY_PORT)));
     Container {
         image_pull_policy: Some(pull_policy(desired).to_owned()),
         command: Some(command),
         env: Some(variables),
-        ports: Some(vec![
-            port("client", CLIENT_PORT),
-            port("peer", PEER_PORT),
-            port("metrics", METRICS_PORT),
-        ]),
+        ports: Some(ports),
         // An election takes about two seconds, and must not remove all members from the Service.
         readiness_probe: Some(probe("/readyz", METRICS_PORT, 1, Some(5))),
         resources: Some(desired.spec.resources.clone()),
@@ -312,7 +312,15 @@ fn arguments(desired: &Desired, member: &PodIdentity) -> Vec<String> {
             jwt.sign_method, jwt.ttl
         )
     });
-    flags.arguments().into_iter().chain(tokens).chain(log).collect()
+    with_gateway(desired, flags.arguments()).into_iter().chain(tokens).chain(log).collect()
+}
+
+/// These arguments of etcd, with the listeners of `spec.access.gateway`.
+pub(super) fn with_gateway(desired: &Desired, mut arguments: Vec<String>) -> Vec<String> {
+    if let Some(gateway) = desired.gateway() {
+        add_gateway_port(&mut arguments, gateway == Gateway::OwnPort);
+    }
+    arguments
 }
 
 /// The variables that earlier releases did not set, unless the user sets them.
@@ -320,6 +328,7 @@ fn later_environment(desired: &Desired, is_set: impl Fn(&str) -> bool) -> Vec<En
     let mut all = vec![
         (DRAIN, DRAIN_SECONDS.to_string()),
         ("QUORATE_CHECKED_BYTES", SMALL_DATABASE.to_string()),
+        ("GOGC", GC_PERCENT.to_string()),
         (ORDER_FILE, format!("{ORDERS_DIR}/disconnect")),
     ];
     if desired.tls() {
@@ -452,6 +461,30 @@ mod tests {
         assert_eq!(snapshot_counts(&default, Some(8 << 30)), ["--snapshot-count=1986"]);
         let own = desired(&json!({"extraArgs": {"snapshot-count": "5000"}}));
         assert_eq!(snapshot_counts(&own, Some(8 << 30)), ["--snapshot-count=5000"]);
+    }
+
+    #[test]
+    fn http_leaves_the_client_port_only_where_grpc_then_serves_every_client() {
+        let listeners = |gateway: &str, plain: &[&str]| {
+            let spec = json!({"access": {"gateway": gateway}, "tls": {"plain": plain}});
+            let mut all = arguments(&desired(&spec), &member(None));
+            all.retain(|argument| argument.starts_with("--listen-client"));
+            all.join(" ").replace("--listen-client-", "").replace("://[::]", "")
+        };
+        assert_eq!(listeners("SharedPort", &[]), "urls=https:2379");
+        assert_eq!(listeners("BothPorts", &[]), "urls=https:2379,https:2383");
+        assert_eq!(listeners("OwnPort", &[]), "urls=https:2379 http-urls=https:2383");
+        assert_eq!(listeners("OwnPort", &["Clients"]), "urls=https:2379,http:2379,https:2383,http:2383");
+    }
+
+    #[test]
+    fn writing_the_default_of_the_gateway_restarts_no_member() {
+        let hashes = |access: Value| {
+            let desired = desired(&json!({"access": access}));
+            (template_hash(&desired), settings::hash(&desired))
+        };
+        assert_eq!(hashes(json!({"gateway": "SharedPort"})), hashes(json!({})));
+        assert_ne!(hashes(json!({"gateway": "OwnPort"})).1, hashes(json!({"gateway": "BothPorts"})).1);
     }
 
     /// As on OpenShift, where each namespace has its own range of user IDs.

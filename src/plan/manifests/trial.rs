@@ -13,7 +13,7 @@ use super::base::{
 };
 use super::common::strings;
 use super::guard;
-use super::pod::{DRAIN, PodIdentity, typed};
+use super::pod::{DRAIN, PodIdentity, typed, with_gateway};
 use crate::desired::Desired;
 use crate::names;
 
@@ -95,7 +95,7 @@ pub fn with_resources_of_member(desired: &Desired, trial: &Value) -> Value {
 
 fn isolate(desired: &Desired, member: &str, etcd: &mut Container) {
     // Of a flag that is given twice, etcd takes the last value.
-    etcd.command.get_or_insert_default().extend(alone(desired.tls(), member));
+    etcd.command.get_or_insert_default().extend(with_gateway(desired, alone(desired.tls(), member)));
     let environment = etcd.env.get_or_insert_default();
     // The guard would wait until DNS knows the Pod.
     environment.retain(|variable| variable.name != "QUORATE_ADDRESS" && variable.name != "QUORATE_POD_IP");

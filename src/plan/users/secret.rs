@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use quorate_api::EtcdUser;
-use quorate_etcd::flags::{CLIENT_PORT, url};
+use quorate_etcd::flags::{CLIENT_PORT, GATEWAY_PORT, url};
 use serde_json::{Value, json};
 
 use crate::desired::Desired;
@@ -16,6 +16,7 @@ use crate::tls::credentials::{self, CertificateAuthority, Leaf, LeafKind, LeafSt
 
 const CERTIFICATE: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
 const PASSWORD: &str = "password";
+const GATEWAY: &str = "gatewayPort";
 /// bcrypt takes no more than 72 bytes.
 const PASSWORD_BYTES: std::ops::RangeInclusive<usize> = 16..=72;
 
@@ -68,7 +69,9 @@ pub fn fields(user: &EtcdUser, desired: &Desired, certificate: Fields, password:
         ("port", CLIENT_PORT.to_string()),
         ("username", user.user_name()),
     ];
-    let all = connection.into_iter().chain(password.map(|password| (PASSWORD, password.to_owned())));
+    let gateway = desired.gateway().map(|_| (GATEWAY, GATEWAY_PORT.to_string()));
+    let all =
+        connection.into_iter().chain(gateway).chain(password.map(|password| (PASSWORD, password.to_owned())));
     all.map(|(name, value)| (name.to_owned(), value)).chain(certificate).collect()
 }
 
@@ -88,7 +91,7 @@ pub fn manifest(user: &EtcdUser, observed: Option<&Secret>, fields: &Fields) -> 
     let is_outdated = |name: &&str| !fields.contains_key(*name) && field(secret, name).is_ok();
     let removed: serde_json::Map<String, Value> = CERTIFICATE
         .into_iter()
-        .chain([PASSWORD])
+        .chain([PASSWORD, GATEWAY])
         .filter(is_outdated)
         .map(|name| (name.to_owned(), Value::Null))
         .collect();

@@ -5,6 +5,7 @@ metadata:
 spec:
   auth: {enabled: true}
   access:
+    gateway: OwnPort
     # The other site's agent connects through this load balancer.
     service: {type: LoadBalancer}
     namespaces: [{name: default, prefixes: [/app/]}]

@@ -28,8 +28,7 @@ fn order(member: &Member, since: i64, until: i64) {
     .unwrap();
 }
 
-fn start(minor: &'static str) -> (Cluster, Vec<Guard>) {
-    let mut cluster = Cluster::new(minor, 2);
+fn start(mut cluster: Cluster) -> (Cluster, Vec<Guard>) {
     for member in &mut cluster.members {
         let metrics = format!("http://{}", quorate_pair::programs::own_addresses()[0]);
         *member = member
@@ -37,7 +36,9 @@ fn start(minor: &'static str) -> (Cluster, Vec<Guard>) {
             .variable("QUORATE_ORDER_FILE", file(member).display())
             .flag("listen-metrics-urls", metrics);
     }
-    let guards = cluster.start();
+    let guards = cluster.members.iter().map(Member::start).collect();
+    // It needs the other one, whose client port may have no HTTP.
+    cluster.members[0].wait_until_serving();
     (cluster, guards)
 }
 
@@ -45,7 +46,7 @@ fn start(minor: &'static str) -> (Cluster, Vec<Guard>) {
 #[ignore = "needs etcd"]
 fn only_a_current_order_stops_etcd_and_only_if_it_does_not_serve() {
     on_every_minor(|minor| {
-        let (cluster, mut guards) = start(minor);
+        let (cluster, mut guards) = start(Cluster::new(minor, 2));
         let (member, other) = (&cluster.members[0], guards.pop().unwrap());
         order(member, 1, 60);
         thread::sleep(OBEYED);
@@ -75,7 +76,7 @@ fn only_a_current_order_stops_etcd_and_only_if_it_does_not_serve() {
 #[test]
 #[ignore = "needs etcd"]
 fn an_etcd_that_hangs_is_killed_and_its_end_counts_as_requested() {
-    let (cluster, mut guards) = start("3.6");
+    let (cluster, mut guards) = start(Cluster::new("3.6", 2));
     let guard = guards.pop().unwrap();
     kill_process(guard.etcd(), Signal::STOP).unwrap();
     order(&cluster.members[1], 1, 60);
@@ -86,4 +87,19 @@ fn an_etcd_that_hangs_is_killed_and_its_end_counts_as_requested() {
         (&json!(15), &json!(true)),
         "{ended:#?}"
     );
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_connection_without_a_handshake_does_not_keep_the_clients_at_a_grpc_server() {
+    let mut cluster = Cluster::new("3.6", 2);
+    let gateway = format!("http://{}", quorate_pair::programs::own_addresses()[0]);
+    cluster.members[1] = cluster.members[1].clone().flag("listen-client-http-urls", gateway);
+    let (cluster, mut guards) = start(cluster);
+    let (member, guard) = (&cluster.members[1], guards.pop().unwrap());
+    let _silent = std::net::TcpStream::connect(member.client).unwrap();
+    drop(guards);
+    order(member, 1, 60);
+    let ended = guard.wait();
+    assert!(ended.log.contains("may still have clients"), "{}", ended.log);
 }

@@ -1,27 +1,23 @@
 //! Which members have got the leader's database since their data were found equal (W-1). With a short log a member needs that after a
-//! lag of a moment, which no observation shows. So etcd's counter is read.
+//! lag of a moment, which no observation shows; and a leader that has just started has only a part of a long one. So etcd's counter is read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::join_all;
 use quorate_etcd::MemberId;
-use quorate_etcd::flags::CATCH_UP_ENTRIES;
 use quorate_etcd::hash::Copies;
 use quorate_etcd::membership::Members;
 use quorate_plan::observed::Observed;
 
-/// The counter of each voter that answers, if the members keep a short log.
+/// The counter of each voter that answers, if the members keep a log of another length than etcd's default.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counters(BTreeMap<MemberId, Option<Copies>>);
 
 impl Counters {
     pub(super) fn read(etcd: &Arc<dyn Members>, observed: &Observed) -> impl Future<Output = Self> + use<> {
-        let is_short = observed
-            .pods
-            .values()
-            .any(|pod| pod.catch_up_entries.is_some_and(|kept| kept < CATCH_UP_ENTRIES));
-        let (etcd, voters) = (Arc::clone(etcd), observed.participants(|answer| is_short && !answer.learner));
+        let is_set = observed.pods.values().any(|pod| pod.catch_up_entries.is_some());
+        let (etcd, voters) = (Arc::clone(etcd), observed.participants(|answer| is_set && !answer.learner));
         async move {
             let counters = join_all(voters.values().map(|voter| etcd.copies(voter.address.clone()))).await;
             Self(voters.into_keys().zip(counters).collect())

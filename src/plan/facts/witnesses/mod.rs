@@ -16,7 +16,7 @@ pub(crate) mod removal;
 
 use quorate_api::cluster::RepairMode;
 use quorate_api::replacement::Phase;
-use quorate_etcd::flags::catch_up_entries;
+use quorate_etcd::flags::CATCH_UP_ENTRIES;
 
 use self::removal::Removal;
 use super::roster::{Member, Roster};
@@ -50,14 +50,11 @@ pub(crate) fn record(roster: &Roster, removal: Option<Removal>, new: &mut Record
 /// Whether a voter lacks so many entries that it may get the leader's database. Half of etcd's limit allows for the writes after the
 /// last observation before it returns.
 fn will_copy(roster: &Roster, voter: &Member) -> bool {
-    let Inputs { desired, observed } = roster.inputs;
+    let observed = roster.inputs.observed;
     let Some((_, reached)) = observed.record.high_water.get(&voter.name) else { return false };
     let newest = observed.serving().map(|answer| answer.applied_index).max().unwrap_or_default();
-    let kept = observed
-        .pods
-        .values()
-        .filter_map(|pod| pod.catch_up_entries)
-        .fold(catch_up_entries(&desired.spec.extra_args), u64::min);
+    let kept = observed.pods.values().map(|pod| pod.catch_up_entries.unwrap_or(CATCH_UP_ENTRIES));
+    let kept = kept.min().unwrap_or_default();
     !observed.serves(&voter.name) && newest.saturating_sub(*reached) > kept / 2
 }
 

@@ -35,7 +35,7 @@ fn read(file: &str) -> String {
 
 async fn cluster(home: &Story, app: &Story, mut spec: Value) {
     spec["auth"] = json!({"enabled": true});
-    spec["access"] = json!({"namespaces": [{"name": app.namespace, "prefixes": ["/shop/", "/service/", "/tenant-"], "readOnlyPrefixes": ["compact_rev_key"]}]});
+    spec["access"] = json!({"gateway": "OwnPort", "namespaces": [{"name": app.namespace, "prefixes": ["/shop/", "/service/", "/tenant-"], "readOnlyPrefixes": ["compact_rev_key"]}]});
     home.create(spec).await;
     auth_is_on(home, "main").await;
     home.healthy().await;
