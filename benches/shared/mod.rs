@@ -35,9 +35,14 @@ impl Drop for Own {
 impl Bench {
     /// Uses the cluster that KUBECONFIG names, or starts its own.
     pub(crate) async fn start() -> (Self, Option<Own>) {
+        Self::start_with(&[]).await
+    }
+
+    /// The same, with these flags for `cargo cluster load`.
+    pub(crate) async fn start_with(flags: &[&str]) -> (Self, Option<Own>) {
         let named = std::env::var_os("KUBECONFIG");
         let own = if named.is_none() { Some(Own) } else { None };
-        let (kubeconfig, kubectl) = named.map_or_else(up, |named| (named.into(), "kubectl".into()));
+        let (kubeconfig, kubectl) = named.map_or_else(|| up(flags), |named| (named.into(), "kubectl".into()));
         let options = kube::config::KubeConfigOptions::default();
         let file = kube::config::Kubeconfig::read_from(&kubeconfig).unwrap();
         let config = kube::Config::from_custom_kubeconfig(file, &options).await.unwrap();
@@ -81,15 +86,15 @@ pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) 
 
 /// Starts a cluster with Kubernetes' default settings, where the tests use faster ones.
 /// Returns its kubeconfig and its kubectl.
-fn up() -> (PathBuf, PathBuf) {
+fn up(flags: &[&str]) -> (PathBuf, PathBuf) {
     let output = tool(&["up", "--name", CLUSTER, "--default-back-off"]);
-    tool(&["load", "--name", CLUSTER]);
+    tool(&[&["load", "--name", CLUSTER], flags].concat());
     let exported = |prefix| output.lines().find_map(|line| line.strip_prefix(prefix)).unwrap();
     let programs = exported("export PATH=").trim_end_matches(":$PATH");
     (exported("export KUBECONFIG=").into(), Path::new(programs).join("kubectl"))
 }
 
-fn tool(arguments: &[&str]) -> String {
+pub(crate) fn tool(arguments: &[&str]) -> String {
     let output = Command::new("cargo").arg("cluster").args(arguments).output().unwrap();
     assert!(
         output.status.success(),

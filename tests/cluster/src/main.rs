@@ -107,6 +107,8 @@ enum Command {
     Setup,
     /// Provide the programs that ignored tests need, and print their directory. Needs no root.
     Programs,
+    /// Build etcd's own benchmark, and print its path.
+    Benchmark,
     /// Build the image of this checkout and load it into every node.
     Load {
         #[command(flatten)]
@@ -117,6 +119,9 @@ enum Command {
         /// Build the stories, too.
         #[arg(long)]
         stories: bool,
+        /// Use the release build.
+        #[arg(long)]
+        release: bool,
     },
     /// Load this checkout's image into a running cluster, and run stories there.
     Stories {
@@ -231,6 +236,7 @@ fn run(command: Command) -> Result<()> {
             setup::for_building()?;
             println!("{}", programs::for_tests()?.display());
         }
+        Command::Benchmark => println!("{}", programs::benchmark()?.display()),
         Command::Up { name: Name { name }, kind } => {
             let root = setup::for_a_cluster()?;
             session::run(&root, &Job::Up(Blueprint::build(&name, kind, Extent::Tests)?))?;
@@ -247,7 +253,7 @@ fn run(command: Command) -> Result<()> {
                 lifecycle::down(&name)?;
             }
         }
-        Command::Load { name, kind, stories } => load(name.name, kind, stories)?,
+        Command::Load { name, kind, stories, release } => load(name.name, kind, stories, release)?,
         Command::Stories { name, filters } => stories::on_running(&name.name, &filters)?,
         Command::Session(options) => session::serve(&options)?,
         Command::KillNode(node) => faults::kill_node(&as_root(&node.name)?, node.node)?,
@@ -295,12 +301,12 @@ fn run(command: Command) -> Result<()> {
     Ok(())
 }
 
-fn load(name: String, kind: Option<String>, stories: bool) -> Result<()> {
+fn load(name: String, kind: Option<String>, stories: bool, release: bool) -> Result<()> {
     let image = || {
         if stories {
             workspace::stories()?;
         }
-        images::quorate(&workspace::build()?)
+        images::quorate(&workspace::build_with(if release { "--profile=release" } else { workspace::DEV })?)
     };
     if let Some(kind) = kind {
         let etcds = images::etcds(&programs::ensure(None, Extent::Members)?)?;

@@ -280,6 +280,12 @@ pub(crate) fn addons() -> Result<PathBuf> {
     })
 }
 
+/// Builds etcd's `benchmark`, and returns its path.
+pub(crate) fn benchmark() -> Result<PathBuf> {
+    let module = Module { name: "benchmark", packages: &["go.etcd.io/etcd/v3/tools/benchmark"], ..ADDONS };
+    Ok(build(&cache()?, &module, &Go::find()?)?.join(module.name))
+}
+
 /// Builds the example in Go as `client`, and installs Patroni and etcd3gw into `python`. Returns their directory.
 pub(crate) fn clients() -> Result<PathBuf> {
     const PACKAGES: [&str; 2] = ["patroni[etcd3,psycopg3]==4.1.5", "etcd3gw==2.8.0"];

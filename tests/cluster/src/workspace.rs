@@ -21,18 +21,24 @@ pub(crate) struct Built {
     pub(crate) guard: PathBuf,
 }
 
+pub(crate) const DEV: &str = "--profile=dev";
+
 /// Builds the programs. cargo prints its own progress.
 pub(crate) fn build() -> Result<Built> {
-    let quorate = executable(&compile(&["build", "--bin=quorate"])?, "bin", "quorate")?;
+    build_with(DEV)
+}
+
+pub(crate) fn build_with(profile: &str) -> Result<Built> {
+    let quorate = executable(&compile(&["build", "--bin=quorate", profile])?, "bin", "quorate")?;
     let target = quorate.ancestors().nth(2).context("cargo's target directory is unknown")?;
-    Ok(Built { guard: static_guard(&target.join(target::STATIC))?, quorate })
+    Ok(Built { guard: static_guard(&target.join(target::STATIC), profile)?, quorate })
 }
 
 /// The guard runs in etcd's image, which has no libraries. cargo passes flags to the compiler only for a single package.
-fn static_guard(target: &Path) -> Result<PathBuf> {
+fn static_guard(target: &Path, profile: &str) -> Result<PathBuf> {
     let mut command = cargo();
     command.current_dir(checkout()?).args(["rustc", "--package=quorate-guard", "--bin=quorate-guard"]);
-    command.args(["--locked", MESSAGES, "--target-dir"]).arg(target);
+    command.args(["--locked", profile, MESSAGES, "--target-dir"]).arg(target);
     executable(&read(command.args(["--", "-C", "target-feature=+crt-static"]))?, "bin", "quorate-guard")
 }
 
