@@ -11,7 +11,7 @@ use quorate::api::EtcdCluster;
 use serde_json::json;
 
 use crate::faults::harm::{empty, exchange};
-use crate::support::{Story, copy, eventually, identities, kill_in_pod, shift, story};
+use crate::support::{Story, copy, eventually, identities, kill_in_pod, shift, signal_in_pod, story};
 
 /// Kills the container's processes, so that the kubelet restarts the container in the same Pod.
 async fn restart_container(story: &Story, member: &str) {
@@ -144,6 +144,8 @@ async fn an_older_copy_of_the_data_is_refused_in_the_same_pod_and_in_a_new_one()
         let marked = async || fs::read_dir(&data).is_ok().then_some(());
         eventually("the member has data", marked).await;
         tokio::time::sleep(Duration::from_secs(5)).await;
+        // On a busy machine the operator's samples write entries, which the copy must not lack.
+        signal_in_pod(&story.pod("main-2").await.unwrap().uid().unwrap(), "/usr/local/bin/etcd", "-STOP");
         shift(&data, &new);
         copy(&old, &data);
         restart_container(story, "main-2").await;

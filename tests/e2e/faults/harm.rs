@@ -433,7 +433,8 @@ pub(crate) struct Link {
 impl Link {
     pub(crate) async fn of(story: &Story, member: &str) -> Self {
         let pod = story.pod(member).await.expect("the member has a Pod");
-        let process = processes(&pod.uid().unwrap(), "").pop().expect("the Pod runs");
+        // That of the sandbox, because the guard stops an etcd that is cut off.
+        let process = processes(&pod.uid().unwrap(), "/bin/busybox sh").pop().expect("the Pod runs");
         let status = pod.status.unwrap();
         let node = pod.spec.and_then(|spec| spec.node_name).expect("the Pod has a node");
         let node = network_of(&node);
