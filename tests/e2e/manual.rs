@@ -163,6 +163,8 @@ async fn using_a_cluster() {
             "docs/troubleshooting.md",
             "docs/diagnosis.md",
             "docs/gitops.md",
+            "docs/ill-members.md",
+            "docs/performance.md",
             "docs/tls.md",
         ],
     )

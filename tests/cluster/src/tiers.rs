@@ -54,6 +54,7 @@ pub(crate) const TESTS: &[Tests] = &[
 pub(crate) const STORIES: &[&str] = &[
     // Create
     "sizes::three_members_of_3_6",
+    "manual::every_page_with_commands",
     "manual::readme",
     "manual::tutorial",
     "bad_input::the_apiserver_refuses",
