@@ -5,8 +5,6 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Namespace;
-use kube::Api;
 use kube::api::ListParams;
 use quorate::api::EtcdCluster;
 use serde_json::json;
@@ -32,12 +30,7 @@ async fn healthy_clusters_cause_no_writes() {
             story.create_named(&format!("quiet-{number}"), json!({"replicas": replicas})).await;
         }
         all_healthy(story, clusters).await;
-        let namespaces: Api<Namespace> = Api::all(story.client.clone());
-        let others_are_gone = async || {
-            let list = namespaces.list(&ListParams::default()).await.unwrap().items;
-            list.iter().all(|namespace| namespace.metadata.deletion_timestamp.is_none()).then_some(())
-        };
-        eventually("the namespaces of other stories are gone", others_are_gone).await;
+        story.others_are_gone().await;
         // Events are written after the status that they describe.
         let all_is_told = async || {
             let since = Timestamp::now();

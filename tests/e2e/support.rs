@@ -254,6 +254,16 @@ impl Story {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
+    /// Waits for the deletion of earlier stories' namespaces, which causes requests.
+    pub(crate) async fn others_are_gone(&self) {
+        let namespaces: Api<Namespace> = Api::all(self.client.clone());
+        let are_gone = async || {
+            let list = namespaces.list(&ListParams::default()).await.unwrap().items;
+            list.iter().all(|namespace| namespace.metadata.deletion_timestamp.is_none()).then_some(())
+        };
+        eventually("the namespaces of other stories are gone", are_gone).await;
+    }
+
     /// Creates an EtcdCluster `main`.
     pub(crate) async fn create(&self, spec: Value) -> EtcdCluster {
         self.create_annotated(spec, json!({})).await

@@ -37,13 +37,9 @@ pub(super) async fn apply_many(story: &Story) -> Duration {
 fn requests() -> String {
     let metrics = crate::support::kubectl(&["get", "--raw", "/metrics"]);
     let counts = |line: &&str| {
-        // Kubernetes makes these while it deletes the namespace of an earlier story.
-        let is_cleanup = line.contains("scope=\"namespace\"")
-            && ["verb=\"LIST\"", "verb=\"DELETE\""].iter().any(|verb| line.contains(verb));
         line.starts_with("apiserver_request_total")
             && line.contains("\"etcdusers\"")
             && !line.contains("WATCH")
-            && !is_cleanup
     };
     let counted = metrics.lines().filter(counts).collect::<Vec<_>>().join("\n");
     assert!(counted.contains("verb=\"LIST\""), "the operator's lists are not counted: {counted}");
@@ -82,6 +78,7 @@ async fn are_added_together_and_then_cost_no_request() {
         let changes = admin.auth_revision().await.unwrap() - before;
         assert_eq!(changes, 5 * USERS as u64, "marker, role, permission, user and its role, and nothing twice");
 
+        story.others_are_gone().await;
         let requests_after = async |seconds| {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             requests()
