@@ -18,15 +18,15 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::examiner::{Examiner, Findings};
-use super::haste::{Haste, Hurry};
+use super::timeouts::{ShortTimeout, Timeouts};
 use crate::lock::lock;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// For this time after a write the heartbeats include a read, and come twice as often, since clients wait during a fault.
 const BUSY: Duration = Duration::from_mins(1);
-/// How long a hasty observation still waits.
-const HASTE: Duration = Duration::from_millis(250);
-/// For this time after a member is found so slow that its clients fail, observations may use [`Haste::All`].
+/// How long an observation still waits for a member with a short timeout.
+const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
+/// For this time after a member is found so slow that its clients fail, observations may use [`ShortTimeout::All`].
 const URGENT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -36,7 +36,7 @@ pub(crate) struct Monitor {
     silent: watch::Sender<BTreeSet<String>>,
     /// When the samples last found a member so slow that its clients fail.
     found: watch::Sender<Option<Instant>>,
-    hurry: Mutex<Hurry>,
+    timeouts: Mutex<Timeouts>,
 }
 
 #[derive(Clone, Default)]
@@ -126,8 +126,8 @@ impl Monitor {
         }
     }
 
-    pub(super) fn must_ask_again(&self, tolerated: Haste) -> bool {
-        lock(&self.hurry).must_ask_again(tolerated)
+    pub(super) fn must_ask_again(&self, tolerated: ShortTimeout) -> bool {
+        lock(&self.timeouts).must_ask_again(tolerated)
     }
 
     pub(crate) fn stop(&self) {
@@ -186,7 +186,7 @@ pub(super) async fn survey(
     let Some(monitor) = monitor.filter(|monitor| !monitor.members.is_closed()) else {
         return ask(addresses.clone()).await;
     };
-    let allowed = lock(&monitor.hurry).begin();
+    let allowed = lock(&monitor.timeouts).begin();
     let one = async |(name, address): (&String, &Address)| {
         let is_monitored = monitor.members.borrow().addresses.get(name) == Some(address);
         // The heartbeat may also time out while the survey waits.
@@ -194,20 +194,20 @@ pub(super) async fn survey(
             let (mut silent, mut found) = (monitor.silent.subscribe(), monitor.found.subscribe());
             let is_urgent = async {
                 drop(found.wait_for(|at| at.is_some_and(|at| at.elapsed() < URGENT)).await);
-                tokio::time::sleep(HASTE).await;
+                tokio::time::sleep(SHORT_TIMEOUT).await;
             };
             let is_silent = async { drop(silent.wait_for(|silent| silent.contains(name)).await) };
-            let haste = tokio::select! {
-                () = is_silent => Haste::Silent,
-                () = is_urgent, if allowed == Haste::All => Haste::All,
+            let used = tokio::select! {
+                () = is_silent => ShortTimeout::Silent,
+                () = is_urgent, if allowed == ShortTimeout::All => ShortTimeout::All,
             };
-            tokio::time::sleep(HASTE).await;
-            haste
+            tokio::time::sleep(SHORT_TIMEOUT).await;
+            used
         };
         tokio::select! {
             answer = ask([(name.clone(), address.clone())].into()) => answer,
-            haste = is_late, if allowed != Haste::None && is_monitored => {
-                lock(&monitor.hurry).note(haste);
+            used = is_late, if allowed != ShortTimeout::None && is_monitored => {
+                lock(&monitor.timeouts).note(used);
                 [(name.clone(), Err(no_answer()))].into()
             }
         }

@@ -27,10 +27,10 @@ use serde_json::{Value, json};
 use super::apply::apply;
 use super::apply::objects::write_replacement_status;
 use super::finalizer;
-use super::haste::Haste;
 use super::metrics::ClusterSample;
 use super::observe::{observe, replacements};
 use super::restore_order::{has_orphan, put_order};
+use super::timeouts::ShortTimeout;
 use super::watch::watch;
 use crate::cache::Reads;
 use crate::change::Watches;
@@ -172,10 +172,12 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     let desired = fitting(desired, &observed);
     let mut plan = (context.planner)(&desired, &observed);
     let tolerated = match &plan.step {
-        // The status must not call a member silent that nobody has waited for.
-        None if plan.record.is_none() => Haste::Silent,
-        Some(step) if context.view.reads == Reads::Anew && !is_harmless(step, &observed) => Haste::None,
-        Some(_) | None => Haste::All,
+        // The status must not call a member silent before the full deadline has passed.
+        None if plan.record.is_none() => ShortTimeout::Silent,
+        Some(step) if context.view.reads == Reads::Anew && !is_harmless(step, &observed) => {
+            ShortTimeout::None
+        }
+        Some(_) | None => ShortTimeout::All,
     };
     if context.view.object.as_ref().is_some_and(|object| object.monitor.must_ask_again(tolerated)) {
         context.memory.forget_questions(&desired.uid);
