@@ -70,8 +70,6 @@ pub(crate) fn etcds(programs: &Path) -> Result<Vec<PathBuf>> {
         images.push(image(&Image {
             name: &format!("gcr.io/etcd-development/etcd:{release}"),
             entrypoint: &["/usr/local/bin/etcd"],
-            // Members with a small heap spend much of their time on its garbage.
-            environment: &["GOGC=300"],
             files: files.into_iter().map(|(program, path)| (folder.join(program), path)).collect(),
             ..Image::default()
         })?);
