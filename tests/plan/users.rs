@@ -1,9 +1,12 @@
 //! What an EtcdUser is granted, and the changes in etcd that lead there.
 
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
 use quorate_api::EtcdUser;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, Grant, PermissionKind, Range};
 use quorate_plan::users::changes::{Taken, Wanted, owned, removal, update};
 use quorate_plan::users::consent::{MOST_USERS, Refusal, Verdict, judge_all};
+use quorate_plan::users::secret;
 use serde_json::{Value, json};
 
 const NAME: &str = "shop/app";
@@ -213,5 +216,15 @@ fn a_fence_is_not_repaired_and_a_new_user_does_not_open_it() {
     ] {
         converge(&mut store, &both(PermissionKind::ReadWrite), &fences);
         assert_eq!(store.grants_of[NAME], both(kind));
+    }
+}
+
+#[test]
+fn the_secret_loses_the_gateway_port_that_the_operator_wrote_but_not_a_users_own() {
+    for (port, is_removed) in [("2383", true), ("8443", false)] {
+        let data = [("gatewayPort".to_owned(), ByteString(port.into()))].into();
+        let observed = Secret { data: Some(data), ..Secret::default() };
+        let patch = secret::manifest(&user("shop", "app", &json!([])), Some(&observed), &[].into()).unwrap();
+        assert_eq!(patch["data"].get("gatewayPort").is_some(), is_removed, "{patch}");
     }
 }

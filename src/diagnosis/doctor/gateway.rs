@@ -1,7 +1,7 @@
 //! With TLS, and gRPC and HTTP on one port, etcd runs gRPC inside Go's HTTP server (server/embed/serve.go).
 
 use quorate_api::access::Gateway;
-use quorate_api::cluster::TlsMode;
+use quorate_api::cluster::{Plain, TlsMode};
 
 use super::facts::Facts;
 
@@ -14,7 +14,7 @@ pub(super) fn advice(facts: &Facts) -> Option<&'static str> {
     };
     let spec = &cluster.spec;
     let is_shared = spec.access.as_ref().and_then(|access| access.gateway) != Some(Gateway::OwnPort);
-    (is_shared && spec.tls.mode != TlsMode::Disabled && spec.tls.plain.is_empty()).then_some(
+    (is_shared && spec.tls.mode != TlsMode::Disabled && !spec.tls.plain.contains(&Plain::Clients)).then_some(
         "gRPC shares its port with HTTP, which makes it slower and can delay watches. Set spec.access.gateway to OwnPort. If you have \
          clients of the HTTP gateway, such as Patroni or APISIX, set BothPorts first, and move them to port 2383.",
     )

@@ -229,6 +229,8 @@ fn a_port_that_grpc_shares_is_advice_and_no_finding() {
     assert!(advises(serde_json::json!({})));
     assert!(!advises(serde_json::json!({"access": {"gateway": "OwnPort"}})));
     assert!(!advises(serde_json::json!({"tls": {"mode": "Disabled"}})));
+    assert!(!advises(serde_json::json!({"tls": {"plain": ["Clients"]}})));
+    assert!(advises(serde_json::json!({"tls": {"plain": ["Peers"]}})));
     let report = Report::of(&Facts { shares_port: true, ..facts("", "") });
     assert!(report.findings.is_empty() && report.advice[0].contains("--listen-client-http-urls"));
     assert!(Report::of(&facts("", "")).advice.is_empty());

@@ -89,9 +89,12 @@ pub fn manifest(user: &EtcdUser, observed: Option<&Secret>, fields: &Fields) -> 
         );
     };
     let is_outdated = |name: &&str| !fields.contains_key(*name) && field(secret, name).is_ok();
+    // With another value the key is the user's own.
+    let gateway = (field(secret, GATEWAY) == Ok(GATEWAY_PORT.to_string())).then_some(GATEWAY);
     let removed: serde_json::Map<String, Value> = CERTIFICATE
         .into_iter()
-        .chain([PASSWORD, GATEWAY])
+        .chain([PASSWORD])
+        .chain(gateway)
         .filter(is_outdated)
         .map(|name| (name.to_owned(), Value::Null))
         .collect();
