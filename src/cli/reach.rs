@@ -23,9 +23,10 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
+use crate::clusters;
+use crate::connect::{self, Host};
 use crate::ctl::{Forward, identity_of, secret};
 use crate::problem::Problem;
-use crate::{clusters, connect};
 
 /// Longer credentials are a mistake.
 const LONGEST: u64 = 1 << 20;
@@ -85,13 +86,13 @@ impl MetricsUrls {
         if given > 0 && given != needed {
             return Err(Problem::Usage(format!("--metrics has {given} URLs and --endpoints has {needed}: give one for each, in the same order")).into());
         }
-        let mut members = target.open(name).await?;
-        if target.is_foreign() {
-            members.metrics = target.endpoints.urls.iter().cloned().zip(urls).collect();
-            return Ok(members);
-        }
-        // A member's client port may have only gRPC.
+        let Some(name) = name.filter(|_| !target.is_foreign()) else {
+            let metrics = target.endpoints.urls.iter().cloned().zip(urls).collect();
+            return Ok(Members { metrics, ..target.open(name).await? });
+        };
         let host = target.connection.open().await?;
+        let mut members = forward(&host, name).await?;
+        // A member's client port may have only gRPC.
         for member in members.reached.addresses.keys() {
             // Its Pod may have gone meanwhile.
             let Ok(forward) = Forward::to_port(&host, member, METRICS_PORT).await else { continue };
@@ -127,7 +128,7 @@ impl Target {
     /// Connects to the members of the EtcdCluster `name`, as etcd's user root, or to the endpoints.
     pub(crate) async fn open(&self, name: Option<&str>) -> anyhow::Result<Members> {
         match (name, self.endpoints.urls.is_empty()) {
-            (Some(name), true) => forward(&self.connection, name).await,
+            (Some(name), true) => forward(&self.connection.open().await?, name).await,
             (None, false) => self.endpoints.open().await,
             (Some(_), false) | (None, true) => {
                 let what = "name an EtcdCluster, or give the URLs of another etcd with --endpoints";
@@ -138,17 +139,16 @@ impl Target {
 }
 
 /// Connects to the members of an EtcdCluster, as etcd's user root.
-pub(crate) async fn forward(connection: &connect::Options, name: &str) -> anyhow::Result<Members> {
-    let host = connection.open().await?;
-    let cluster = clusters::read(&host, name).await?;
+pub(crate) async fn forward(host: &Host, name: &str) -> anyhow::Result<Members> {
+    let cluster = clusters::read(host, name).await?;
     let identity = match secret(&cluster, name, true)? {
-        Some(secret) => Some(identity_of(&host, name, &secret).await?),
+        Some(secret) => Some(identity_of(host, name, &secret).await?),
         None => None,
     };
     let namespace = cluster.namespace().unwrap_or_default();
     let (mut addresses, mut forwards, mut refused) = (BTreeMap::new(), Vec::new(), None);
     for member in cluster.status.iter().flat_map(|status| &status.members) {
-        match Forward::open(&host, &member.name).await {
+        match Forward::open(host, &member.name).await {
             Ok(forward) => {
                 let dial = format!("127.0.0.1:{}", forward.port);
                 let own = names::address(&namespace, name, &member.name);

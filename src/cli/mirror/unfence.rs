@@ -23,7 +23,7 @@ pub(super) async fn execute(Unfence { cluster, id, connection }: Unfence) -> any
         ))
         .into());
     }
-    let members = reach::forward(&connection, &cluster).await?;
+    let members = reach::forward(&connection.open().await?, &cluster).await?;
     let reached = members.best().ok().zip(members.dialer.identity.as_ref());
     let ((_, address), identity) =
         reached.with_context(|| format!("no member of {cluster} answers with quorum and TLS"))?;
