@@ -230,13 +230,24 @@ pub fn log_limits(
     let count = on_volume.into_iter().chain(fits).min();
     let kept =
         in_memory.zip(count).map(|(all, count)| all - if trims(all) { TRIMMED_ENTRIES } else { count });
-    let kept =
-        kept.map(|kept| kept.min(MOST_KEPT)).filter(|_| !extra.keys().any(|flag| flag.ends_with(CATCH_UP)));
-    let prefix = if minor == Minor::V3_5 { "experimental-" } else { "" };
+    let kept = kept.and_then(|kept| unless_set(minor, extra, CATCH_UP, &kept.min(MOST_KEPT).to_string()));
     let count = count
         .filter(|_| !extra.contains_key(SNAPSHOT_COUNT))
         .map(|count| format!("--{SNAPSHOT_COUNT}={count}"));
-    count.into_iter().chain(kept.map(|kept| format!("--{prefix}{CATCH_UP}={kept}"))).collect()
+    count.into_iter().chain(kept).collect()
+}
+
+/// The flag that makes etcd tell a quiet watch the current revision every 5 s, if the watch asks for that, unless the user sets it.
+/// etcd's ten minutes are longer than the history that a kube-apiserver keeps. So after a member's restart it cannot resume its quiet
+/// watches, reads those resources again, and ends its own clients' watches of them.
+pub fn progress_interval(minor: Minor, extra: &BTreeMap<String, String>) -> Option<String> {
+    unless_set(minor, extra, "watch-progress-notify-interval", "5s")
+}
+
+/// A flag that is experimental in 3.5. etcd 3.6 knows both names, and refuses to start with both.
+fn unless_set(minor: Minor, extra: &BTreeMap<String, String>, name: &str, value: &str) -> Option<String> {
+    let prefix = if minor == Minor::V3_5 { "experimental-" } else { "" };
+    (!extra.keys().any(|flag| flag.ends_with(name))).then(|| format!("--{prefix}{name}={value}"))
 }
 
 /// How many entries these arguments make etcd keep for a member that lags.
@@ -392,6 +403,19 @@ mod tests {
             ""
         );
         assert_eq!(kept_entries(&["--experimental-snapshot-catchup-entries=512".to_owned()]), Some(512));
+    }
+
+    #[test]
+    fn the_progress_interval_has_the_name_of_each_minor_and_yields_to_both_names() {
+        let none = BTreeMap::new();
+        assert_eq!(
+            progress_interval(Minor::V3_5, &none).unwrap(),
+            "--experimental-watch-progress-notify-interval=5s"
+        );
+        assert_eq!(progress_interval(Minor::V3_7, &none).unwrap(), "--watch-progress-notify-interval=5s");
+        for name in ["watch-progress-notify-interval", "experimental-watch-progress-notify-interval"] {
+            assert_eq!(progress_interval(Minor::V3_6, &[(name.to_owned(), "1m".to_owned())].into()), None);
+        }
     }
 
     #[test]

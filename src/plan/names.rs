@@ -14,7 +14,7 @@ pub const VOTER: &str = "voter";
 /// it.
 pub const IN_BUDGET: &str = "quorate.dev/in-budget";
 /// Name of the HTTP gateway's own port, in a Pod and in the client Service.
-pub const GATEWAY_PORT: &str = "gateway";
+pub const GATEWAY_PORT_NAME: &str = "gateway";
 /// Kubernetes' label for the tool that manages an object.
 pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// Annotation on a volume: etcd's cluster ID, once its member has reported it.

@@ -75,7 +75,7 @@ fn clients(desired: &Desired, selector: &Value, found: Option<&Value>) -> Value 
     }
     // By its name the port leads only to Pods that have it. It is added after the creation, so that an apply can remove it.
     let gateway = desired.gateway().and(found).map(|_| {
-        json!({"name": names::GATEWAY_PORT, "port": GATEWAY_PORT, "targetPort": names::GATEWAY_PORT, "protocol": "TCP"})
+        json!({"name": names::GATEWAY_PORT_NAME, "port": GATEWAY_PORT, "targetPort": names::GATEWAY_PORT_NAME, "protocol": "TCP"})
     });
     let mut metadata = metadata(desired, &desired.name);
     let mut spec = json!({

@@ -14,7 +14,7 @@ use quorate_api::cluster::{PodTemplateSpec, PullPolicy, TlsSecrets};
 use quorate_api::duration::parse_duration;
 use quorate_etcd::flags::{
     CLIENT_PORT, Flags, GATEWAY_PORT, GC_PERCENT, InitialState, METRICS_PORT, PEER_PORT, SMALL_DATABASE,
-    TLS_DIR, add_gateway_port, log_limits, url,
+    TLS_DIR, add_gateway_port, log_limits, progress_interval, url,
 };
 use quorate_etcd::{ClusterId, MemberId};
 use serde_json::{Value, json};
@@ -254,7 +254,7 @@ fn etcd(desired: &Desired, member: &PodIdentity) -> Container {
     }
     variables.extend(template.env);
     let mut ports = vec![port("client", CLIENT_PORT), port("peer", PEER_PORT), port("metrics", METRICS_PORT)];
-    ports.extend(desired.gateway().map(|_| port(names::GATEWAY_PORT, GATEWAY_PORT)));
+    ports.extend(desired.gateway().map(|_| port(names::GATEWAY_PORT_NAME, GATEWAY_PORT)));
     Container {
         image_pull_policy: Some(pull_policy(desired).to_owned()),
         command: Some(command),
@@ -306,13 +306,14 @@ fn arguments(desired: &Desired, member: &PodIdentity) -> Vec<String> {
     let memory = desired.limits().memory_bytes.filter(|_| !member.is_template);
     let log =
         log_limits(desired.version.minor, member.volume_bytes.map(|volume| (volume, quota)), memory, extra);
+    let progress = progress_interval(desired.version.minor, extra).filter(|_| !member.is_template);
     let tokens = desired.spec.auth.jwt.as_ref().map(|jwt| {
         format!(
             "--auth-token=jwt,priv-key={JWT_DIR}/jwt-token.pem,sign-method={},ttl={}",
             jwt.sign_method, jwt.ttl
         )
     });
-    with_gateway(desired, flags.arguments()).into_iter().chain(tokens).chain(log).collect()
+    with_gateway(desired, flags.arguments()).into_iter().chain(tokens).chain(progress).chain(log).collect()
 }
 
 /// These arguments of etcd, with the listeners of `spec.access.gateway`.
