@@ -1,5 +1,6 @@
 //! `cargo bench --bench busy`: what clients see of everything that the operator does by plan, on three members with 2 GiB of data
 //! and 1 GiB of memory each. `-- small` takes a tenth of the data; further words choose operations by the beginning of their names.
+//! `-- advised` gives the members the memory that the manual advises, and compares restarts with etcd's log and with Quorate's.
 //!
 //! Measures on the cluster that KUBECONFIG names, or starts one of its own. A whole run takes over an hour, so each row goes to
 //! docs/benchmarks.md as soon as it is measured at full size.
@@ -10,6 +11,8 @@
     reason = "a bench that cannot go on panics, and tells what it does"
 )]
 
+#[path = "../shared/apiserver.rs"]
+mod apiserver;
 mod clients;
 #[path = "../shared/rows.rs"]
 mod rows;
@@ -31,15 +34,21 @@ use kube::{Api, ResourceExt};
 use quorate::api::cluster::{EtcdCluster, EtcdClusterStatus};
 use quorate_client::connect::connect;
 use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::flags::{CATCH_UP_ENTRIES, METRICS_PORT, kept_entries};
+use quorate_etcd::metrics::Metrics;
 use serde_json::{Value, json};
 
-use self::clients::{Apiserver, Requests, Seen};
+use self::apiserver::Apiserver;
+use self::clients::{Requests, Seen};
 use self::shared::{Bench, results, until};
 
 const NAMESPACE: &str = "busy";
+const RESTARTS: usize = 2;
 const VALUE: usize = 32 << 10;
 /// A write that a hand-over has dropped fails after 7 s, and a lease that was not renewed expires after 5 s.
 const AFTERMATH: Duration = Duration::from_secs(10);
+const COLUMNS: &str = "| s | apiserver: failed of all | over 1 s | longest, s | writers: failed of all | over 1 s | longest, s | leases lost \
+                       | elections | hand-overs |";
 
 /// What the operator is made to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,8 +99,9 @@ impl Operation {
 async fn main() {
     let words: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
     let (small, chosen): (Vec<&String>, Vec<&String>) = words.iter().partition(|word| *word == "small");
+    let is_advised = chosen.iter().any(|word| *word == "advised");
     let (load, (bench, own)) = (shared::load(), Bench::start().await);
-    let (address, identity) = bench.create().await;
+    let (address, identity) = bench.create(is_advised).await;
     let etcd = connect(&address, Some(&identity)).await.unwrap();
     fill(&etcd, (2 << 30) / VALUE / if small.is_empty() { 1 } else { 10 }).await;
     let has_compacted = async |pod: &Pod| {
@@ -106,15 +116,23 @@ async fn main() {
     }
     bench.settled(|_| true).await;
     let mut apiserver =
-        Apiserver::start(&bench.kubectl.with_file_name("kube-apiserver"), &address.dial, &identity);
+        Apiserver::start(&bench.kubectl.with_file_name("kube-apiserver"), &[address.dial], &identity, &[]);
     until("the apiserver takes writes", async || apiserver.is_ready().await).await;
 
     let seen = RefCell::default();
     let operations = async {
         tokio::time::sleep(AFTERMATH).await;
+        if is_advised {
+            let table = bench.compare_logs(&seen).await;
+            println!("{table}");
+            if small.is_empty() {
+                shared::write_section("restarts", &format!("{table}\n{}", shared::measured(&load)));
+            }
+            return;
+        }
         for operation in Operation::ALL {
             if chosen.is_empty() || chosen.iter().any(|word| operation.name().starts_with(word.as_str())) {
-                let row = bench.measure(operation, &seen).await;
+                let row = format!("| {} {}", operation.name(), bench.measure(operation, &seen).await);
                 println!("{row}");
                 if small.is_empty() {
                     write_row(&row, &load);
@@ -133,10 +151,7 @@ async fn main() {
 
 /// Replaces the row of one operation, and keeps the others.
 fn write_row(row: &str, load: &str) {
-    let requests = "failed of all | over 1 s | longest, s";
-    let head = format!(
-        "| operation | s | apiserver: {requests} | writers: {requests} | leases lost | elections | hand-overs |"
-    );
+    let head = format!("| operation {COLUMNS}");
     let key =
         |row: &str| Operation::ALL.iter().position(|one| row.starts_with(&format!("| {} |", one.name())));
     rows::write_row("busy", &head, row, load, key);
@@ -168,12 +183,15 @@ impl Bench {
     }
 
     /// Creates the cluster. Returns its Service's port on a node, and the clients' certificate.
-    async fn create(&self) -> (Address, ClientIdentity) {
+    async fn create(&self, is_advised: bool) -> (Address, ClientIdentity) {
         self.kubectl(&["create", "namespace", NAMESPACE]);
+        let (memory, flags) =
+            if is_advised { ("5Gi", json!({"max-request-bytes": "65536"})) } else { ("1Gi", json!({})) };
         let spec = json!({
             "quotaBackend": "4Gi",
             "storage": {"size": "16Gi", "onDelete": "Delete"},
-            "resources": {"requests": {"cpu": "100m", "memory": "256Mi"}, "limits": {"memory": "1Gi"}},
+            "resources": {"requests": {"cpu": "100m", "memory": "256Mi"}, "limits": {"memory": memory}},
+            "extraArgs": flags,
             "repair": {"keepOldData": "10s"},
             "access": {"service": {"type": "NodePort"}},
         });
@@ -214,6 +232,37 @@ impl Bench {
         (address, identity)
     }
 
+    /// Restarts all members several times with the log that Quorate sets, and then with that of etcd's default.
+    async fn compare_logs(&self, seen: &RefCell<Seen>) -> String {
+        let mut table = format!(
+            "| entries in the log | snapshots {COLUMNS}\n|{}\n",
+            "---|".repeat(COLUMNS.matches('|').count() + 1)
+        );
+        for entries in [None, Some(CATCH_UP_ENTRIES.to_string())] {
+            self.edit(&json!({"extraArgs": {"snapshot-catchup-entries": entries}})).await;
+            // The roll-out of the edit is not measured.
+            self.settled(|_| true).await;
+            tokio::time::sleep(AFTERMATH).await;
+            for _ in 0..RESTARTS {
+                let cells = self.measure(Operation::Restart, seen).await;
+                let (mut entries, mut snapshots) = (0, 0.0);
+                for pod in self.pods().await {
+                    let etcd = pod.spec.unwrap().containers.remove(0);
+                    entries =
+                        kept_entries(&[etcd.command, etcd.args].map(Option::unwrap_or_default).concat())
+                            .unwrap();
+                    let address = format!("{}:{METRICS_PORT}", pod.status.unwrap().pod_ip.unwrap());
+                    let page = quorate_client::http::read(&address, "/metrics").await.unwrap();
+                    snapshots += Metrics::parse(&String::from_utf8_lossy(&page))
+                        .sum("etcd_network_snapshot_receive_success", "");
+                }
+                table += &format!("| {entries} | {snapshots:.0} {cells}\n");
+            }
+        }
+        table
+    }
+
+    /// The cells of [`COLUMNS`].
     async fn measure(&self, operation: Operation, seen: &RefCell<Seen>) -> String {
         let term = seen.borrow().term;
         seen.replace(Seen { term, ..Seen::default() });
@@ -233,9 +282,9 @@ impl Bench {
         let show = |Requests { all, failed, slow, longest }| {
             format!("{failed} of {all} | {slow} | {:.2}", Duration::as_secs_f64(&longest))
         };
-        let (name, apiserver, writes) = (operation.name(), show(seen.apiserver), show(seen.writes));
+        let (apiserver, writes) = (show(seen.apiserver), show(seen.writes));
         format!(
-            "| {name} | {seconds} | {apiserver} | {writes} | {} | {} | {hand_overs} |",
+            "| {seconds} | {apiserver} | {writes} | {} | {} | {hand_overs} |",
             seen.leases_lost,
             seen.term - term
         )

@@ -1,5 +1,6 @@
 //! `cargo bench --bench throughput`: what clients get from an EtcdCluster and from a StatefulSet of the same etcd, by etcd's own
-//! `benchmark`. `-- 3.7` chooses another version, and `-- 1000000` that many keys.
+//! `benchmark`. `-- 3.7` chooses another version, and `-- 1000000` that many keys. `-- apiserver` measures through a kube-apiserver
+//! instead.
 //!
 //! Measures on the cluster that KUBECONFIG names, or starts one of its own with the release build. Writes its rows to docs/benchmarks.md.
 
@@ -9,13 +10,16 @@
     reason = "a bench that cannot go on panics, and tells what it does"
 )]
 
+#[path = "../shared/apiserver.rs"]
+mod apiserver;
+mod kubernetes;
 #[path = "../shared/members.rs"]
 mod members;
 mod report;
 #[path = "../shared/rows.rs"]
 mod rows;
 mod setup;
-#[expect(dead_code, unused_imports, reason = "it has its own start, and writes rows")]
+#[expect(dead_code, reason = "it has its own start")]
 #[path = "../shared/mod.rs"]
 mod shared;
 mod work;
@@ -29,6 +33,8 @@ use self::shared::{Bench, results};
 use self::work::{Benchmark, Work};
 
 const ROUNDS: usize = 9;
+/// For versions other than the default.
+const FEWER_ROUNDS: usize = 3;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
@@ -44,11 +50,32 @@ async fn main() {
         setup.fill(&bench, keys).await;
         setups.push(setup);
     }
+    if words.iter().any(|word| word == "apiserver") {
+        let table = kubernetes::compare(&bench, &setups).await;
+        println!("{table}");
+        if (version.minor, keys) == (Minor::V3_6, 0) {
+            shared::write_section("apiserver", &format!("{table}\n{}", shared::measured(&load)));
+        }
+    } else {
+        let rounds = if version.minor == Minor::V3_6 { ROUNDS } else { FEWER_ROUNDS };
+        report::write(version.minor, keys, &take_turns(&benchmark, &mut setups, rounds).await, &load);
+    }
+    for setup in &setups {
+        bench.kubectl(&["delete", "namespace", &setup.namespace]);
+    }
+    drop(own);
+}
+
+async fn take_turns(
+    benchmark: &Benchmark,
+    setups: &mut [Setup],
+    rounds: usize,
+) -> BTreeMap<Work, report::Rounds> {
     let mut runs: BTreeMap<Work, report::Rounds> = BTreeMap::new();
     // The first round only warms up.
-    for round in 0..=ROUNDS {
+    for round in 0..=rounds {
         for work in Work::ALL {
-            for setup in &setups {
+            for setup in &*setups {
                 let figures = benchmark.run(work, setup).await;
                 println!("round {round}, {work:?}, {:?}: {figures:.0?}", setup.kind);
                 let rounds = runs.entry(work).or_default().entry(setup.kind).or_default();
@@ -58,9 +85,5 @@ async fn main() {
         // What a run leaves behind, such as a commit, should not always fall on the same successor.
         setups.reverse();
     }
-    for setup in &setups {
-        bench.kubectl(&["delete", "namespace", &setup.namespace]);
-    }
-    drop(own);
-    report::write(version.minor, keys, &runs, &load);
+    runs
 }

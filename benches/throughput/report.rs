@@ -57,17 +57,15 @@ fn ratio(rounds: &Rounds, ours: Kind, other: Kind) -> Spread {
 }
 
 fn chart(runs: &BTreeMap<Work, Rounds>) -> String {
-    const BARS: [(Kind, &str, &str); 3] = [
-        (Kind::Plain, "plain StatefulSet", "#999"),
-        (Kind::Empty, "Quorate, empty spec", "#7fb2e5"),
-        (Kind::OwnPort, "Quorate, OwnPort", "#1f66b0"),
-    ];
+    const BARS: [(Kind, &str); 3] =
+        [(Kind::Plain, "#999"), (Kind::Empty, "#7fb2e5"), (Kind::OwnPort, "#1f66b0")];
     let (mut body, mut y) = (String::new(), 0);
     for (work, rounds) in runs {
         y += 28;
         writeln!(body, r#"<text x="10" y="{y}" font-weight="bold">{} a second</text>"#, work.name()).unwrap();
-        for (kind, name, colour) in BARS {
+        for (kind, colour) in BARS {
             y += 20;
+            let name = kind.name();
             let ratio = ratio(rounds, kind, Kind::Plain).median;
             let (width, top) = (ratio * 130.0, y - 13);
             writeln!(body, r#"<text x="20" y="{y}">{name}</text><rect x="170" y="{top}" width="{width:.0}" height="16" fill="{colour}"/>"#).unwrap();

@@ -35,6 +35,15 @@ pub(crate) enum Kind {
 
 impl Kind {
     pub(crate) const ALL: [Self; 4] = [Self::Plain, Self::Tuned, Self::Empty, Self::OwnPort];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Plain => "plain StatefulSet",
+            Self::Tuned => "tuned StatefulSet",
+            Self::Empty => "Quorate, empty spec",
+            Self::OwnPort => "Quorate, OwnPort",
+        }
+    }
 }
 
 pub(crate) struct Setup {
