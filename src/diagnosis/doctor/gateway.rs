@@ -13,9 +13,19 @@ pub(super) fn advice(facts: &Facts) -> Option<&'static str> {
         );
     };
     let spec = &cluster.spec;
-    let is_shared = spec.access.as_ref().and_then(|access| access.gateway) != Some(Gateway::OwnPort);
-    (is_shared && spec.tls.mode != TlsMode::Disabled && !spec.tls.plain.contains(&Plain::Clients)).then_some(
-        "gRPC shares its port with HTTP, which makes it slower and can delay watches. Set spec.access.gateway to OwnPort. If you have \
-         clients of the HTTP gateway, such as Patroni or APISIX, set BothPorts first, and move them to port 2383.",
-    )
+    if spec.tls.mode == TlsMode::Disabled || spec.tls.plain.contains(&Plain::Clients) {
+        return None;
+    }
+    match spec.access.as_ref().and_then(|access| access.gateway) {
+        None | Some(Gateway::SharedPort) => Some(
+            "gRPC shares its port with HTTP, which makes it slower and can delay watches. Set spec.access.gateway to OwnPort. If you have \
+             clients of the HTTP gateway, such as Patroni or APISIX, first set BothPorts, wait for the roll-out, and move them to port 2383, \
+             which your NetworkPolicies must allow.",
+        ),
+        Some(Gateway::BothPorts) => Some(
+            "gRPC shares its port with HTTP, which makes it slower and can delay watches. When all clients of the HTTP gateway use port \
+             2383, set spec.access.gateway to OwnPort.",
+        ),
+        Some(Gateway::OwnPort) => None,
+    }
 }

@@ -227,6 +227,7 @@ fn a_port_that_grpc_shares_is_advice_and_no_finding() {
         !Report::of(&facts).advice.is_empty()
     };
     assert!(advises(serde_json::json!({})));
+    assert!(advises(serde_json::json!({"access": {"gateway": "BothPorts"}})));
     assert!(!advises(serde_json::json!({"access": {"gateway": "OwnPort"}})));
     assert!(!advises(serde_json::json!({"tls": {"mode": "Disabled"}})));
     assert!(!advises(serde_json::json!({"tls": {"plain": ["Clients"]}})));
