@@ -29,12 +29,16 @@ use std::collections::BTreeMap;
 use quorate_etcd::version::{Minor, Version};
 
 use self::setup::{Kind, Setup};
-use self::shared::{Bench, results};
-use self::work::{Benchmark, Work};
+use self::shared::{Bench, results, until};
+use self::work::{Benchmark, Figures, Work};
 
-const ROUNDS: usize = 9;
+const ROUNDS: usize = 7;
 /// For versions other than the default.
 const FEWER_ROUNDS: usize = 3;
+/// The speed of a machine drifts within seconds, so a round consists of short turns.
+const TURNS: usize = 4;
+/// In percent of the processors' time.
+const MOST_WITHHELD: u64 = 10;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
@@ -72,18 +76,51 @@ async fn take_turns(
     rounds: usize,
 ) -> BTreeMap<Work, report::Rounds> {
     let mut runs: BTreeMap<Work, report::Rounds> = BTreeMap::new();
-    // The first round only warms up.
-    for round in 0..=rounds {
+    // Only warms up.
+    turn(benchmark, Work::Puts, setups).await;
+    for round in 1..=rounds {
         for work in Work::ALL {
-            for setup in &*setups {
-                let figures = benchmark.run(work, setup).await;
-                println!("round {round}, {work:?}, {:?}: {figures:.0?}", setup.kind);
-                let rounds = runs.entry(work).or_default().entry(setup.kind).or_default();
-                rounds.extend((round > 0).then_some(figures));
+            let mut turns: BTreeMap<Kind, Vec<Figures>> = BTreeMap::new();
+            for _ in 0..TURNS {
+                for (kind, figures) in turn(benchmark, work, setups).await {
+                    turns.entry(kind).or_default().push(figures);
+                }
+                // What a turn leaves behind, such as a commit, should not always fall on the same successor.
+                setups.reverse();
+            }
+            for (kind, turns) in turns {
+                let figures = Figures::of(&turns);
+                println!("round {round}, {work:?}, {kind:?}: {figures:.0?}");
+                runs.entry(work).or_default().entry(kind).or_default().push(figures);
             }
         }
-        // What a run leaves behind, such as a commit, should not always fall on the same successor.
-        setups.reverse();
     }
     runs
+}
+
+/// Runs the work once on each cluster, and again on all of them if the host of a virtual machine has withheld the processors meanwhile.
+async fn turn(benchmark: &Benchmark, work: Work, setups: &[Setup]) -> Vec<(Kind, Figures)> {
+    let mut all = Vec::new();
+    until("the machine is quiet", async || {
+        let (withheld, ticks) = processor_ticks();
+        all.clear();
+        for setup in setups {
+            all.push((setup.kind, benchmark.run(work, setup).await));
+        }
+        let after = processor_ticks();
+        let percent = (after.0 - withheld) * 100 / (after.1 - ticks);
+        if percent > MOST_WITHHELD {
+            println!("{percent} % of the processors were withheld");
+        }
+        percent <= MOST_WITHHELD
+    })
+    .await;
+    all
+}
+
+/// The ticks that were withheld since the machine started, and all ticks.
+fn processor_ticks() -> (u64, u64) {
+    let text = std::fs::read_to_string("/proc/stat").unwrap();
+    let ticks: Vec<u64> = text.split_whitespace().skip(1).take(8).map(|word| word.parse().unwrap()).collect();
+    (*ticks.last().unwrap(), ticks.iter().sum())
 }

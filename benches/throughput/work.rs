@@ -42,15 +42,15 @@ impl Work {
         let prefix = LISTED.0;
         let (arguments, count) = match self {
             Self::Puts => {
-                ("put --clients=96 --conns=3 --key-space-size=10000 --val-size=256".to_owned(), 15_000)
+                ("put --clients=96 --conns=3 --key-space-size=10000 --val-size=256".to_owned(), 3000)
             }
-            Self::Reads => (format!("range {prefix}0000000 --clients=96 --conns=3"), 30_000),
-            Self::Lists => (format!("range {prefix} --prefix --clients=6 --conns=3"), 1500),
+            Self::Reads => (format!("range {prefix}0000000 --clients=96 --conns=3"), 6000),
+            Self::Lists => (format!("range {prefix} --prefix --clients=6 --conns=3"), 300),
             Self::Watches => {
                 let watchers = "--clients=30 --conns=30 --streams=30 --watchers-per-stream=10";
                 return (
-                    format!("watch-latency {watchers} --put-total=600 --put-rate=100000 --val-size=256"),
-                    180_000,
+                    format!("watch-latency {watchers} --put-total=120 --put-rate=100000 --val-size=256"),
+                    36_000,
                 );
             }
         };
@@ -66,6 +66,21 @@ pub(crate) struct Figures {
     pub(crate) cpu_us: f64,
     /// What Go's runtime holds in the largest member.
     pub(crate) mebibytes: f64,
+}
+
+impl Figures {
+    /// Of several turns together. Rate and CPU count all of them, since only some have a garbage collection.
+    pub(crate) fn of(turns: &[Self]) -> Self {
+        let mean = |of: fn(&Self) -> f64| {
+            turns.iter().map(of).sum::<f64>() / f64::from(u32::try_from(turns.len()).unwrap())
+        };
+        Self {
+            rate: 1.0 / mean(|one| 1.0 / one.rate),
+            p99_ms: mean(|one| one.p99_ms),
+            cpu_us: mean(|one| one.cpu_us),
+            mebibytes: turns.iter().map(|one| one.mebibytes).fold(0.0, f64::max),
+        }
+    }
 }
 
 /// etcd's own `benchmark`.
