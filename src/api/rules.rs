@@ -636,6 +636,15 @@ pub(crate) fn flags_are_names() -> Rule {
     )
 }
 
+/// A member that starts writes its own URLs through raft. If it cannot, it is ready and serves no client (`publishV3` in etcd's
+/// server/etcdserver/server.go), so the canary Pod would not stop the edit.
+pub(crate) fn requests_fit() -> Rule {
+    Rule::new("!('max-request-bytes' in self) || !self['max-request-bytes'].matches('^[0-9]{1,3}$')").message(
+        "extraArgs.max-request-bytes is below 1000 bytes, which is too little for etcd's own requests. Give it in bytes, such as \
+         \"65536\" for 64 KiB.",
+    )
+}
+
 /// The message gives advice for each refused flag. It is built from constants, because the apiserver assumes an
 /// unlimited length for the key of a map, and refuses messages that could be as long.
 pub(crate) fn flags_are_not_owned() -> Rule {

@@ -239,6 +239,7 @@ pub struct EtcdClusterSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[x_kube(validation = rules::flags_are_names())]
     #[x_kube(validation = rules::flags_are_not_owned())]
+    #[x_kube(validation = rules::requests_fit())]
     pub extra_args: BTreeMap<String, String>,
     /// Automatic replacement of members that are down or have bad data. Each repair is an EtcdMemberReplacement with
     /// the label quorate.dev/created-by: repair. It starts only if the other healthy voters have quorum and no other

@@ -1,0 +1,8 @@
+# expect: Give it in bytes
+apiVersion: quorate.dev/v1alpha1
+kind: EtcdCluster
+metadata:
+  name: request-limit-without-unit
+spec:
+  extraArgs:
+    max-request-bytes: "64"
