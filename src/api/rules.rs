@@ -640,7 +640,7 @@ pub(crate) fn flags_are_names() -> Rule {
 /// server/etcdserver/server.go), so the canary Pod would not stop the edit.
 pub(crate) fn requests_fit() -> Rule {
     Rule::new("!('max-request-bytes' in self) || !self['max-request-bytes'].matches('^[0-9]{1,3}$')").message(
-        "extraArgs.max-request-bytes is below 1000 bytes, which is too little for etcd's own requests. Give it in bytes, such as \
+        "extraArgs.max-request-bytes is below 1000 bytes, which is too little for etcd's own requests. Use a byte count, such as \
          \"65536\" for 64 KiB.",
     )
 }

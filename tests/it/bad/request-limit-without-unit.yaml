@@ -1,4 +1,4 @@
-# expect: Give it in bytes
+# expect: Use a byte count
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
