@@ -637,10 +637,10 @@ pub(crate) fn flags_are_names() -> Rule {
 }
 
 /// A member that starts writes its own URLs through raft. If it cannot, it is ready and serves no client (`publishV3` in etcd's
-/// server/etcdserver/server.go), so the canary Pod would not stop the edit.
+/// server/etcdserver/server.go), so the canary Pod would not stop the edit. With the shortest names that request has 65 bytes.
 pub(crate) fn requests_fit() -> Rule {
-    Rule::new("!('max-request-bytes' in self) || !self['max-request-bytes'].matches('^[0-9]{1,3}$')").message(
-        "extraArgs.max-request-bytes is below 1000 bytes, which is too little for etcd's own requests. Use a byte count, such as \
+    Rule::new("!('max-request-bytes' in self) || !self['max-request-bytes'].matches('^([1-5]?[0-9]|6[0-4])$')").message(
+        "extraArgs.max-request-bytes is 64 bytes or less, which is too little for etcd's own requests. Use a byte count, such as \
          \"65536\" for 64 KiB.",
     )
 }

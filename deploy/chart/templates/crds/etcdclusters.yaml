@@ -381,9 +381,9 @@ spec:
                     'peer-skip-client-san-verification', 'experimental-peer-skip-client-san-verification', 'enable-pprof',
                     'enable-v2', 'experimental-enable-v2v3', 'v2-deprecation']))
                 - message: >-
-                    extraArgs.max-request-bytes is below 1000 bytes, which is too little for etcd's
+                    extraArgs.max-request-bytes is 64 bytes or less, which is too little for etcd's
                     own requests. Use a byte count, such as "65536" for 64 KiB.
-                  rule: "!('max-request-bytes' in self) || !self['max-request-bytes'].matches('^[0-9]{1,3}$')"
+                  rule: "!('max-request-bytes' in self) || !self['max-request-bytes'].matches('^([1-5]?[0-9]|6[0-4])$')"
               handover:
                 description: "A running etcd that the members join, or to which they leave the data. Default: none. While it is set no member can be evicted, and while there are guests none is restarted or replaced. A deleted EtcdCluster acts as with goal Give first."
                 nullable: true
