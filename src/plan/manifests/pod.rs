@@ -465,6 +465,19 @@ mod tests {
     }
 
     #[test]
+    fn a_member_gets_the_settings_for_speed_unless_the_user_has_set_them() {
+        let etcd = |spec: Value| pod(&desired(&spec), &member(None))["spec"]["containers"][0].to_string();
+        let settings = ["--watch-progress-notify-interval=5s", r#"{"name":"GOGC","value":"200"}"#];
+        let default = etcd(json!({}));
+        assert!(settings.iter().all(|setting| default.contains(setting)), "{default}");
+        let own = etcd(json!({
+            "extraArgs": {"watch-progress-notify-interval": "10m"},
+            "podTemplate": {"env": [{"name": "GOGC", "value": "100"}]},
+        }));
+        assert!(!settings.iter().any(|setting| own.contains(setting)), "{own}");
+    }
+
+    #[test]
     fn http_leaves_the_client_port_only_where_grpc_then_serves_every_client() {
         let listeners = |gateway: &str, plain: &[&str]| {
             let spec = json!({"access": {"gateway": gateway}, "tls": {"plain": plain}});
