@@ -1,6 +1,6 @@
 //! `cargo bench --bench busy`: what clients see of everything that the operator does by plan, on three members with 2 GiB of data
 //! and 1 GiB of memory each. `-- small` takes a tenth of the data; further words choose operations by the beginning of their names.
-//! `-- advised` gives the members the memory that the manual advises, and compares restarts with etcd's log and with Quorate's.
+//! `-- advised` gives the members the memory that the manual advises, and measures only restarts.
 //!
 //! Measures on the cluster that KUBECONFIG names, or starts one of its own. A whole run takes over an hour, so each row goes to
 //! docs/benchmarks.md as soon as it is measured at full size.
@@ -34,7 +34,7 @@ use kube::{Api, ResourceExt};
 use quorate::api::cluster::{EtcdCluster, EtcdClusterStatus};
 use quorate_client::connect::connect;
 use quorate_etcd::address::{Address, ClientIdentity};
-use quorate_etcd::flags::{CATCH_UP_ENTRIES, METRICS_PORT, kept_entries};
+use quorate_etcd::flags::{METRICS_PORT, kept_entries};
 use quorate_etcd::metrics::Metrics;
 use serde_json::{Value, json};
 
@@ -43,7 +43,7 @@ use self::clients::{Requests, Seen};
 use self::shared::{Bench, results, until};
 
 const NAMESPACE: &str = "busy";
-const RESTARTS: usize = 2;
+const RESTARTS: usize = 4;
 const VALUE: usize = 32 << 10;
 /// A write that a hand-over has dropped fails after 7 s, and a lease that was not renewed expires after 5 s.
 const AFTERMATH: Duration = Duration::from_secs(10);
@@ -123,7 +123,7 @@ async fn main() {
     let operations = async {
         tokio::time::sleep(AFTERMATH).await;
         if is_advised {
-            let table = bench.compare_logs(&seen).await;
+            let table = bench.restarts(&seen).await;
             println!("{table}");
             if small.is_empty() {
                 shared::write_section("restarts", &format!("{table}\n{}", shared::measured(&load)));
@@ -232,32 +232,25 @@ impl Bench {
         (address, identity)
     }
 
-    /// Restarts all members several times with the log that Quorate sets, and then with that of etcd's default.
-    async fn compare_logs(&self, seen: &RefCell<Seen>) -> String {
+    /// Restarts all members several times, and counts the snapshots that they receive.
+    async fn restarts(&self, seen: &RefCell<Seen>) -> String {
         let mut table = format!(
             "| entries in the log | snapshots {COLUMNS}\n|{}\n",
             "---|".repeat(COLUMNS.matches('|').count() + 1)
         );
-        for entries in [None, Some(CATCH_UP_ENTRIES.to_string())] {
-            self.edit(&json!({"extraArgs": {"snapshot-catchup-entries": entries}})).await;
-            // The roll-out of the edit is not measured.
-            self.settled(|_| true).await;
-            tokio::time::sleep(AFTERMATH).await;
-            for _ in 0..RESTARTS {
-                let cells = self.measure(Operation::Restart, seen).await;
-                let (mut entries, mut snapshots) = (0, 0.0);
-                for pod in self.pods().await {
-                    let etcd = pod.spec.unwrap().containers.remove(0);
-                    entries =
-                        kept_entries(&[etcd.command, etcd.args].map(Option::unwrap_or_default).concat())
-                            .unwrap();
-                    let address = format!("{}:{METRICS_PORT}", pod.status.unwrap().pod_ip.unwrap());
-                    let page = quorate_client::http::read(&address, "/metrics").await.unwrap();
-                    snapshots += Metrics::parse(&String::from_utf8_lossy(&page))
-                        .sum("etcd_network_snapshot_receive_success", "");
-                }
-                table += &format!("| {entries} | {snapshots:.0} {cells}\n");
+        for _ in 0..RESTARTS {
+            let cells = self.measure(Operation::Restart, seen).await;
+            let (mut entries, mut snapshots) = (0, 0.0);
+            for pod in self.pods().await {
+                let etcd = pod.spec.unwrap().containers.remove(0);
+                entries =
+                    kept_entries(&[etcd.command, etcd.args].map(Option::unwrap_or_default).concat()).unwrap();
+                let address = format!("{}:{METRICS_PORT}", pod.status.unwrap().pod_ip.unwrap());
+                let page = quorate_client::http::read(&address, "/metrics").await.unwrap();
+                snapshots += Metrics::parse(&String::from_utf8_lossy(&page))
+                    .sum("etcd_network_snapshot_receive_success", "");
             }
+            table += &format!("| {entries} | {snapshots:.0} {cells}\n");
         }
         table
     }
