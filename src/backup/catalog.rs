@@ -1,13 +1,16 @@
-//! Reads what a store holds, with one listing and the small files.
+//! Reads what a store holds, from its listing and the small files.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream};
+use jiff::Timestamp;
+use quorate_client::error::chain;
 use quorate_report::backup::manifest;
 use quorate_report::backup::manifest::beside;
 use serde::de::DeserializeOwned;
 
 use crate::change_log::Piece;
+use crate::listing::{Outline, changes};
 use crate::store::{AT_ONCE, Kept, Store, StoreError};
 use crate::timeline::{Backup, Timeline};
 use crate::watch_note::WatchNote;
@@ -26,8 +29,20 @@ pub struct Catalog {
     pub foreign: Vec<Kept>,
     /// Files that killed commands have left.
     pub abandoned: Vec<String>,
-    /// Why a manifest or note could not be read. Without it retention keeps more, but a restore might get an older state.
-    pub unread: Option<StoreError>,
+    /// The oldest first. Without them retention keeps more, but a restore might get an older state.
+    pub unread: Vec<Unread>,
+}
+
+/// A manifest or note that the store lists and does not give, such as an archived one.
+#[derive(Debug)]
+pub struct Unread {
+    /// The manifest's snapshot, or the note.
+    pub file: String,
+    /// The beginning of its name.
+    pub timeline: String,
+    /// When it was made, in milliseconds since 1970.
+    pub time: i64,
+    pub error: StoreError,
 }
 
 /// Whether a file's name ends like that of a snapshot.
@@ -36,32 +51,101 @@ pub fn looks_like_snapshot(name: &str) -> bool {
 }
 
 impl Catalog {
-    /// Lists the store, and reads the manifests and notes of the clusters whose names are `wanted`.
+    /// Lists the whole store, and reads the manifests and notes of the clusters whose names are `wanted`.
     pub async fn read(store: &Store, wanted: impl Fn(&str) -> bool) -> Result<Self, StoreError> {
-        let files = store.list().await?;
-        let mut catalog = Self::of(&files);
-        let small: BTreeSet<&str> = files
-            .iter()
-            .filter(|file| file.name.ends_with(manifest::END) && file.bytes <= SMALL)
-            .map(|file| file.name.as_str())
-            .collect();
-        for timeline in catalog.timelines.iter_mut().filter(|timeline| wanted(&timeline.cluster)) {
-            let read = stream::iter(&mut timeline.backups).map(async |backup| {
-                json(store, &small, &beside(&backup.file)).await.map(|found| backup.manifest = found)
-            });
-            let mut results: Vec<_> = read.buffer_unordered(AT_ONCE).collect().await;
-            for (name, (_, note)) in &mut timeline.notes {
-                results.push(json(store, &small, name).await.map(|found| *note = found.unwrap_or_default()));
-            }
-            catalog.unread = catalog.unread.or(results.into_iter().find_map(Result::err));
-        }
-        catalog.timelines.sort_by_cached_key(|timeline| (timeline.last_seen(), timeline.highest()));
+        let mut catalog = Self::with_small_files(store, &Outline::whole(store).await?, wanted).await;
+        catalog.sort();
         Ok(catalog)
     }
 
-    /// Refuses a catalog that lacks a file which the store has.
-    pub fn complete(mut self) -> Result<Self, StoreError> {
-        self.unread.take().map_or(Ok(self), Err)
+    /// The same, but of many files with changes it lists only those since the last two backups. Fewer files never lead to another
+    /// state, but old states seem to be missing: [`Self::add_changes`] lists theirs.
+    pub async fn read_recent(store: &Store, wanted: impl Fn(&str) -> bool) -> Result<Self, StoreError> {
+        let mut catalog = Self::with_small_files(store, &Outline::short(store).await?, &wanted).await;
+        let recent = |one: &Timeline| wanted(&one.cluster).then(|| (one.recent_revision(i64::MAX), i64::MAX));
+        catalog.add_changes(store, recent).await?;
+        Ok(catalog)
+    }
+
+    /// Lists the files with the revisions that are `wanted` of each timeline: those above the first number, up to the second.
+    pub async fn add_changes(
+        &mut self,
+        store: &Store,
+        wanted: impl Fn(&Timeline) -> Option<(i64, i64)>,
+    ) -> Result<(), StoreError> {
+        for timeline in &mut self.timelines {
+            let Some(((first, last), (after, until))) = timeline.unlisted.zip(wanted(timeline)) else {
+                continue;
+            };
+            if until < first || after >= last {
+                continue;
+            }
+            timeline.pieces.extend(changes(store, &timeline.begin(), first, (after, until.min(last))).await?);
+            timeline.pieces.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+            timeline.pieces.dedup_by(|one, other| one.name == other.name);
+            if until >= last {
+                timeline.unlisted = (after > first).then_some((first, after));
+            }
+        }
+        self.sort();
+        Ok(())
+    }
+
+    async fn with_small_files(store: &Store, outline: &Outline, wanted: impl Fn(&str) -> bool) -> Self {
+        let mut catalog = Self::of(&outline.files);
+        let small: BTreeMap<&str, &Kept> = outline
+            .files
+            .iter()
+            .filter(|file| file.name.ends_with(manifest::END) && file.bytes <= SMALL)
+            .map(|file| (file.name.as_str(), file))
+            .collect();
+        for timeline in catalog.timelines.iter_mut().filter(|timeline| wanted(&timeline.cluster)) {
+            let begin = timeline.begin();
+            timeline.unlisted = outline.skipped.get(&begin).map(|first| (*first, i64::MAX));
+            let unread = |file: &str, time, error| Unread {
+                file: file.to_owned(),
+                timeline: begin.clone(),
+                time,
+                error,
+            };
+            let read = stream::iter(&mut timeline.backups).map(async |backup| {
+                let found = json(store, &small, &beside(&backup.file)).await;
+                found
+                    .map(|found| backup.manifest = found)
+                    .err()
+                    .map(|error| unread(&backup.file, backup.made, error))
+            });
+            catalog.unread.extend(read.buffered(AT_ONCE).collect::<Vec<_>>().await.into_iter().flatten());
+            for (name, (_, note)) in &mut timeline.notes {
+                match json(store, &small, name).await {
+                    Ok(found) => *note = found.unwrap_or_default(),
+                    Err(error) => {
+                        let changed =
+                            small.get(name.as_str()).and_then(|file| Timestamp::try_from(file.changed).ok());
+                        catalog.unread.push(unread(
+                            name,
+                            changed.map_or(i64::MAX, Timestamp::as_millisecond),
+                            error,
+                        ));
+                    }
+                }
+            }
+        }
+        catalog.unread.sort_by_key(|unread| unread.time);
+        catalog
+    }
+
+    fn sort(&mut self) {
+        self.timelines.sort_by_cached_key(|timeline| (timeline.last_seen(), timeline.highest()));
+    }
+
+    /// How many files cannot be read, and why not the newest of them.
+    pub fn describe_unread(&self) -> Option<String> {
+        let why = chain(&self.unread.last()?.error);
+        Some(match self.unread.len() {
+            1 => why,
+            count => format!("{count} files, the newest: {why}"),
+        })
     }
 
     /// What the names say.
@@ -82,13 +166,19 @@ impl Catalog {
             timeline.backups.sort_by(|one, other| (one.made, &one.file).cmp(&(other.made, &other.file)));
         }
         let abandoned = Store::abandoned(files).map(str::to_owned).collect();
-        Self { timelines, foreign: others.into_iter().cloned().collect(), abandoned, unread: None }
+        Self { timelines, foreign: others.into_iter().cloned().collect(), abandoned, unread: Vec::new() }
     }
 
     /// The timeline whose files begin so.
     pub fn timeline(&self, begin: &str) -> Option<&Timeline> {
         let (cluster, id) = begin.rsplit_once('-')?;
         self.timelines.iter().find(|timeline| timeline.cluster == cluster && timeline.id == id)
+    }
+
+    /// The snapshot of this name, and its timeline.
+    pub fn holder(&self, file: &str) -> Option<(&Timeline, &Backup)> {
+        let mut timelines = self.timelines.iter();
+        timelines.find_map(|timeline| Some((timeline, timeline.backups.iter().find(|one| one.file == file)?)))
     }
 }
 
@@ -109,8 +199,7 @@ fn add(timelines: &mut BTreeMap<String, Timeline>, file: &Kept) -> Option<()> {
         let note = (schedule.map(str::to_owned), WatchNote::default());
         entry(timelines, begin)?.notes.insert(file.name.clone(), note);
     } else {
-        let begin = file.name.rsplitn(4, '-').nth(3)?;
-        let piece = Piece::parse(&file.name, begin)?;
+        let (begin, piece) = Piece::with_timeline(&file.name)?;
         entry(timelines, begin)?.pieces.push(piece);
     }
     Some(())
@@ -128,10 +217,10 @@ fn entry<'a>(timelines: &'a mut BTreeMap<String, Timeline>, begin: &str) -> Opti
 /// The content of one of the `small` files, unless it is gone or damaged.
 async fn json<T: DeserializeOwned>(
     store: &Store,
-    small: &BTreeSet<&str>,
+    small: &BTreeMap<&str, &Kept>,
     name: &str,
 ) -> Result<Option<T>, StoreError> {
-    if !small.contains(name) {
+    if !small.contains_key(name) {
         return Ok(None);
     }
     match store.read(name).await {

@@ -66,6 +66,22 @@ impl Piece {
         let fits = first.len() == DIGITS && last.len() == DIGITS;
         fits.then(|| Self { name: name.to_owned(), revisions, begins })
     }
+
+    /// Reads a name, and returns its beginning, too.
+    pub(crate) fn with_timeline(name: &str) -> Option<(&str, Self)> {
+        let begin = name.rsplitn(4, '-').nth(3)?;
+        Some((begin, Self::parse(name, begin)?))
+    }
+
+    /// A name directly before those of the files that begin with a revision.
+    pub(crate) fn before(begin: &str, revision: i64) -> String {
+        format!("{begin}-{revision:0DIGITS$}")
+    }
+
+    /// A name after those of all changes below the revision 10^17, and before those of the snapshots.
+    pub(crate) fn after_all(begin: &str) -> String {
+        format!("{begin}-01")
+    }
 }
 
 pub fn text(entries: &[LogEntry]) -> Vec<u8> {

@@ -48,6 +48,8 @@ pub struct Request {
     /// Name and present ID of the cluster that gets the data. They decide what the user has left open.
     pub for_cluster: Option<String>,
     pub for_cluster_id: Option<String>,
+    /// Its namespace, which tells it from a rehearsal or another cluster of that name.
+    pub for_namespace: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,7 +78,7 @@ pub enum Refusal {
     SeveralClusters(Vec<String>),
     #[error("it has several snapshots whose names do not say their cluster, such as {0}: name one file")]
     SeveralFiles(String),
-    #[error("the backups of several cluster IDs could be meant ({}): name one with --cluster-id, or clusterID in a manifest", .0.join(", "))]
+    #[error("the backups of several cluster IDs could be meant ({}): name one with --cluster-id, or in a manifest with clusterID, which replaces orEmpty", .0.join(", "))]
     SeveralIds(Vec<String>),
     #[error(
         "{0} is dated in the future, so the newest backup is not known: check the clocks, and name one file"
@@ -103,6 +105,47 @@ impl Request {
         let own = [&self.cluster, &self.for_cluster].into_iter().flatten().any(|name| name == cluster);
         own || self.cluster.is_none()
     }
+
+    /// Whether it asks for the newest state, of whichever cluster ID.
+    pub(crate) fn is_open(&self) -> bool {
+        self.file.is_none()
+            && self.cluster_id.is_none()
+            && matches!(self.target, Target::Backup | Target::Latest)
+    }
+
+    /// Whether a timeline is of the namespace that gets the data; `None` if one of them is not known.
+    fn is_in_namespace(&self, timeline: &Timeline) -> Option<bool> {
+        Some(self.for_namespace.as_deref()? == timeline.namespace()?)
+    }
+
+    /// Whether a timeline is of the cluster that gets the data, as far as that is known.
+    pub(crate) fn is_for(&self, timeline: &Timeline) -> bool {
+        self.for_cluster.as_ref() == Some(&timeline.cluster) && self.is_in_namespace(timeline) != Some(false)
+    }
+
+    /// The revisions of a timeline whose changes it needs besides the recent ones: those above the first number, up to the second.
+    pub fn older_changes(&self, timeline: &Timeline) -> Option<(i64, i64)> {
+        let revisions = || timeline.backups.iter().filter_map(|backup| Some((backup.revision()?, backup)));
+        let named = match &self.file {
+            Some(file) => Some(revisions().find(|(_, backup)| backup.file == *file)?.0),
+            None => None,
+        };
+        match self.target {
+            Target::Backup => None,
+            Target::Latest => Some((named?, i64::MAX)),
+            Target::Revision(revision) => {
+                let bases = revisions().filter(|(at, _)| *at <= revision);
+                let (base, _) = bases.max_by_key(|(at, backup)| (backup.proven, *at))?;
+                Some((named.unwrap_or(base), revision))
+            }
+            Target::Time(time) => {
+                revisions().find(|(_, backup)| backup.reached() <= time)?;
+                let after = named.unwrap_or_else(|| timeline.recent_revision(time));
+                let next = revisions().find(|(at, backup)| *at > after && backup.made > time + AHEAD);
+                Some((after, next.map_or(i64::MAX, |(at, _)| at)))
+            }
+        }
+    }
 }
 
 /// Chooses the state. The store is read only for a time, to find its revision.
@@ -113,7 +156,7 @@ pub async fn choose(
     now: i64,
 ) -> Result<Choice, Refusal> {
     if let (Some(file), Target::Backup | Target::Latest) = (&request.file, request.target)
-        && holder(catalog, file).is_none()
+        && catalog.holder(file).is_none()
     {
         return Ok(Choice { file: file.clone(), ..Choice::default() });
     }
@@ -161,7 +204,7 @@ pub async fn choose(
 
 /// The highest revision that the chosen cluster, or the one that gets its data, is known to have had in any timeline.
 pub fn highest_revision(catalog: &Catalog, request: &Request, choice: &Choice) -> i64 {
-    let chosen = holder(catalog, &choice.file).map(|timeline| &timeline.cluster);
+    let chosen = catalog.holder(&choice.file).map(|(timeline, _)| &timeline.cluster);
     let names = [chosen, request.for_cluster.as_ref()];
     let own = catalog.timelines.iter().filter(|timeline| names.contains(&Some(&timeline.cluster)));
     own.map(Timeline::highest).max().unwrap_or_default()
@@ -177,11 +220,8 @@ pub fn first_revision(highest_known: i64, named: Option<i64>) -> Option<i64> {
 
 /// An earlier timeline with more revisions, if the chosen one began empty and the user has not named it.
 pub fn passed_over<'a>(catalog: &'a Catalog, request: &Request, choice: &Choice) -> Option<&'a Timeline> {
-    let is_open = request.file.is_none()
-        && request.cluster_id.is_none()
-        && matches!(request.target, Target::Backup | Target::Latest);
-    let chosen =
-        holder(catalog, &choice.file).filter(|chosen| is_open && chosen.highest() < REVISION_BUMP)?;
+    let holder = catalog.holder(&choice.file);
+    let (chosen, _) = holder.filter(|(chosen, _)| request.is_open() && chosen.highest() < REVISION_BUMP)?;
     catalog
         .timelines
         .iter()
@@ -194,10 +234,6 @@ fn undisputed<'a>(backup: &'a Backup, request: &Request) -> Result<&'a Backup, R
         return Err(Refusal::Tie(backup.file.clone()));
     }
     Ok(backup)
-}
-
-fn holder<'a>(catalog: &'a Catalog, file: &str) -> Option<&'a Timeline> {
-    catalog.timelines.iter().find(|timeline| timeline.backups.iter().any(|backup| backup.file == file))
 }
 
 /// A snapshot as it is.
@@ -269,19 +305,22 @@ fn newest<'a>(
     now: i64,
 ) -> Result<Option<(&'a Timeline, &'a Backup)>, Refusal> {
     if let Some(file) = &request.file {
-        let named =
-            |timeline: &'a Timeline| Some((timeline, timeline.backups.iter().find(|one| one.file == *file)?));
-        return Ok(holder(catalog, file).and_then(named));
+        return Ok(catalog.holder(file));
     }
     let present = timelines.iter().find(|one| Some(&one.id) == request.for_cluster_id.as_ref());
     let Some(&timeline) = present.or(timelines.last()) else { return Ok(None) };
     // A cluster that was made anew by accident is no newer state, and neither is one of the same name in another namespace.
-    let competes = |other: &Timeline| {
-        let began_empty = timeline.highest() < REVISION_BUMP.min(other.highest());
-        other.id != timeline.id && (began_empty || Some(other.last_seen() - SECOND) >= timeline.began())
+    let competes = |other: &&Timeline| match [timeline, other].map(|one| request.is_in_namespace(one)) {
+        [Some(true), Some(false)] => false,
+        [Some(false), Some(true)] => true,
+        _ => {
+            let began_empty = timeline.highest() < REVISION_BUMP.min(other.highest());
+            other.id != timeline.id && (began_empty || Some(other.last_seen() - SECOND) >= timeline.began())
+        }
     };
-    if present.is_none() && timelines.iter().any(|other| competes(other)) {
-        return Err(several(timelines.iter().copied()));
+    let competitors: Vec<&Timeline> = timelines.iter().copied().filter(competes).collect();
+    if present.is_none() && !competitors.is_empty() {
+        return Err(several(competitors.into_iter().chain([timeline])));
     }
     let Some(backup) = timeline.backups.last() else { return Ok(None) };
     if backup.made > now + AHEAD && (timelines.len() > 1 || timeline.backups.len() > 1) {

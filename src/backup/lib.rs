@@ -12,9 +12,11 @@ pub mod encryption;
 pub mod follow;
 pub mod inspect;
 pub mod jobs;
+mod listing;
 
 pub mod metadata;
 pub mod rebuild;
+pub mod recovery;
 pub mod recovery_chain;
 #[doc(hidden)]
 pub mod released;

@@ -5,7 +5,7 @@
 //! - Only proven snapshots count, so a snapshot that is not proven replaces no proven one.
 //! - A cluster that has begun empty never replaces the last backup of the one before it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use jiff::civil::Date;
@@ -47,6 +47,8 @@ pub struct Outdated {
     pub snapshots: Vec<String>,
     /// Files with changes, and notes.
     pub others: Vec<String>,
+    /// For each cluster ID, the revision up to which its changes may go. Their files must be listed to be among the `others`.
+    pub changes_until: BTreeMap<String, i64>,
 }
 
 impl Retention {
@@ -87,7 +89,9 @@ impl Retention {
                 bases = own().filter(|backup| !backup.proven && !goes(backup)).collect();
             }
             if !bases.is_empty() || timeline.id != present.id {
-                outdated.others.extend(changes(timeline, series.schedule(), &bases));
+                let Some((files, until)) = changes(timeline, series.schedule(), &bases) else { continue };
+                outdated.others.extend(files);
+                outdated.changes_until.insert(timeline.id.clone(), until);
             }
         }
         outdated
@@ -113,23 +117,26 @@ impl Retention {
 }
 
 /// A cluster of the same name may run elsewhere. It counts as ended when it has missed two backups and written nothing since the
-/// `present` one began.
+/// `present` one began, and is not known to be of another namespace.
 fn has_ended(timeline: &Timeline, present: &Timeline) -> bool {
     let last_seen = timeline.last_seen() / SECOND * SECOND;
     let interval = timeline.longest_interval().unwrap_or(UNKNOWN_INTERVAL);
-    Some(last_seen) <= present.began() && present.last_seen() - last_seen > 2 * interval
+    let is_elsewhere = timeline.namespace().zip(present.namespace()).is_some_and(|(one, other)| one != other);
+    !is_elsewhere && Some(last_seen) <= present.began() && present.last_seen() - last_seen > 2 * interval
 }
 
-/// The changes of a timeline that no follower's schedule needs. This schedule needs those after its `bases`.
-fn changes(timeline: &Timeline, schedule: Option<&str>, bases: &[&Backup]) -> Vec<String> {
+/// The changes of a timeline that no follower's schedule needs. This schedule needs those after its `bases`, whose lowest revision is
+/// returned, too. `None` if only other schedules keep changes.
+fn changes(timeline: &Timeline, schedule: Option<&str>, bases: &[&Backup]) -> Option<(Vec<String>, i64)> {
     let is_own = |by: &Option<String>| by.is_none() || by.as_deref() == schedule;
     let (own, others): (Vec<_>, Vec<_>) = timeline.notes.iter().partition(|(_, (by, _))| is_own(by));
     if own.is_empty() && !others.is_empty() {
-        return Vec::new();
+        return None;
     }
     // A snapshot whose manifest cannot be read may be the oldest.
     let revision = |backup: &Backup| backup.revision().unwrap_or(0);
-    let mut needed = vec![(bases.iter().copied().map(revision).min(), i64::MAX)];
+    let oldest = bases.iter().copied().map(revision).min();
+    let mut needed = vec![(oldest, i64::MAX)];
     for (_, (by, note)) in others {
         let theirs = timeline.backups.iter().filter(|backup| backup.schedule == *by);
         // A schedule that was deleted needs no changes of later days. A note that cannot be read has no time.
@@ -146,5 +153,5 @@ fn changes(timeline: &Timeline, schedule: Option<&str>, bases: &[&Backup]) -> Ve
     };
     let pieces = timeline.pieces.iter().filter(|piece| !is_needed(piece));
     let notes = own.into_iter().filter(|_| bases.is_empty()).map(|(name, _)| name.clone());
-    pieces.map(|piece| piece.name.clone()).chain(notes).collect()
+    Some((pieces.map(|piece| piece.name.clone()).chain(notes).collect(), oldest.unwrap_or(i64::MAX)))
 }

@@ -65,6 +65,8 @@ pub struct Timeline {
     /// The oldest first.
     pub backups: Vec<Backup>,
     pub pieces: Vec<Piece>,
+    /// The revisions between which files with changes may be missing here, because they were not listed.
+    pub unlisted: Option<(i64, i64)>,
     /// The notes of its followers by their file names, each with its schedule.
     pub notes: BTreeMap<String, (Option<String>, WatchNote)>,
 }
@@ -87,6 +89,79 @@ pub struct Stretch<'a> {
 }
 
 impl Timeline {
+    /// With this the names of its files begin.
+    pub fn begin(&self) -> String {
+        format!("{}-{}", self.cluster, self.id)
+    }
+
+    /// The namespace of its cluster, if that was recorded.
+    pub fn namespace(&self) -> Option<&str> {
+        self.backups.iter().rev().find_map(|backup| backup.manifest.as_ref()?.namespace.as_deref())
+    }
+
+    /// Its cluster ID and namespace, for messages.
+    pub fn describe(&self) -> String {
+        self.namespace()
+            .map_or_else(|| self.id.clone(), |namespace| format!("{} in the namespace {namespace}", self.id))
+    }
+
+    /// The lowest revision of the last two proven backups before a time, and of the others since. The earlier one is needed to test
+    /// the changes, and if the clock of the later one was ahead.
+    pub(crate) fn recent_revision(&self, time: i64) -> i64 {
+        let earlier = self.backups.iter().rev().filter(|one| one.manifest.is_some() && one.reached() <= time);
+        let mut proven = 0;
+        let recent = earlier.take_while(|backup| {
+            let is_recent = proven < 2;
+            proven += i32::from(backup.proven);
+            is_recent
+        });
+        recent.filter_map(Backup::revision).min().unwrap_or_default()
+    }
+
+    /// The windows in the newest manifest that has some.
+    fn recorded_windows(&self) -> &[Window] {
+        let mut recorded =
+            self.backups.iter().rev().filter_map(|backup| Some(&backup.manifest.as_ref()?.windows));
+        recorded.find(|windows| !windows.is_empty()).map_or(&[], Vec::as_slice)
+    }
+
+    /// The revision after which [`Self::windows`] needs the files with changes.
+    pub(crate) fn unrecorded_after(&self) -> i64 {
+        let last = self.recorded_windows().last().map_or(0, |window| window.last);
+        self.backups
+            .iter()
+            .filter_map(Backup::revision)
+            .filter(|revision| *revision <= last)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// The ranges of revisions that can be restored. Where changes were not listed, they are those of an earlier manifest.
+    pub fn windows(&self) -> Vec<Window> {
+        let listed =
+            self.stretches().into_iter().map(|stretch| stretch.window).filter(|one| one.first < one.last);
+        if self.unlisted.is_none() {
+            return listed.collect();
+        }
+        let oldest = self.pieces.iter().map(|piece| *piece.revisions.start() - 1).min().unwrap_or_default();
+        let remaining = |window: &Window| {
+            let mut bases = self.backups.iter().filter_map(|backup| Some((backup.revision()?, backup)));
+            let (first, base) =
+                bases.find(|(at, _)| (window.first.max(oldest)..=window.last).contains(at))?;
+            Some(Window { first, since: base.reached(), ..*window })
+        };
+        let mut all: Vec<Window> = self.recorded_windows().iter().filter_map(remaining).collect();
+        let after = self.unrecorded_after();
+        for recent in listed.filter(|window| window.last > after) {
+            match all.iter_mut().rfind(|known| (known.first..=known.last).contains(&recent.first)) {
+                Some(known) => (known.last, known.at) = (recent.last, recent.at),
+                None => all.push(recent),
+            }
+        }
+        all.retain(|window| window.first < window.last);
+        all
+    }
+
     /// When its first backup was made, which may be deleted by now.
     pub fn began(&self) -> Option<i64> {
         let recorded = self.backups.iter().filter_map(|backup| backup.manifest.as_ref()?.timeline_began);

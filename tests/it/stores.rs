@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use crate::backup::{PUBLIC, SECRET, quorate, run, serve, urls, with_credentials};
 
 /// A bucket `backups` whose server passes each request through `filter` first.
-async fn bucket(
+pub(crate) async fn bucket(
     root: &TempDir,
     filter: impl Fn(&Request) -> Option<StatusCode> + Clone + Send + Sync + 'static,
 ) -> String {

@@ -21,30 +21,30 @@ use tempfile::TempDir;
 const DAY: i64 = 86_400;
 
 /// Milliseconds since 1970 of a second of the test, which begins on Monday, 2026-09-21, at 00:00.
-fn at(second: i64) -> i64 {
+pub(crate) fn at(second: i64) -> i64 {
     (1_789_948_800 + second) * 1000
 }
 
-fn main(id: u64) -> Series {
+pub(crate) fn main(id: u64) -> Series {
     Series::new("main", ClusterId(id))
 }
 
-fn by(id: u64, schedule: &str) -> Series {
+pub(crate) fn by(id: u64, schedule: &str) -> Series {
     main(id).of_schedule(Some(schedule))
 }
 
-struct Files(TempDir);
+pub(crate) struct Files(pub(crate) TempDir);
 
 impl Files {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(TempDir::new().unwrap())
     }
 
-    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+    pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) {
         std::fs::write(self.0.path().join(name), content).unwrap();
     }
 
-    fn backup(&self, series: &Series, second: i64, revision: i64) -> String {
+    pub(crate) fn backup(&self, series: &Series, second: i64, revision: i64) -> String {
         self.backup_as(series, second, revision, (true, false))
     }
 
@@ -68,6 +68,14 @@ impl Files {
         file
     }
 
+    /// Changes the manifest of a backup.
+    pub(crate) fn edit(&self, file: &str, edit: impl FnOnce(&mut Manifest)) {
+        let mut manifest =
+            serde_json::from_slice(&std::fs::read(self.0.path().join(beside(file))).unwrap()).unwrap();
+        edit(&mut manifest);
+        self.write(&beside(file), json!(manifest).to_string());
+    }
+
     fn backup_in_a_tie(&self, series: &Series, second: i64, revision: i64) -> String {
         let file = self.backup_as(series, second, revision, (false, false));
         let manifest = Manifest { file: file.clone(), revision, tie: true, ..Manifest::default() };
@@ -76,7 +84,7 @@ impl Files {
     }
 
     /// A file with one revision a second. With `since` they were made while nothing watched.
-    fn changes(
+    pub(crate) fn changes(
         &self,
         series: &Series,
         second: i64,
@@ -91,7 +99,7 @@ impl Files {
         name
     }
 
-    fn note(&self, series: &Series, second: i64, revision: i64) -> String {
+    pub(crate) fn note(&self, series: &Series, second: i64, revision: i64) -> String {
         self.write(
             &WatchNote::name(series),
             json!(WatchNote { revision, until: at(second), unwatched: Vec::new() }).to_string(),
@@ -99,13 +107,13 @@ impl Files {
         WatchNote::name(series)
     }
 
-    async fn catalog(&self) -> (Store, Catalog) {
+    pub(crate) async fn catalog(&self) -> (Store, Catalog) {
         let store = Store::folder(self.0.path().to_owned());
         let catalog = Catalog::read(&store, |_| true).await.unwrap();
         (store, catalog)
     }
 
-    async fn choose(&self, request: &Request) -> Result<Choice, Refusal> {
+    pub(crate) async fn choose(&self, request: &Request) -> Result<Choice, Refusal> {
         let (store, catalog) = self.catalog().await;
         choose(&store, &catalog, request, at(400 * DAY)).await
     }
@@ -122,7 +130,7 @@ impl Files {
     }
 }
 
-fn asking(target: Target) -> Request {
+pub(crate) fn asking(target: Target) -> Request {
     Request { target, ..Request::default() }
 }
 

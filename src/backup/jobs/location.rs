@@ -12,6 +12,7 @@ use crate::choose::{Choice, Refusal, Request, Target, choose};
 use crate::follow::NOTE_INTERVAL;
 use crate::inspect::{Snapshot, inspect};
 use crate::rebuild::{Edits, Moment, Rebuild, has_all_leases};
+use crate::recovery::decisive_unread;
 use crate::series::Series;
 use crate::store::{Local, Store, StoreError};
 
@@ -43,7 +44,9 @@ impl Location {
         let request =
             &Request { file: self.name.clone().or_else(|| request.file.clone()), ..request.clone() };
         loop {
-            let catalog = match self.catalog_for(request).await {
+            let mut catalog = match Catalog::read_recent(&self.store, |cluster| request.concerns(cluster))
+                .await
+            {
                 // A named file needs no permission for others.
                 Err(error)
                     if error.is_denied() && request.file.is_some() && request.target == Target::Backup =>
@@ -52,31 +55,38 @@ impl Location {
                 }
                 catalog => catalog?,
             };
+            catalog.add_changes(&self.store, |timeline| request.older_changes(timeline)).await?;
             let now = Timestamp::now().as_millisecond();
-            let choice = choose(&self.store, &catalog, request, now).await;
+            let mut choice = choose(&self.store, &catalog, request, now).await;
             // The follower of an idle etcd notes only once a minute that nothing has happened.
-            let is_noted = || catalog.timelines.iter().any(|timeline| !timeline.notes.is_empty());
+            let is_noted = catalog.timelines.iter().any(|timeline| !timeline.notes.is_empty());
             let is_fresh = |until: i64| {
                 u128::try_from(now - until).is_ok_and(|age| age < (NOTE_INTERVAL + NOTE_DELAY).as_millis())
             };
-            match choice {
-                Err(Refusal::AfterEnd { until, .. }) if is_noted() && is_fresh(until) => {
-                    tokio::time::sleep(AGAIN).await;
-                }
-                choice => return Ok((catalog, choice)),
+            if matches!(choice, Err(Refusal::AfterEnd { until, .. }) if is_noted && is_fresh(until)) {
+                tokio::time::sleep(AGAIN).await;
+                continue;
             }
+            if may_lack_changes(&catalog, request, &choice) {
+                catalog.add_changes(&self.store, |_| Some((0, i64::MAX))).await?;
+                choice = choose(&self.store, &catalog, request, now).await;
+            }
+            return match decisive_unread(&catalog, request, &choice) {
+                Some(position) => Err(catalog.unread.swap_remove(position).error.into()),
+                None => Ok((catalog, choice)),
+            };
         }
     }
 
-    /// What the store has of the clusters that may be meant.
+    /// All that the store has of the clusters that may be meant.
     pub async fn catalog_for(&self, request: &Request) -> Result<Catalog, StoreError> {
-        Catalog::read(&self.store, |cluster| request.concerns(cluster)).await?.complete()
+        Catalog::read(&self.store, |cluster| request.concerns(cluster)).await
     }
 
-    /// What the store has of all timelines of a cluster.
+    /// The backups and the recent changes of all timelines of a cluster.
     pub async fn catalog_of(&self, series: &Series) -> Result<Catalog, StoreError> {
         let name = series.begin().rsplit_once('-').map(|(name, _)| name);
-        Catalog::read(&self.store, |cluster| Some(cluster) == name).await
+        Catalog::read_recent(&self.store, |cluster| Some(cluster) == name).await
     }
 
     /// The snapshot of a state. Its file has no name any more.
@@ -157,4 +167,18 @@ impl Location {
         }
         Ok(None)
     }
+}
+
+/// Whether files that were not listed could change a result, or belong into its message.
+fn may_lack_changes(catalog: &Catalog, request: &Request, result: &Result<Choice, Refusal>) -> bool {
+    let is_doubtful = match result {
+        Ok(choice) => {
+            let highest = catalog.holder(&choice.file).map(|(timeline, _)| timeline.highest());
+            request.target == Target::Latest && choice.revision < highest
+        }
+        Err(refusal) => {
+            matches!(refusal, Refusal::NotKept(_) | Refusal::AfterEnd { .. } | Refusal::SeveralIds(_))
+        }
+    };
+    is_doubtful && catalog.timelines.iter().any(|timeline| timeline.unlisted.is_some())
 }

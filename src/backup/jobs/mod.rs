@@ -5,6 +5,7 @@ pub mod error;
 pub mod fetch;
 pub mod follow;
 pub mod location;
+mod recoverable;
 pub mod save;
 mod source;
 mod verify;

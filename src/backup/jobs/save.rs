@@ -15,6 +15,7 @@ use tempfile::NamedTempFile;
 
 use super::error::{JobError, failed};
 use super::location::Location;
+use super::recoverable::{Obstacle, obstacle};
 use super::source::{read, source};
 use super::verify::{Verification, verify};
 use crate::catalog::Catalog;
@@ -27,11 +28,12 @@ use crate::timeline::Timeline;
 
 /// So many windows are in a report, and so many characters of an error. Kubernetes keeps 4 KiB of it.
 const REPORTED: usize = 10;
-const REPORTED_ERROR: usize = 500;
+const REPORTED_ERROR: usize = 400;
 
 /// How the files of a cluster are named and written.
 pub struct Settings {
     pub cluster: String,
+    pub namespace: Option<String>,
     pub schedule: Option<String>,
     pub compress: bool,
     /// The cluster ID that a restore has made, the one of its backup, and that backup's revision, with colons between them.
@@ -43,10 +45,20 @@ pub struct Settings {
 
 /// What has happened while a job runs.
 pub enum Event<'a> {
-    Saved { file: String, member: &'a str, manifest: &'a Manifest },
+    Saved {
+        file: String,
+        member: &'a str,
+        manifest: &'a Manifest,
+    },
     Deleted(String),
     NotDeleted(JobError),
-    Following { member: &'a str, revision: i64, encrypts: bool },
+    /// Old files that cannot be read.
+    Unreadable(String),
+    Following {
+        member: &'a str,
+        revision: i64,
+        encrypts: bool,
+    },
 }
 
 pub struct SaveJob<'a> {
@@ -77,7 +89,7 @@ impl SaveJob<'_> {
         if let Some(retention) = self.retention().filter(|_| about.proven) {
             let deleted = async {
                 self.delete_outdated(
-                    &self.place.catalog_of(&series).await?,
+                    &mut self.place.catalog_of(&series).await?,
                     &series,
                     retention,
                     Some(&about.file),
@@ -85,19 +97,36 @@ impl SaveJob<'_> {
                 .await
             };
             if let Err(error) = deleted.await {
-                about.not_deleted = Some(chain(&error).chars().take(REPORTED_ERROR).collect());
+                about.not_deleted = Some(shortened(&chain(&error)));
                 (self.settings.report)(Event::NotDeleted(error));
             }
         }
         Ok((series, about))
     }
 
+    /// Adds to a report what can be restored now, and for a schedule whether a new cluster could start from it.
+    pub async fn assess(&self, series: &Series, about: &mut Manifest) {
+        let store = &self.place.store;
+        // Credentials may be for writing only.
+        let mut catalog = self.place.catalog_of(series).await.unwrap_or_default();
+        about.windows = self.windows(&mut catalog, series).await;
+        about.unreadable = catalog.describe_unread().as_deref().map(shortened);
+        let own = catalog.timeline(series.begin()).filter(|_| about.proven && series.schedule().is_some());
+        let found = match own {
+            _ if store.has_wrong_key() => Some(Obstacle::WrongKey),
+            Some(own) => obstacle(store, &catalog, own).await,
+            None => None,
+        };
+        about.not_recoverable = found.map(|found| shortened(&found.to_string()));
+    }
+
     /// The last ranges of revisions that can be restored, where changes are kept.
-    pub async fn windows(&self, series: &Series) -> Vec<Window> {
-        let catalog = self.place.catalog_of(series).await.unwrap_or_default();
-        let followed = catalog.timeline(series.begin()).filter(|timeline| timeline.is_followed());
-        let windows = followed.iter().flat_map(|timeline| timeline.stretches()).map(|stretch| stretch.window);
-        let mut windows: Vec<_> = windows.filter(|window| window.first < window.last).collect();
+    async fn windows(&self, catalog: &mut Catalog, series: &Series) -> Vec<Window> {
+        let unrecorded =
+            |one: &Timeline| (one.begin() == series.begin()).then(|| (one.unrecorded_after(), i64::MAX));
+        let is_listed = catalog.add_changes(&self.place.store, unrecorded).await.is_ok();
+        let mut windows =
+            catalog.timeline(series.begin()).filter(|_| is_listed).map(Timeline::windows).unwrap_or_default();
         windows.split_off(windows.len().saturating_sub(REPORTED))
     }
 
@@ -112,7 +141,9 @@ impl SaveJob<'_> {
         let id =
             ClusterId(client.status().await?.header().map_or(0, etcd_client::ResponseHeader::cluster_id));
         let series = settings.series(id);
-        let began = self.free_space(&series).await?;
+        let mut catalog = self.free_space(&series).await?;
+        let windows = self.windows(&mut catalog, &series).await;
+        let began = catalog.timeline(series.begin()).and_then(Timeline::began);
         // Before the read, so that the snapshot has all that was written until then.
         let now = Timestamp::now();
         if has_quorum {
@@ -158,6 +189,8 @@ impl SaveJob<'_> {
             reached,
             timeline_began: began,
             parent: settings.parent(id),
+            namespace: settings.namespace.clone(),
+            windows,
             ..Manifest::default()
         };
         // It holds the unencrypted file open.
@@ -172,12 +205,12 @@ impl SaveJob<'_> {
     }
 
     /// Deletes what is outdated already, so that a full volume has space, but not the last snapshot that may go only for a new one.
-    /// And a bucket that cannot be used is known before etcd sends all its data. Returns when the timeline began.
-    async fn free_space(&self, series: &Series) -> Result<Option<i64>, JobError> {
+    /// And a bucket that cannot be used is known before etcd sends all its data. Returns what the store had.
+    async fn free_space(&self, series: &Series) -> Result<Catalog, JobError> {
         if self.place.name.is_some() {
-            return Ok(None);
+            return Ok(Catalog::default());
         }
-        let catalog = match self.place.catalog_of(series).await {
+        let mut catalog = match self.place.catalog_of(series).await {
             Ok(catalog) => catalog,
             // Credentials may be for writing only.
             Err(error) if matches!(error, StoreError::Denied { .. }) || self.retention().is_none() => {
@@ -185,9 +218,12 @@ impl SaveJob<'_> {
             }
             Err(error) => return Err(error.into()),
         };
+        if let Some(why) = catalog.describe_unread() {
+            (self.settings.report)(Event::Unreadable(why));
+        }
         if let Some(retention) = self.retention() {
             let retention = Retention { count: retention.count + 1, ..retention };
-            if let Err(error) = self.delete_outdated(&catalog, series, retention, None).await {
+            if let Err(error) = self.delete_outdated(&mut catalog, series, retention, None).await {
                 (self.settings.report)(Event::NotDeleted(error));
             }
         }
@@ -199,19 +235,21 @@ impl SaveJob<'_> {
         {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        Ok(timeline.and_then(Timeline::began))
+        Ok(catalog)
     }
 
     /// One file that cannot be deleted keeps no other one. The first error is returned.
     async fn delete_outdated(
         &self,
-        catalog: &Catalog,
+        catalog: &mut Catalog,
         series: &Series,
         retention: Retention,
         new: Option<&str>,
     ) -> Result<(), JobError> {
-        let Outdated { snapshots, others } = retention.outdated(catalog, series, new);
         let (store, mut result) = (&self.place.store, Ok(()));
+        let until = retention.outdated(catalog, series, new).changes_until;
+        catalog.add_changes(store, |timeline| Some((0, *until.get(&timeline.id)?))).await?;
+        let Outdated { snapshots, others, .. } = retention.outdated(catalog, series, new);
         for name in snapshots {
             let deleted = async {
                 store.delete(&name).await?;
@@ -226,6 +264,10 @@ impl SaveJob<'_> {
         let deleted = stream::iter(others.iter().chain(&catalog.abandoned)).map(|name| store.delete(name));
         Ok(deleted.buffered(AT_ONCE).fold(Ok(()), async |first, next| first.and(next)).await?)
     }
+}
+
+fn shortened(message: &str) -> String {
+    message.chars().take(REPORTED_ERROR).collect()
 }
 
 /// A snapshot that is not verified replaces no file, which may be better.

@@ -13,6 +13,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path as Key;
 use object_store::{
     Certificate, ClientOptions, Error, GetOptions, ObjectStore, ObjectStoreExt as _, RetryConfig,
@@ -42,12 +43,17 @@ pub struct Kept {
     pub changed: SystemTime,
 }
 
+/// The client of any cloud.
+trait Objects: ObjectStore + PaginatedListStore {}
+
+impl<T: ObjectStore + PaginatedListStore> Objects for T {}
+
 /// A bucket, and the part of it that is used.
 #[derive(Clone)]
 pub(super) struct Bucket {
-    objects: Arc<dyn ObjectStore>,
+    objects: Arc<dyn Objects>,
     /// The same with [`UPLOAD_SILENCE`].
-    uploads: Arc<dyn ObjectStore>,
+    uploads: Arc<dyn Objects>,
     prefix: Key,
     /// Its URL, without a slash at the end.
     pub(super) url: String,
@@ -144,7 +150,7 @@ impl Cloud {
         bucket: &str,
         settings: &StoreSettings,
         silence: Duration,
-    ) -> Result<Arc<dyn ObjectStore>, Error> {
+    ) -> Result<Arc<dyn Objects>, Error> {
         let options = options(settings)?.with_read_timeout(silence);
         let retry =
             RetryConfig { max_retries: TRIES.0, retry_timeout: silence + TRIES.1, ..RetryConfig::default() };
@@ -308,15 +314,29 @@ impl Bucket {
 
     pub(super) async fn list(&self) -> Result<Vec<Kept>, Error> {
         let found = self.objects.list_with_delimiter(Some(&self.prefix)).await?;
-        let kept = |object: object_store::ObjectMeta| {
-            Some(Kept {
-                name: object.location.filename()?.to_owned(),
-                bytes: object.size,
-                changed: object.last_modified.into(),
-            })
-        };
-        Ok(found.objects.into_iter().filter_map(kept).collect())
+        Ok(found.objects.iter().filter_map(kept).collect())
     }
+
+    /// The page of a token, or else the first one after a name, and the token of the next one.
+    pub(super) async fn page(
+        &self,
+        after: &str,
+        page_token: Option<String>,
+    ) -> Result<(Vec<Kept>, Option<String>), Error> {
+        let prefix = Some(self.prefix.as_ref()).filter(|own| !own.is_empty()).map(|own| format!("{own}/"));
+        let offset = (page_token.is_none() && !after.is_empty())
+            .then(|| format!("{}{after}", prefix.as_deref().unwrap_or_default()));
+        let options =
+            PaginatedListOptions { offset, page_token, delimiter: Some("/".into()), ..Default::default() };
+        let page = self.objects.list_paginated(prefix.as_deref(), options).await?;
+        let token = page.page_token.filter(|token| !token.is_empty());
+        Ok((page.result.objects.iter().filter_map(kept).collect(), token))
+    }
+}
+
+fn kept(object: &object_store::ObjectMeta) -> Option<Kept> {
+    let name = object.location.filename()?.to_owned();
+    Some(Kept { name, bytes: object.size, changed: object.last_modified.into() })
 }
 
 /// The image has no certificates of CAs, so the known ones are always trusted, beside those of the machine.

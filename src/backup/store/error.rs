@@ -26,6 +26,8 @@ pub enum StoreError {
     NotFound { what: String, words: String },
     #[error("{what}: {words}")]
     Refused { what: String, words: String },
+    #[error("the store does not list its files in the order of their names")]
+    Unordered,
 }
 
 impl StoreError {

@@ -6,6 +6,7 @@
 mod bucket;
 mod error;
 mod packing;
+mod pages;
 mod settings;
 
 use std::fs::File;
@@ -22,6 +23,7 @@ pub use self::bucket::Kept;
 use self::bucket::{Bucket, refused};
 pub use self::error::StoreError;
 use self::packing::{is_packed, pack, unpack};
+use self::pages::{Pages, Source, files_in};
 pub use self::settings::{StoreSettings, WORKLOAD_IDENTITY};
 use crate::change_log::Piece;
 use crate::encryption::{MAGIC, OpenError, PrivateKey, Recipient};
@@ -97,6 +99,12 @@ impl Store {
 
     pub fn encrypts(&self) -> bool {
         !self.recipients.is_empty()
+    }
+
+    /// Whether it has keys to decrypt, and none of them opens what it writes.
+    pub(crate) fn has_wrong_key(&self) -> bool {
+        let fits = |identity: &PrivateKey| self.recipients.contains(&identity.recipient());
+        self.encrypts() && !self.identities.is_empty() && !self.identities.iter().any(fits)
     }
 
     /// The path or URL of a file in it.
@@ -179,11 +187,20 @@ impl Store {
     /// All files in it, but none in directories below.
     pub async fn list(&self) -> Result<Vec<Kept>, StoreError> {
         match &self.room {
-            Room::Folder(folder) => files(folder),
+            Room::Folder(folder) => files_in(folder),
             Room::Bucket(bucket) => {
                 bucket.list().await.map_err(|error| refused(format!("could not list {}", bucket.url), &error))
             }
         }
+    }
+
+    /// Lists the files whose names come after this one.
+    pub(crate) fn pages(&self, after: &str) -> Pages<'_> {
+        let source = match &self.room {
+            Room::Folder(folder) => Source::Directory(folder),
+            Room::Bucket(bucket) => Source::Bucket(bucket),
+        };
+        Pages::new(source, after)
     }
 
     /// Writes a small file, or replaces it.
@@ -319,21 +336,6 @@ fn is_packed_file(path: &Path) -> bool {
     let mut begin = Vec::new();
     let read = File::open(path).and_then(|file| file.take(MAGIC.len() as u64).read_to_end(&mut begin));
     read.is_ok() && is_packed(&begin)
-}
-
-fn files(folder: &Path) -> Result<Vec<Kept>, StoreError> {
-    let read = |source| file(format!("could not read the directory {}", folder.display()), source);
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(Path::new(".").join(folder)).map_err(read)? {
-        let entry = entry.map_err(read)?;
-        // Another command may have deleted it meanwhile.
-        let Ok(metadata) = entry.metadata() else { continue };
-        let Ok(name) = entry.file_name().into_string() else { continue };
-        if metadata.is_file() {
-            found.push(Kept { name, bytes: metadata.len(), changed: metadata.modified().map_err(read)? });
-        }
-    }
-    Ok(found)
 }
 
 fn file(what: String, source: io::Error) -> StoreError {

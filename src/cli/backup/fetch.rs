@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 
 use anyhow::Context as _;
+use jiff::Timestamp;
 use quorate_api::quantity::format_bytes;
 use quorate_backup::catalog::Catalog;
 use quorate_backup::choose::{Choice, Refusal, Request, passed_over};
 use quorate_backup::inspect::Snapshot;
 use quorate_backup::jobs::error::JobError;
 use quorate_backup::jobs::fetch::{FetchJob, RestoredMember};
+use quorate_backup::recovery::{later_timelines, used_before};
 use quorate_etcd::version::{InvalidVersion, Minor};
 use quorate_mirror::switchover::fenced_keys::fence_ids;
 use quorate_report::backup::fetched;
@@ -76,6 +78,9 @@ struct Member {
     /// The member starts empty if the store has no backup.
     #[arg(long, hide = true, requires = "quota")]
     or_empty: bool,
+    /// The cluster has had no data yet, so its choice may be one of earlier days that has stayed in Git.
+    #[arg(long, hide = true, requires = "quota")]
+    new_cluster: bool,
 }
 
 /// The minor version of "3.6" or "3.6.16".
@@ -109,7 +114,7 @@ impl Fetch {
     async fn run(&self) -> anyhow::Result<(String, FetchReport)> {
         self.when.echo();
         let (from, request) = (&self.from.open()?, &self.when.request(&self.for_cluster));
-        let Member { quota, volume, auth_user, above, raise_to, or_empty } = self.member.clone();
+        let Member { quota, volume, auth_user, above, raise_to, or_empty, new_cluster } = self.member.clone();
         let member = quota.map(|quota| RestoredMember { quota, volume, auth_user, above, raise_to });
         let Self { version, drop_leases, member_file, .. } = *self;
         let job = FetchJob { from, request, into: &self.into, version, drop_leases, member_file, member };
@@ -121,11 +126,21 @@ impl Fetch {
                     "The store has no backup of {wanted}, so the cluster starts empty. For those of {}, set startFrom.cluster in a new EtcdCluster.",
                     others.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ")
                 ),
-                _ => "The store has no backup, so the cluster starts empty.".to_owned(),
+                _ => format!(
+                    "The store has no backup, so the cluster starts empty. If {} should have one, see kubectl quorate explain StartedEmpty.",
+                    from.here()
+                ),
             };
             return Ok((from.here(), FetchReport { contents, ..FetchReport::default() }));
         }
         let choice = choice.map_err(|refusal| refused(from, &catalog, request, refusal))?;
+        if let Some(later) = used_before(&catalog, request, &choice).filter(|_| new_cluster) {
+            anyhow::bail!(
+                "a cluster has started from this choice before, and the store has newer data of the cluster ID {id}, until {} UTC. For those, keep only store in spec.startFrom, and add orEmpty: true. To leave them behind, set spec.startFrom.givesUp to {id}",
+                utc(later.last_seen()),
+                id = later.id
+            );
+        }
         let before =
             if self.from_changes { from.verify_changes(&catalog, &choice.file).await? } else { None };
         let also = before.map(|before| format!(", also made from {before} and the changes"));
@@ -138,9 +153,24 @@ impl Fetch {
         let raised = written.first_revision.filter(|_| raise_to.is_some());
         notes.extend(raised.map(|first| format!("The revision is raised to {}.", grouped(first))));
         let revision = snapshot.contents.revision;
-        let parent = choice.cluster_id.map(|cluster_id| Parent { cluster_id, revision });
-        let (file, contents) = (Some(choice.file), describe(snapshot));
-        Ok((what, FetchReport { file, revision: choice.revision, contents, parent, notes }))
+        let highest = catalog.holder(&choice.file).map(|(timeline, _)| timeline.highest());
+        let time = choice.time.and_then(|time| Timestamp::from_second(time / 1000).ok());
+        let report = FetchReport {
+            later_cluster_id: later_timelines(&catalog, request, &choice)
+                .last()
+                .map(|later| later.id.clone()),
+            later_revisions: highest
+                .map(|highest| highest.saturating_sub(revision))
+                .filter(|later| *later > 0),
+            time: time.map(|time| time.to_string()),
+            age_seconds: time.map(|time| Timestamp::now().duration_since(time).as_secs().max(0)),
+            parent: choice.cluster_id.map(|cluster_id| Parent { cluster_id, revision }),
+            file: Some(choice.file),
+            revision: choice.revision,
+            contents: describe(snapshot),
+            notes,
+        };
+        Ok((what, report))
     }
 
     /// What the state has besides plain keys, and what is changed of that.
@@ -206,10 +236,7 @@ fn with_remedy(error: JobError) -> anyhow::Error {
 
 /// Where a state comes from.
 fn origin(catalog: &Catalog, choice: &Choice, request: &Request) -> Vec<String> {
-    let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups);
-    let Some(backup) = backups.into_iter().find(|backup| backup.file == choice.file) else {
-        return Vec::new();
-    };
+    let Some((_, backup)) = catalog.holder(&choice.file) else { return Vec::new() };
     let time = choice.time.map(|time| format!(" at {} UTC", utc(time))).unwrap_or_default();
     let encrypted = match backup.manifest.as_ref().and_then(|manifest| manifest.encrypted) {
         Some(true) => " Its backup is encrypted.",

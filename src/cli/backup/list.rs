@@ -23,7 +23,7 @@ const IN_A_TIE: &str = "was made while the members' data differed, and is restor
 
 /// The whole store, if it has a snapshot.
 async fn catalog(place: &Location) -> anyhow::Result<Catalog> {
-    let catalog = Catalog::read(&place.store, |_| true).await?.complete()?;
+    let catalog = Catalog::read(&place.store, |_| true).await?;
     let is_empty = catalog.foreign.is_empty() && catalog.timelines.iter().all(|one| one.backups.is_empty());
     if is_empty { Err(nothing(place)) } else { Ok(catalog) }
 }
@@ -46,6 +46,14 @@ pub(super) async fn list(place: &Location, output: Output) -> anyhow::Result<Exi
     let ties = backups.filter(|backup| backup.is_from_tie()).map(|backup| (backup, IN_A_TIE));
     for (backup, doubt) in alarms.map(|backup| (backup, UNDER_ALARM)).chain(ties) {
         let warning = format!("{} {doubt}.", printable(&backup.file));
+        terminal::print(&format!("{}\n", style.paint(&warning, Ink::Warning)))?;
+    }
+    for unread in &catalog.unread {
+        let warning = printable(&format!(
+            "{} cannot be read: {}.",
+            unread.file,
+            innermost(&unread.error).trim_end_matches('.')
+        ));
         terminal::print(&format!("{}\n", style.paint(&warning, Ink::Warning)))?;
     }
     for one in catalog.timelines.iter().filter(|one| one.is_followed() && !one.backups.is_empty()) {
@@ -72,6 +80,13 @@ pub(super) async fn check(place: &Location) -> anyhow::Result<Exit> {
             Err(error) => format!("DAMAGED: {}.", innermost(&error)),
         };
         terminal::print(&format!("{}: {found}\n", place.store.place(name)))?;
+    }
+    if let Some(why) = catalog.describe_unread() {
+        results.push(false);
+        terminal::print(&format!(
+            "The changes after some backups are not checked: {}.\n",
+            why.trim_end_matches('.')
+        ))?;
     }
     for stretch in catalog.timelines.iter().flat_map(Timeline::stretches) {
         for ((from, before), (to, after)) in stretch.pairs() {
@@ -107,6 +122,7 @@ fn listing(catalog: &Catalog) -> Value {
                 "keys": manifest.map(|manifest| manifest.keys),
                 "bytes": backup.bytes,
                 "verified": backup.proven,
+                "readable": catalog.unread.iter().all(|unread| unread.file != backup.file),
                 "corruptAlarm": corrupt_alarm(backup),
                 "tie": backup.is_from_tie(),
                 "encrypted": manifest.and_then(|manifest| manifest.encrypted),
@@ -116,7 +132,7 @@ fn listing(catalog: &Catalog) -> Value {
             let Window { first, last, since, at } = stretch.window;
             json!({"firstRevision": first, "lastRevision": last, "from": time(since), "to": time(at)})
         });
-        json!({"cluster": timeline.cluster, "clusterID": timeline.id, "backups": backups.collect::<Value>(), "windows": windows.collect::<Value>()})
+        json!({"cluster": timeline.cluster, "clusterID": timeline.id, "namespace": timeline.namespace(), "backups": backups.collect::<Value>(), "windows": windows.collect::<Value>()})
     };
     let others: Value =
         catalog.foreign.iter().map(|file| json!({"file": file.name, "bytes": file.bytes})).collect();

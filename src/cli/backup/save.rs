@@ -71,6 +71,9 @@ pub(super) struct Writer {
     /// The cluster ID that a restore has made, the one of its backup, and that backup's revision, with colons between them.
     #[arg(long, env = "QUORATE_RESTORED", hide = true)]
     restored: Option<String>,
+    /// The namespace of the EtcdCluster.
+    #[arg(long, env = "QUORATE_FOR_NAMESPACE", hide = true)]
+    for_namespace: Option<String>,
     /// The members have different data, and it is not decided whose are right.
     #[arg(long, hide = true)]
     tie: bool,
@@ -99,7 +102,8 @@ impl Writer {
     pub(super) fn settings(&self, name: Option<&String>) -> Settings {
         let (schedule, restored) = (self.schedule.clone(), self.restored.clone());
         let cluster = name.unwrap_or(&self.series).clone();
-        Settings { cluster, schedule, compress: self.compress, restored, tie: self.tie, report }
+        let namespace = self.for_namespace.clone();
+        Settings { cluster, namespace, schedule, compress: self.compress, restored, tie: self.tie, report }
     }
 }
 
@@ -113,6 +117,12 @@ fn report(event: Event<'_>) {
         }
         Event::Deleted(file) => format!("{file}: deleted.\n"),
         Event::NotDeleted(error) => return terminal::print_error(&sentences(&error.into())),
+        Event::Unreadable(why) => {
+            let why = why.trim_end_matches('.');
+            return terminal::print_error(&format!(
+                "Older backups cannot be read ({why}). That affects only restores of their time."
+            ));
+        }
         Event::Following { member, revision, encrypts } => {
             let encrypted = if encrypts { "encrypted" } else { "not encrypted" };
             format!("Every change of {member} is kept from revision {revision} on, {encrypted}.\n")
@@ -139,7 +149,10 @@ pub(super) async fn execute(arguments: Save) -> anyhow::Result<Exit> {
     let job = SaveJob { members, place: &place, settings, retention, lasting };
     let (series, mut about) = job.run().await?;
     if let Some(report) = report {
-        about.windows = job.windows(&series).await;
+        job.assess(&series, &mut about).await;
+        if let Some(why) = &about.not_recoverable {
+            terminal::print_error(&format!("Warning: a recovery from this store would stop: {why}."));
+        }
         std::fs::write(&report, json!(about).to_string())
             .with_context(|| format!("could not write {}", report.display()))?;
     }

@@ -30,7 +30,7 @@ use crate::restore::pod::{CommandPod, end, phase};
 use crate::{clusters, status, terminal};
 
 /// The Pod may wait so long for a node, its volume and its image.
-const PATIENCE: Duration = Duration::from_mins(5);
+const PATIENCE: Duration = quorate_plan::observed::member_pod::STARTING.unsigned_abs();
 const STATUS_PATIENCE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(250);
 

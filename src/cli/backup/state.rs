@@ -41,25 +41,30 @@ pub(crate) fn refused(
     refusal: Refusal,
 ) -> anyhow::Error {
     let kept = || {
-        let timelines = timelines(catalog, request).unwrap_or_default();
+        let mut timelines = timelines(catalog, request).unwrap_or_default();
+        if let Refusal::SeveralIds(ids) = &refusal {
+            timelines.retain(|timeline| ids.contains(&timeline.id));
+        }
         let stretches: Vec<Stretch> = timelines.iter().flat_map(|timeline| timeline.stretches()).collect();
         let described = |stretch: &Stretch| {
-            let id = if timelines.len() > 1 { format!(" of {}", stretch.timeline.id) } else { String::new() };
+            let id = if timelines.len() > 1 {
+                format!(" of {}", stretch.timeline.describe())
+            } else {
+                String::new()
+            };
             format!("{}{id}", describe_window(&stretch.window))
         };
         let earlier = stretches.len().saturating_sub(SHOWN);
         let shown: Vec<String> = stretches.iter().skip(earlier).map(described).collect();
         format!("{KEPT}: {}{}.", if earlier > 0 { "…, " } else { "" }, shown.join(", "))
     };
-    let here = place.here();
+    let (here, kept) = (place.here(), kept());
     match refusal {
         Refusal::Empty => nothing(place),
         Refusal::Changes(error @ RebuildError::Unwatched(_)) => Problem::Other(error.to_string()).into(),
         Refusal::Changes(error) => error.into(),
-        Refusal::NotKept(_) | Refusal::AfterEnd { .. } => {
-            Problem::Other(format!("{refusal}. {}", kept())).into()
-        }
-        Refusal::SeveralIds(_) => Problem::Usage(format!("{here}: {refusal}. {}", kept())).into(),
+        Refusal::NotKept(_) | Refusal::AfterEnd { .. } => Problem::Other(format!("{refusal}. {kept}")).into(),
+        Refusal::SeveralIds(_) => Problem::Usage(format!("{here}: {refusal}. {kept}")).into(),
         Refusal::OnlyOthers { .. }
         | Refusal::SeveralClusters(_)
         | Refusal::SeveralFiles(_)

@@ -4,7 +4,7 @@ use quorate_backup::timeline::{Stretch, Timeline};
 use quorate_report::backup::manifest::Window;
 
 use super::time::utc as time;
-use crate::style::{Ink, Style};
+use crate::style::{Ink, Style, printable};
 
 /// Width of the bar.
 const CELLS: i64 = 38;
@@ -28,7 +28,7 @@ pub(super) fn describe(timeline: &Timeline, style: &Style) -> String {
     let parent = timeline
         .parent()
         .map(|parent| format!(", restored from revision {} of {}", parent.revision, parent.cluster_id));
-    let Timeline { cluster, id, .. } = timeline;
+    let (cluster, id) = (&timeline.cluster, printable(&timeline.describe()));
     let mut text =
         format!("\n{KEPT}, of {cluster}-{id}{}:\n{}", parent.unwrap_or_default(), draw(&windows, style));
     for (from, to) in stretches.iter().flat_map(Stretch::unwatched) {

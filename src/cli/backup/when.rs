@@ -36,15 +36,21 @@ pub(crate) struct When {
 
 /// The cluster that gets the data. The operator sets these.
 #[derive(clap::Args, Debug)]
+#[expect(clippy::struct_field_names, reason = "they are the names of the flags")]
 pub(crate) struct ForCluster {
     #[arg(long, env = "QUORATE_FOR_CLUSTER", hide = true)]
     pub(crate) for_cluster: Option<String>,
     #[arg(long, env = "QUORATE_FOR_CLUSTER_ID", hide = true)]
     for_cluster_id: Option<String>,
+    #[arg(long, env = "QUORATE_FOR_NAMESPACE", hide = true)]
+    for_namespace: Option<String>,
 }
 
 impl When {
-    pub(crate) fn request(&self, ForCluster { for_cluster, for_cluster_id }: &ForCluster) -> Request {
+    pub(crate) fn request(
+        &self,
+        ForCluster { for_cluster, for_cluster_id, for_namespace }: &ForCluster,
+    ) -> Request {
         let target = match (&self.at, self.revision) {
             (Some(At::Latest), _) => Target::Latest,
             (Some(At::Time(time)), _) => Target::Time(time.timestamp().as_millisecond()),
@@ -57,6 +63,7 @@ impl When {
             target,
             for_cluster: for_cluster.clone(),
             for_cluster_id: for_cluster_id.clone(),
+            for_namespace: for_namespace.clone(),
         }
     }
 

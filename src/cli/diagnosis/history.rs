@@ -212,6 +212,9 @@ async fn read_changes(
     history: &mut History,
 ) -> anyhow::Result<()> {
     let catalog = place.catalog_for(request).await?;
+    if let Some(why) = catalog.describe_unread() {
+        crate::terminal::print_error(&format!("Some changes may be missing: {why}"));
+    }
     let timelines =
         timelines(&catalog, request).map_err(|refusal| refused(place, &catalog, request, refusal))?;
     // After a restore the cluster has another ID, and the later changes of the old one have not happened to it.

@@ -11,6 +11,7 @@ const WHOLE: &str = ": whole. ";
 
 /// A checked backup. "The newest", "latest" and a time may mean another state a moment later; a file and a revision do not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct FetchReport {
     /// The snapshot. Absent if the store was empty, and if v0.1.0 was asked for a revision or a time.
     pub file: Option<String>,
@@ -21,6 +22,17 @@ pub struct FetchReport {
     /// The timeline, and the revision of the state in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<Parent>,
+    /// When etcd had that state, and how many seconds before the fetch that was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub age_seconds: Option<i64>,
+    /// Number of later revisions that its cluster is known to have had.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub later_revisions: Option<i64>,
+    /// The newest cluster ID of the restored cluster's name of which the store has other, later data.
+    #[serde(default, rename = "laterClusterID", skip_serializing_if = "Option::is_none")]
+    pub later_cluster_id: Option<String>,
     /// Sentences for a plan, about what else the state has and lacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

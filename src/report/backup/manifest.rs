@@ -38,10 +38,19 @@ pub struct Manifest {
     /// The state from which the cluster was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<Parent>,
+    /// The namespace of the EtcdCluster, for the backups of an EtcdBackup or a schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
+    /// Only in the report of a command: why a new cluster could not start from the store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_recoverable: Option<String>,
+    /// Only in the report of a command: which older files cannot be read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreadable: Option<String>,
     /// Only in the report of a command: why old files were not deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_deleted: Option<String>,
-    /// Only in the report of a command: the last revisions that can come back, where changes are kept.
+    /// The last revisions that can be restored, where changes are kept: in a store as before this backup, in a report as after it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub windows: Vec<Window>,
 }

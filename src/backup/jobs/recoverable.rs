@@ -1,0 +1,60 @@
+//! Tells after a backup whether a new cluster could start from the store. That cluster will not know the present cluster ID, so the
+//! choice is made without it.
+
+use jiff::Timestamp;
+use quorate_client::error::chain;
+
+use crate::catalog::Catalog;
+use crate::choose::{Refusal, Request, Target, choose};
+use crate::recovery::{decisive_unread, second_writer};
+use crate::store::Store;
+use crate::timeline::Timeline;
+
+/// Why it could not.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Obstacle {
+    #[error(
+        "no key of AGE_IDENTITY belongs to AGE_RECIPIENTS, so the backups cannot be decrypted with it. Correct the store's Secret"
+    )]
+    WrongKey,
+    #[error(
+        "another cluster of this name, {0}, writes to the same place. Give its schedule another store, or delete that schedule"
+    )]
+    SecondWriter(String),
+    #[error(
+        "a new cluster could not choose between these backups and those of {}. Move the files whose names begin so out of the store, or give this schedule another one",
+        .0.join(", ")
+    )]
+    Ambiguous(Vec<String>),
+    #[error("a file that it needs cannot be read: {0}")]
+    Unreadable(String),
+    #[error("a new cluster would refuse the store: {0}")]
+    Refused(Refusal),
+}
+
+pub(super) async fn obstacle(store: &Store, catalog: &Catalog, own: &Timeline) -> Option<Obstacle> {
+    if let Some(other) = second_writer(catalog, own) {
+        return Some(Obstacle::SecondWriter(other.describe()));
+    }
+    let name = Some(own.cluster.clone());
+    let for_namespace = own.namespace().map(str::to_owned);
+    let request = Request {
+        cluster: name.clone(),
+        for_cluster: name,
+        for_namespace,
+        target: Target::Latest,
+        ..Request::default()
+    };
+    let result = choose(store, catalog, &request, Timestamp::now().as_millisecond()).await;
+    if let Some(unread) = decisive_unread(catalog, &request, &result).and_then(|at| catalog.unread.get(at)) {
+        return Some(Obstacle::Unreadable(chain(&unread.error)));
+    }
+    let mut ids = match result {
+        Ok(choice) => Vec::from_iter(choice.cluster_id),
+        Err(Refusal::SeveralIds(ids)) => ids,
+        Err(refusal) => return Some(Obstacle::Refused(refusal)),
+    };
+    ids.retain(|id| *id != own.id);
+    let others = ids.iter().map(|id| format!("{}-{id}", own.cluster)).collect();
+    (!ids.is_empty()).then_some(Obstacle::Ambiguous(others))
+}

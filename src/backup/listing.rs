@@ -1,0 +1,78 @@
+//! Lists a store without the old files with changes, of which a year has millions. Their names are in the order of their first
+//! revisions, so a listing can skip them, or begin at a revision.
+
+use std::collections::BTreeMap;
+
+use crate::change_log::Piece;
+use crate::store::{Kept, Store, StoreError};
+
+/// A listing begins so many revisions early, to find the file in which a revision is, and so many times earlier if that fails.
+const MARGIN: i64 = 256;
+const WIDER: i64 = 32;
+
+/// The files of a store.
+#[derive(Default)]
+pub(crate) struct Outline {
+    pub(crate) files: Vec<Kept>,
+    /// For the timelines of which changes were skipped, by the beginning of their names: the first revision of the last listed file.
+    pub(crate) skipped: BTreeMap<String, i64>,
+}
+
+impl Outline {
+    pub(crate) async fn whole(store: &Store) -> Result<Self, StoreError> {
+        Ok(Self { files: store.list().await?, skipped: BTreeMap::new() })
+    }
+
+    /// All files, but of each timeline's changes at most the first page.
+    pub(crate) async fn short(store: &Store) -> Result<Self, StoreError> {
+        let (mut outline, mut pages) = (Self::default(), store.pages(""));
+        while pages.has_more() {
+            let page = match pages.next().await {
+                Ok(page) => page,
+                // Some stores cannot begin at a name: they ignore or refuse that.
+                Err(error) if matches!(error, StoreError::Unordered) || !outline.skipped.is_empty() => {
+                    return Self::whole(store).await;
+                }
+                Err(error) => return Err(error),
+            };
+            let last =
+                page.last().filter(|_| pages.has_more()).and_then(|file| Piece::with_timeline(&file.name));
+            if let Some((begin, piece)) = last.filter(|(begin, piece)| piece.name < Piece::after_all(begin)) {
+                pages = store.pages(&Piece::after_all(begin));
+                outline.skipped.insert(begin.to_owned(), *piece.revisions.start());
+            }
+            outline.files.extend(page);
+        }
+        Ok(outline)
+    }
+}
+
+/// The files of a timeline with the revisions above `after` and up to `until`, and some around them. Those that begin before `listed`
+/// are known already.
+pub(crate) async fn changes(
+    store: &Store,
+    begin: &str,
+    listed: i64,
+    (after, until): (i64, i64),
+) -> Result<Vec<Piece>, StoreError> {
+    let (mut margin, end) =
+        (MARGIN, Piece::before(begin, until.saturating_add(1)).min(Piece::after_all(begin)));
+    // It ends, because `from` falls to `listed`.
+    'wider: loop {
+        let from = after.saturating_sub(margin).max(listed);
+        let (mut found, mut pages) = (Vec::new(), store.pages(&Piece::before(begin, from)));
+        loop {
+            let page = pages.next().await?;
+            found.extend(page.iter().filter_map(|file| Piece::parse(&file.name, begin)));
+            let has_ended = !pages.has_more() || page.last().is_some_and(|file| file.name > end);
+            let begins_late = found.first().map_or(has_ended, |first| *first.revisions.start() - 1 > after);
+            if begins_late && from > listed {
+                margin = margin.saturating_mul(WIDER);
+                continue 'wider;
+            }
+            if has_ended {
+                return Ok(found);
+            }
+        }
+    }
+}
