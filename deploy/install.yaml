@@ -229,6 +229,14 @@ spec:
                           rule: >-
                             self.all(range,
                             range.matches('^(([0-9]{1,3}[.]){3}[0-9]{1,3}|[0-9a-fA-F:]*:[0-9a-fA-F:]*)/[0-9]{1,3}$'))
+                      trafficDistribution:
+                        description: "Which members Pods prefer, as spec.trafficDistribution of a Service: PreferClose (those in their zone; from Kubernetes 1.31), or from 1.34 PreferSameZone (the same) and PreferSameNode. Default: all members alike."
+                        enum:
+                        - PreferClose
+                        - PreferSameZone
+                        - PreferSameNode
+                        nullable: true
+                        type: string
                       type:
                         default: ClusterIP
                         description: "ClusterIP (reachable inside the Kubernetes cluster only), NodePort (also at a port of every node) or LoadBalancer (also at a load balancer). Default: ClusterIP."
@@ -324,7 +332,7 @@ spec:
                 - messageExpression: "'compaction.retention ' + self.retention + ' is not a number of revisions. In mode Revision use one such as 10000; mode Disabled compacts nothing.'"
                   rule: self.mode != 'Revision' || self.retention.matches('^[1-9][0-9]{0,14}$')
               deletionProtection:
-                description: "Whether Kubernetes refuses to delete this EtcdCluster, by the ValidatingAdmissionPolicy that is installed with the CRDs. It does not protect the volumes from a deletion of the namespace. Default: false. An edit takes effect at once."
+                description: "Whether Kubernetes refuses to delete this EtcdCluster and its namespace, by the ValidatingAdmissionPolicies that are installed with the CRDs. Default: false. An edit takes effect at once."
                 type: boolean
               disruption:
                 default:
@@ -1289,6 +1297,12 @@ spec:
                     x-kubernetes-validations:
                     - message: "podTemplate.runAsUser must be from 1 to 2147483647: members never run as root. Use 65532."
                       rule: self >= 1 && self <= 2147483647
+                  seLinuxLevel:
+                    description: "SELinux level of the members and of all Pods that use their volumes or their backups, such as s0:c100,c200. Set it where each Pod gets categories of its own, as on Bottlerocket. Default: the container runtime or admission chooses it."
+                    maxLength: 128
+                    nullable: true
+                    pattern: ^s[0-9]+(:c[0-9]+([,.]c[0-9]+)*)?$
+                    type: string
                   serviceAccountName:
                     description: "Service account of the members' Pods. Its token is not mounted; a sidecar that needs one gets it from a projected volume. Default: the namespace's default one."
                     maxLength: 253
@@ -2986,7 +3000,7 @@ spec:
                     pattern: ^[^/]+$
                     type: string
                   givesUp:
-                    description: "Cluster ID of an existing cluster whose data are replaced with the backup, as status.clusterID shows it. The cluster must be stopped first (state: Hibernated). The volumes with its current data are kept. The new cluster has another ID, so this happens once. Default: none."
+                    description: "Cluster ID of an existing cluster whose data are replaced with the backup, as status.clusterID shows it. The cluster must be stopped first (state: Hibernated). The volumes with its current data are kept. The new cluster has another ID, so this happens once. For a new cluster, it confirms that the store's newer data of this ID are left behind. Default: none."
                     maxLength: 16
                     minLength: 1
                     nullable: true
@@ -2995,7 +3009,7 @@ spec:
                     description: "Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false."
                     type: boolean
                   orEmpty:
-                    description: "Whether the cluster starts empty if the store has no backup of it. A store that cannot be read is still an error. Default: false."
+                    description: "Whether the cluster starts empty if the store has no backup of it. Otherwise it gets the last state that is kept. A store that cannot be read is still an error. Default: false."
                     type: boolean
                   revision:
                     description: "Revision of etcd whose state is restored, where every change was kept (continuous: true). Default: that of the backup."
@@ -3262,6 +3276,18 @@ spec:
                     renewBefore: 720h
                 description: Encryption and authentication of connections.
                 properties:
+                  caSecretRef:
+                    description: "In mode OperatorManaged: a Secret in this namespace that you keep, with the CA that signs the certificates of servers and clients, in tls.crt and tls.key (PKCS#8). So clients also trust a cluster that is created again. A new cluster waits for it and copies it; the operator never writes it. Default: the operator creates the CA."
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
                   mode:
                     default: OperatorManaged
                     description: "Where the certificates come from: OperatorManaged (the operator creates them, with certificate authorities for this cluster only; clients use the Secret <name>-client), Secrets (you create them, in the Secrets named by tls.secrets, which the operator mounts and checks but never writes) or Disabled (no certificates and no encryption: every client that reaches the Pods can read and write everything). Default: OperatorManaged. Only Disabled can be changed, while plain has Clients and Peers."
@@ -3369,6 +3395,10 @@ spec:
                     tls.secrets is only used in tls.mode Secrets, and ignored in other modes. Use
                     mode Secrets, or remove tls.secrets.
                   rule: self.mode == 'Secrets' || !has(self.secrets)
+                - message: >-
+                    tls.caSecretRef is only used in tls.mode OperatorManaged. Use that mode, or
+                    remove tls.caSecretRef.
+                  rule: self.mode == 'OperatorManaged' || !has(self.caSecretRef)
                 - messageExpression: "'tls.mode cannot change in place (' + oldSelf.mode + ' -> ' + self.mode + '): members with the old and the new mode cannot connect to each other. ' + (oldSelf.mode == 'Disabled' ? 'Use tls.plain: [Clients, Peers] in the same edit.' : 'Keep the mode, or create a new EtcdCluster and copy the keys.')"
                   rule: >-
                     self.mode == oldSelf.mode || (oldSelf.mode == 'Disabled' && has(self.plain) &&
@@ -3945,6 +3975,11 @@ spec:
                 description: The backup from which the current cluster ID has started.
                 nullable: true
                 properties:
+                  ageSeconds:
+                    description: Its age when it was restored.
+                    format: int64
+                    nullable: true
+                    type: integer
                   clusterID:
                     default: ""
                     description: The cluster ID that has begun with it.
@@ -3956,6 +3991,17 @@ spec:
                     description: The backup. Absent if the store was empty.
                     nullable: true
                     type: string
+                  laterClusterID:
+                    description: >-
+                      Another cluster ID of this cluster's name, whose later data in the store were
+                      not restored.
+                    nullable: true
+                    type: string
+                  laterRevisions:
+                    description: Number of later revisions that the store knows, and that were not restored.
+                    format: int64
+                    nullable: true
+                    type: integer
                   parent:
                     description: Cluster ID and revision of that state, if the store knows them.
                     nullable: true
@@ -3971,6 +4017,10 @@ spec:
                     - clusterID
                     - revision
                     type: object
+                  time:
+                    description: When etcd had that state, if the store knows that.
+                    nullable: true
+                    type: string
                 required:
                 - contents
                 type: object
@@ -4032,6 +4082,23 @@ spec:
                     x-kubernetes-list-type: atomic
                 required:
                 - waiting
+                type: object
+              rollOutSlot:
+                description: >-
+                  The cluster's last slot for a roll-out, where the chart's rollOuts.atOnce
+                  limits them.
+                nullable: true
+                properties:
+                  former:
+                    description: >-
+                      Hash of the settings that members had before. An edit back to them does not
+                      wait for a slot.
+                    nullable: true
+                    type: string
+                  since:
+                    description: Since when the cluster has the slot. Absent once it has released it.
+                    nullable: true
+                    type: string
                 type: object
               selector:
                 description: Label selector of the members' Pods.
@@ -5923,6 +5990,10 @@ spec:
                     description: Why outdated files were not deleted after it.
                     nullable: true
                     type: string
+                  notRecoverable:
+                    description: Why a new cluster could not have started from the store after it.
+                    nullable: true
+                    type: string
                   proof:
                     description: How it was compared with another member.
                     type: string
@@ -5935,6 +6006,10 @@ spec:
                     type: string
                   time:
                     description: When it was made.
+                    type: string
+                  unreadable:
+                    description: Which older files could not be read, such as archived ones.
+                    nullable: true
                     type: string
                 required:
                 - file
@@ -6424,6 +6499,10 @@ spec:
                     description: Why outdated files were not deleted after it.
                     nullable: true
                     type: string
+                  notRecoverable:
+                    description: Why a new cluster could not have started from the store after it.
+                    nullable: true
+                    type: string
                   proof:
                     description: How it was compared with another member.
                     type: string
@@ -6436,6 +6515,10 @@ spec:
                     type: string
                   time:
                     description: When it was made.
+                    type: string
+                  unreadable:
+                    description: Which older files could not be read, such as archived ones.
+                    nullable: true
                     type: string
                 required:
                 - file
@@ -7641,9 +7724,136 @@ spec:
         operations: [DELETE]
         resources: [etcdclusters]
   validations:
-    - expression: "!has(oldObject.spec) || !has(oldObject.spec.deletionProtection) || !oldObject.spec.deletionProtection"
+    - expression: "!oldObject.?spec.?deletionProtection.orValue(false) || namespaceObject.?status.?phase.orValue('') == 'Terminating'"
       reason: Forbidden
       message: spec.deletionProtection is true. To delete this EtcdCluster, set it to false first.
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: namespace-protection.quorate.dev
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: quorate.dev/v1alpha1
+    kind: EtcdCluster
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [namespaces]
+  validations:
+    - expression: "!params.?spec.?deletionProtection.orValue(false) || has(oldObject.metadata.deletionTimestamp)"
+      reason: Forbidden
+      messageExpression: >-
+        'spec.deletionProtection of the EtcdCluster ' + params.metadata.name +
+        ' is true. To delete this namespace with its volumes, set it to false first.'
+---
+# Source: quorate/templates/edit-warnings.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: edits.quorate.dev
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [quorate.dev]
+        apiVersions: [v1alpha1]
+        operations: [CREATE, UPDATE]
+        resources: [etcdclusters]
+  variables:
+    - name: new
+      expression: object.spec
+    - name: old
+      expression: oldObject.spec
+    - name: hasData
+      expression: oldObject != null && oldObject.?status.?clusterID.hasValue()
+    - name: runs
+      expression: variables.hasData && variables.new.state == 'Running' && variables.old.state == 'Running'
+    - name: fromVersion
+      expression: oldObject.?status.?version.?resolved.orValue(variables.old.version)
+    - name: toVersion
+      expression: >-
+        variables.new.version == variables.old.version ? variables.fromVersion :
+        {'3.5': '3.5.35', '3.6': '3.6.16', '3.7': '3.7.3'}[?variables.new.version].orValue(variables.new.version)
+    - name: unverifiedPeers
+      expression: >-
+        [variables.old, variables.new].map(spec,
+        spec.?handover.?autoTLS.orValue(false) && oldObject.?status.?bootstrap.?serials.orValue([]).size() == 0)
+    - name: quotas
+      expression: >-
+        [variables.old, variables.new].map(spec, quantity(string(spec.quotaBackend)).asInteger()).map(bytes,
+        bytes > oldObject.?status.?grownQuota.orValue(0) ? bytes : int(oldObject.status.grownQuota))
+    - name: limitsMemory
+      expression: >-
+        variables.new.resources.?limits.?memory.hasValue() && (!variables.old.resources.?limits.?memory.hasValue() ||
+        quantity(string(variables.new.resources.limits.memory)).isLessThan(quantity(string(variables.old.resources.limits.memory))))
+    - name: restarts
+      expression: >-
+        variables.new.?image.?repository != variables.old.?image.?repository ||
+        variables.new.?image.?tagPrefix != variables.old.?image.?tagPrefix ||
+        variables.new.?image.?digest != variables.old.?image.?digest ||
+        variables.new.?compaction.?mode != variables.old.?compaction.?mode ||
+        variables.new.?logLevel != variables.old.?logLevel ||
+        variables.new.?access.?advertise != variables.old.?access.?advertise ||
+        variables.new.?auth.?jwt != variables.old.?auth.?jwt ||
+        variables.new.?tls.?mode != variables.old.?tls.?mode ||
+        variables.new.?tls.?secrets.?server != variables.old.?tls.?secrets.?server ||
+        variables.new.?tls.?secrets.?peer != variables.old.?tls.?secrets.?peer ||
+        variables.new.?podTemplate.?priorityClassName != variables.old.?podTemplate.?priorityClassName ||
+        variables.new.?podTemplate.?terminationGracePeriodSeconds != variables.old.?podTemplate.?terminationGracePeriodSeconds ||
+        variables.new.?podTemplate.?runAsUser != variables.old.?podTemplate.?runAsUser ||
+        variables.new.?podTemplate.?seLinuxLevel != variables.old.?podTemplate.?seLinuxLevel ||
+        variables.new.?podTemplate.?serviceAccountName != variables.old.?podTemplate.?serviceAccountName ||
+        variables.new.?extraArgs.orValue({}) != variables.old.?extraArgs.orValue({}) ||
+        variables.new.?podTemplate.?metadata.?labels.orValue({}) != variables.old.?podTemplate.?metadata.?labels.orValue({}) ||
+        variables.new.?podTemplate.?metadata.?annotations.orValue({}) != variables.old.?podTemplate.?metadata.?annotations.orValue({}) ||
+        variables.new.?podTemplate.?env.orValue([]) != variables.old.?podTemplate.?env.orValue([]) ||
+        variables.new.?podTemplate.?sidecars.orValue([]) != variables.old.?podTemplate.?sidecars.orValue([]) ||
+        variables.new.?podTemplate.?volumes.orValue([]) != variables.old.?podTemplate.?volumes.orValue([]) ||
+        variables.new.?podTemplate.?volumeMounts.orValue([]) != variables.old.?podTemplate.?volumeMounts.orValue([]) ||
+        variables.new.?access.?gateway.orValue('SharedPort') != variables.old.?access.?gateway.orValue('SharedPort') ||
+        variables.toVersion != variables.fromVersion || variables.quotas[0] != variables.quotas[1] || variables.limitsMemory ||
+        (variables.new.compaction.mode != 'Disabled' && variables.new.compaction.retention != variables.old.compaction.retention) ||
+        (variables.new.tls.mode != 'Disabled' && (variables.unverifiedPeers[0] != variables.unverifiedPeers[1] ||
+        ['Clients', 'Peers'].exists(who, (who == 'Clients' || !variables.unverifiedPeers[1]) &&
+        (who in variables.new.tls.?plain.orValue([])) != (who in variables.old.tls.?plain.orValue([])))))
+  validations:
+    - expression: "!(variables.runs && variables.restarts)"
+      messageExpression: >-
+        object.metadata.name + (variables.old.replicas == 1 ? ': the only member restarts, which is an outage' :
+        ': ' + string(variables.old.replicas) + ' members restart, one at a time') +
+        (variables.toVersion == variables.fromVersion ? '' : ', for etcd ' + variables.fromVersion + ' -> ' + variables.toVersion)
+    - expression: "!(variables.runs && !variables.restarts && variables.new.resources != variables.old.resources)"
+      messageExpression: "object.metadata.name + ': the members are resized; where Kubernetes cannot do that, they are restarted'"
+    - expression: "!(variables.hasData && variables.toVersion.substring(0, 3) < variables.fromVersion.substring(0, 3))"
+      messageExpression: "object.metadata.name + ': etcd is downgraded, and converts its data to the older format'"
+    - expression: "!(variables.hasData && variables.new.replicas < variables.old.replicas)"
+      messageExpression: >-
+        object.metadata.name + ': members are removed, ' + string(variables.old.replicas) + ' -> ' + string(variables.new.replicas)
+    - expression: >-
+        !(variables.hasData && (variables.new.storage.accessMode != variables.old.storage.accessMode ||
+        (has(variables.new.storage.storageClassName) && variables.new.storage.?storageClassName != variables.old.storage.?storageClassName)))
+      messageExpression: "object.metadata.name + ': members whose volumes have another class or access mode are replaced'"
+    - expression: "!(variables.hasData && variables.old.auth.enabled && !variables.new.auth.enabled)"
+      messageExpression: "object.metadata.name + ': auth is turned off, so every client can read and write all keys'"
+    - expression: "!(variables.hasData && variables.new.storage.onDelete == 'Delete' && variables.old.storage.onDelete != 'Delete')"
+      messageExpression: "object.metadata.name + ': its volumes will be deleted with it'"
+    - expression: "!(variables.hasData && variables.old.?deletionProtection.orValue(false) && !variables.new.?deletionProtection.orValue(false))"
+      messageExpression: "object.metadata.name + ': it is no longer protected from deletion, nor is its namespace'"
+    - expression: "!(variables.hasData && variables.new.state == 'Hibernated' && variables.old.state != 'Hibernated')"
+      messageExpression: "object.metadata.name + ': all members stop'"
+    - expression: >-
+        !(variables.hasData && variables.new.?startFrom.?givesUp == oldObject.status.?clusterID &&
+        (variables.new.?startFrom != variables.old.?startFrom || variables.new.state != variables.old.state))
+      messageExpression: "object.metadata.name + ': startFrom.givesUp replaces all its data when it wakes from hibernation'"
+    - expression: "!quantity(string(variables.new.resources.?limits.?memory.orValue('1Gi'))).isLessThan(quantity('16Mi'))"
+      messageExpression: "object.metadata.name + ': etcd cannot start with a memory limit below 16Mi. The unit m means a thousandth of a byte: use Mi'"
 ---
 # Source: quorate/templates/auth-warning.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -7665,3 +7875,27 @@ metadata:
 spec:
   policyName: deletion-protection.quorate.dev
   validationActions: [Deny]
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: namespace-protection.quorate.dev
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  policyName: namespace-protection.quorate.dev
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+
+---
+# Source: quorate/templates/edit-warnings.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: edits.quorate.dev
+spec:
+  policyName: edits.quorate.dev
+  validationActions: [Warn]

@@ -18,12 +18,12 @@ image:
 watchNamespaces: []
 
 crds:
-  # Install the CRDs, and the admission policy for spec.deletionProtection. At most one release in a Kubernetes cluster may do that.
+  # Install the CRDs, and the admission policies for spec.deletionProtection and for warnings. At most one release in a Kubernetes cluster may do that.
   enabled: true
   # Keep them when the release is uninstalled. Deleting them deletes every EtcdCluster.
   keep: true
 
-# Add Quorate's kinds to the roles view, edit and admin, and install the admission policy even without the CRDs. At most one release
+# Add Quorate's kinds to the roles view, edit and admin, and install the admission policies even without the CRDs. At most one release
 # may do that.
 aggregateRoles: true
 
@@ -50,6 +50,12 @@ etcd:
   # Names of Secrets with registry credentials for members and agents, such as [registry-credentials]. They must exist in the
   # namespaces of these.
   pullSecrets: []
+
+rollOuts:
+  # Number of EtcdClusters in which members restart or move for an edit at the same time; 0: no limit.
+  atOnce: 0
+  # With atOnce: how long a cluster must be healthy after its roll-out before the next one begins.
+  soak: 5m
 
 # Of the operator; docs/sizing.md says how much many clusters need.
 resources:

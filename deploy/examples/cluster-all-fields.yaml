@@ -111,6 +111,7 @@ spec:
   #   priorityClassName: databases
   #   terminationGracePeriodSeconds: 60
   #   runAsUser: 65532
+  #   seLinuxLevel: s0:c100,c200
   #   serviceAccountName: etcd
   #   env: [{name: GOGC, value: "50"}]
   #   sidecars: [{name: logs, image: registry.example/logs:1}]
@@ -159,6 +160,8 @@ spec:
     mode: OperatorManaged
     # Who may also connect without TLS.
     # plain: [Clients, Peers]
+    # A CA that you keep, so that clients trust a cluster that is created again.
+    # caSecretRef: {name: main-kept-ca}
     # How long the operator's certificates live.
     rotation:
       renewBefore: 720h
@@ -193,6 +196,7 @@ spec:
   #     type: LoadBalancer
   #     class: example.com/internal
   #     nodePort: 32379
+  #     trafficDistribution: PreferClose
   #     sourceRanges: [192.0.2.0/24]
   #     annotations:
   #       external-dns.alpha.kubernetes.io/hostname: etcd.example.org

@@ -13,5 +13,4 @@ spec:
     # file: main-7c3a1f0e-20261224T021700Z.by-main.db
     # revision: 48211
     # time: "2026-12-24T14:03:00Z"
-    # With latest, start empty if the store has no backup of that cluster yet:
-    # orEmpty: true
+    # For a manifest that stays in Git, see the directory production.

@@ -1,4 +1,5 @@
-# Three members, each on a node of its own, that are not evicted for lack of memory.
+# Three members, each on a node of its own, that are not evicted for lack of memory. The directory production adds
+# backups, auth and the protection from deletion.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
@@ -25,7 +26,7 @@ spec:
     # minZones: 3
   resources:
     requests:
-      cpu: 200m
+      cpu: 500m
       # etcd keeps the whole database in memory: more than quotaBackend.
       memory: 5Gi
     limits:

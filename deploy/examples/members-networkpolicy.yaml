@@ -8,7 +8,9 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/managed-by: quorate
-      app.kubernetes.io/component: member
+    # The Pods that check a backup, too, so that a missing rule shows before the members stop for a restore.
+    matchExpressions:
+    - {key: app.kubernetes.io/component, operator: In, values: [member, trial, drill]}
   policyTypes: [Ingress, Egress]
   ingress:
   # Each other.
@@ -41,6 +43,18 @@ spec:
   # The bucket with backups, from which the first member fetches in a restore. Narrow this to its addresses, or remove it without one.
   - ports:
     - port: 443
+  # Tokens for store.workloadIdentity: EKS Pod Identity, and GKE's metadata server. Remove what you do not use.
+  - to:
+    - ipBlock: {cidr: 169.254.170.23/32}
+    - ipBlock: {cidr: 169.254.169.252/32}
+    ports:
+    - port: 80
+    - port: 988
+  # GKE with Dataplane V2 only. On other platforms this address gives out the node's own credentials.
+  # - to:
+  #   - ipBlock: {cidr: 169.254.169.254/32}
+  #   ports:
+  #   - port: 80
   # Their names.
   - ports:
     - port: 53

@@ -121,11 +121,26 @@ pub struct ClientServiceSpec {
     #[schemars(inner(length(max = 64)))]
     #[x_kube(validation = rules::ranges_are_ranges())]
     pub source_ranges: Vec<String>,
+    /// Which members Pods prefer. (`kubectl explain` shows the comment on the type instead.)
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traffic_distribution: Option<TrafficDistribution>,
     /// Annotations of the Service, such as settings for load balancers and external DNS. Default: none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     #[x_kube(validation = rules::service_annotations_are_free())]
     pub annotations: BTreeMap<String, String>,
+}
+
+/// Which members Pods prefer, as spec.trafficDistribution of a Service: PreferClose (those in their zone; from Kubernetes 1.31), or from
+/// 1.34 PreferSameZone (the same) and PreferSameNode. Default: all members alike.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrafficDistribution {
+    /// Those in their zone.
+    PreferClose,
+    /// The same.
+    PreferSameZone,
+    /// One on their node.
+    PreferSameNode,
 }
 
 /// Where clients reach the Service.

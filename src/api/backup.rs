@@ -9,6 +9,7 @@
 )]
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::ops::Not;
 
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
@@ -283,6 +284,12 @@ pub struct BackupMade {
     /// Why outdated files were not deleted after it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_deleted: Option<String>,
+    /// Why a new cluster could not have started from the store after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_recoverable: Option<String>,
+    /// Which older files could not be read, such as archived ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreadable: Option<String>,
 }
 
 /// Revisions without a gap.
@@ -382,12 +389,12 @@ pub struct StartFrom {
     /// Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub member_file: bool,
-    /// Whether the cluster starts empty if the store has no backup of it. A store that cannot be read is still an error. Default:
+    /// Whether the cluster starts empty if the store has no backup of it. Otherwise it gets the last state that is kept. A store that cannot be read is still an error. Default:
     /// false.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub or_empty: bool,
     /// Cluster ID of an existing cluster whose data are replaced with the backup, as status.clusterID shows it. The cluster must be stopped first (state: Hibernated). The volumes with its current data are kept. The new cluster has another ID, so this
-    /// happens once. Default: none.
+    /// happens once. For a new cluster, it confirms that the store's newer data of this ID are left behind. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 16))]
     pub gives_up: Option<String>,
@@ -469,9 +476,50 @@ pub struct RestoredFrom {
     /// Cluster ID and revision of that state, if the store knows them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<ParentTimeline>,
+    /// When etcd had that state, if the store knows that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
+    /// Its age when it was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub age_seconds: Option<i64>,
+    /// Number of later revisions that the store knows, and that were not restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub later_revisions: Option<i64>,
+    /// Another cluster ID of this cluster's name, whose later data in the store were not restored.
+    #[serde(default, rename = "laterClusterID", skip_serializing_if = "Option::is_none")]
+    pub later_cluster_id: Option<String>,
     /// The cluster ID that has begun with it.
     #[serde(default, rename = "clusterID")]
     pub cluster_id: String,
+}
+
+impl RestoredFrom {
+    /// The newer data that the store had, in words.
+    pub fn left_behind(&self) -> Option<String> {
+        let revisions = self
+            .later_revisions
+            .map(|count| format!("{count} later revision{}", if count == 1 { "" } else { "s" }));
+        let other = self.later_cluster_id.as_ref().map(|id| format!("the data of the cluster ID {id}"));
+        [revisions, other].into_iter().flatten().reduce(|one, next| format!("{one} and {next}"))
+    }
+}
+
+impl fmt::Display for RestoredFrom {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        let Some(file) = &self.file else { return formatter.write_str(&self.contents) };
+        write!(formatter, "Restored from {file}")?;
+        if let Some((time, seconds)) = self.time.as_ref().zip(self.age_seconds) {
+            let age = match seconds {
+                ..120 => format!("{seconds} s"),
+                120..7200 => format!("{} min", seconds / 60),
+                7200..172_800 => format!("{} hours", seconds / 3600),
+                _ => format!("{} days", seconds / 86_400),
+            };
+            write!(formatter, ": the state of {time}, then {age} old")?;
+        }
+        write!(formatter, ". {}", self.contents)?;
+        self.left_behind().map_or(Ok(()), |later| write!(formatter, " Not restored: {later}."))
+    }
 }
 
 /// A state of an earlier cluster.

@@ -309,6 +309,12 @@ reasons! {
     BackupFailed,
     /// A backup was made, but no other member could compare it.
     BackupUnproven,
+    /// Backups are made, but a new cluster could not start from their store.
+    RecoveryBlocked,
+    /// A cluster with `startFrom.orEmpty` has found no backup.
+    StartedEmpty,
+    /// A cluster has started from an older state than the newest in its store.
+    OlderStateRestored,
     /// An EtcdRestore checks its backup, or restores it.
     RestoreRunning,
     /// The cluster has the data of an EtcdRestore's backup.

@@ -467,6 +467,12 @@ pub(crate) fn secrets_are_used() -> Rule {
     )
 }
 
+pub(crate) fn ca_is_used() -> Rule {
+    Rule::new("self.mode == 'OperatorManaged' || !has(self.caSecretRef)").message(
+        "tls.caSecretRef is only used in tls.mode OperatorManaged. Use that mode, or remove tls.caSecretRef.",
+    )
+}
+
 pub(crate) fn rotation_is_of_durations() -> Rule {
     let good = |field: &str| format!("self.{field}.matches('{DURATION}')");
     Rule::new(format!("{} && {} && {}", good("renewBefore"), good("leafLife"), good("authorityLife"))).message(

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use quorate_operator::run::{OperatorConfig, run};
-use quorate_plan::installation::{ETCD_REPOSITORY, Installation};
+use quorate_plan::installation::{ETCD_REPOSITORY, Installation, RollOutLimit};
 
 use crate::exit::Exit;
 use crate::logging;
@@ -55,6 +55,12 @@ pub(crate) struct Arguments {
     /// others.
     #[arg(long, env = "QUORATE_PULL_SECRETS", value_name = "NAMES", value_delimiter = ',')]
     pull_secrets: Vec<String>,
+    /// Number of EtcdClusters in which members restart for an edit at the same time; default: no limit.
+    #[arg(long, env = "QUORATE_ROLL_OUTS_AT_ONCE", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    roll_outs_at_once: Option<u16>,
+    /// How long such a cluster must be healthy before the next one begins.
+    #[arg(long, env = "QUORATE_ROLL_OUTS_SOAK", value_name = "DURATION", default_value = "5m", value_parser = crate::connect::positive)]
+    roll_outs_soak: std::time::Duration,
     /// Format of the log.
     #[arg(long, env = "QUORATE_LOG_FORMAT", value_name = "FORMAT", default_value = "auto")]
     log_format: logging::Format,
@@ -117,6 +123,10 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         etcd_repository: arguments.etcd_repository,
         etcd_tag_prefix: arguments.etcd_tag_prefix,
         pull_secrets: named(arguments.pull_secrets),
+        roll_outs: arguments.roll_outs_at_once.map(|count| RollOutLimit {
+            at_once: count.into(),
+            soak: arguments.roll_outs_soak.try_into().unwrap_or(jiff::SignedDuration::MAX),
+        }),
     };
     run(OperatorConfig { namespaces: named(namespaces), listen, lease_namespace, identity, installation })
         .await?;

@@ -17,6 +17,7 @@ use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::permit::WritePermit;
 use crate::requests::Requests;
+use crate::scope::Scope;
 use crate::tracked::Tracked;
 
 /// What differs between reconciles. By default one reads anew, and keeps nothing.
@@ -47,6 +48,8 @@ pub struct Context {
     /// Checked before every write.
     pub authority: Arc<WritePermit>,
     pub memory: Arc<Memory>,
+    /// The watched namespaces.
+    pub(crate) scopes: Arc<[Scope]>,
     pub(crate) view: View,
     clock: Clock,
 }
@@ -72,6 +75,7 @@ impl Context {
             planner: checked_plan,
             authority,
             memory: Arc::new(Memory::new(clock.clone())),
+            scopes: Arc::new([Scope::All]),
             view: View::default(),
             clock,
         }

@@ -38,6 +38,8 @@ pub struct Memory {
     nodes: Mutex<Nodes>,
     /// Held while all nodes are read.
     pub(crate) reading_nodes: tokio::sync::Mutex<()>,
+    /// Clusters that had a slot for a roll-out at a time, or may have got one since. Held while a slot is granted.
+    pub(crate) slots: tokio::sync::Mutex<Option<(Timestamp, BTreeSet<String>)>>,
 }
 
 #[derive(Default)]
@@ -106,6 +108,7 @@ impl Memory {
             objects: Mutex::default(),
             nodes: Mutex::default(),
             reading_nodes: tokio::sync::Mutex::default(),
+            slots: tokio::sync::Mutex::default(),
         }
     }
 

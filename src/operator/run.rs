@@ -83,10 +83,13 @@ async fn operate(config: OperatorConfig) -> Result<(), RunError> {
     tracing::info!(identity = config.identity, "holding the lease");
     metrics.leader.set(1);
     let (clock, installation) = (clock.clock(), config.installation.clone());
-    let context =
+    let mut context =
         Context::new(client, Arc::new(Dialled::default()), clock, installation, metrics.clone(), authority);
+    if !config.namespaces.is_empty() {
+        context.scopes = config.namespaces.iter().cloned().map(Scope::One).collect();
+    }
     let context = Arc::new(context);
-    let controllers = controllers(&config, &context, watches);
+    let controllers = controllers(&context, watches);
     let result = tokio::select! {
         () = controllers => Ok(()),
         () = candidate.hold() => Err(RunError::LeaseLost),
@@ -133,12 +136,8 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
 }
 
 /// Runs the controllers of all kinds, for each watched namespace or for all.
-async fn controllers(config: &OperatorConfig, context: &Arc<Context>, watches: Client) {
-    let scopes: Vec<_> = if config.namespaces.is_empty() {
-        vec![Scope::All]
-    } else {
-        config.namespaces.iter().cloned().map(Scope::One).collect()
-    };
+async fn controllers(context: &Arc<Context>, watches: Client) {
+    let scopes = &context.scopes;
     let shared = Shared::new(context.clone(), watches);
     let kinds = async |scope: Scope| {
         tokio::join!(
@@ -159,7 +158,7 @@ async fn controllers(config: &OperatorConfig, context: &Arc<Context>, watches: C
     };
     tokio::join!(
         futures::future::join_all(scopes.iter().cloned().map(kinds)),
-        crate::users::control(&scopes, &shared),
+        crate::users::control(scopes, &shared),
         measure
     );
 }

@@ -26,6 +26,14 @@ pub struct Installation {
     pub etcd_tag_prefix: String,
     /// Names of Secrets with registry credentials, in the namespace of each Pod.
     pub pull_secrets: Vec<String>,
+    pub roll_outs: Option<RollOutLimit>,
+}
+
+/// How many clusters roll out an edit at the same time, and how long each must be healthy before the next one begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RollOutLimit {
+    pub at_once: usize,
+    pub soak: jiff::SignedDuration,
 }
 
 impl Installation {
@@ -38,6 +46,7 @@ impl Installation {
             etcd_repository: ETCD_REPOSITORY.to_owned(),
             etcd_tag_prefix: "v".to_owned(),
             pull_secrets: Vec::new(),
+            roll_outs: None,
         }
     }
 

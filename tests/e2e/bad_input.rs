@@ -70,8 +70,10 @@ fn name(document: &Value) -> &str {
 /// Creates a cluster with a spec that cannot be met, waits for the condition and reverts the edit.
 async fn cured(story: &Story, bad: Value, reason: &str, good: Value) {
     story.create(bad).await;
-    let said = story.condition("Stalled", reason).await;
-    story.condition("Ready", reason).await;
+    let said = story.condition("Ready", reason).await;
+    // A node or an image may still come.
+    let may_wait = ["Unschedulable", "ImagePullFailed"].contains(&reason);
+    story.condition(if may_wait { "Reconciling" } else { "Stalled" }, reason).await;
     let pods = async || {
         let pods = story.api::<Pod>().list(&ListParams::default()).await.unwrap().items;
         pods.into_iter().filter_map(|pod| pod.uid()).collect::<Vec<_>>()

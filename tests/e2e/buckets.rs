@@ -66,7 +66,7 @@ async fn host() -> IpAddr {
 }
 
 /// The folder and the URL of a server with the bucket `backups`.
-async fn s3_server(secret: Option<&str>) -> (TempDir, String) {
+pub(crate) async fn s3_server(secret: Option<&str>) -> (TempDir, String) {
     let root = TempDir::new().unwrap();
     std::fs::create_dir(root.path().join("backups")).unwrap();
     let url = serve_at(host().await, buckets(root.path(), secret)).await;

@@ -25,6 +25,9 @@ async fn a_protected_cluster_is_not_deleted_and_a_deleted_one_comes_back_with_it
         story.write("kept-", 10).await;
         let refused = story.api::<EtcdCluster>().delete("main", &DeleteParams::default()).await.unwrap_err();
         assert!(refused.to_string().contains("spec.deletionProtection is true"), "{refused}");
+        let namespaces = kube::Api::<k8s_openapi::api::core::v1::Namespace>::all(story.client.clone());
+        let refused = namespaces.delete(&story.namespace, &DeleteParams::default()).await.unwrap_err();
+        assert!(refused.to_string().contains("of the EtcdCluster main is true"), "{refused}");
 
         story.patch(json!({"deletionProtection": false})).await;
         kubectl(&["-n", &story.namespace, "delete", "ec", "main", "--cascade=foreground"]);

@@ -153,7 +153,7 @@ async fn alerts_name_metrics_that_exist(story: &Story) {
 #[tokio::test]
 async fn a_cluster_without_a_matching_node_is_failed_until_the_spec_is_corrected() {
     story("failed", async |story| {
-        let nowhere = json!({"replicas": 1, "placement": {"nodeSelector": {"quorate.dev/no-such": "node"}}});
+        let nowhere = json!({"replicas": 1, "progressDeadline": "1m", "placement": {"nodeSelector": {"quorate.dev/no-such": "node"}}});
         story.create(nowhere).await;
         let verdict = async |wanted: &str| {
             let found = async || Some(live(story, "main").await).filter(|object| kstatus(object) == wanted);
@@ -161,7 +161,7 @@ async fn a_cluster_without_a_matching_node_is_failed_until_the_spec_is_corrected
         };
         let failed = verdict("Failed").await;
         let (word, message) = argo(&failed);
-        assert!(word == "Degraded" && message.starts_with("main-0 finds no node: "), "{word}: {message}");
+        assert!(word == "Degraded" && message.contains("main-0 finds no node: "), "{word}: {message}");
         story.patch(json!({"placement": {"nodeSelector": null}})).await;
         let current = verdict("Current").await;
         assert_eq!(argo(&current).0, "Healthy");

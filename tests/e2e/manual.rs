@@ -11,8 +11,9 @@ use serde_json::json;
 use crate::faults::harm::{Damage, damage};
 use crate::support::{Story, kubectl, story};
 
-/// `tests/it/hosts.rs` runs the pages for hosts, and `sites` its own. The others quote commands for particular situations.
-const NOT_RUN: [&str; 6] = [
+/// `tests/it/hosts.rs` runs the pages for hosts, and `sites` and `namespace` their own. The others quote commands for particular situations.
+const NOT_RUN: [&str; 7] = [
+    "namespace-lost.md",
     "simulator.md",
     "backups-on-hosts.md",
     "mirrors-on-hosts.md",
@@ -51,7 +52,8 @@ pub(crate) fn script(page: &str) -> String {
     let command = |(language, text): (&str, &str)| match language {
         "sh" => Some(text.to_owned()),
         "yaml" if text.starts_with("spec:") => Some(format!(
-            "kubectl patch ec main --dry-run=server --warnings-as-errors --type=merge --patch-file=/dev/stdin <<'END'\n{text}\nEND"
+            "kubectl patch ec main --dry-run=server --type=merge --patch-file=/dev/stdin 2> $TMPDIR/warnings <<'END' || {{ cat $TMPDIR/warnings; exit 1; }}\n{text}\nEND\n\
+             if grep -v edits.quorate.dev $TMPDIR/warnings | grep Warning; then exit 1; fi"
         )),
         "yaml" if text.starts_with("image:") => {
             Some(format!("helm template deploy/chart -f - > /dev/null <<'END'\n{text}\nEND"))

@@ -148,11 +148,18 @@ pub(crate) async fn in_namespace(name: &str, tell: impl AsyncFnOnce(&Story)) {
     if outcome.is_err() {
         story.describe();
         story.release_claims().await;
+        unprotect(&namespace);
     }
     namespaces.delete(&namespace, &DeleteParams::default()).await.unwrap();
     if let Err(panic) = outcome {
         std::panic::resume_unwind(panic);
     }
+}
+
+/// Lets a namespace with the cluster `main` be deleted, if it has one.
+pub(crate) fn unprotect(namespace: &str) {
+    let patch = r#"--patch={"spec": {"deletionProtection": false}}"#;
+    drop(Command::new("kubectl").args(["-n", namespace, "patch", "ec/main", "--type=merge", patch]).output());
 }
 
 /// The harness keeps what a story says until all have ended. What one failed by is told when it fails, too.

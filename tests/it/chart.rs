@@ -189,6 +189,8 @@ fn every_value_has_an_effect() {
         "etcd.repository=registry.example/etcd",
         "etcd.tagPrefix=",
         "etcd.pullSecrets={registry-credentials}",
+        "rollOuts.atOnce=2",
+        "rollOuts.atOnce=2,rollOuts.soak=1h",
         "resources.requests.cpu=2",
         "priorityClassName=system-cluster-critical",
         "nodeSelector.disk=ssd",

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use quorate::api::schema::all_crds;
 use quorate_plan::desired::{Desired, settings};
 use quorate_plan::installation::Installation;
 use quorate_plan::manifests::pod::template_hash;
+use quorate_standins::edits::{another, schema, spec};
 use serde_json::{Value, json};
 
 use crate::reference::NOT_EXPANDED;
@@ -54,34 +54,6 @@ fn desired(spec: &Value) -> Desired {
     Desired::of(&object, &Installation::of("quorate:1")).unwrap()
 }
 
-/// A valid value other than the present one.
-fn another(path: &str, schema: &Value, present: &Value) -> Value {
-    match (path, schema["type"].as_str().unwrap_or("string")) {
-        ("version", _) => json!("3.7"),
-        ("tls.mode", _) => json!("Disabled"),
-        ("access.gateway", _) => json!("OwnPort"),
-        ("resources", _) => json!({"requests": {"memory": "3Gi"}}),
-        ("placement.affinity", _) => {
-            json!({"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "rack"}]}})
-        }
-        _ if let Some(values) = schema["enum"].as_array() => {
-            values.iter().find(|value| *value != present).unwrap().clone()
-        }
-        (_, "boolean") => json!(*present != true),
-        (_, "integer") => json!(present.as_i64().unwrap_or(1) + 2),
-        (_, "array") if present.get(0).is_some() => json!([]),
-        (_, "array") => json!([another("", &schema["items"], &Value::Null)]),
-        (_, "object") if schema["properties"].is_object() => {
-            let required = schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str);
-            required
-                .map(|name| (name.to_owned(), another("", &schema["properties"][name], &Value::Null)))
-                .collect()
-        }
-        (_, "object") => json!({"a": "1"}),
-        _ => json!(format!("1{}", present.as_str().unwrap_or_default())),
-    }
-}
-
 /// The effect of each field below `path`, or one for all if they have the same.
 fn effects(path: &str, schema: &Value, spec: &Value) -> Vec<(String, String)> {
     let note = NOTES.iter().find(|(fields, _)| fields.contains(&path)).map(|(_, note)| *note);
@@ -114,14 +86,7 @@ fn effects(path: &str, schema: &Value, spec: &Value) -> Vec<(String, String)> {
 
 #[test]
 fn the_table_of_edits_is_current() {
-    let definition = all_crds().into_iter().find(|definition| definition.spec.names.kind == "EtcdCluster");
-    let schema = &json!(definition)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
-    // Some fields count only beside others.
-    let spec = json!(desired(&json!({
-        "version": "3.6", "placement": {"zones": "Required"},
-        "tls": {"mode": "Secrets", "plain": ["Peers"], "secrets": {"server": "s", "peer": "p", "operator": "o"}},
-        "handover": {"goal": "Try", "clusterID": "1", "peers": ["https://old:2380"], "voters": 3},
-    })).spec);
+    let (schema, spec) = (&schema(), spec());
     let mut rows: Vec<(String, String)> = Vec::new();
     for (field, effect) in effects("", schema, &spec).into_iter().filter(|(_, effect)| effect != AT_ONCE) {
         match rows.iter_mut().find(|(other, _)| *other == effect) {

@@ -157,7 +157,7 @@ fn the_example_with_all_fields_has_them_all_and_they_are_accepted() {
     missing.retain(|path| path != "spec.handover");
     // These exclude each other, or a file.
     for (field, shown) in [("revision", " revision: "), ("time", " time: "), ("orEmpty", " orEmpty: ")] {
-        assert!(read("cluster-from-backup.yaml").contains(shown));
+        assert!((read("cluster-from-backup.yaml") + &read("production/live/cluster.yaml")).contains(shown));
         missing.retain(|path| *path != format!("spec.startFrom.{field}"));
     }
     assert_eq!(missing, Vec::<String>::new());

@@ -63,6 +63,7 @@ pub(crate) fn all() -> Metrics {
         "team",
         "main",
         &ScheduleSample {
+            cluster: "main".to_owned(),
             ready: true,
             made: Some(1_800_000_000),
             due: Some(2),

@@ -464,3 +464,37 @@ fn a_pod_older_than_its_certificates_is_touched_once() {
     (pod.certificates, pod.created) = (None, Some(secrets.now + hours(1)));
     assert_eq!(touches(&observed), 0, "a newer Pod has mounted them");
 }
+
+#[test]
+fn a_new_cluster_waits_for_the_kept_ca_and_a_running_one_reports_another() {
+    let desired = desired(&json!({}), &json!({"tls": {"caSecretRef": {"name": "kept"}}}));
+    let [own, other] = [(); 2].map(|()| issue_authority(&desired, start()).unwrap());
+    let kept = |certificate: &String, key: &String, until| {
+        let fields = [("tls.crt".to_owned(), certificate.clone()), ("tls.key".to_owned(), key.clone())];
+        credentials::kept_ca(Some(&secret(&fields.into())), until)
+    };
+    let of = |ca: &BTreeMap<String, String>| kept(&ca["client-ca.crt"], &ca["client-ca.key"], start());
+    let planned = |kept_ca, authority| {
+        let mut observed = quorate_fixtures::nothing();
+        observed.credentials =
+            Credentials { kept_ca: Some(kept_ca), authority, looked_at: start(), ..Credentials::default() };
+        observed
+            .record
+            .bootstrap
+            .get_or_insert_with(|| BootstrapStatus { serials: vec![0], ..BootstrapStatus::default() });
+        let plan = plan(&desired, &observed);
+        let about = plan.findings.into_iter().find(|finding| finding.message.contains("caSecretRef"));
+        (plan.ensure.contains(&Ensure::Authority), about.map(|finding| finding.stalled))
+    };
+    let new = |kept_ca| planned(kept_ca, SecretState::Missing);
+    assert_eq!(new(SecretState::Missing), (false, Some(false)));
+    assert_eq!(new(kept(&own["client-ca.crt"], &other["client-ca.key"], start())), (false, Some(true)));
+    let too_short = kept(&own["client-ca.crt"], &own["client-ca.key"], start() + hours(100_000));
+    assert_eq!(new(too_short), (false, Some(true)));
+    assert_eq!(new(of(&own)), (true, None));
+    let running = |kept_ca| planned(kept_ca, credentials::authority(Some(&secret(&own)))).1;
+    assert_eq!([running(of(&own)), running(of(&other))], [None, Some(false)]);
+    // The CAs above it are not trusted.
+    let chain = own["client-ca.crt"].clone() + &other["client-ca.crt"];
+    assert!(kept(&chain, &own["client-ca.key"], start()) == of(&own));
+}

@@ -51,6 +51,7 @@ fn parsed(annotations: &Value, spec: &Value, status: &Value) -> Desired {
 pub fn nothing() -> Observed {
     Observed {
         schedules: BTreeMap::new(),
+        slot_holders: Vec::new(),
         record: Record::default(),
         volumes: BTreeMap::new(),
         pods: BTreeMap::new(),

@@ -7,6 +7,7 @@
 )]
 
 mod backups;
+mod clouds;
 mod etcd_restores;
 mod handover;
 mod harm;
@@ -14,6 +15,7 @@ mod plan;
 mod pods;
 mod replacements;
 mod rollout;
+mod slots;
 mod spread;
 mod status;
 mod user_certificates;

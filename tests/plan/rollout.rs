@@ -22,7 +22,7 @@ use quorate_plan::status::{differs, status};
 use serde_json::{Value, json};
 
 /// A healthy cluster of three that runs the default spec, led by main-0, with the objects that it needs.
-fn running() -> Observed {
+pub(crate) fn running() -> Observed {
     let default = desired(&json!({}), &json!({}));
     let mut observed = healthy();
     for pod in observed.pods.values_mut() {

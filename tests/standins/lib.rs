@@ -7,6 +7,7 @@
     reason = "a test that cannot go on panics"
 )]
 
+pub mod edits;
 pub mod gitops;
 pub mod proxy;
 pub mod s3;

@@ -17,7 +17,8 @@ spec:
         operations: [DELETE]
         resources: [etcdclusters]
   validations:
-    - expression: "!has(oldObject.spec) || !has(oldObject.spec.deletionProtection) || !oldObject.spec.deletionProtection"
+    {{- /* A namespace that is being deleted loses its volumes anyway, and must be gone before Git can create it again. */}}
+    - expression: "!oldObject.?spec.?deletionProtection.orValue(false) || namespaceObject.?status.?phase.orValue('') == 'Terminating'"
       reason: Forbidden
       message: spec.deletionProtection is true. To delete this EtcdCluster, set it to false first.
 ---
@@ -31,5 +32,48 @@ metadata:
   {{- end }}
 spec:
   policyName: deletion-protection.quorate.dev
+  validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: namespace-protection.quorate.dev
+  {{- if .Values.crds.keep }}
+  annotations:
+    helm.sh/resource-policy: keep
+  {{- end }}
+spec:
+  {{- /* Otherwise no namespace could be deleted while the CRD is missing. */}}
+  failurePolicy: Ignore
+  {{- /* The expression is evaluated for each EtcdCluster in the namespace. */}}
+  paramKind:
+    apiVersion: quorate.dev/v1alpha1
+    kind: EtcdCluster
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [namespaces]
+  validations:
+    - expression: "!params.?spec.?deletionProtection.orValue(false) || has(oldObject.metadata.deletionTimestamp)"
+      reason: Forbidden
+      messageExpression: >-
+        'spec.deletionProtection of the EtcdCluster ' + params.metadata.name +
+        ' is true. To delete this namespace with its volumes, set it to false first.'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: namespace-protection.quorate.dev
+  {{- if .Values.crds.keep }}
+  annotations:
+    helm.sh/resource-policy: keep
+  {{- end }}
+spec:
+  policyName: namespace-protection.quorate.dev
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
   validationActions: [Deny]
 {{- end }}

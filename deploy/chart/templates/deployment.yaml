@@ -103,6 +103,12 @@ spec:
             - name: QUORATE_ETCD_TAG_PREFIX
               value: {{ .Values.etcd.tagPrefix | quote }}
             {{- end }}
+            {{- if (.Values.rollOuts).atOnce }}
+            - name: QUORATE_ROLL_OUTS_AT_ONCE
+              value: {{ .Values.rollOuts.atOnce | quote }}
+            - name: QUORATE_ROLL_OUTS_SOAK
+              value: {{ .Values.rollOuts.soak | default "5m" | quote }}
+            {{- end }}
             {{- with .Values.etcd.pullSecrets }}
             - name: QUORATE_PULL_SECRETS
               value: {{ join "," . | quote }}

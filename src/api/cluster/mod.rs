@@ -28,7 +28,7 @@ pub use self::pods::{ImageSpec, PlacementSpec, PodTemplateSpec, PullPolicy, Spre
 pub use self::security::{AuthSpec, JwtSpec, Plain, RotationSpec, TlsMode, TlsSecrets, TlsSpec};
 pub use self::status::{
     AuthorityStatus, AwaitedBackup, BootstrapStatus, DefragmentationStatus, EtcdClusterStatus, MemberStatus,
-    RollOutStatus, VersionStatus,
+    RollOutSlot, RollOutStatus, VersionStatus,
 };
 pub use self::storage::{AccessMode, ExistingVolumes, OnDelete, StorageSpec, VolumeMetadata};
 use crate::access::AccessSpec;
@@ -36,7 +36,9 @@ use crate::backup::StartFrom;
 use crate::crd::{
     MOST_ENTRIES, bound_names, bound_resources, bound_values, change, drop_descriptions, take_bytes,
 };
+use crate::db_usage::DbUsage;
 use crate::handover::HandoverSpec;
+use crate::quantity::parse_billionths;
 use crate::{crd, rules};
 
 /// Settings of the etcd cluster. Every field has a default: an empty spec gives three members with TLS, volumes of 8Gi
@@ -276,8 +278,8 @@ pub struct EtcdClusterSpec {
     #[serde(default)]
     pub paused: bool,
 
-    /// Whether Kubernetes refuses to delete this EtcdCluster, by the ValidatingAdmissionPolicy that is installed with the CRDs. It
-    /// does not protect the volumes from a deletion of the namespace. Default: false. An edit takes effect at once.
+    /// Whether Kubernetes refuses to delete this EtcdCluster and its namespace, by the ValidatingAdmissionPolicies that are installed
+    /// with the CRDs. Default: false. An edit takes effect at once.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deletion_protection: bool,
 }
@@ -360,6 +362,13 @@ impl EtcdCluster {
     pub fn served_tls(&self) -> TlsMode {
         let port = self.status.as_ref().and_then(|status| status.plain_peer_port);
         if port == Some(2380) { TlsMode::Disabled } else { self.spec.tls.mode }
+    }
+
+    /// About the size of the largest member's database when it was last seen; 0 before that.
+    pub fn database_bytes(&self) -> u64 {
+        let usage = self.status.as_ref().and_then(|status| DbUsage::parse(status.db.as_ref()?));
+        let billionths = usage.and_then(|usage| parse_billionths(usage.used)).unwrap_or_default();
+        u64::try_from(billionths / 1_000_000_000).unwrap_or(u64::MAX)
     }
 
     /// etcd's ID of the cluster, once it is on record.

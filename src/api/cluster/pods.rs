@@ -137,6 +137,11 @@ pub struct PodTemplateSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = rules::user_is_not_root())]
     pub run_as_user: Option<i64>,
+    /// SELinux level of the members and of all Pods that use their volumes or their backups, such as s0:c100,c200. Set it where
+    /// each Pod gets categories of its own, as on Bottlerocket. Default: the container runtime or admission chooses it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 128), regex(pattern = "^s[0-9]+(:c[0-9]+([,.]c[0-9]+)*)?$"))]
+    pub se_linux_level: Option<String>,
 
     /// Service account of the members' Pods. Its token is not mounted; a sidecar that needs one gets it from a projected volume.
     /// Default: the namespace's default one.

@@ -11,6 +11,7 @@ use crate::rules;
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Default)]
 #[x_kube(validation = rules::secrets_are_named())]
 #[x_kube(validation = rules::secrets_are_used())]
+#[x_kube(validation = rules::ca_is_used())]
 #[x_kube(validation = rules::tls_mode_stays())]
 #[serde(rename_all = "camelCase")]
 pub struct TlsSpec {
@@ -32,6 +33,11 @@ pub struct TlsSpec {
     /// need two minutes to deliver a renewed certificate to its Pods, so lifetimes of a few minutes are for tests only.
     #[serde(default)]
     pub rotation: RotationSpec,
+    /// In mode OperatorManaged: a Secret in this namespace that you keep, with the CA that signs the certificates of servers and
+    /// clients, in tls.crt and tls.key (PKCS#8). So clients also trust a cluster that is created again. A new cluster waits for
+    /// it and copies it; the operator never writes it. Default: the operator creates the CA.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca_secret_ref: Option<SecretRef>,
     /// Names of Secrets in this namespace with your certificates, for mode Secrets. Each has the keys tls.crt, tls.key
     /// and ca.crt, like those of cert-manager. Members use a changed certificate without a restart, but read ca.crt
     /// only when they start: before you change a CA, write the old and the new one into ca.crt and restart the

@@ -100,6 +100,9 @@ pub struct EtcdClusterStatus {
     /// The roll-out of an edited spec, or of a requested restart. Absent while no member waits for its restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub roll_out: Option<RollOutStatus>,
+    /// The cluster's last slot for a roll-out, where the chart's rollOuts.atOnce limits them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub roll_out_slot: Option<RollOutSlot>,
 
     /// The member that is being defragmented.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -180,6 +183,17 @@ pub struct RollOutStatus {
     /// The backup for which a minor upgrade waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<AwaitedBackup>,
+}
+
+/// The permission to restart or move members for an edit.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq, Default)]
+pub struct RollOutSlot {
+    /// Since when the cluster has the slot. Absent once it has released it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
+    /// Hash of the settings that members had before. An edit back to them does not wait for a slot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former: Option<String>,
 }
 
 /// The defragmentation of one member.

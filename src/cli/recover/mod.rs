@@ -6,7 +6,7 @@
 mod inspect;
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use quorate_api::cluster::ClusterState;
@@ -14,8 +14,9 @@ use quorate_api::condition::{READY, is_true};
 use quorate_api::restore::RestoreFrom;
 use quorate_api::{EtcdCluster, EtcdRestore};
 use quorate_plan::desired::restore_order::RestoreOrder;
+use quorate_plan::observed::member_pod::STARTING;
 use quorate_plan::restore::recovery;
-use quorate_plan::restore::recovery::Voter;
+use quorate_plan::restore::recovery::{VolumeEvidence, Voter};
 use serde_json::json;
 
 use crate::connect::{Options, positive};
@@ -26,6 +27,9 @@ use crate::restore::in_place::{InPlace, consequences, has_ended, requested, wron
 use crate::status;
 use crate::style::{Ink, Style, printable, table};
 use crate::terminal::quoted;
+
+/// Time in which a volume on a running node is read.
+const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Arguments of `recover`.
 #[derive(clap::Args, Debug)]
@@ -46,9 +50,9 @@ pub(crate) struct Arguments {
     /// Quorate's image, for the Pods that read the volumes. Default: that in the newest Pod of a member.
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
-    /// How long to wait until a volume is read.
-    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = positive)]
-    patience: Duration,
+    /// How long to wait until a volume is read. Default: 1m, and up to 10m while none is read, since a node may be coming.
+    #[arg(long, value_name = "DURATION", value_parser = positive)]
+    patience: Option<Duration>,
     /// How long to wait until the new cluster serves.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive)]
     wait: Duration,
@@ -56,6 +60,25 @@ pub(crate) struct Arguments {
     output: Output,
     #[command(flatten)]
     connection: Options,
+}
+
+/// A volume on a dead node is never read, so the long wait is only for the first one.
+async fn read_volumes(
+    target: &InPlace,
+    image: Option<&str>,
+    patience: Option<Duration>,
+) -> anyhow::Result<Vec<Voter>> {
+    let begun = Instant::now();
+    loop {
+        let round = Instant::now();
+        let members =
+            inspect::members(&target.host, &target.found, image, patience.unwrap_or(PATIENCE)).await?;
+        let has_read = members.iter().any(|member| matches!(member.volume, VolumeEvidence::Read(_)));
+        let may_wait = patience.is_none() && begun.elapsed() < STARTING.unsigned_abs();
+        if has_read || round.elapsed() < PATIENCE || !may_wait {
+            return Ok(members);
+        }
+    }
 }
 
 /// Shows the evidence and the plan. With consent it returns when the new cluster serves.
@@ -97,7 +120,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         return needs_nothing(name, *output);
     }
     output.text("First each member's volume is read, in a Pod of its own.\n")?;
-    let members = inspect::members(host, found, image.as_deref(), *patience).await?;
+    let members = read_volumes(&target, image.as_deref(), *patience).await?;
     if has_quorum(&target.cluster().await?) {
         return needs_nothing(name, *output);
     }
@@ -112,9 +135,10 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let (source, names) = (&plan.source.status.name, plan.lost.join(","));
     if gives_up.is_none() {
         let image = image.as_ref().map(|image| format!(" --image={}", quoted(image))).unwrap_or_default();
+        let patience =
+            patience.map(|own| format!(" --patience={}s", own.as_secs().max(1))).unwrap_or_default();
         let command = format!(
-            "kubectl quorate recover {name} --survivor={source} --lost={names} --gives-up={present}{image} --patience={}s {place}",
-            patience.as_secs().max(1)
+            "kubectl quorate recover {name} --survivor={source} --lost={names} --gives-up={present}{image}{patience} {place}"
         );
         output.text(&format!(
             "Nothing was changed. If the lost members are gone permanently, run:\n  {command}\n"

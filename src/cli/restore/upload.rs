@@ -33,7 +33,7 @@ use crate::terminal::Progress;
 const FILE: &str = "uploaded.db";
 /// Annotation on the volume of an upload: it has the whole file.
 const UPLOADED: &str = "quorate.dev/uploaded";
-/// The Pod may take so long to start, and either side to send or take the next bytes.
+/// Either side may take so long to send or take the next bytes.
 const PATIENCE: Duration = Duration::from_mins(5);
 /// What the Pod answers when the file is on its disk.
 const KEPT: &[u8] = b"kept";
@@ -151,7 +151,9 @@ async fn send(host: &Host, pod: &CommandPod<'_>, path: &Path, bytes: u64) -> any
     let late = |why: Option<String>| {
         Problem::Late(format!("the Pod {name} does not start: {}", why.unwrap_or_default()))
     };
-    if let Some(end) = pod.wait(PATIENCE, started).await?.map_err(late)? {
+    if let Some(end) =
+        pod.wait(quorate_plan::observed::member_pod::STARTING.unsigned_abs(), started).await?.map_err(late)?
+    {
         anyhow::bail!("the Pod {name} has ended: {}", end.message.or(end.reason).unwrap_or_default().trim());
     }
     // The Pod runs a moment before it listens.

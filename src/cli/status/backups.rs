@@ -2,8 +2,8 @@
 
 use kube::api::ApiResource;
 use kube::{Resource, ResourceExt as _};
-use quorate_api::backup::BackupStatus;
-use quorate_api::condition::{PAUSED, STALLED, is_true};
+use quorate_api::backup::{BackupMade, BackupStatus};
+use quorate_api::condition::{CHANGES_KEPT, PAUSED, STALLED, is_true};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule};
 use quorate_report::grouped;
 use serde::de::DeserializeOwned;
@@ -36,8 +36,10 @@ async fn list<K: Resource<DynamicType = ()> + DeserializeOwned>(host: &Host) -> 
 /// What the schedules and EtcdBackups of a cluster say.
 pub(super) struct Backups {
     pub(super) line: String,
-    /// The message of a stalled schedule.
+    /// The message of a schedule that is stalled, or does not keep the changes.
     pub(super) problem: Option<String>,
+    /// The schedules' last backups.
+    pub(super) last: Vec<BackupMade>,
 }
 
 /// `None` if this user may not read them.
@@ -47,8 +49,11 @@ pub(super) async fn read(host: &Host, cluster: &str, style: &Style) -> Option<Ba
         all.iter().map(|one| about(&one.name_any(), one.status.as_ref(), style)).collect();
     let problem = all.iter().find_map(|one| {
         let conditions = &one.status.as_ref()?.conditions;
-        let stalled = conditions.iter().find(|one| one.type_ == STALLED && one.status == "True")?;
-        Some(printable(&format!("EtcdBackupSchedule {}: {}", one.name_any(), stalled.message)))
+        let find = |type_: &str, status: &str| {
+            conditions.iter().find(|one| one.type_ == type_ && one.status == status)
+        };
+        let problem = find(STALLED, "True").or_else(|| find(CHANGES_KEPT, "False"))?;
+        Some(printable(&format!("EtcdBackupSchedule {}: {}", one.name_any(), problem.message)))
     });
     let line = if !told.is_empty() {
         told.join("; ")
@@ -58,7 +63,7 @@ pub(super) async fn read(host: &Host, cluster: &str, style: &Style) -> Option<Ba
     } else {
         format!("{}: create an EtcdBackupSchedule", style.paint("none", Ink::Warning))
     };
-    Some(Backups { line, problem })
+    Some(Backups { line, problem, last: all.into_iter().filter_map(|one| one.status?.last).collect() })
 }
 
 fn about(name: &str, status: Option<&BackupStatus>, style: &Style) -> String {

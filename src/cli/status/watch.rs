@@ -75,7 +75,7 @@ async fn follow(
                 if let (Some(name), true) = (&arguments.name, scene.objects.is_empty()) {
                     return Err(missing(host, name).await.into());
                 }
-                scene.show(&changed, arguments)?;
+                scene.show(host, &changed, arguments).await?;
             }
         }
     }
@@ -153,9 +153,9 @@ impl Scene {
         self.objects.values().map(understand).collect()
     }
 
-    fn show(&mut self, changed: &[Key], arguments: &Arguments) -> anyhow::Result<()> {
+    async fn show(&mut self, host: &Host, changed: &[Key], arguments: &Arguments) -> anyhow::Result<()> {
         if arguments.output == Output::Table && terminal::is_terminal() {
-            return self.redraw(arguments);
+            return self.redraw(host, arguments).await;
         }
         for key in changed {
             let text = match (self.objects.get(key), arguments.output) {
@@ -175,10 +175,13 @@ impl Scene {
         Ok(())
     }
 
-    fn redraw(&self, arguments: &Arguments) -> anyhow::Result<()> {
+    async fn redraw(&self, host: &Host, arguments: &Arguments) -> anyhow::Result<()> {
         let clusters = self.clusters()?;
         let details = match clusters.as_slice() {
             [] => "There is no EtcdCluster any more.\n".to_owned(),
+            [only] if !arguments.all_namespaces => {
+                arguments.table(&clusters, &arguments.related(host, only).await)
+            }
             clusters => arguments.table(clusters, &Related::default()),
         };
         let seen = Timestamp::now();

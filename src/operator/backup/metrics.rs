@@ -10,6 +10,8 @@ use crate::metrics::{Amount, ObjectGauge, Sample, one, truth};
 /// State of a schedule when it was last observed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ScheduleSample {
+    /// Name of its EtcdCluster.
+    pub cluster: String,
     /// Whether nothing is wrong with the last backup.
     pub ready: bool,
     /// When the last verified backup was made.
@@ -38,6 +40,11 @@ impl Sample for RestoreSample {
 impl Sample for ScheduleSample {
     const KIND: &'static str = "EtcdBackupSchedule";
     const GAUGES: &'static [ObjectGauge<Self>] = &[
+        (
+            "backup_schedule_info",
+            "Always 1. The label etcd_cluster names the schedule's EtcdCluster.",
+            |sample| vec![(vec![("etcd_cluster", sample.cluster.clone())], Amount::Whole(1))],
+        ),
         (
             "backup_ready",
             "1 while a schedule's last backup was made and verified, and until its first has ended.",
@@ -77,10 +84,18 @@ pub trait Measured {
     type Sample: Sample;
     /// Its state.
     fn sample(status: &BackupStatus) -> Self::Sample;
+    /// The same with what its spec says.
+    fn whole_sample(&self, status: &BackupStatus) -> Self::Sample {
+        Self::sample(status)
+    }
 }
 
 impl Measured for EtcdBackupSchedule {
     type Sample = ScheduleSample;
+
+    fn whole_sample(&self, status: &BackupStatus) -> ScheduleSample {
+        ScheduleSample { cluster: self.spec.cluster_ref.name.clone(), ..Self::sample(status) }
+    }
 
     fn sample(status: &BackupStatus) -> ScheduleSample {
         let made = status.last.as_ref().and_then(|last| last.time.parse::<Timestamp>().ok());
@@ -88,6 +103,7 @@ impl Measured for EtcdBackupSchedule {
         let ready = !is_true(&status.conditions, STALLED);
         let changes = status.conditions.iter().find(|one| one.type_ == CHANGES_KEPT);
         ScheduleSample {
+            cluster: String::new(),
             ready,
             made: made.map(Timestamp::as_second),
             due: status.due.as_ref().and_then(|due| due.parse().ok()).map(Timestamp::as_second),

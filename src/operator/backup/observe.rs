@@ -10,7 +10,8 @@ use kube::{Api, ResourceExt as _};
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
 use quorate_plan::backup::manifests::{changes, first};
 use quorate_plan::backup::observed::{
-    Observed, RestoreTestPod, Run, is_of, keeps_changes, makes_backup, refused, stuck,
+    Observed, RestoreTestPod, Run, is_of, is_starting, keeps_changes, makes_backup, refused, stuck,
+    was_disrupted,
 };
 use quorate_plan::backup::restore_test;
 use quorate_plan::backup::task::Task;
@@ -26,16 +27,25 @@ use crate::read::{cached, child, list, read};
 
 /// Reads everything once.
 pub async fn observe(context: &Context, task: &Task) -> Result<Observed, ObserveError> {
-    let (cluster, (job, first), changes, runs, drill) = tokio::try_join!(
+    let (cluster, (job, first), changes, pods, drill) = tokio::try_join!(
         cluster(context, task),
         jobs(context, task),
         deployment(context, task),
-        runs(context, task),
+        pods(context, task),
         restore_test_pod(context, task)
     )?;
-    let (runs, stuck) = runs;
-    let stuck = stuck.or_else(|| refused(changes.as_ref()?));
-    Ok(Observed { cluster, job, first, changes, runs, stuck, drill })
+    let now = context.now();
+    let backups = pods.iter().filter(|pod| makes_backup(pod) && !was_disrupted(pod, now));
+    let mut runs: Vec<Run> = backups.map(Run::of).collect();
+    runs.sort_by_key(|run| run.created);
+    let (starting, started): (Vec<&Pod>, Vec<&Pod>) = pods
+        .iter()
+        .filter(|pod| {
+            keeps_changes(pod) && pod.metadata.deletion_timestamp.is_none() && !was_disrupted(pod, now)
+        })
+        .partition(|pod| is_starting(pod, now));
+    let stuck = started.into_iter().find_map(stuck).or_else(|| refused(changes.as_ref()?));
+    Ok(Observed { cluster, job, first, changes, runs, stuck, follower_starts: !starting.is_empty(), drill })
 }
 
 /// The schedules of a cluster that are not paused, each with the revision of its last backup of the present cluster ID.
@@ -100,12 +110,9 @@ async fn restore_test_pod(context: &Context, task: &Task) -> Result<Option<Resto
     Ok(found.and_then(|(.., found)| RestoreTestPod::of(found, context.now())))
 }
 
-/// The Pods that make backups, and why the changes between them are not kept.
-async fn runs(context: &Context, task: &Task) -> Result<(Vec<Run>, Option<String>), ObserveError> {
+/// The Pods that make backups or keep changes.
+async fn pods(context: &Context, task: &Task) -> Result<Vec<Pod>, ObserveError> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &task.namespace);
     let selector = ListParams::default().labels(&format!("{}={}", names::BACKUP_UID, task.uid));
-    let pods = cached(context, "Pod", "", list("Pods", &api, &selector)).await?;
-    let mut runs: Vec<Run> = pods.iter().filter(|pod| makes_backup(pod)).map(Run::of).collect();
-    runs.sort_by_key(|run| run.created);
-    Ok((runs, pods.iter().filter(|pod| keeps_changes(pod)).find_map(stuck)))
+    cached(context, "Pod", "", list("Pods", &api, &selector)).await
 }

@@ -217,5 +217,5 @@ pub(super) fn refused(error: ApplyError) -> Refused {
 
 fn measure<K: Kind + Measured>(context: &Context, object: &K, status: &BackupStatus) {
     let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
-    context.metrics.tell(&namespace, &name, &K::sample(status));
+    context.metrics.tell(&namespace, &name, &object.whole_sample(status));
 }

@@ -11,5 +11,6 @@ pub(crate) mod monitor;
 pub mod observe;
 pub mod reconcile;
 pub mod restore_order;
+mod slots;
 mod timeouts;
 pub mod watch;

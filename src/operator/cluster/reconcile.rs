@@ -15,6 +15,7 @@ use quorate_plan::actions::{Plan, StatusUpdate, Step};
 use quorate_plan::desired::Desired;
 use quorate_plan::desired::quota::fitting;
 use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
+use quorate_plan::facts::slot;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::replacement::Replacement;
@@ -30,6 +31,7 @@ use super::finalizer;
 use super::metrics::ClusterSample;
 use super::observe::{observe, replacements};
 use super::restore_order::{has_orphan, put_order};
+use super::slots;
 use super::timeouts::ShortTimeout;
 use super::watch::watch;
 use crate::cache::Reads;
@@ -85,8 +87,9 @@ impl Kind for EtcdCluster {
     }
 
     fn events(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Notes {
-        let notes =
-            [leader_change, data_warning, new_repair].into_iter().filter_map(|note| note(before, after));
+        let notes = [leader_change, data_warning, new_repair, restored]
+            .into_iter()
+            .filter_map(|note| note(before, after));
         notes.chain(new_illnesses(before, after)).collect()
     }
 
@@ -132,6 +135,17 @@ fn new_repair(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<(
     Some((Reason::RepairStarted, note))
 }
 
+/// What a cluster has started from. An EtcdRestore is meant to leave later data behind.
+fn restored(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<(Reason, String)> {
+    let from = after.restored_from.as_ref().filter(|_| after.restored_from != before.restored_from)?;
+    let reason = match from.file {
+        None => Reason::StartedEmpty,
+        Some(_) if from.left_behind().is_some() && after.restore.is_none() => Reason::OlderStateRestored,
+        Some(_) => Reason::RestoreDone,
+    };
+    Some((reason, from.to_string()))
+}
+
 async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, ReconcileError> {
     if finalizer::is_set(object) != finalizer::is_needed(object) {
         finalizer::set(context, object, finalizer::is_needed(object)).await?;
@@ -157,7 +171,7 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     };
     let has_cached_pods =
         context.view.reads == Reads::Cached && context.cache().is_some_and(|cache| cache.has_any("Pod"));
-    let observed = observe(context, &desired, object.status.as_ref()).await?;
+    let mut observed = observe(context, &desired, object.status.as_ref()).await?;
     // A member that does not answer may have a new Pod, of which the watch has not told yet.
     if has_cached_pods && health_has_changed(object, &observed) {
         context.cache().inspect(|cache| cache.forget("Pod"));
@@ -170,6 +184,12 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
         return Ok(Pass::Again);
     }
     let desired = fitting(desired, &observed);
+    if let Some(change) = slot::change(Inputs { desired: &desired, observed: &observed }) {
+        match Box::pin(slots::carry_out(context, object, change)).await? {
+            slots::Outcome::Written => return Ok(Pass::Again),
+            slots::Outcome::Refused(holders) => observed.slot_holders = holders,
+        }
+    }
     let mut plan = (context.planner)(&desired, &observed);
     let tolerated = match &plan.step {
         // The status must not call a member silent before the full deadline has passed.
@@ -254,7 +274,8 @@ async fn store(
     context.may_write()?;
     let before = object.status.clone().unwrap_or_default();
     let current = status::before_record(&before, inputs.observed, context.now());
-    let after = status::recorded(&current, inputs.desired, record);
+    let mut after = status::recorded(&current, inputs.desired, record);
+    status::note_source(&mut after, inputs.observed);
     publish(context, object, plan_notes(&before, plan, record)).await;
     let mut object = object.clone();
     object.metadata.resource_version = write_status(context, &object, after.clone()).await?;

@@ -9,6 +9,9 @@ use crate::kind::ObjectKind;
 use crate::names;
 use crate::ownership::Holder;
 
+/// The reasons of a Pod that waits for its node, volume or image.
+pub(crate) const WAITS: [Reason; 3] = [Reason::Unschedulable, Reason::VolumeUnbound, Reason::ImagePullFailed];
+
 /// A message for users.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {

@@ -20,6 +20,7 @@ use crate::manifests::base::{
 };
 use crate::manifests::common::{is_controlled_by, labels, sealed, strings};
 use crate::manifests::restore::fetch_report;
+use crate::manifests::scratch::{keep_node, request_disk};
 use crate::names;
 
 /// Name of the container.
@@ -36,8 +37,9 @@ const LATEST_SECONDS: u32 = 600;
 pub const LONGEST_LAG: SignedDuration = SignedDuration::from_secs(90);
 /// A Job beside the schedule is deleted so long after its end. If it has failed, it is then made again.
 const EXTRA_JOB_SECONDS: u32 = 3600;
-/// So often a failed backup is tried again.
-const TRIES: u32 = 2;
+/// So often a failed or evicted backup is tried again. A `podFailurePolicy` could exempt drains, but with one Kubernetes does not
+/// replace a Pod on a dead node.
+const TRIES: u32 = 4;
 
 /// Name of the Job that makes the first backup of a schedule.
 pub fn first(task: &Task) -> String {
@@ -285,6 +287,16 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
         metadata: pod_metadata(task, work.component()),
         spec: base::finished(installation, spec),
     };
+    // Whether the Secret has a key to encrypt is not known here. A volume takes the packed copy itself.
+    let may_pack = task.compress || task.store.secret_ref.is_some();
+    request_disk(
+        &mut pod,
+        cluster.database_bytes(),
+        u64::from(may_pack) + u64::from(task.store.url.is_some()),
+    );
+    if let Work::Backup = work {
+        keep_node(&mut pod);
+    }
     gather(&mut pod, &task.store);
     identify(&mut pod, &task.store);
     pod
@@ -300,6 +312,7 @@ fn environment(task: &Task, cluster: &EtcdCluster) -> Vec<EnvVar> {
     let all = [
         ("QUORATE_FOR_CLUSTER", Some(task.cluster.clone())),
         ("QUORATE_FOR_CLUSTER_ID", cluster.cluster_id().map(str::to_owned)),
+        ("QUORATE_FOR_NAMESPACE", Some(task.namespace.clone())),
         ("QUORATE_SCHEDULE", task.rhythm.as_ref().map(|_| task.name.clone())),
         ("QUORATE_COMPRESS", task.compress.then(|| "true".to_owned())),
         ("QUORATE_RESTORED", restored),

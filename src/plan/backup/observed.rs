@@ -15,10 +15,10 @@ use serde_json::Value;
 use super::manifests::{CHANGES, CONTAINER};
 use crate::manifests::backup_store::words;
 use crate::manifests::restore;
-use crate::observed::member_pod::MemberPod;
+use crate::observed::member_pod::{MemberPod, STARTING, may_wait, waits_since};
 
-/// A Pod may wait so long before it is called a failure.
-const PATIENCE: SignedDuration = SignedDuration::from_mins(15);
+/// A follower may be unready for so long.
+pub(super) const FOLLOWER_PATIENCE: SignedDuration = SignedDuration::from_mins(2);
 
 /// A Job has a Pod within seconds, unless Kubernetes refuses it.
 const START: SignedDuration = SignedDuration::from_mins(1);
@@ -38,6 +38,8 @@ pub struct Observed {
     pub runs: Vec<Run>,
     /// Why the changes between them are not kept.
     pub stuck: Option<String>,
+    /// Whether a Pod for that has not had the time to start yet.
+    pub follower_starts: bool,
     /// The Pod in which a backup is restored as a test.
     pub drill: Option<RestoreTestPod>,
 }
@@ -100,6 +102,25 @@ pub fn makes_backup(pod: &Pod) -> bool {
     has_container(pod, CONTAINER)
 }
 
+/// Whether Kubernetes has ended a Pod for the sake of its node. Its Job makes another one.
+pub fn was_disrupted(pod: &Pod, now: Timestamp) -> bool {
+    let pod = MemberPod::of(pod, now);
+    pod.disrupted && pod.phase == "Failed"
+}
+
+/// Whether a follower's Pod still may wait for its node, volume or image, or has just begun to run.
+pub fn is_starting(pod: &Pod, now: Timestamp) -> bool {
+    let container = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten()).next();
+    if container.is_some_and(|container| container.restart_count > 0) {
+        return false;
+    }
+    let state = container.and_then(|container| container.state.clone()).unwrap_or_default();
+    match state.running.and_then(|running| running.started_at) {
+        Some(since) => now.duration_since(since.0) <= FOLLOWER_PATIENCE,
+        None => state.terminated.is_none() && may_wait(waits_since(pod), now),
+    }
+}
+
 /// Why such a Pod does not do so: it has ended, and waits for its next start, or it does not start at all.
 pub fn stuck(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
@@ -109,10 +130,13 @@ pub fn stuck(pod: &Pod) -> Option<String> {
         found?.message.clone()
     };
     let Some(container) = status.container_statuses.iter().flatten().next() else { return unscheduled() };
-    let waiting = container.state.as_ref()?.waiting.as_ref()?;
-    let last = container.last_state.as_ref().and_then(|last| last.terminated.as_ref()?.message.clone());
-    let last = last.map(|message| words(&message)).filter(|words| !words.is_empty());
-    last.or_else(|| waiting.message.clone())
+    // Also while it runs again and has kept nothing yet, so that the status does not change at each try.
+    let ends = [&container.state, &container.last_state].into_iter().flatten().filter(|_| !container.ready);
+    let last = ends
+        .filter_map(|state| state.terminated.as_ref().filter(|end| end.exit_code != 0)?.message.as_deref())
+        .map(words)
+        .find(|words| !words.is_empty());
+    last.or_else(|| container.state.as_ref()?.waiting.as_ref()?.message.clone())
 }
 
 /// Why a Deployment has no Pod, if Kubernetes refuses one.
@@ -134,6 +158,15 @@ impl Observed {
         let mut conditions = status.conditions.iter().filter(|one| one.type_ == ALL_MEMBERS_HEALTHY);
         status.cluster_id.is_none()
             || conditions.any(|one| Reason::parse(&one.reason) == Some(Reason::Hibernated))
+    }
+
+    /// Whether the Deployment for the changes has had no time for a Pod, or wants none before the first backup.
+    pub(super) fn awaits_follower(&self) -> bool {
+        let has_no_pod = |changes: &Value| {
+            changes.pointer("/spec/replicas").is_some()
+                && changes.pointer("/status/replicas").is_none_or(|pods| *pods == 0)
+        };
+        self.follower_starts || self.changes.as_ref().is_none_or(has_no_pod)
     }
 
     /// Whether a Pod keeps the changes between backups: it is ready only while it does not lag.
@@ -215,7 +248,7 @@ impl Run {
 impl Observed {
     /// Why no backup was made when one was due.
     pub fn overdue(&self, last: Option<&BackupMade>, now: Timestamp) -> Option<String> {
-        let is_late = |since: Timestamp| since + PATIENCE < now;
+        let is_late = |since: Timestamp| since + STARTING < now;
         let newest = self.runs.last();
         if let Some(Run { created: Some(created), end: None, waits: Some(waits) }) = newest {
             return is_late(*created).then(|| format!("its Pod waits: {waits}"));

@@ -23,6 +23,7 @@ use crate::manifests::backup_store::{gather, identify, mark};
 use crate::manifests::base::owners;
 use crate::manifests::common::{is_controlled_by, strings};
 use crate::manifests::restore;
+use crate::manifests::scratch::keep_node;
 use crate::manifests::trial::{canary, with_resources_of_member};
 use crate::names;
 use crate::observed::member_pod::STARTING;
@@ -67,6 +68,9 @@ pub(crate) fn shown(drill: &RestoreTestPod, now: Timestamp) -> Option<Drill> {
         let seconds = Some(at.duration_since(created).as_secs());
         return Some(Drill { time: at.to_string(), seconds, problem: None });
     }
+    if pod.disrupted || pod.deleting {
+        return None;
+    }
     let why = failure(pod);
     let unclear = || "its Pod has ended, and does not say why".to_owned();
     let why = if pod.ended() { Some(why.unwrap_or_else(unclear)) } else { why };
@@ -87,7 +91,8 @@ pub fn next(
     let days = rhythm.drill_every_days.filter(|_| !rhythm.paused);
     if let Some(RestoreTestPod { pod, .. }) = own(task, observed) {
         let is_reported = before.drill.is_some() && before.drill == result(task, observed, now);
-        let is_over = is_reported || days.is_none() || observed.cluster.is_none();
+        let is_over =
+            is_reported || (pod.disrupted && pod.ended()) || days.is_none() || observed.cluster.is_none();
         return (!pod.deleting && is_over).then(|| RestoreTestStep::End { uid: pod.uid.clone() });
     }
     let (days, last) = (days?, before.last.as_ref()?);
@@ -143,6 +148,7 @@ pub fn pods(
     pod.label(members.labels);
     pod.annotate(members.annotations);
     pod.annotate(strings([(names::START_FROM, mark(from).as_str())]));
+    keep_node(&mut pod);
     gather(&mut pod, from.store.as_ref()?);
     identify(&mut pod, from.store.as_ref()?);
     if task.rhythm.is_some() {

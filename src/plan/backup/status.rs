@@ -12,14 +12,12 @@ use quorate_report::backup::manifest::Window;
 
 use super::cron::{NextRun, next_run};
 use super::manifests::changes;
-use super::observed::{End, Observed};
+use super::observed::{End, FOLLOWER_PATIENCE, Observed};
 use super::restore_test;
 use super::task::{Schedule, Task};
 
 /// A backup may end so long after it was due.
 const LATEST: SignedDuration = SignedDuration::from_hours(1);
-/// A follower may be unready for so long.
-const FOLLOWER_PATIENCE: SignedDuration = SignedDuration::from_mins(2);
 
 /// What stands in the way of the Jobs: a reason and a sentence.
 pub type BackupFinding = (Reason, String);
@@ -45,6 +43,8 @@ pub fn status(
             proof: made.proof.clone(),
             encrypted: made.encrypted,
             not_deleted: made.not_deleted.clone(),
+            not_recoverable: made.not_recoverable.clone(),
+            unreadable: made.unreadable.clone(),
         });
         after.windows = made.windows.iter().map(window).collect();
     }
@@ -83,6 +83,11 @@ fn due(
 fn changes_kept(observed: &Observed) -> Statement {
     let (reason, message) = if observed.follows() {
         (Reason::BackupDone, "Every change is kept.")
+    } else if observed.awaits_follower() && observed.stuck.is_none() {
+        (
+            Reason::BackupRunning,
+            "New changes are stored as soon as the Pod for that has started, which needs no action.",
+        )
     } else {
         (Reason::BackupRunning, "The last changes are not in the store.")
     };
@@ -100,8 +105,9 @@ fn follower_problem(
         return None;
     }
     let lagging = status.conditions.iter().find(|one| one.type_ == CHANGES_KEPT && one.status == "False");
-    let since =
-        lagging.map(|one| one.last_transition_time.0).filter(|since| *since + FOLLOWER_PATIENCE < now);
+    let since = lagging
+        .map(|one| one.last_transition_time.0)
+        .filter(|since| *since + FOLLOWER_PATIENCE < now && !observed.awaits_follower());
     let silent = |since| {
         format!(
             "none has reached the store since {since}. kubectl logs deployment/{} says why",
@@ -180,6 +186,19 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             Reason::BackupFailed,
             format!("The follower with the edited spec does not start: {}.", why.trim_end_matches('.')),
         ),
+        Some(_) | None
+            if let Some(why) = status.last.as_ref().and_then(|last| last.not_recoverable.as_ref()) =>
+        {
+            (
+                Reason::RecoveryBlocked,
+                format!(
+                    "Backups are made, but a recovery from them would stop: {}. Then run kubectl quorate backup now {} -n {}.",
+                    why.trim_end_matches('.'),
+                    task.cluster,
+                    task.namespace
+                ),
+            )
+        }
         Some(_) | None if let Some(why) = status.drill.as_ref().and_then(|drill| drill.problem.as_ref()) => {
             not_restored(why)
         }
@@ -192,10 +211,14 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
                 }
                 Some(_) | None => String::new(),
             };
-            let BackupMade { file, revision, keys, size, proof, encrypted, not_deleted, .. } = last;
+            let BackupMade { file, revision, keys, size, proof, encrypted, not_deleted, unreadable, .. } =
+                last;
             let encrypted = encrypted.map_or("", |is| if is { ", encrypted" } else { ", not encrypted" });
             let left = not_deleted
                 .map(|why| format!(" Outdated files are NOT deleted: {}.", why.trim_end_matches('.')))
+                .unwrap_or_default();
+            let unreadable = unreadable
+                .map(|why| format!(" Older backups cannot be read ({}).", why.trim_end_matches('.')))
                 .unwrap_or_default();
             let more = match (is_continuous(task), observed.follows()) {
                 (false, _) => "",
@@ -205,7 +228,7 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             (
                 Reason::BackupDone,
                 format!(
-                    "{file} has revision {revision}, {keys} keys, {size}{encrypted}. {proof}{more}{drill}{left}"
+                    "{file} has revision {revision}, {keys} keys, {size}{encrypted}. {proof}{more}{drill}{left}{unreadable}"
                 ),
             )
         }

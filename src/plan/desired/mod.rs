@@ -15,8 +15,8 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 use quorate_api::access::Alias;
 use quorate_api::cluster::{
-    ClusterState, CompactionMode, EtcdCluster, EtcdClusterSpec, ExistingVolumes, LogLevel, TlsMode,
-    TlsSecrets,
+    ClusterState, CompactionMode, EtcdCluster, EtcdClusterSpec, ExistingVolumes, LogLevel, RollOutSlot,
+    TlsMode, TlsSecrets,
 };
 use quorate_api::duration::parse_duration;
 use quorate_api::handover::Goal;
@@ -29,6 +29,7 @@ use quorate_etcd::vitals::Limits;
 use self::restore_order::{RestoreStage, overlaid};
 use crate::installation::Installation;
 use crate::names;
+use crate::observed::record::Record;
 use crate::versions::choice::Release;
 
 /// An EtcdCluster with a valid spec.
@@ -48,6 +49,12 @@ pub struct Desired {
     pub restore_stage: Option<RestoreStage>,
     /// The last revision that a member has reported. A restore raises the revision above it.
     pub last_revision: Option<i64>,
+    /// Whether it has had no data yet.
+    pub is_new: bool,
+    /// About the size of the largest database when it was last seen.
+    pub database_bytes: u64,
+    /// `status.rollOutSlot`.
+    pub slot: Option<RollOutSlot>,
     /// Number of voters.
     pub replicas: usize,
     /// The etcd version of new Pods.
@@ -203,6 +210,9 @@ impl Desired {
             template: OnceLock::new(),
             settings: OnceLock::new(),
             last_revision: object.status.as_ref().and_then(|status| status.revision),
+            is_new: object.cluster_id().is_none() && !Record::of(object.status.as_ref()).gives_data_up(),
+            database_bytes: object.database_bytes(),
+            slot: object.status.as_ref().and_then(|status| status.roll_out_slot.clone()),
             spec,
             restore,
             restore_stage,

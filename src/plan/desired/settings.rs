@@ -46,6 +46,7 @@ fn settings(desired: &Desired) -> Value {
         ("priorityClassName", json!(template.map(|template| &template.priority_class_name))),
         ("grace", json!(template.map(|template| template.termination_grace_period_seconds))),
         ("user", json!(template.map(|template| template.run_as_user))),
+        ("seLinuxLevel", json!(template.map(|template| &template.se_linux_level))),
         ("serviceAccountName", json!(template.map(|template| &template.service_account_name))),
         ("env", json!(template.map(|template| &template.env))),
         ("sidecars", json!(template.map(|template| &template.sidecars))),

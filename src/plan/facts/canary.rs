@@ -71,22 +71,23 @@ pub(crate) fn tries_spec(desired: &Desired, pod: &MemberPod) -> bool {
 }
 
 const SIGTERM: i32 = 15;
-/// Time in which an autoscaler brings a node.
-const NEW_NODE: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
 
-/// The scheduler's message, while a node may still come for the Pod.
-pub(crate) fn awaited_node(pod: &MemberPod, now: jiff::Timestamp) -> Option<&str> {
-    pod.unschedulable
-        .as_deref()
-        .filter(|_| pod.created.is_some_and(|created| now.duration_since(created) < NEW_NODE))
-}
-
-/// Why members would not start with the spec or the backup that a Pod tries, if it has shown that.
+/// Why members would not start with the spec or the backup that a Pod tries, if it has shown that, or has waited too long to show anything.
 pub fn failure(pod: &MemberPod) -> Option<String> {
+    if pod.disrupted {
+        return None;
+    }
+    let untried = |why: String| match pod.starts_from {
+        Some(_) => format!("the data were not tried, because {why}"),
+        None => why,
+    };
+    if let Some(why) = &pod.evicted {
+        return Some(untried(format!("its Pod was evicted: {}", why.trim())));
+    }
     if let Some(why) = &pod.lacks_backup {
         return Some(why.clone());
     }
-    if pod.lacks_guard {
+    if pod.lacks_guard || pod.awaited().is_some() {
         return None;
     }
     // A kubelet stops the Pod at its deadline, or when its node shuts down. That says nothing about a spec.
@@ -100,13 +101,13 @@ pub fn failure(pod: &MemberPod) -> Option<String> {
         return Some(GuardReport::sentence(end));
     }
     if let Some(why) = &pod.unschedulable {
-        return Some(format!("its Pod finds no node: {why}"));
+        return Some(untried(format!("its Pod finds no node: {why}")));
     }
     let waiting = pod.waiting.as_deref().filter(|waiting| !waiting.starts_with("ContainerCreating"));
     waiting
         .filter(|waiting| !waiting.starts_with("PodInitializing"))
         .or(pod.stuck.as_deref())
-        .map(str::to_owned)
+        .map(|why| untried(why.to_owned()))
         .or_else(|| {
             (pod.is_late && !pod.ready && pod.starts_from.is_none())
                 .then(|| format!("its Pod is not ready after {} minutes", READY.as_mins()))

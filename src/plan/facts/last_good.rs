@@ -12,6 +12,7 @@ use quorate_etcd::version::Version;
 use serde::{Deserialize, Serialize};
 
 use super::canary::{failure, runs_spec, tries_spec};
+use super::maintenance::lacks_slot;
 use super::upgrade_backup::holds_back;
 use crate::desired::{Desired, image, settings};
 use crate::manifests::pod::template_hash;
@@ -50,7 +51,7 @@ pub(crate) fn recorded(inputs: Inputs) -> Option<String> {
     serde_json::to_string(&last_good).ok()
 }
 
-/// Hash of the current template, if it has failed in the canary Pod. The status keeps it, because a drain deletes the canary Pod, too.
+/// Hash of the current template, if it has failed in the canary Pod, or that waits for a node or image. The status keeps it, because a drain deletes the canary Pod, too.
 pub(crate) fn failed(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     let roll_out = observed.roll_out.as_ref()?;
@@ -63,15 +64,15 @@ pub(crate) fn failed(inputs: Inputs) -> Option<String> {
         return None;
     }
     let before = roll_out.target == settings::hash(desired) && roll_out.failed.as_ref() == Some(&template);
-    (before || trial.and_then(failure).is_some()).then_some(template)
+    (before || trial.is_some_and(|pod| failure(pod).or_else(|| pod.awaited()).is_some())).then_some(template)
 }
 
-/// The spec with the verified settings, if it has failed in the canary Pod or waits for a backup.
+/// The spec with the verified settings, if it has failed in the canary Pod, or waits for a backup or a slot.
 pub(crate) fn instead(inputs: Inputs) -> Option<Desired> {
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
-    let has_failed = failed(inputs).is_some();
-    if record.cluster_id.is_none() || !(has_failed || holds_back(inputs)) {
+    let (has_failed, awaits_backup) = (failed(inputs).is_some(), holds_back(inputs));
+    if record.cluster_id.is_none() || !(has_failed || awaits_backup || lacks_slot(inputs)) {
         return None;
     }
     let last_good: LastGood = serde_json::from_str(record.proven_settings.as_deref()?).ok()?;
@@ -84,16 +85,18 @@ pub(crate) fn instead(inputs: Inputs) -> Option<Desired> {
     }
     let mut spec =
         EtcdClusterSpec { image: last_good.image, extra_args: last_good.extra_args, ..desired.spec.clone() };
-    if has_failed {
+    if has_failed || lacks_slot(inputs) {
         (spec.resources, spec.pod_template) = (last_good.resources, last_good.pod_template);
     }
     let image = image(&spec, &desired.installation, version);
-    Some(Desired {
+    let former = Desired {
         spec,
         version,
         image,
         template: OnceLock::new(),
         settings: OnceLock::new(),
         ..desired.clone()
-    })
+    };
+    // What restarts no member, such as a pull secret, never gets a slot.
+    (has_failed || awaits_backup || settings::hash(&former) != settings::hash(desired)).then_some(former)
 }

@@ -1,7 +1,8 @@
-//! What waits for `spec.maintenance.window`.
+//! What waits for `spec.maintenance.window`, or for a slot of the fleet.
 //!
 //! **Invariant:** no repair waits for it, and nothing that keeps a database below its quota.
 
+use quorate_api::cluster::RepairMode;
 use quorate_etcd::survey::Alarm;
 
 use crate::desired::quota::{in_force, largest_database};
@@ -13,8 +14,32 @@ pub(crate) fn is_closed(Inputs { desired, observed }: Inputs) -> bool {
     desired.spec.maintenance.window.as_ref().is_some_and(|window| !is_open(window, observed.now))
 }
 
-/// Whether the restarts and new volumes for an edit wait. The edit may be a larger quota, and hibernation waits for a roll-out.
+/// Whether the restarts and new volumes for an edit wait.
 pub(crate) fn delays_roll_outs(inputs: Inputs) -> bool {
+    awaits_window(inputs) || lacks_slot(inputs)
+}
+
+/// Whether they need a slot, and the cluster has none ([`super::slot`]).
+pub(crate) fn lacks_slot(Inputs { desired, .. }: Inputs) -> bool {
+    let has_slot = desired.slot.as_ref().is_some_and(|slot| slot.since.is_some());
+    desired.installation.roll_outs.is_some() && !has_slot && !desired.stops_members()
+}
+
+/// Members whose volumes are replaced because of an edit. With `spec.repair.mode: Manual` the rule for repairs says so.
+pub(crate) fn outdated_volumes(inputs: Inputs<'_>) -> Vec<&str> {
+    let Inputs { desired, observed } = inputs;
+    let outdated = |name: &&String| {
+        desired.spec.repair.mode != RepairMode::Manual
+            && observed
+                .volumes
+                .get(*name)
+                .is_some_and(|volume| volume.is_outdated(desired) && !volume.deleting)
+    };
+    observed.record.members.keys().filter(outdated).map(String::as_str).collect()
+}
+
+/// Whether they wait for the window. The edit may be a larger quota, and hibernation waits for a roll-out.
+pub(crate) fn awaits_window(inputs: Inputs) -> bool {
     let spec = &inputs.desired.spec;
     let is_asked = spec.maintenance.window.as_ref().is_some_and(|window| window.roll_outs);
     is_asked && !inputs.desired.stops_members() && is_closed(inputs) && !nears_quota(inputs)

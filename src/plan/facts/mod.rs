@@ -22,6 +22,7 @@ pub mod restore;
 pub(crate) mod roster;
 pub mod safety;
 pub(crate) mod scaling;
+pub mod slot;
 pub(crate) mod unfit_node;
 pub mod upgrade_backup;
 pub(crate) mod witnesses;

@@ -19,7 +19,9 @@ pub enum Refusal {
         "This EtcdCluster has begun as a new, empty cluster. Delete it, and create it again with spec.handover."
     )]
     Bootstraps,
-    #[error("No member has joined, so there is nothing to give. Delete the EtcdCluster.")]
+    #[error(
+        "No member has joined, so there is nothing to give. Delete the EtcdCluster, with spec.deletionProtection false."
+    )]
     NothingToGive,
     #[error("A Secret of spec.handover cannot be used: {0}. Correct it.")]
     Secret(String),

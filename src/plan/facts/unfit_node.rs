@@ -86,7 +86,7 @@ pub(crate) struct UnfitNode {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unfit {
-    #[error("is cordoned")]
+    #[error("is cordoned or being removed")]
     Cordoned,
     #[error("does not match spec.placement.affinity")]
     Affinity,

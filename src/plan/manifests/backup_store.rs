@@ -88,8 +88,9 @@ pub fn gather(pod: &mut PodManifest, store: &BackupStore) {
     rules.push(rule);
 }
 
-/// The message of a container that has run `quorate backup`, in one line.
+/// The message of a container that has run `quorate backup`, in one line. Of a log it takes the last error.
 pub fn words(message: &str) -> String {
+    let message = message.rsplit_once("\nError: ").map_or(message, |(_, last)| last);
     let words = message.split_whitespace().collect::<Vec<_>>().join(" ").replace(". because: ", ": ");
     words.strip_prefix("Error: ").unwrap_or(&words).trim_end_matches('.').to_owned()
 }

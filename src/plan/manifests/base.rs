@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{
     Capabilities, Container, ContainerPort, EmptyDirVolumeSource, EnvVar, HTTPGetAction,
     LocalObjectReference, PersistentVolumeClaimVolumeSource, Pod, PodSecurityContext, PodSpec, Probe,
-    ResourceRequirements, SeccompProfile, SecretVolumeSource, SecurityContext, Volume, VolumeMount,
+    ResourceRequirements, SELinuxOptions, SeccompProfile, SecretVolumeSource, SecurityContext, Volume,
+    VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -116,16 +117,22 @@ pub(crate) fn of_installation(installation: &Installation) -> PodSpec {
     PodSpec { image_pull_secrets: if_any(&secrets.collect::<Vec<_>>()), ..restricted(installation.user) }
 }
 
-/// A Pod that runs for a cluster: with its members' pull secrets, node selector, tolerations and user. On a volume that ignores
+/// A Pod that runs for a cluster: with its members' pull secrets, node selector, tolerations, user and SELinux level. On a volume that ignores
 /// `fsGroup`, members can read only the files of their own user.
 pub(crate) fn of_cluster(installation: &Installation, cluster: &EtcdClusterSpec) -> PodSpec {
     let user = cluster.pod_template.as_ref().and_then(|template| template.run_as_user);
     let own = cluster.image.as_ref().and_then(|image| if_any(&image.pull_secrets));
+    let mut spec = restricted(user.or(installation.user));
+    if let Some(security) = &mut spec.security_context {
+        let level = cluster.pod_template.as_ref().and_then(|template| template.se_linux_level.clone());
+        security.se_linux_options =
+            level.map(|level| SELinuxOptions { level: Some(level), ..Default::default() });
+    }
     PodSpec {
         image_pull_secrets: own.or(of_installation(installation).image_pull_secrets),
         node_selector: if_any(&cluster.placement.node_selector),
         tolerations: if_any(&cluster.placement.tolerations),
-        ..restricted(user.or(installation.user))
+        ..spec
     }
 }
 

@@ -8,6 +8,7 @@ pub mod guard;
 pub mod network;
 pub mod pod;
 pub mod restore;
+pub(crate) mod scratch;
 pub mod trial;
 pub mod volume;
 

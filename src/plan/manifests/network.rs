@@ -88,6 +88,9 @@ fn clients(desired: &Desired, selector: &Value, found: Option<&Value>) -> Value 
         if has_ranges || had_ranges {
             spec.insert("loadBalancerSourceRanges".to_owned(), json!(access.source_ranges));
         }
+        // After the creation, too.
+        let distribution = found.and(access.traffic_distribution);
+        spec.extend(distribution.map(|value| ("trafficDistribution".to_owned(), json!(value))));
         spec.extend(access.class.map(|class| ("loadBalancerClass".to_owned(), class.into())));
     }
     json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})

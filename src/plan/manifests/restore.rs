@@ -56,19 +56,24 @@ fn flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Vec<Stri
         ("for", Some(desired.version.minor.text().to_owned())),
         ("file", file.cloned()),
         ("revision", text(from.revision)),
-        ("at", from.time.clone()),
+        ("at", from.time.clone().or_else(|| from.or_empty.then(|| "latest".to_owned()))),
         ("cluster", cluster),
         ("cluster-id", from.cluster_id.clone()),
         ("for-cluster", Some(desired.name.clone())),
         ("for-cluster-id", from.gives_up.clone()),
+        ("for-namespace", Some(desired.namespace.clone())),
         ("quota", Some(desired.quota_bytes.to_string())),
         ("volume", parse_bytes(&desired.volume_size()).ok().map(|bytes| bytes.to_string())),
         ("auth-user", desired.spec.auth.enabled.then(|| names::client_certificate(&desired.name))),
         ("above", text(desired.last_revision)),
         ("raise-to", text(from.raise_revision_to)),
     ];
-    let switches =
-        [("drop-leases", from.drop_leases), ("member-file", from.member_file), ("or-empty", from.or_empty)];
+    let switches = [
+        ("drop-leases", from.drop_leases),
+        ("member-file", from.member_file),
+        ("or-empty", from.or_empty),
+        ("new-cluster", desired.is_new),
+    ];
     let valued = valued.into_iter().filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
     valued
         .chain(switches.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| format!("--{flag}")))

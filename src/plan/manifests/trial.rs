@@ -14,6 +14,7 @@ use super::base::{
 use super::common::strings;
 use super::guard;
 use super::pod::{DRAIN, PodIdentity, typed, with_gateway};
+use super::scratch::{keep_node, request_disk};
 use crate::desired::Desired;
 use crate::names;
 
@@ -21,6 +22,9 @@ use crate::names;
 const LONGEST_SECONDS: i64 = 600;
 /// The same time if it restores a backup.
 const LONGEST_RESTORE_SECONDS: i64 = 3 * 3600;
+
+/// The fetched snapshot, and the database that etcd gets from it.
+const COPIES: u64 = 2;
 
 /// The guard opens this port when a backup has passed its check, for which it has the operator's certificate in this directory.
 const CHECK_PORT: u16 = 2382;
@@ -58,6 +62,10 @@ pub(crate) fn canary(desired: &Desired, member: &str, from: Option<&StartFrom>) 
         gather(&mut pod, store);
         add_check(&mut pod, desired);
     }
+    if from.is_some() {
+        request_disk(&mut pod, desired.database_bytes, COPIES);
+        keep_node(&mut pod);
+    }
     pod
 }
 
@@ -90,6 +98,9 @@ pub fn with_resources_of_member(desired: &Desired, trial: &Value) -> Value {
             etcd.resources = Some(desired.spec.resources.clone());
         }
         guard::share_resources_of_etcd(&mut pod.spec);
+        if pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(names::START_FROM)) {
+            request_disk(pod, desired.database_bytes, COPIES);
+        }
     })
 }
 

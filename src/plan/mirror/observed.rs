@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::kind::ObjectKind;
 use crate::names;
+use crate::observed::member_pod;
 
 /// The mirrors that have this EtcdCluster as a site, as a list for users.
 pub fn using(mirrors: &[EtcdMirror], namespace: &str, cluster: &str) -> String {
@@ -161,6 +162,8 @@ pub struct AgentPod {
     pub config: Option<String>,
     /// The scheduler's message, if it finds no node.
     pub unschedulable: Option<String>,
+    /// When its wait for a node has begun, or with a node that for its image.
+    pub waits_since: Option<Timestamp>,
     /// The kubelet's reason and message, if the container does not start.
     pub waiting: Option<(String, String)>,
     /// How the container has last ended, as text.
@@ -189,6 +192,7 @@ impl AgentPod {
             deleting,
             config: pod.annotations().get(names::CONFIG).cloned(),
             unschedulable: unschedulable.map(|condition| condition.message.unwrap_or_default()),
+            waits_since: member_pod::waits_since(pod),
             waiting,
             last_exit: ended(&state).or_else(|| ended(&last)),
         }

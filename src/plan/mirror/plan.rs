@@ -31,6 +31,7 @@ use super::self_heal::GIT_HAS;
 use crate::kind::ObjectKind;
 use crate::manifests::common::{is_as_sealed, judged, name_of};
 use crate::names;
+use crate::observed::member_pod::{is_image_trouble, may_be_pulled, may_wait};
 
 /// Interval at which the kubelet is notified again while the agent uses an older configuration file.
 const HAND_OVER_AGAIN_SECONDS: i64 = 10;
@@ -615,23 +616,28 @@ fn agent_findings(desired: &Desired, observed: &Observed, plan: &mut Plan) {
         plan.findings.push(MirrorFinding::waiting(Reason::ReconcileError, message));
     }
     for (name, pod) in observed.pods.iter().filter(|(_, pod)| !pod.deleting) {
+        let may_wait = may_wait(pod.waits_since, observed.now);
         if let Some(why) = &pod.unschedulable {
             let message = format!(
-                "The agent's Pod {name} finds no node: {why}. It waits for one. Free or add a node, or change \
+                "The agent's Pod {name} finds no node: {why}. It waits for one. If no autoscaler adds one, free or add a node, or change \
                  spec.agent.podTemplate or spec.agent.resources."
             );
-            plan.findings.push(MirrorFinding::stalled(Reason::Unschedulable, message));
+            plan.findings.push(MirrorFinding {
+                stalled: !may_wait,
+                ..MirrorFinding::stalled(Reason::Unschedulable, message)
+            });
         }
         match &pod.waiting {
-            Some((waiting_reason, why))
-                if ["ErrImagePull", "ImagePullBackOff", "InvalidImageName"]
-                    .contains(&waiting_reason.as_str()) =>
-            {
+            Some((waiting_reason, why)) if is_image_trouble(waiting_reason) => {
                 let message = format!(
                     "The image of the agent's Pod {name} cannot be pulled: {why}. The kubelet keeps retrying. It is the \
                      operator's own image; its registry may need spec.agent.podTemplate.imagePullSecrets."
                 );
-                plan.findings.push(MirrorFinding::stalled(Reason::ImagePullFailed, message));
+                let stalled = !may_wait || !may_be_pulled(waiting_reason);
+                plan.findings.push(MirrorFinding {
+                    stalled,
+                    ..MirrorFinding::stalled(Reason::ImagePullFailed, message)
+                });
             }
             Some((waiting_reason, _)) if waiting_reason == "CrashLoopBackOff" => {
                 let ended = pod.last_exit.clone().unwrap_or_else(|| "it ended".to_owned());

@@ -14,7 +14,8 @@ use super::guard_report::GuardReport;
 use super::silence::SilenceNote;
 use crate::names;
 
-/// Time in which a Pod gets its volumes and images, and its first container starts. A volume that comes from a dead node takes 6 min.
+/// Time in which any Pod gets a node, and then its volumes and images. An autoscaler needs some minutes, and a volume that comes from a
+/// dead node takes six.
 pub const STARTING: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
 /// Time in which a Pod without data becomes ready.
 pub const READY: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
@@ -119,6 +120,12 @@ pub struct MemberPod {
     pub tolerations: Vec<Toleration>,
     /// The scheduler's message, if it finds no node.
     pub unschedulable: Option<String>,
+    /// Whether it is still within [`STARTING`], so that the lack of a node, a volume or an image is no failure.
+    pub may_wait: bool,
+    /// Whether Kubernetes ends it for a drain, a shutdown or another Pod.
+    pub disrupted: bool,
+    /// The kubelet's message, if it has evicted the Pod.
+    pub evicted: Option<String>,
     /// Why a container is waiting (`ImagePullBackOff: …`).
     pub waiting: Option<String>,
     /// A message if its node has started none of its containers in time. Only the Pod's events tell why.
@@ -143,6 +150,22 @@ impl MemberPod {
     /// Whether all containers have ended for good, so that the kubelet does not restart them.
     pub fn ended(&self) -> bool {
         self.phase == "Succeeded" || self.phase == "Failed"
+    }
+
+    /// The kubelet's message, if it cannot pull an image.
+    pub fn lacks_image(&self) -> Option<&str> {
+        self.waiting.as_deref().filter(|waiting| is_image_trouble(waiting))
+    }
+
+    /// What the Pod waits for, while a node may still come or a pull succeed.
+    pub fn awaited(&self) -> Option<String> {
+        let node = self
+            .unschedulable
+            .as_ref()
+            .map(|why| format!("finds no node yet: {}", why.trim_end_matches('.')));
+        let image = self.lacks_image().filter(|why| may_be_pulled(why));
+        node.or(image.map(|why| format!("waits for its image: {}", why.trim_end_matches('.'))))
+            .filter(|_| self.may_wait)
     }
 
     /// Whether the Pod finds no node, and some node lacks the resources that it requests (the scheduler's `NodeResourcesFit`).
@@ -208,6 +231,32 @@ impl MemberPod {
     pub fn refusal(&self) -> Option<&GuardReport> {
         self.standing_exit().filter(|report| report.cause.is_some())
     }
+}
+
+/// Whether the reason of a waiting container is about its image.
+pub(crate) fn is_image_trouble(waiting: &str) -> bool {
+    may_be_pulled(waiting)
+        || ["InvalidImageName", "ErrImageNeverPull"].iter().any(|reason| waiting.starts_with(reason))
+}
+
+/// Whether the kubelet's next try may succeed.
+pub(crate) fn may_be_pulled(waiting: &str) -> bool {
+    ["ErrImagePull", "ImagePullBackOff", "ImageInspectError", "RegistryUnavailable"]
+        .iter()
+        .any(|reason| waiting.starts_with(reason))
+}
+
+/// When the wait for a node has begun, or with a node that for volumes and images.
+pub(crate) fn waits_since(pod: &Pod) -> Option<jiff::Timestamp> {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let scheduled =
+        conditions.find(|one| one.type_ == "PodScheduled").and_then(|one| one.last_transition_time.clone());
+    scheduled.or_else(|| pod.creation_timestamp()).map(|at| at.0)
+}
+
+/// Whether a Pod that has waited since then is still within [`STARTING`].
+pub(crate) fn may_wait(since: Option<jiff::Timestamp>, now: jiff::Timestamp) -> bool {
+    since.is_some_and(|since| now.duration_since(since) <= STARTING)
 }
 
 /// Marks the Pods whose restart is requested on another one.

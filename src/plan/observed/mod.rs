@@ -64,6 +64,8 @@ pub struct Observed {
     pub pods: BTreeMap<String, MemberPod>,
     /// The roll-out as of the last status.
     pub roll_out: Option<RollOutStatus>,
+    /// The clusters that have the slots for roll-outs, if this one was just refused one.
+    pub slot_holders: Vec<String>,
     /// Before a minor upgrade: the cluster's schedules that are not paused, each with the revision of its last backup of this cluster ID.
     pub schedules: BTreeMap<String, Option<i64>>,
     /// The Pod that tries an edited spec. It exists only while there is a roll-out.
@@ -166,12 +168,23 @@ pub type Nodes = Result<BTreeMap<String, NodeState>, String>;
 /// The properties of a node that decide whether a member may stay on it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeState {
-    /// Whether the node is cordoned (`kubectl cordon`).
+    /// Whether the node is cordoned (`kubectl cordon`), or an autoscaler is about to remove it.
     pub cordoned: bool,
     /// Whether the kubelet does not report, or reports that the node is not ready.
     pub unreachable: bool,
     pub taints: Vec<Taint>,
     pub labels: BTreeMap<String, String>,
+}
+
+/// Whether a taint is set instead of a cordon, before a node is drained and removed.
+fn is_drain(taint: &Taint) -> bool {
+    const KEYS: [&str; 4] = [
+        "karpenter.sh/disrupted",
+        "karpenter.sh/disruption",
+        "ToBeDeletedByClusterAutoscaler",
+        "cloud.google.com/impending-node-termination",
+    ];
+    KEYS.contains(&taint.key.as_str()) && taint.effect != "PreferNoSchedule"
 }
 
 impl NodeState {
@@ -181,7 +194,7 @@ impl NodeState {
         let mut ready = conditions.filter(|condition| condition.type_ == "Ready");
         Self {
             unreachable: ready.any(|condition| condition.status != "True"),
-            cordoned: spec.unschedulable.unwrap_or_default(),
+            cordoned: spec.unschedulable.unwrap_or_default() || spec.taints.iter().flatten().any(is_drain),
             taints: spec.taints.unwrap_or_default(),
             labels: node.labels().clone(),
         }

@@ -12,7 +12,7 @@ use quorate_api::backup::RestoredFrom;
 use quorate_etcd::flags::{PeerPorts, is_checked, is_defragmented, kept_entries, quota};
 
 use super::guard_report::{GuardReport, OUT_OF_MEMORY};
-use super::member_pod::{MemberPod, READY, STARTING};
+use super::member_pod::{MemberPod, READY, STARTING, may_wait, waits_since};
 use crate::manifests::backup_store::words;
 use crate::manifests::guard::{IMAGE_FOLDER, IMAGE_VOLUME};
 use crate::manifests::pod::{DRAIN, ORDER_FILE};
@@ -47,6 +47,8 @@ impl MemberPod {
             && all.all(|container| !is_running(container) && last_end(container).is_none());
         let running_since =
             etcd.and_then(|etcd| Some(etcd.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0));
+        // The kubelet's eviction may be the Pod's own doing, and would then happen again.
+        let is_evicted = status.reason.as_deref() == Some("Evicted");
         Self {
             uid: pod.uid().unwrap_or_default(),
             resource_version: pod.resource_version().unwrap_or_default(),
@@ -118,6 +120,10 @@ impl MemberPod {
                 is_running(container) || container.restart_count > 0 || last_message(container).is_some()
             }),
             unschedulable,
+            may_wait: may_wait(waits_since(pod), now),
+            disrupted: !is_evicted
+                && condition("DisruptionTarget").is_some_and(|condition| condition.status == "True"),
+            evicted: status.message.clone().filter(|_| is_evicted),
             waiting: waiting(&status.init_container_statuses.clone().unwrap_or_default())
                 .or_else(|| waiting(&containers)),
             stuck: is_stuck.then(|| stuck(&pod.name_any())),

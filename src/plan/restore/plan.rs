@@ -11,11 +11,11 @@ use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
 use quorate_report::backup::fetched::{FetchReport, Fetched};
 use serde_json::Value;
 
+use crate::actions::finding::WAITS;
 use crate::backup::observed::RestoreTestPod;
 use crate::backup::restore_test;
 use crate::backup::task::{HasTask as _, Task};
 use crate::desired::restore_order::{RestoreOrder, RestoreStage};
-use crate::facts::canary::failure;
 use crate::installation::Installation;
 use crate::manifests::backup_store::mark;
 use crate::manifests::common::is_controlled_by;
@@ -295,8 +295,7 @@ fn check(
             .map(Next::Check)
             .ok_or_else(|| format!("The spec of {name} is invalid. Correct it as its status says"));
     };
-    let waits =
-        failure(&own.pod).map(|why| format!(" It waits: {}.", why.trim_end_matches('.'))).unwrap_or_default();
+    let waits = own.pod.awaited().map(|what| format!(" The Pod {what}.")).unwrap_or_default();
     let tries = Next::Report(
         Phase::Checking,
         format!("etcd tries the backup in the Pod {pod}, and {name} stays as it is.{waits}"),
@@ -304,8 +303,8 @@ fn check(
     if own.pod.deleting {
         return Ok(tries);
     }
-    // The store of a schedule can be edited.
-    if own.pod.starts_from != Some(mark(&from)) {
+    // The store of a schedule can be edited. A Pod that a drain has ended has shown nothing.
+    if own.pod.starts_from != Some(mark(&from)) || (own.pod.disrupted && own.pod.ended()) {
         return Ok(Next::EndCheck(own.pod.uid.clone()));
     }
     let Some(shown) = restore_test::shown(own, now) else { return Ok(tries) };
@@ -415,9 +414,11 @@ fn stall(cluster: &EtcdCluster, source: &Source) -> Option<Next> {
 /// Reports the phase, and what holds the cluster up. That is not `Stalled`, since it may be the very trouble that the restore ends.
 fn progress(cluster: &EtcdCluster, phase: Phase, mut message: String) -> Next {
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-    let refused = Reason::ReconcileError.to_string();
+    let waits = |reason: Reason| reason == Reason::ReconcileError || WAITS.contains(&reason);
     let obstacle = conditions.find(|one| {
-        one.type_ == STALLED || one.reason == refused || (one.type_ == PAUSED && cluster.spec.paused)
+        one.type_ == STALLED
+            || Reason::parse(&one.reason).is_some_and(waits)
+            || (one.type_ == PAUSED && cluster.spec.paused)
     });
     if let Some(obstacle) = obstacle {
         message.push_str(&format!(" The EtcdCluster says: {}", obstacle.message));

@@ -81,15 +81,20 @@ pub fn status(
     status.authority = authority(before, observed);
     status.auth = observed.credentials.auth.map(Auth::word).map(str::to_owned).or(status.auth);
     status.fenced_by = observed.credentials.fenced_by.clone().unwrap_or(status.fenced_by);
-    status.restored_from = status.restored_from.or_else(|| {
-        let from =
-            observed.record.members.keys().find_map(|name| observed.pods.get(name)?.restored_from.clone())?;
-        Some(RestoredFrom { cluster_id: observed.record.cluster_id?.to_string(), ..from })
-    });
+    note_source(&mut status, observed);
     let statements = statements(before, &summary, now);
     status.conditions = condition::set(&before.conditions, &statements, desired.generation, now);
     set_summary(&mut status, &statements);
     status
+}
+
+/// Adds what the cluster has started from. That must come with its ID, because its first backup follows at once, and records it.
+pub fn note_source(status: &mut EtcdClusterStatus, observed: &Observed) {
+    let from =
+        status.members.iter().find_map(|member| observed.pods.get(&member.name)?.restored_from.clone());
+    if let (None, Some(from), Some(cluster_id)) = (&status.restored_from, from, status.cluster_id.clone()) {
+        status.restored_from = Some(RestoredFrom { cluster_id, ..from });
+    }
 }
 
 /// The status on which a new record is written: the stored one, but not `Ready` if no member serves. The other conditions need the

@@ -45,6 +45,8 @@ pub struct Presented {
 pub struct Credentials {
     /// The certificate authorities.
     pub authority: SecretState<CertificateAuthority>,
+    /// The CA of `spec.tls.caSecretRef`, if that is set.
+    pub kept_ca: Option<SecretState<KeyPairPem>>,
     /// The owners of their Secret, if Quorate has created it.
     pub owners: Option<Owners>,
     /// State of each leaf Secret, by its name. A missing Secret has no entry.
@@ -269,6 +271,54 @@ pub fn authority(secret: Option<&Secret>) -> SecretState<CertificateAuthority> {
         Ok(authority) => SecretState::Usable(authority),
         Err(why) => SecretState::Damaged(why),
     }
+}
+
+/// Reads the Secret of `spec.tls.caSecretRef`. A CA that ends before `needed_until` would be replaced at once.
+pub fn kept_ca(secret: Option<&Secret>, needed_until: Timestamp) -> SecretState<KeyPairPem> {
+    let Some(secret) = secret else { return SecretState::Missing };
+    let read = || {
+        const END: &str = "-----END CERTIFICATE-----";
+        let (chain, key) = (field(secret, "tls.crt")?, field(secret, "tls.key")?);
+        // Members must not trust the CAs above it.
+        let certificate = chain.split_once(END).map_or(chain.clone(), |(first, _)| format!("{first}{END}\n"));
+        if rcgen::KeyPair::from_pem(&key).is_err() {
+            return Err("tls.key is no RSA, ECDSA or Ed25519 key in PKCS#8 without a passphrase".to_owned());
+        }
+        let pair = KeyPairPem { certificate, key };
+        let end = check_pair(&pair, "tls.crt")?;
+        if !may_cross(&pair.certificate) {
+            return Err(
+                "tls.crt is no CA, or has the path length 0 and so could not sign its successor".to_owned()
+            );
+        }
+        with_certificate(&pair.certificate, can_issue).map_err(|why| format!("tls.crt {why}"))?;
+        if end < needed_until {
+            return Err(format!("tls.crt ends at {end}, within three times tls.rotation.renewBefore"));
+        }
+        Ok(pair)
+    };
+    read().map_or_else(SecretState::Damaged, SecretState::Usable)
+}
+
+/// Checks that what the operator signs with a CA is accepted.
+fn can_issue(ca: &X509Certificate) -> Result<(), String> {
+    if ca.key_usage().ok().flatten().is_some_and(|usage| !usage.value.key_cert_sign()) {
+        return Err("lacks the key usage keyCertSign".to_owned());
+    }
+    // rcgen would write another issuer: it keeps one value of each attribute.
+    let kinds: BTreeSet<String> =
+        ca.subject().iter_attributes().map(|one| one.attr_type().to_id_string()).collect();
+    if kinds.len() != ca.subject().iter_attributes().count() || kinds.len() != ca.subject().iter_rdn().count()
+    {
+        return Err("has a repeated or joined attribute in its subject, such as two OU or DC".to_owned());
+    }
+    Ok(())
+}
+
+/// Whether two certificates have the same key.
+pub(crate) fn have_same_key(one: &str, other: &str) -> bool {
+    let key = |pem| with_certificate(pem, |certificate| Ok(certificate.public_key().raw.to_vec())).ok();
+    key(one).is_some_and(|one| Some(one) == key(other))
 }
 
 fn read_authority(secret: &Secret) -> Result<CertificateAuthority, String> {

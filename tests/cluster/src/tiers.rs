@@ -71,6 +71,7 @@ pub(crate) const STORIES: &[&str] = &[
     // Roll out
     "rollout::an_edit_reaches_every_member",
     "rollout::an_edit_that_etcd_refuses",
+    "edits::a_restart_is_announced",
     "large::large_members_are_defragmented",
     // Delete and adopt
     "existing_volumes::a_protected_cluster",

@@ -23,7 +23,7 @@ async fn a_cluster_follows_the_commits() {
         flux.commit("main", Some(&cluster("main", &json!({"version": "3.6"}))), Ok(())).await;
         assert_runs(story, "3.6.").await;
 
-        let nowhere = json!({"replicas": 1, "placement": {"nodeSelector": {"quorate.dev/no-such": "node"}}});
+        let nowhere = json!({"replicas": 1, "progressDeadline": "1m", "placement": {"nodeSelector": {"quorate.dev/no-such": "node"}}});
         flux.commit("broken", Some(&cluster("broken", &nowhere)), Err("broken status: 'Failed'")).await;
         flux.commit("broken", None, Ok(())).await;
         assert!(story.api::<EtcdCluster>().get_opt("broken").await.unwrap().is_none());

@@ -428,6 +428,10 @@ spec:
                     description: Why outdated files were not deleted after it.
                     nullable: true
                     type: string
+                  notRecoverable:
+                    description: Why a new cluster could not have started from the store after it.
+                    nullable: true
+                    type: string
                   proof:
                     description: How it was compared with another member.
                     type: string
@@ -440,6 +444,10 @@ spec:
                     type: string
                   time:
                     description: When it was made.
+                    type: string
+                  unreadable:
+                    description: Which older files could not be read, such as archived ones.
+                    nullable: true
                     type: string
                 required:
                 - file

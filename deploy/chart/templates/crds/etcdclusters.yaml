@@ -233,6 +233,14 @@ spec:
                           rule: >-
                             self.all(range,
                             range.matches('^(([0-9]{1,3}[.]){3}[0-9]{1,3}|[0-9a-fA-F:]*:[0-9a-fA-F:]*)/[0-9]{1,3}$'))
+                      trafficDistribution:
+                        description: "Which members Pods prefer, as spec.trafficDistribution of a Service: PreferClose (those in their zone; from Kubernetes 1.31), or from 1.34 PreferSameZone (the same) and PreferSameNode. Default: all members alike."
+                        enum:
+                        - PreferClose
+                        - PreferSameZone
+                        - PreferSameNode
+                        nullable: true
+                        type: string
                       type:
                         default: ClusterIP
                         description: "ClusterIP (reachable inside the Kubernetes cluster only), NodePort (also at a port of every node) or LoadBalancer (also at a load balancer). Default: ClusterIP."
@@ -328,7 +336,7 @@ spec:
                 - messageExpression: "'compaction.retention ' + self.retention + ' is not a number of revisions. In mode Revision use one such as 10000; mode Disabled compacts nothing.'"
                   rule: self.mode != 'Revision' || self.retention.matches('^[1-9][0-9]{0,14}$')
               deletionProtection:
-                description: "Whether Kubernetes refuses to delete this EtcdCluster, by the ValidatingAdmissionPolicy that is installed with the CRDs. It does not protect the volumes from a deletion of the namespace. Default: false. An edit takes effect at once."
+                description: "Whether Kubernetes refuses to delete this EtcdCluster and its namespace, by the ValidatingAdmissionPolicies that are installed with the CRDs. Default: false. An edit takes effect at once."
                 type: boolean
               disruption:
                 default:
@@ -1293,6 +1301,12 @@ spec:
                     x-kubernetes-validations:
                     - message: "podTemplate.runAsUser must be from 1 to 2147483647: members never run as root. Use 65532."
                       rule: self >= 1 && self <= 2147483647
+                  seLinuxLevel:
+                    description: "SELinux level of the members and of all Pods that use their volumes or their backups, such as s0:c100,c200. Set it where each Pod gets categories of its own, as on Bottlerocket. Default: the container runtime or admission chooses it."
+                    maxLength: 128
+                    nullable: true
+                    pattern: ^s[0-9]+(:c[0-9]+([,.]c[0-9]+)*)?$
+                    type: string
                   serviceAccountName:
                     description: "Service account of the members' Pods. Its token is not mounted; a sidecar that needs one gets it from a projected volume. Default: the namespace's default one."
                     maxLength: 253
@@ -2990,7 +3004,7 @@ spec:
                     pattern: ^[^/]+$
                     type: string
                   givesUp:
-                    description: "Cluster ID of an existing cluster whose data are replaced with the backup, as status.clusterID shows it. The cluster must be stopped first (state: Hibernated). The volumes with its current data are kept. The new cluster has another ID, so this happens once. Default: none."
+                    description: "Cluster ID of an existing cluster whose data are replaced with the backup, as status.clusterID shows it. The cluster must be stopped first (state: Hibernated). The volumes with its current data are kept. The new cluster has another ID, so this happens once. For a new cluster, it confirms that the store's newer data of this ID are left behind. Default: none."
                     maxLength: 16
                     minLength: 1
                     nullable: true
@@ -2999,7 +3013,7 @@ spec:
                     description: "Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false."
                     type: boolean
                   orEmpty:
-                    description: "Whether the cluster starts empty if the store has no backup of it. A store that cannot be read is still an error. Default: false."
+                    description: "Whether the cluster starts empty if the store has no backup of it. Otherwise it gets the last state that is kept. A store that cannot be read is still an error. Default: false."
                     type: boolean
                   revision:
                     description: "Revision of etcd whose state is restored, where every change was kept (continuous: true). Default: that of the backup."
@@ -3266,6 +3280,18 @@ spec:
                     renewBefore: 720h
                 description: Encryption and authentication of connections.
                 properties:
+                  caSecretRef:
+                    description: "In mode OperatorManaged: a Secret in this namespace that you keep, with the CA that signs the certificates of servers and clients, in tls.crt and tls.key (PKCS#8). So clients also trust a cluster that is created again. A new cluster waits for it and copies it; the operator never writes it. Default: the operator creates the CA."
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
                   mode:
                     default: OperatorManaged
                     description: "Where the certificates come from: OperatorManaged (the operator creates them, with certificate authorities for this cluster only; clients use the Secret <name>-client), Secrets (you create them, in the Secrets named by tls.secrets, which the operator mounts and checks but never writes) or Disabled (no certificates and no encryption: every client that reaches the Pods can read and write everything). Default: OperatorManaged. Only Disabled can be changed, while plain has Clients and Peers."
@@ -3373,6 +3399,10 @@ spec:
                     tls.secrets is only used in tls.mode Secrets, and ignored in other modes. Use
                     mode Secrets, or remove tls.secrets.
                   rule: self.mode == 'Secrets' || !has(self.secrets)
+                - message: >-
+                    tls.caSecretRef is only used in tls.mode OperatorManaged. Use that mode, or
+                    remove tls.caSecretRef.
+                  rule: self.mode == 'OperatorManaged' || !has(self.caSecretRef)
                 - messageExpression: "'tls.mode cannot change in place (' + oldSelf.mode + ' -> ' + self.mode + '): members with the old and the new mode cannot connect to each other. ' + (oldSelf.mode == 'Disabled' ? 'Use tls.plain: [Clients, Peers] in the same edit.' : 'Keep the mode, or create a new EtcdCluster and copy the keys.')"
                   rule: >-
                     self.mode == oldSelf.mode || (oldSelf.mode == 'Disabled' && has(self.plain) &&
@@ -3949,6 +3979,11 @@ spec:
                 description: The backup from which the current cluster ID has started.
                 nullable: true
                 properties:
+                  ageSeconds:
+                    description: Its age when it was restored.
+                    format: int64
+                    nullable: true
+                    type: integer
                   clusterID:
                     default: ""
                     description: The cluster ID that has begun with it.
@@ -3960,6 +3995,17 @@ spec:
                     description: The backup. Absent if the store was empty.
                     nullable: true
                     type: string
+                  laterClusterID:
+                    description: >-
+                      Another cluster ID of this cluster's name, whose later data in the store were
+                      not restored.
+                    nullable: true
+                    type: string
+                  laterRevisions:
+                    description: Number of later revisions that the store knows, and that were not restored.
+                    format: int64
+                    nullable: true
+                    type: integer
                   parent:
                     description: Cluster ID and revision of that state, if the store knows them.
                     nullable: true
@@ -3975,6 +4021,10 @@ spec:
                     - clusterID
                     - revision
                     type: object
+                  time:
+                    description: When etcd had that state, if the store knows that.
+                    nullable: true
+                    type: string
                 required:
                 - contents
                 type: object
@@ -4036,6 +4086,23 @@ spec:
                     x-kubernetes-list-type: atomic
                 required:
                 - waiting
+                type: object
+              rollOutSlot:
+                description: >-
+                  The cluster's last slot for a roll-out, where the chart's rollOuts.atOnce
+                  limits them.
+                nullable: true
+                properties:
+                  former:
+                    description: >-
+                      Hash of the settings that members had before. An edit back to them does not
+                      wait for a slot.
+                    nullable: true
+                    type: string
+                  since:
+                    description: Since when the cluster has the slot. Absent once it has released it.
+                    nullable: true
+                    type: string
                 type: object
               selector:
                 description: Label selector of the members' Pods.

@@ -15,6 +15,7 @@ use quorate_api::reason::Reason;
 use quorate_api::repair::RepairsStatus;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 use quorate_etcd::version::Version;
+use quorate_plan::backup::observed::is_of;
 use quorate_report::grouped;
 
 use super::backups::Backups;
@@ -41,9 +42,13 @@ pub(super) fn details(cluster: &EtcdCluster, related: &Related, style: &Style) -
     let status = cluster.status.as_ref().unwrap_or(&unknown);
     let lines = [
         ("Quorum", quorum(status, style)),
-        ("Leader", leader(status)),
+        ("Leader", leader(status, backups)),
         ("DB", db(status, style)),
         ("Backup", backups.map(|backups| backups.line.clone())),
+        (
+            "Started",
+            status.restored_from.as_ref().map(|from| style.wrap(&printable(&from.to_string()), LABEL)),
+        ),
         ("Alarms", alarms(status, style)),
         ("Fence", fence(status)),
         ("Repair", last_repair(status, style)),
@@ -149,8 +154,16 @@ fn header(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> String {
     }
     parts.extend(age(cluster, style));
     let state = format!("{} {}", style.symbol("●", "*"), summary.state.word());
-    parts.push(format!("{} - {}", style.paint(&state, ink(summary.state)), summary.phrase));
-    parts.join("  ")
+    let (before, after) =
+        (parts.join("  "), format!("{} - {}", style.paint(&state, ink(summary.state)), summary.phrase));
+    // The colour of the name takes no room.
+    let length = before.replacen(&name, &cluster.name_any(), 1).chars().count()
+        + format!("  {state} - {}", summary.phrase).chars().count();
+    if style.width.is_some_and(|width| length > width) {
+        format!("{before}\n{}", style.wrap(&after, 0))
+    } else {
+        format!("{before}  {after}")
+    }
 }
 
 fn quorum(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
@@ -184,8 +197,14 @@ fn member_box(member: &MemberStatus, style: &Style) -> String {
     }
 }
 
-fn leader(status: &EtcdClusterStatus) -> Option<String> {
-    let EtcdClusterStatus { leader, raft_term, revision, .. } = status;
+fn leader(status: &EtcdClusterStatus, backups: Option<&Backups>) -> Option<String> {
+    let EtcdClusterStatus { leader, raft_term, .. } = status;
+    // The status is not written for each revision.
+    let saved = backups
+        .iter()
+        .flat_map(|backups| &backups.last)
+        .filter(|last| is_of(last, status.cluster_id.as_deref()));
+    let revision = saved.map(|last| last.revision).chain(status.revision).max();
     let mut parts = Vec::new();
     match (leader, raft_term) {
         (Some(leader), Some(term)) => parts.push(format!("{leader} (term {term})")),
@@ -194,7 +213,7 @@ fn leader(status: &EtcdClusterStatus) -> Option<String> {
         (None, None) => parts.extend(revision.map(|_| "none".to_owned())),
     }
     if let Some(revision) = revision {
-        parts.push(format!("Revision {}", grouped(*revision)));
+        parts.push(format!("Revision {}", grouped(revision)));
     }
     (!parts.is_empty()).then(|| parts.join("      "))
 }

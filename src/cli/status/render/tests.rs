@@ -488,7 +488,8 @@ fn a_change_in_one_line() {
 
 #[test]
 fn a_stalled_schedule_of_a_healthy_cluster_is_something_to_do() {
-    let backups = Backups { line: "none yet".to_owned(), problem: Some("It never runs.".to_owned()) };
+    let backups =
+        Backups { line: "none yet".to_owned(), problem: Some("It never runs.".to_owned()), last: Vec::new() };
     assert!(
         details(
             &samples::healthy(),

@@ -45,7 +45,10 @@ pub async fn apply(
     let mut authority = observed.credentials.authority.clone();
     if plan.ensure.contains(&Ensure::Authority) {
         let subject = Subject::of(ObjectKind::Secret, names::authority(&desired.name));
-        if applied.attempt(context, desired, subject, create_authority(context, desired)).await? {
+        if applied
+            .attempt(context, desired, subject, create_authority(context, Inputs { desired, observed }))
+            .await?
+        {
             // The certificates that follow are signed by what is stored, whichever operator has created it.
             authority = stored_authority(context, desired).await;
         }

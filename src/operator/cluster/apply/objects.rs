@@ -33,8 +33,13 @@ pub(crate) enum Done {
     Taken(Holder),
 }
 
-pub(crate) async fn create_authority(context: &Context, desired: &Desired) -> Result<Done, ApplyError> {
-    let data = issue_authority(desired, context.now())?;
+pub(crate) async fn create_authority(context: &Context, inputs: Inputs<'_>) -> Result<Done, ApplyError> {
+    let Inputs { desired, observed } = inputs;
+    let mut data = issue_authority(desired, context.now())?;
+    if let Some(SecretState::Usable(kept)) = &observed.credentials.kept_ca {
+        data.insert("client-ca.crt".to_owned(), kept.certificate.clone());
+        data.insert("client-ca.key".to_owned(), kept.key.clone());
+    }
     let manifest = secret(desired, &names::authority(&desired.name), "Opaque", &data);
     create(context, desired, ObjectKind::Secret, &manifest).await
 }

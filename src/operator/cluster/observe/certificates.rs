@@ -58,11 +58,15 @@ pub(crate) async fn certificates(
     let wanted = credentials::wanted(desired, &members);
     let mut names = vec![names::authority(&desired.name)];
     names.extend(wanted.iter().map(|leaf| leaf.secret.clone()));
+    let kept = desired.spec.tls.ca_secret_ref.as_ref();
+    names.extend(kept.map(|kept| kept.name.clone()));
     let mut secrets = secrets(context, desired, &names).await?.into_iter();
+    let needed_until = context.now() + desired.lives.renew_before * 3;
+    let kept_ca = kept.map(|_| credentials::kept_ca(secrets.next_back().flatten().as_ref(), needed_until));
     let whose = |secret: &Secret| holder(&desired.name, &desired.uid, &secret.metadata);
     let stored = secrets.next().flatten();
     let authority = credentials::authority(stored.as_ref());
-    let mut found = Credentials { authority, looked_at: context.now(), ..Credentials::default() };
+    let mut found = Credentials { authority, kept_ca, looked_at: context.now(), ..Credentials::default() };
     found.owners =
         stored.as_ref().filter(|secret| !matches!(whose(secret), Holder::Other(_))).map(|secret| {
             credentials::Owners {

@@ -149,6 +149,7 @@ pub async fn observe(
     };
     let mut observed = Observed {
         schedules: BTreeMap::new(),
+        slot_holders: Vec::new(),
         not_asked: BTreeSet::new(),
         hashes: None,
         compared_by: Subject::History,

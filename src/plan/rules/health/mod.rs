@@ -42,13 +42,14 @@ pub(crate) fn members(cluster: &Cluster, plan: &mut Draft) {
         plan.report(ClusterProblem::StillRunning);
     }
     for name in &observed.record.member_names(&desired.name) {
-        let of_pod = observed.pods.get(name).and_then(|pod| pod_problem(observed, name, pod, repairs_wait));
+        let pod = observed.pods.get(name);
+        let of_pod = pod.and_then(|pod| pod_problem(observed, name, pod, repairs_wait));
         plan.report_all(
-            of_pod.into_iter().chain(other_identity(observed, name)).map(|problem| problem.about(name)),
+            of_pod.into_iter().chain(other_identity(observed, name)).map(|problem| problem.about(name, pod)),
         );
     }
     plan.report_all(
-        observed.translated.as_ref().map(|peer| MemberProblem::RefusesPeer(peer).about(&peer.by)),
+        observed.translated.as_ref().map(|peer| MemberProblem::RefusesPeer(peer).about(&peer.by, None)),
     );
 }
 

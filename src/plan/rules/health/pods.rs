@@ -9,7 +9,7 @@ use crate::actions::finding::Finding;
 use crate::facts::{defragmentation, illness};
 use crate::observed::Observed;
 use crate::observed::guard_report::GuardReport;
-use crate::observed::member_pod::MemberPod;
+use crate::observed::member_pod::{MemberPod, may_be_pulled};
 use crate::observed::nat::Translated;
 
 /// Time within which the members of a bootstrap find each other.
@@ -55,7 +55,7 @@ pub(crate) fn pod_problem<'a>(
     {
         return Some(problem);
     }
-    if let Some(waiting) = pod.waiting.as_deref().filter(|waiting| is_image_trouble(waiting)) {
+    if let Some(waiting) = pod.lacks_image() {
         return Some(MemberProblem::ImagePull { name, waiting, field: image_field(pod, waiting) });
     }
     if let Some(why) = &pod.stuck {
@@ -140,12 +140,6 @@ pub(crate) fn image_field(pod: &MemberPod, waiting: &str) -> ImageField {
     }
 }
 
-pub(crate) fn is_image_trouble(waiting: &str) -> bool {
-    ["ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull", "ImageInspectError"]
-        .iter()
-        .any(|reason| waiting.starts_with(reason))
-}
-
 /// Reports a recorded member that answers with another cluster ID or member ID.
 pub(crate) fn other_identity<'a>(observed: &'a Observed, name: &'a str) -> Option<MemberProblem<'a>> {
     let answer = observed.survey.get(name)?.as_ref().ok()?;
@@ -167,7 +161,7 @@ pub(super) enum MemberProblem<'a> {
     #[error("{name} cannot fetch the backup of spec.startFrom: {why}. The kubelet keeps trying. Correct spec.startFrom or its Secret{or_back}.", or_back = if *.has_former_data { ", or remove it to keep the former data" } else { "" })]
     BackupMissing { name: &'a str, why: &'a str, has_former_data: bool },
     #[error(
-        "{name} finds no node: {why}. It waits for one. Free or add a node, or change spec.placement or spec.resources."
+        "{name} finds no node: {why}. It waits for one. If no autoscaler adds one, free or add a node, or change spec.placement or spec.resources."
     )]
     Unschedulable { name: &'a str, why: &'a str },
     #[error(
@@ -206,8 +200,15 @@ pub(super) enum MemberProblem<'a> {
 }
 
 impl MemberProblem<'_> {
-    pub(super) fn about(self, member: &str) -> Finding {
+    /// `pod` is the member's, if the problem is one of its start.
+    pub(super) fn about(self, member: &str, pod: Option<&MemberPod>) -> Finding {
+        let may_wait = pod.is_some_and(|pod| pod.may_wait);
         let finding = match self {
+            Self::Unschedulable { .. } if may_wait => Finding::waiting(Reason::Unschedulable, self),
+            Self::Unbound { .. } if may_wait => Finding::waiting(Reason::VolumeUnbound, self),
+            Self::ImagePull { waiting, .. } if may_wait && may_be_pulled(waiting) => {
+                Finding::waiting(Reason::ImagePullFailed, self)
+            }
             Self::GuardRefused { report, .. } => match guard_reason(report) {
                 // These need no user: the other process ends, or DNS answers.
                 reason if [Reason::VolumeInUse, Reason::NameUnresolved].contains(&reason) => {

@@ -1,11 +1,10 @@
 //! What is left to do until all members run the spec.
 
-use quorate_api::cluster::RepairMode;
 use quorate_api::reason::Reason;
 use quorate_etcd::failure::Failure;
 use quorate_etcd::version::Version;
 
-use super::pods::{ImageField, image_field, is_image_trouble};
+use super::pods::{ImageField, image_field};
 use crate::actions::finding::Finding;
 use crate::desired::Desired;
 use crate::desired::window::opens_next;
@@ -17,11 +16,14 @@ use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
 use crate::versions::can_go_down;
 
+/// A message names so many clusters that have a slot.
+const NAMED: usize = 5;
+
 /// What users can do about a failed canary Pod.
 fn canary_remedy(pod: &MemberPod) -> CanaryRemedy {
-    match pod.waiting.as_deref() {
+    match pod.lacks_image() {
         _ if pod.finds_no_room() => CanaryRemedy::Capacity,
-        Some(waiting) if is_image_trouble(waiting) => CanaryRemedy::Image(image_field(pod, waiting)),
+        Some(waiting) => CanaryRemedy::Image(image_field(pod, waiting)),
         _ if pod.unschedulable.is_some() => CanaryRemedy::Placement,
         _ if pod.stuck.is_some() => CanaryRemedy::Events,
         _ if pod.out_of_memory => CanaryRemedy::Memory,
@@ -45,24 +47,29 @@ pub(crate) fn roll_out(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
         .filter_map(|(name, pod)| Some((*name, restart_cause::cause(inputs, name, pod)?)))
         .collect();
     let cluster = desired.name.as_str();
-    if let Some(pod) = observed.trial.as_ref().filter(|_| !due.is_empty())
-        && let Some(why) = canary::failure(pod)
-    {
-        return Some(match canary::awaited_node(pod, observed.now) {
-            Some(why) => RollOut::CanaryAwaitsNode { cluster, why },
-            None => RollOut::CanaryFailed { cluster, why, remedy: canary_remedy(pod) },
-        });
+    if let Some(pod) = observed.trial.as_ref().filter(|_| !due.is_empty()) {
+        if let Some(why) = canary::failure(pod) {
+            return Some(RollOut::CanaryFailed { cluster, why, remedy: canary_remedy(pod) });
+        }
+        if let Some(what) = pod.awaited() {
+            return Some(RollOut::CanaryWaits { cluster, what });
+        }
     }
     let is_requested = due.iter().any(|(_, cause)| *cause == RestartCause::Requested);
     let is_edited = due.iter().any(|(_, cause)| *cause == RestartCause::Edited)
         || desired.release.next.is_some()
         || other_volumes(inputs).is_some();
-    if is_edited && !is_requested && maintenance::delays_roll_outs(inputs) {
+    if is_edited && !is_requested && maintenance::awaits_window(inputs) {
         let opens =
             desired.spec.maintenance.window.as_ref().and_then(|window| opens_next(window, observed.now));
         return Some(
             opens.map_or(RollOut::UnknownTimeZone, |opens| RollOut::AwaitsWindow { cluster, opens }),
         );
+    }
+    if !observed.slot_holders.is_empty() {
+        return Some(RollOut::AwaitsSlot(
+            observed.slot_holders.iter().take(NAMED).map(String::as_str).collect(),
+        ));
     }
     if let Some(waits) = downgrade(inputs) {
         return Some(waits);
@@ -106,15 +113,9 @@ pub(crate) fn roll_out(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
     }
 }
 
-/// Members whose volumes are replaced because of an edit. With `spec.repair.mode: Manual` the rule for repairs says so.
 fn other_volumes(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
-    let Inputs { desired, observed } = inputs;
-    let outdated = |name: &&String| {
-        observed.volumes.get(*name).is_some_and(|volume| volume.is_outdated(desired) && !volume.deleting)
-    };
-    let outdated: Vec<&str> = observed.record.members.keys().filter(outdated).map(String::as_str).collect();
-    (!outdated.is_empty() && desired.spec.repair.mode != RepairMode::Manual)
-        .then_some(RollOut::NewVolumes(outdated))
+    let outdated = maintenance::outdated_volumes(inputs);
+    (!outdated.is_empty()).then_some(RollOut::NewVolumes(outdated))
 }
 
 fn edited_before<'a>(desired: &'a Desired, pods: &[(&'a str, &MemberPod)]) -> Option<RollOut<'a>> {
@@ -150,8 +151,10 @@ pub(super) enum RollOut<'a> {
     CanaryFailed { cluster: &'a str, why: String, remedy: CanaryRemedy },
     #[error("All members run this spec. The Pod {canary} is deleted.", canary = names::trial(.cluster))]
     CanaryEnds { cluster: &'a str },
-    #[error("The Pod {}, which tries this spec, finds no node yet: {}. No member is restarted before it has run.", names::trial(.cluster), .why.trim_end_matches('.'))]
-    CanaryAwaitsNode { cluster: &'a str, why: &'a str },
+    #[error("The Pod {}, which tries this spec, {what}. No member is restarted before it has run.", names::trial(.cluster))]
+    CanaryWaits { cluster: &'a str, what: String },
+    #[error("The edit waits for a slot, because the operator's rollOuts.atOnce limits the clusters that roll out. It goes on when one of these has finished and stayed healthy: {}.", .0.join(", "))]
+    AwaitsSlot(Vec<&'a str>),
     #[error(
         "The edit waits for spec.maintenance.window, which opens at {opens}. To roll it out now, set rollOuts of the window to false, or restart the members: kubectl quorate restart {cluster}."
     )]
@@ -191,12 +194,12 @@ impl From<RollOut<'_>> for Finding {
             RollOut::CanaryFailed { .. } | RollOut::UnknownTimeZone | RollOut::UnsafeDowngrade { .. } => {
                 Self::stalled(Reason::RollOutStopped, state)
             }
-            RollOut::EditedBefore { .. } | RollOut::AwaitsWindow { .. } => {
+            RollOut::EditedBefore { .. } | RollOut::AwaitsWindow { .. } | RollOut::AwaitsSlot(_) => {
                 Self::waiting(Reason::RollOutPending, state)
             }
             RollOut::CanaryRuns { .. }
             | RollOut::CanaryEnds { .. }
-            | RollOut::CanaryAwaitsNode { .. }
+            | RollOut::CanaryWaits { .. }
             | RollOut::Downgrade { .. }
             | RollOut::ResizePending { .. }
             | RollOut::Restarts { .. }

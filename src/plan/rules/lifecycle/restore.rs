@@ -33,9 +33,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         }
         Some(pod) if pod.ready => plan.replace(Some(begin_again(inputs))),
         Some(pod) => {
-            let Some(why) = test_failure(inputs) else { return };
-            plan.report(Restoring::Failed { why });
-            // An edit of a Secret or of the bucket shows only in another try.
+            plan.report_all(test_failure(inputs).map(|why| Restoring::Failed { why }));
+            // An edit of a Secret or of the bucket shows only in another try, and a Pod that was disrupted has shown nothing.
             if pod.ended() {
                 plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
             }

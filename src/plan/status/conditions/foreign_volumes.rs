@@ -43,7 +43,7 @@ pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
         } else {
             "To keep them unused, set spec.storage.existingVolumes to Ignore. Or delete them."
         };
-        sentences.push(format!("Volumes of an earlier EtcdCluster {name} exist: {}. No member uses them. To use their data, delete this EtcdCluster and recreate it with the annotation quorate.dev/adopt: <their UID>. {keep}", earlier.join(", ")));
+        sentences.push(format!("Volumes of an earlier EtcdCluster {name} exist: {}. No member uses them. To use their data, delete this EtcdCluster, with spec.deletionProtection false, and recreate it with the annotation quorate.dev/adopt: <their UID>. {keep}", earlier.join(", ")));
     }
     if !unowned.is_empty() {
         sentences.push(format!("PersistentVolumeClaims that Quorate has not created have names of members: {}. They stay as they are, and new members get other names.", unowned.join(", ")));

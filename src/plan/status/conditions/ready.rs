@@ -6,7 +6,7 @@ use quorate_api::condition::{READY, Statement};
 use quorate_api::reason::Reason;
 use quorate_etcd::quorum::quorum;
 
-use crate::actions::finding::Finding;
+use crate::actions::finding::{Finding, WAITS};
 use crate::observed::Inputs;
 use crate::status::summary::{BesideGuests, Summary, citing, statement_of};
 
@@ -88,7 +88,9 @@ fn outage(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Opti
         return Some(statement_of(READY, false, Reason::Deleting, message.to_owned()));
     }
     if observed.record.cluster_id.is_none() {
-        let of_member = || summary.findings.iter().find(|finding| finding.member.is_some());
+        let holds_up =
+            |finding: &&Finding| finding.member.is_some() || finding.reason == Reason::SecretDamaged;
+        let of_member = || summary.findings.iter().find(holds_up);
         let message = format!("The bootstrap of {} members is under way.", summary.names.len().max(1));
         return Some(match summary.stalled().or_else(|| summary.refused()).or_else(of_member) {
             Some(finding) => citing(READY, false, finding),
@@ -103,7 +105,7 @@ fn no_service(summary: &Summary) -> Statement {
     let (answering, voters) = (summary.answering, summary.voters);
     let needed = quorum(voters);
     if let Some(stop) = summary.planned_stop() {
-        return citing(READY, false, &stop);
+        return citing(READY, false, summary.first_of(&WAITS).unwrap_or(&stop));
     }
     let causes = [Reason::AllMembersLost, Reason::QuorumLost, Reason::CertificateRefused, Reason::VolumeFull];
     if let Some(cause) = causes.iter().find_map(|cause| summary.first_of(&[*cause])) {

@@ -177,7 +177,7 @@ fn formed(inputs: Inputs) -> Option<Plan> {
 #[derive(Debug, thiserror::Error)]
 enum Start<'a> {
     #[error(
-        "spec.startFrom was removed, but the volumes with the former data are gone. Nothing is started empty. Name a backup in spec.startFrom again; for an empty cluster, delete and recreate the EtcdCluster."
+        "spec.startFrom was removed, but the volumes with the former data are gone. Nothing is started empty. Name a backup in spec.startFrom again; for an empty cluster, delete the EtcdCluster, with spec.deletionProtection false, and recreate it."
     )]
     FormerDataGone,
     #[error(
@@ -188,7 +188,7 @@ enum Start<'a> {
     MixedVolumes { volumes: Vec<&'a str>, uid: &'a str },
     #[error("The bootstrap has failed ({why}). It is repeated with new members. No data are lost, because no client was served yet.", why = .0)]
     Repeated(BootstrapFailure<'a>),
-    #[error("The bootstrap has failed {INCARNATIONS} times. The last cause: {why}. It is not repeated. Remove the cause, then delete and recreate the EtcdCluster.", why = .0)]
+    #[error("The bootstrap has failed {INCARNATIONS} times. The last cause: {why}. It is not repeated. Remove the cause, then delete the EtcdCluster, with spec.deletionProtection false, and recreate it.", why = .0)]
     FailedTooOften(BootstrapFailure<'a>),
 }
 

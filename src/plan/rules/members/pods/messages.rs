@@ -10,9 +10,9 @@ use crate::observed::member_volume::Volume;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MemberState<'a> {
     #[error(
-        "All {missing} volumes of the cluster are gone, and its data with them. Nothing is started empty. Delete this EtcdCluster, and recreate it with a backup in spec.startFrom. `kubectl quorate backups {cluster}` lists them."
+        "All volumes of the cluster are gone ({missing}). Nothing is started empty. Unless a retained PersistentVolume has the data, restore a backup: `kubectl quorate restore {cluster} -n {namespace} --at latest` shows how; without a schedule, add --from. Or delete this EtcdCluster, with spec.deletionProtection false, and recreate it."
     )]
-    AllVolumesLost { cluster: &'a str, missing: usize },
+    AllVolumesLost { cluster: &'a str, namespace: &'a str, missing: usize },
     #[error(
         "The volume {name} is gone, and the member's data with it. The member is not started empty, because it has voted. It is replaced by one with a new volume as soon as the others have quorum and spec.repair allows it."
     )]

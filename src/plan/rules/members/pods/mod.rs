@@ -27,7 +27,7 @@ use crate::manifests::backup_store::mark as mark_of_backup;
 use crate::manifests::network::would_select;
 use crate::manifests::pod as pods;
 use crate::names;
-use crate::observed::drift::mark;
+use crate::observed::drift::{Drift, mark};
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::{Intent, Volume};
 use crate::observed::{Inputs, Observed};
@@ -42,7 +42,11 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let names = observed.record.member_names(&desired.name);
     let missing = names.iter().filter(|name| !observed.volumes.contains_key(*name)).count();
     if observed.record.cluster_id.is_some() && observed.record.guests.is_empty() && missing == names.len() {
-        plan.report(MemberState::AllVolumesLost { cluster: &desired.name, missing });
+        plan.report(MemberState::AllVolumesLost {
+            cluster: &desired.name,
+            namespace: &desired.namespace,
+            missing,
+        });
         return;
     }
     let leaving = roster.map(leaving).unwrap_or_default();
@@ -302,7 +306,9 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
         || pod.has_fallen_silent()
         || !safety::may_stop_starting(member.inputs, name);
     let cannot_start = !pod.running || !may_vote;
-    let outdated = pod.template.as_deref() != Some(pods::template_hash(member.desired()).as_str());
+    // Labels and annotations are no part of the template, and can keep a Pod from a node, too.
+    let outdated = pod.template.as_deref() != Some(pods::template_hash(member.desired()).as_str())
+        || Drift::of(member.desired(), pod) == Some(Drift::Edited);
     // A new Pod would not free any space on the volume, and the report of the old one prevents that the member is
     // replaced.
     let lacks_space = pod.failure() == Some(Failure::DiskFull);

@@ -14,7 +14,7 @@ use crate::names;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::holders;
 use crate::observed::{Inputs, Observed};
-use crate::tls::credentials::{LeafState, SecretProblem, SecretState, wanted};
+use crate::tls::credentials::{LeafState, SecretProblem, SecretState, have_same_key, wanted};
 use crate::tls::rotation;
 
 /// Plans the certificates. The CAs are created once, before anything trusts them, and later replaced in stages;
@@ -36,6 +36,9 @@ pub(super) fn certificates(cluster: &Cluster, plan: &mut Plan) -> Option<String>
         }
         SecretState::Usable(authority) => {
             leafs(inputs, plan);
+            if let Some((kept, why)) = kept_ca_problem(inputs, Some(&authority.client.pair.certificate)) {
+                plan.report(TlsProblem::KeptCaDiffers { kept, why, secret: &secret });
+            }
             let members = holders(desired, &observed.record, &observed.volumes);
 
             let change = rotation::due(desired, &observed.credentials, &members)
@@ -50,6 +53,11 @@ pub(super) fn certificates(cluster: &Cluster, plan: &mut Plan) -> Option<String>
         SecretState::Missing
             if observed.credentials.leafs.is_empty() && (observed.pods.is_empty() || gains_tls) =>
         {
+            if let Some((kept, why)) = kept_ca_problem(inputs, None) {
+                let may_come = observed.credentials.kept_ca == Some(SecretState::Missing);
+                plan.report(TlsProblem::AwaitsKeptCa { kept, why, may_come });
+                return None;
+            }
             plan.ensure.push(Ensure::Authority);
             leafs(inputs, plan);
             None
@@ -66,6 +74,17 @@ pub(super) fn certificates(cluster: &Cluster, plan: &mut Plan) -> Option<String>
             None
         }
     }
+}
+
+/// The name of the Secret in `spec.tls.caSecretRef`, and why it has no CA, or not the `present` one.
+fn kept_ca_problem<'a>(inputs: Inputs<'a>, present: Option<&str>) -> Option<(&'a str, String)> {
+    let why = match inputs.observed.credentials.kept_ca.as_ref()? {
+        SecretState::Missing => "does not exist".to_owned(),
+        SecretState::Damaged(why) => format!("cannot be used ({why})"),
+        SecretState::Usable(kept) if have_same_key(&kept.certificate, present?) => return None,
+        SecretState::Usable(_) => "has another CA than the cluster".to_owned(),
+    };
+    Some((&inputs.desired.spec.tls.ca_secret_ref.as_ref()?.name, why))
 }
 
 fn leafs(inputs: Inputs, plan: &mut Plan) {
@@ -126,6 +145,14 @@ pub(super) enum TlsProblem<'a> {
         "The Secret {secret} with the cluster's certificate authorities {why}. Members keep their certificates, but none is created or renewed. Restore the Secret from a backup."
     )]
     UnusableCa { secret: &'a str, why: &'a str },
+    #[error(
+        "The Secret {kept} of spec.tls.caSecretRef {why}. No certificate is created before it has the CA, in tls.crt and tls.key."
+    )]
+    AwaitsKeptCa { kept: &'a str, why: String, may_come: bool },
+    #[error(
+        "The Secret {kept} of spec.tls.caSecretRef {why}, so clients would not trust a cluster that is created again. Copy client-ca.crt and client-ca.key of the Secret {secret} to its tls.crt and tls.key."
+    )]
+    KeptCaDiffers { kept: &'a str, why: String, secret: &'a str },
     #[error("The Secret {secret} of spec.tls.secrets cannot be used: {what}. Existing connections stay, but new ones are refused as soon as the Pods have the changed Secret, within two minutes. Correct the Secret. The operator checks it again within a minute.", secret = .0.secret, what = .0.what)]
     Unusable(&'a SecretProblem),
     #[error("The certificate in the Secret {secret} of spec.tls.secrets has expired: {what}. Connections with it are refused. Renew it; members need no restart.", secret = .0.secret, what = .0.what)]
@@ -139,7 +166,10 @@ pub(super) enum TlsProblem<'a> {
 impl From<TlsProblem<'_>> for Finding {
     fn from(problem: TlsProblem) -> Self {
         match problem {
-            TlsProblem::UnusableCa { .. } | TlsProblem::Unusable(_) => {
+            TlsProblem::AwaitsKeptCa { may_come: true, .. } | TlsProblem::KeptCaDiffers { .. } => {
+                Self::waiting(Reason::SecretDamaged, problem)
+            }
+            TlsProblem::UnusableCa { .. } | TlsProblem::Unusable(_) | TlsProblem::AwaitsKeptCa { .. } => {
                 Self::stalled(Reason::SecretDamaged, problem)
             }
             TlsProblem::Expired(_) => Self::stalled(Reason::CertificateExpired, problem),

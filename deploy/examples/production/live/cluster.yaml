@@ -1,0 +1,37 @@
+apiVersion: quorate.dev/v1alpha1
+kind: EtcdCluster
+metadata:
+  name: main
+spec:
+  version: "3.6"
+  deletionProtection: true
+  startFrom:
+    # The newest state in the store, or an empty cluster on the first day. Name no time, revision or file here.
+    orEmpty: true
+    store:
+      url: s3://backups/etcd
+      secretRef:
+        name: main-store
+  storage:
+    size: 20Gi
+    # If only the EtcdCluster is lost, its volumes have newer data than the store.
+    existingVolumes: Adopt
+  quotaBackend: 4Gi
+  placement:
+    spread: Required
+  resources:
+    requests:
+      cpu: 500m
+      memory: 5Gi
+    limits:
+      memory: 5Gi
+  tls:
+    caSecretRef:
+      name: main-kept-ca
+  auth:
+    enabled: true
+  access:
+    gateway: OwnPort
+    namespaces:
+      - name: etcd
+        prefixes: [/app/]

@@ -1,0 +1,88 @@
+//! Grants the slots for roll-outs (`quorate_plan::facts::slot`), one at a time.
+//!
+//! **Invariant:** a slot is granted only directly after all EtcdClusters were read from the apiserver, so a new leader knows those of
+//! the old one. Only a refusal rests on an earlier list.
+
+use std::collections::BTreeSet;
+
+use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt as _;
+use kube::api::{ApiResource, ListParams};
+use quorate_api::cluster::{EtcdCluster, EtcdClusterStatus, RollOutSlot};
+use quorate_plan::facts::slot::SlotChange;
+
+use crate::context::Context;
+use crate::failure::{ObserveError, ReconcileError};
+use crate::read::read;
+use crate::reconcile::write_status;
+
+/// A list is valid for so long. That is longer than a write whose answer was lost can take.
+const VALID: SignedDuration = SignedDuration::from_secs(30);
+/// EtcdClusters per request, and the most requests for one namespace or all.
+const IN_A_PAGE: u32 = 200;
+const MOST_PAGES: u16 = 500;
+
+pub(super) enum Outcome {
+    Written,
+    /// These clusters have the slots.
+    Refused(Vec<String>),
+}
+
+pub(super) async fn carry_out(
+    context: &Context,
+    object: &EtcdCluster,
+    change: SlotChange,
+) -> Result<Outcome, ReconcileError> {
+    let own = format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any());
+    let mut known = context.memory.slots.lock().await;
+    let recent = known.as_ref().filter(|(at, _)| context.now().duration_since(*at) < VALID);
+    let mut holders = recent.map(|(_, holders)| holders.clone()).unwrap_or_default();
+    let mut at: Timestamp = recent.map_or_else(|| context.now(), |(at, _)| *at);
+    holders.remove(&own);
+    let slot: RollOutSlot = match change {
+        SlotChange::Request(slot, limit) => {
+            if holders.len() < limit {
+                holders.extend(listed(context).await?);
+                holders.remove(&own);
+            }
+            if holders.len() >= limit {
+                *known = Some((at, holders.clone()));
+                return Ok(Outcome::Refused(holders.into_iter().collect()));
+            }
+            slot
+        }
+        SlotChange::Take(slot) | SlotChange::Release(slot) => slot,
+    };
+    context.may_write()?;
+    if slot.since.is_some() {
+        // Before the write, which may be carried out although it fails.
+        holders.insert(own);
+        at = context.now();
+    }
+    *known = Some((at, holders));
+    let status = EtcdClusterStatus { roll_out_slot: Some(slot), ..object.status.clone().unwrap_or_default() };
+    write_status(context, object, status).await?;
+    Ok(Outcome::Written)
+}
+
+/// Namespaces and names of the clusters that have a slot.
+async fn listed(context: &Context) -> Result<BTreeSet<String>, ObserveError> {
+    let mut holders = BTreeSet::new();
+    for scope in context.scopes.iter() {
+        let api = scope.untyped(&context.client, &ApiResource::erase::<EtcdCluster>(&()));
+        let mut parameters = ListParams::default().limit(IN_A_PAGE);
+        for _ in 0..MOST_PAGES {
+            let page = read("EtcdClusters", api.list(&parameters)).await?;
+            let held =
+                page.items.iter().filter(|one| one.data.pointer("/status/rollOutSlot/since").is_some());
+            holders.extend(
+                held.map(|one| format!("{}/{}", one.namespace().unwrap_or_default(), one.name_any())),
+            );
+            parameters.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+            if parameters.continue_token.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(holders)
+}

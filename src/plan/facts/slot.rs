@@ -1,0 +1,102 @@
+//! With a limit for the fleet, members restart or move for an edit only in the few clusters that have a slot. A cluster keeps its slot
+//! until it has been healthy for a while, so an edit that harms members stops there.
+//!
+//! **Invariants:**
+//! - The status has the slot before a member is restarted for the edit, or a recreated Pod takes the edit.
+//! - No repair, requested restart or revert waits for a slot, nor does a database that nears its quota.
+//! - A healthy cluster that cannot roll out, because of its window, a pause or its canary Pod, holds no slot.
+
+use quorate_api::cluster::RollOutSlot;
+
+use super::canary::{failure, has_passed, runs_spec};
+use super::maintenance::{awaits_window, lacks_slot, nears_quota, outdated_volumes};
+use super::restart_cause::{RestartCause, cause};
+use crate::desired::settings;
+use crate::observed::Inputs;
+use crate::observed::member_pod::MemberPod;
+
+/// The next value of `status.rollOutSlot`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SlotChange {
+    /// If fewer clusters than this have one.
+    Request(RollOutSlot, usize),
+    /// However many have one.
+    Take(RollOutSlot),
+    Release(RollOutSlot),
+}
+
+/// A member that has ended, and is not ready again after this time, is in a restart loop.
+const LOOPING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+
+pub fn change(inputs: Inputs) -> Option<SlotChange> {
+    let Inputs { desired, observed } = inputs;
+    let limit = desired.installation.roll_outs;
+    if let Some(held) = desired.slot.as_ref().filter(|slot| slot.since.is_some()) {
+        let is_needed = rolls_out(inputs) || cannot_wait(inputs);
+        let is_done = limit.is_none_or(|limit| !is_needed && is_healthy_for(inputs, limit.soak));
+        return (is_done || desired.stops_members())
+            .then(|| SlotChange::Release(RollOutSlot { since: None, ..held.clone() }));
+    }
+    let limit = limit.filter(|_| lacks_slot(inputs))?;
+    let former = older(inputs).find_map(|pod| pod.settings.clone());
+    let slot = RollOutSlot { since: Some(observed.now.to_string()), former };
+    let is_revert = desired.slot.as_ref().is_some_and(|last| last.former == Some(settings::hash(desired)));
+    if cannot_wait(inputs) || (rolls_out(inputs) && (is_revert || nears_quota(inputs))) {
+        return Some(SlotChange::Take(slot));
+    }
+    let is_verified =
+        !restarts(inputs) || has_passed(inputs) || pods(inputs).any(|(name, _)| runs_spec(inputs, name));
+    (rolls_out(inputs) && is_verified && is_healthy_for(inputs, jiff::SignedDuration::ZERO))
+        .then_some(SlotChange::Request(slot, limit.at_once))
+}
+
+/// Whether a user restarts a member that lacks the edit, or the edit may be the remedy for one. A drain or a short outage is no reason.
+fn cannot_wait(inputs: Inputs) -> bool {
+    let Inputs { desired, observed } = inputs;
+    let fails = |pod: &MemberPod| {
+        let lasts = pod.ready_changed.is_some_and(|at| observed.now.duration_since(at) >= LOOPING);
+        let ends = pod.ended_recently && pod.fatal_failure().is_none() && (lasts || pod.out_of_memory);
+        let cannot_start = !pod.may_wait && (pod.finds_no_room() || pod.lacks_image().is_some());
+        !pod.ready && !pod.deleting && (ends || cannot_start || pod.awaits_sidecar)
+    };
+    !desired.spec.paused && older(inputs).any(|pod| pod.restart_requested || fails(pod))
+}
+
+/// The Pods with other settings than those of the spec.
+fn older(inputs: Inputs<'_>) -> impl Iterator<Item = &MemberPod> {
+    let wanted = Some(settings::hash(inputs.desired));
+    pods(inputs).map(|(_, pod)| pod).filter(move |pod| pod.settings != wanted)
+}
+
+fn pods(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)> {
+    let observed = inputs.observed;
+    observed.record.members.keys().filter_map(|name| observed.pods.get_key_value(name))
+}
+
+fn restarts(inputs: Inputs) -> bool {
+    pods(inputs).any(|(name, pod)| cause(inputs, name, pod) == Some(RestartCause::Edited))
+}
+
+/// Whether members wait for an edit that nothing but a slot holds back.
+fn rolls_out(inputs: Inputs) -> bool {
+    let Inputs { desired, observed } = inputs;
+    let is_edited =
+        restarts(inputs) || desired.release.next.is_some() || !outdated_volumes(inputs).is_empty();
+    let has_failed = observed.trial.as_ref().and_then(failure).is_some();
+    is_edited
+        && !has_failed
+        && !desired.spec.paused
+        && !awaits_window(inputs)
+        && observed.record.guests.is_empty()
+}
+
+fn is_healthy_for(inputs: Inputs, time: jiff::SignedDuration) -> bool {
+    let observed = inputs.observed;
+    let is_settled = |pod: &MemberPod| {
+        pod.ready
+            && !pod.deleting
+            && (time.is_zero() || pod.ready_changed.is_none_or(|at| observed.now.duration_since(at) >= time))
+    };
+    let is_healthy = |name: &String| observed.serves(name) && observed.pods.get(name).is_some_and(is_settled);
+    observed.record.members.keys().all(is_healthy)
+}

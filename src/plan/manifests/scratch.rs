@@ -1,0 +1,28 @@
+//! What Pods tell Kubernetes that hold a copy of the database on their node's disk for a while.
+
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+
+use super::base::PodManifest;
+
+const DISK: &str = "ephemeral-storage";
+/// Requests are multiples of this, so that a growing database seldom changes them.
+const STEP: u64 = 256 << 20;
+/// Less is not requested: it fits the usual defaults, and a quota or a LimitRange may refuse a request.
+const LEAST: u64 = 512 << 20;
+
+/// Requests disk for so many copies of a database, and a quarter more, unless the user has set an amount.
+pub(crate) fn request_disk(pod: &mut PodManifest, database_bytes: u64, copies: u64) {
+    let bytes = (database_bytes / 4).saturating_mul(5 * copies);
+    let Some(container) = pod.spec.containers.first_mut().filter(|_| bytes >= LEAST) else { return };
+    let resources = container.resources.get_or_insert_default();
+    if !resources.limits.as_ref().is_some_and(|limits| limits.contains_key(DISK)) {
+        let amount = Quantity(format!("{}Mi", bytes.div_ceil(STEP).saturating_mul(STEP >> 20)));
+        resources.requests.get_or_insert_default().entry(DISK.to_owned()).or_insert(amount);
+    }
+}
+
+/// Asks Karpenter not to remove the Pod's node before the Pod has ended. Cluster Autoscaler keeps it anyway, for its emptyDir.
+pub(crate) fn keep_node(pod: &mut PodManifest) {
+    let annotations = pod.metadata.annotations.get_or_insert_default();
+    annotations.entry("karpenter.sh/do-not-disrupt".to_owned()).or_insert_with(|| "true".to_owned());
+}
