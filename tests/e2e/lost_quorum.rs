@@ -35,7 +35,7 @@ async fn consent(story: &Story, lost: &[String]) -> String {
     let lost = format!("--lost={} ", lost.join(","));
     // The kubelet needs a moment to tell that the members have ended.
     let plan = eventually("there is a plan", async || {
-        Some(recover(story, &[]).1).filter(|said| said.contains(&lost))
+        Some(recover(story, &["--patience=1m"]).1).filter(|said| said.contains(&lost))
     })
     .await;
     assert_eq!(story.cluster().await.metadata.generation, generation);
