@@ -262,7 +262,6 @@ async fn an_edit_that_etcd_refuses_stops_no_member() {
         for (bad, words) in [
             (json!({"extraArgs": {"no-such-flag": "1"}}), "no-such-flag"),
             (json!({"extraArgs": {"heartbeat-interval": "5000"}}), "election"),
-            (json!({"image": {"repository": "registry.example/etcd"}}), "registry.example/etcd"),
         ] {
             story.patch(good.clone()).await;
             story.healthy().await;
@@ -273,6 +272,12 @@ async fn an_edit_that_etcd_refuses_stops_no_member() {
             assert!(why.contains(words), "{why}");
             assert_eq!(pods(story).await, before);
         }
+        // A registry may be away for some minutes, so an image that cannot be pulled is a wait at first.
+        story.patch(json!({"extraArgs": null, "image": {"repository": "registry.example/etcd"}})).await;
+        let waits = async || story.status().await.summary.filter(|said| said.contains("waits for its image"));
+        let why = eventually("the status says that the trial Pod waits for its image", waits).await;
+        assert!(why.contains("registry.example/etcd"), "{why}");
+        assert_eq!(pods(story).await, before);
         story.patch(good).await;
         story.healthy().await;
         assert_eq!(pods(story).await, before);

@@ -284,8 +284,15 @@ pub(crate) async fn change_value_unnoticed(story: &Story, member: &str, key: &st
         freeze(story, member).await;
         overwrite(&database, &places(&database));
         thaw(story, member).await;
-        let read = story.etcd(member).await.get(key, None).await.ok()?;
-        (read.kvs().first()?.value() == VALUE.1).then_some(())
+        let mut etcd = story.etcd(member).await;
+        if etcd.get(key, None).await.ok()?.kvs().first()?.value() == VALUE.1 {
+            return Some(());
+        }
+        // A read between a write and its commit leaves a copy of that write in etcd's memory, which is served until the next
+        // write. A lease is a write that does not raise the revision.
+        let lease = etcd.lease_grant(60, None).await.ok()?;
+        etcd.lease_revoke(lease.id()).await.ok()?;
+        None
     })
     .await;
 }
