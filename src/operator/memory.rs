@@ -195,6 +195,11 @@ impl Memory {
         self.clear(uid, |state| state.asked.clear());
     }
 
+    /// A cluster with a slot needs no turn, because the slots are the limit that the user has chosen.
+    pub(crate) fn may_roll_out(&self, desired: &Desired) -> bool {
+        desired.slot.as_ref().is_some_and(|slot| slot.since.is_some()) || self.takes_turn(&desired.uid)
+    }
+
     /// Whether members of this cluster may restart or move for an edit now, or too many other clusters are doing so.
     pub fn takes_turn(&self, uid: &str) -> bool {
         let (now, mut objects) = ((self.clock)(), lock(&self.objects));

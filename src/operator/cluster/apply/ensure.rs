@@ -77,7 +77,7 @@ pub(super) async fn ensure(
         }
         // No member serves while a backup is tried, so that does not wait for the roll-outs of other clusters.
         Ensure::Try { .. } | Ensure::Move { .. }
-            if restore::wanted(desired, observed).is_none() && !context.memory.takes_turn(&desired.uid) => {}
+            if restore::wanted(desired, observed).is_none() && !context.memory.may_roll_out(desired) => {}
         Ensure::Try { manifest } => {
             let subject = Subject::of(ObjectKind::Pod, name_of(manifest));
             let work = async {

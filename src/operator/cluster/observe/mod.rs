@@ -99,7 +99,11 @@ pub async fn observe(
     let trial = if may_exist { trial(context, desired).await? } else { None };
     let is_moving = |volume: &Volume| volume.state != VolumeState::Retired && volume.is_outdated(desired);
     let is_over = roll_out.is_none() && !volumes.values().any(is_moving);
-    if is_over || trial.as_ref().is_some_and(|pod| failure(pod).is_some()) {
+    // While it waits for a slot, others may try the edit.
+    let awaits_slot = desired.installation.roll_outs.is_some()
+        && trial.is_none()
+        && roll_out.as_ref().is_some_and(|roll_out| roll_out.passed.is_some());
+    if is_over || awaits_slot || trial.as_ref().is_some_and(|pod| failure(pod).is_some()) {
         context.memory.ends_turn(&desired.uid);
     }
     let (mut credentials, classes, missing_classes, placeless, nodes) = tokio::try_join!(
