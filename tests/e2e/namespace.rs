@@ -20,12 +20,33 @@ use crate::support::{Story, copy, eventually, full, kubectl, measured, quorate, 
 const SECRET: &str = "AGE-SECRET-KEY-1UPYP3Y02TVHEMKL2ZLATYF5FREC0MSZNJUMLV4VWKPQCGAFXVEXSEP5QLZ";
 const PUBLIC: &str = "age12ykm8lg2cks8sem43k67aza8fpr4fjpfmgt799gt8kjt4zveruhs5ecxqd";
 
-/// A copy of the guide's directory, with its Secrets. Its namespaces are deleted with it.
-struct Git(TempDir);
+/// What applies the directory `live` of a repository.
+pub(crate) trait Delivery {
+    fn apply(&self, repository: &Path);
+    /// After this nothing is applied until the next `apply`.
+    fn suspend(&self) {}
+}
 
-impl Git {
-    fn prepare(url: &str) -> Self {
-        let git = Self(TempDir::new().unwrap());
+struct Kubectl(&'static str);
+
+impl Delivery for Kubectl {
+    fn apply(&self, repository: &Path) {
+        kubectl(&[
+            "apply",
+            "--server-side",
+            "--force-conflicts",
+            "-k",
+            repository.join(self.0).to_str().unwrap(),
+        ]);
+    }
+}
+
+/// A copy of the guide's directory, with its Secrets. Its namespaces are deleted with it.
+struct Git<'a>(TempDir, &'a dyn Delivery);
+
+impl<'a> Git<'a> {
+    fn prepare(url: &str, delivery: &'a dyn Delivery) -> Self {
+        let git = Self(TempDir::new().unwrap(), delivery);
         copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/examples/production/."), git.0.path());
         let live = git.0.path().join("live");
         let guide = Command::new("sh")
@@ -52,19 +73,22 @@ impl Git {
         std::fs::write(&file, read(&file).unwrap().replace(from, to)).unwrap();
     }
 
-    fn apply(&self, directory: &str) {
-        kubectl(&[
-            "apply",
-            "--server-side",
-            "--force-conflicts",
-            "-k",
-            self.0.path().join(directory).to_str().unwrap(),
-        ]);
+    async fn apply(&self) {
+        self.1.apply(self.0.path());
+        let exists =
+            || Command::new("kubectl").args(["get", "-n", "etcd", "ec/main", "ebs/main"]).output().unwrap();
+        eventually("the directory is applied", async || exists().status.success().then_some(())).await;
+    }
+
+    async fn lose(&self) {
+        self.1.suspend();
+        lose("etcd").await;
     }
 }
 
-impl Drop for Git {
+impl Drop for Git<'_> {
     fn drop(&mut self) {
+        self.1.suspend();
         unprotect("etcd");
         drop(
             Command::new("kubectl")
@@ -129,9 +153,9 @@ fn events(namespace: &str) -> String {
 }
 
 /// Applies Git, and returns the history that the application finds with its first write.
-async fn recover(git: &Git, application: &Application<'_>, note: &str) -> Vec<String> {
+async fn recover(git: &Git<'_>, application: &Application<'_>, note: &str) -> Vec<String> {
     let begun = Instant::now();
-    git.apply("live");
+    git.apply().await;
     application.story.condition("Ready", "Healthy").await;
     let notes = application.note(note).await;
     measured(&format!(
@@ -148,60 +172,60 @@ async fn recover(git: &Git, application: &Application<'_>, note: &str) -> Vec<St
 // The server needs a thread while the story waits for a command.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_same_git_brings_back_every_stored_write_or_asks() {
-    story_alone("git", async |own| {
-        let (_bucket, url) = s3_server(Some("secret")).await;
-        let git = Git::prepare(&url);
-        let [story, rehearsal] = ["etcd", "etcd-rehearsal"]
-            .map(|name| Story { client: own.client.clone(), namespace: name.to_owned() });
-        git.apply("live");
-        let secret = eventually("the user has its Secret", async || {
-            story.api::<Secret>().get_opt("app-etcd").await.unwrap()
-        })
-        .await;
-        let [authority, certificate, key] =
-            ["ca.crt", "tls.crt", "tls.key"].map(|name| secret.data.as_ref().unwrap()[name].0.clone());
-        let application =
-            &Application { story: &story, identity: ClientIdentity { authority, certificate, key } };
-        stored(&story).await;
-        assert!(events("etcd").contains("StartedEmpty"));
-        for number in 0..if full() { 1024 } else { 4 } {
-            let value: Vec<u8> = (0..1 << 17).flat_map(|_| rand::random::<u64>().to_le_bytes()).collect();
-            application.put(&format!("/app/large/{number}"), &value).await;
-        }
-        application.note("1").await;
-        stored(&story).await;
-        lose("etcd").await;
-        assert_eq!(recover(&git, application, "2").await, ["1", "2"]);
+    story_alone("git", async |own| losses(own, &Kubectl("live")).await).await;
+}
 
-        git.apply("rehearsal");
-        let copy = rehearsal.healthy().await;
-        assert_eq!(rehearsal.count(&copy.members[0].name, "/app/note/").await, 2);
-        lose("etcd-rehearsal").await;
-        let time = jiff::Timestamp::now();
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        application.note("3").await;
-        stored(&story).await;
-        lose("etcd").await;
-        assert_eq!(recover(&git, application, "4").await, ["1", "2", "3", "4"]);
-
-        // A time stays in Git.
-        let choice = format!("time: \"{time:.0}\"");
-        lose("etcd").await;
-        git.edit("live/cluster.yaml", "orEmpty: true", &choice);
-        git.apply("live");
-        stored(&story).await;
-        assert_eq!(application.note("5").await, ["1", "2", "5"]);
-        assert!(events("etcd").contains("OlderStateRestored"));
-        stored(&story).await;
-        lose("etcd").await;
-        git.apply("live");
-        let asked = story.condition("Stalled", "RestoreFailed").await;
-        assert!(asked.contains("has started from this choice before"), "{asked}");
-        git.edit("live/cluster.yaml", &choice, "orEmpty: true");
-        assert_eq!(recover(&git, application, "6").await, ["1", "2", "5", "6"]);
-        let user: Value =
-            serde_json::from_str(&kubectl(&["get", "-n", "etcd", "eu/app", "-o", "json"])).unwrap();
-        assert_eq!(user["status"]["reason"], "Healthy", "{user}");
+pub(crate) async fn losses(own: &Story, delivery: &dyn Delivery) {
+    let (_bucket, url) = s3_server(Some("secret")).await;
+    let git = Git::prepare(&url, delivery);
+    let [story, rehearsal] = ["etcd", "etcd-rehearsal"]
+        .map(|name| Story { client: own.client.clone(), namespace: name.to_owned() });
+    git.apply().await;
+    let secret = eventually("the user has its Secret", async || {
+        story.api::<Secret>().get_opt("app-etcd").await.unwrap()
     })
     .await;
+    let [authority, certificate, key] =
+        ["ca.crt", "tls.crt", "tls.key"].map(|name| secret.data.as_ref().unwrap()[name].0.clone());
+    let application =
+        &Application { story: &story, identity: ClientIdentity { authority, certificate, key } };
+    stored(&story).await;
+    assert!(events("etcd").contains("StartedEmpty"));
+    for number in 0..if full() { 1024 } else { 4 } {
+        let value: Vec<u8> = (0..1 << 17).flat_map(|_| rand::random::<u64>().to_le_bytes()).collect();
+        application.put(&format!("/app/large/{number}"), &value).await;
+    }
+    application.note("1").await;
+    stored(&story).await;
+    git.lose().await;
+    assert_eq!(recover(&git, application, "2").await, ["1", "2"]);
+
+    Kubectl("rehearsal").apply(git.0.path());
+    let copy = rehearsal.healthy().await;
+    assert_eq!(rehearsal.count(&copy.members[0].name, "/app/note/").await, 2);
+    lose("etcd-rehearsal").await;
+    let time = jiff::Timestamp::now();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    application.note("3").await;
+    stored(&story).await;
+    git.lose().await;
+    assert_eq!(recover(&git, application, "4").await, ["1", "2", "3", "4"]);
+
+    // A time stays in Git.
+    let choice = format!("time: \"{time:.0}\"");
+    git.lose().await;
+    git.edit("live/cluster.yaml", "orEmpty: true", &choice);
+    git.apply().await;
+    stored(&story).await;
+    assert_eq!(application.note("5").await, ["1", "2", "5"]);
+    assert!(events("etcd").contains("OlderStateRestored"));
+    stored(&story).await;
+    git.lose().await;
+    git.apply().await;
+    let asked = story.condition("Stalled", "RestoreFailed").await;
+    assert!(asked.contains("has started from this choice before"), "{asked}");
+    git.edit("live/cluster.yaml", &choice, "orEmpty: true");
+    assert_eq!(recover(&git, application, "6").await, ["1", "2", "5", "6"]);
+    let user: Value = serde_json::from_str(&kubectl(&["get", "-n", "etcd", "eu/app", "-o", "json"])).unwrap();
+    assert_eq!(user["status"]["reason"], "Healthy", "{user}");
 }

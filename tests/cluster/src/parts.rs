@@ -67,10 +67,10 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "addons",
-        shows: "Flux's controllers create, upgrade, restore and prune a cluster from commits; cert-manager's renew its certificates",
+        shows: "Flux's controllers create, upgrade, restore and prune a cluster from commits, and bring back a lost namespace; cert-manager's renew certificates",
         run: Run::Stories(ADDONS),
         variables: &[],
-        minutes: 30,
+        minutes: 60,
     },
     Part {
         name: "clients",

@@ -1,6 +1,7 @@
 //! Flux creates, upgrades, restores and prunes a cluster from commits. Whenever it reports a commit as ready, that must be true.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -10,7 +11,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{addons, apply, install, read};
-use crate::support::{Story, eventually, kubectl, measured, story};
+use crate::namespace::{Delivery, losses};
+use crate::support::{Story, copy, eventually, kubectl, measured, story, story_alone};
 
 #[tokio::test]
 async fn a_cluster_follows_the_commits() {
@@ -54,11 +56,41 @@ async fn a_cluster_follows_the_commits() {
         assert!(story.api::<EtcdCluster>().get_opt("main").await.unwrap().is_none());
         let claim = story.api::<PersistentVolumeClaim>().get(member).await.unwrap();
         assert!(claim.metadata.deletion_timestamp.is_none() && claim.metadata.owner_references.is_none());
-        // Its finalizer needs the controller.
-        kubectl(&["delete", "-n", &story.namespace, "kustomizations,gitrepositories", "--all", "--timeout=2m"]);
+        flux.end();
         measured("Flux created, upgraded, restored and pruned a cluster, and reported a stalled one and a refused prune");
     })
     .await;
+}
+
+// The bucket's server needs a thread while the story waits for a command.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_namespace_comes_back() {
+    story_alone("flux-git", async |story| {
+        let flux = Flux::start(story);
+        flux.patch(&json!({"suspend": true, "targetNamespace": null, "path": "./live", "timeout": "5m"}));
+        losses(story, &flux).await;
+        flux.end();
+    })
+    .await;
+}
+
+impl Delivery for Flux<'_> {
+    fn apply(&self, repository: &Path) {
+        copy(&repository.join("."), &self.directory.path().join("repository"));
+        self.git(&["add", "--all"]);
+        self.git(&["commit", "--allow-empty", "--message", "live"]);
+        // Flux would otherwise begin with the commit that it has fetched before.
+        let fetched = format!(
+            "--for=jsonpath={{.status.artifact.revision}}=main@sha1:{}",
+            self.git(&["rev-parse", "HEAD"])
+        );
+        kubectl(&["wait", "-n", &self.story.namespace, "gitrepository/git", &fetched, "--timeout=2m"]);
+        self.patch(&json!({"suspend": false}));
+    }
+
+    fn suspend(&self) {
+        self.patch(&json!({"suspend": true}));
+    }
 }
 
 fn cluster(name: &str, spec: &Value) -> String {
@@ -118,6 +150,23 @@ impl<'a> Flux<'a> {
                      "prune": true, "wait": true, "interval": "5s", "timeout": "30s"}});
         apply(story, &format!("{source}\n{applier}"));
         flux
+    }
+
+    fn patch(&self, spec: &Value) {
+        let patch = json!({"spec": spec}).to_string();
+        kubectl(&["patch", "-n", &self.story.namespace, "kustomization/etcd", "--type=merge", "-p", &patch]);
+    }
+
+    /// The finalizers of its objects need the controllers.
+    fn end(self) {
+        kubectl(&[
+            "delete",
+            "-n",
+            &self.story.namespace,
+            "kustomizations,gitrepositories",
+            "--all",
+            "--timeout=2m",
+        ]);
     }
 
     fn git(&self, arguments: &[&str]) -> String {
