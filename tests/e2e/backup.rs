@@ -255,6 +255,7 @@ async fn a_backup_is_made_once_and_says_what_it_lacks() {
             .await
         };
         make("one", json!({"claimName": "backups"})).await;
+        assert!(told("one", "BackupRunning").await.contains("is created"));
         println!("{}", told("one", "ClusterMissing").await);
         story.create(json!({"replicas": 1})).await;
         story.healthy().await;

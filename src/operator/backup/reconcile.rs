@@ -115,6 +115,11 @@ where
         });
     }
     match &observed.cluster {
+        // Flux applies a schedule before its cluster, and gives up at once on anything that is Stalled.
+        None if object.creation_timestamp().is_some_and(|created| context.now() < created.0 + PAUSE) => {
+            let message = format!("The backup waits until the EtcdCluster {} is created.", task.cluster);
+            finding = Some((Reason::BackupRunning, message));
+        }
         None => {
             let message = format!(
                 "There is no EtcdCluster {} in this namespace. Create it, or correct spec.clusterRef.",
