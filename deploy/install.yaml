@@ -106,7 +106,7 @@ spec:
                       description: Another Service that leads to the members.
                       properties:
                         hostnames:
-                          description: "For a headless Service: names of former Pods, such as etcd-0. Each leads to a member while no other Pod or guest has it. Default: none."
+                          description: "For a headless Service: names of former Pods, such as etcd-0. Each leads to the members, by a Service of its own, while no guest has it. Default: none."
                           items:
                             maxLength: 63
                             pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -3676,6 +3676,28 @@ spec:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
+              foreignMembers:
+                description: >-
+                  Members in etcd's list that Quorate did not add and that are no guests, as they
+                  were last seen; at most 16.
+                items:
+                  description: A member of etcd that Quorate does not know.
+                  properties:
+                    learner:
+                      description: Whether it does not vote.
+                      type: boolean
+                    memberID:
+                      description: etcd's member ID in hexadecimal digits.
+                      type: string
+                    peerURL:
+                      description: Its first peer URL.
+                      type: string
+                  required:
+                  - memberID
+                  - peerURL
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
               grownQuota:
                 description: Quota in bytes to which the operator has raised quotaBackend.
                 format: int64
@@ -3742,6 +3764,10 @@ spec:
                     - memberID
                     - raftIndex
                     type: object
+                  stop:
+                    description: ID of the guest that you should stop now.
+                    nullable: true
+                    type: string
                 type: object
               leader:
                 description: Name of the leader.
@@ -3951,6 +3977,14 @@ spec:
                 description: Number of members that exist.
                 format: int32
                 type: integer
+              reservedNames:
+                description: >-
+                  Names of former Pods that lead to the members now, as HOSTNAME.SERVICE. No
+                  StatefulSet may create a Pod with one of them.
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
               restore:
                 description: >-
                   The EtcdRestore that last replaced the cluster's data. Its status says how that
@@ -7451,6 +7485,12 @@ rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, create, patch, delete]
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [delete]
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    verbs: [list]
   # Agents of mirrors.
   - apiGroups: [apps]
     resources: [deployments]
@@ -7855,6 +7895,69 @@ spec:
     - expression: "!quantity(string(variables.new.resources.?limits.?memory.orValue('1Gi'))).isLessThan(quantity('16Mi'))"
       messageExpression: "object.metadata.name + ': etcd cannot start with a memory limit below 16Mi. The unit m means a thousandth of a byte: use Mi'"
 ---
+# Source: quorate/templates/old-etcd.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: old-pods.quorate.dev
+spec:
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: quorate.dev/v1alpha1
+    kind: EtcdCluster
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - key: statefulset.kubernetes.io/pod-name
+          operator: Exists
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE]
+        resources: [pods]
+  validations:
+    - expression: >-
+        !((object.spec.?hostname.orValue('') + '.' + object.spec.?subdomain.orValue('')) in params.?status.?reservedNames.orValue([])) ||
+        params.spec.?handover.?goal.orValue('') == 'Give' || has(params.metadata.deletionTimestamp)
+      reason: Forbidden
+      messageExpression: >-
+        'The name of this Pod leads to the EtcdCluster ' + params.metadata.name +
+        ', which has replaced that member. This prints the next step: kubectl quorate adopt ' + params.metadata.name + ' --follow'
+---
+# Source: quorate/templates/old-etcd.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: old-hooks.quorate.dev
+spec:
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: quorate.dev/v1alpha1
+    kind: EtcdCluster
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [batch]
+        apiVersions: [v1]
+        operations: [CREATE]
+        resources: [jobs]
+  matchConditions:
+    - name: upgrade-hook
+      expression: "object.metadata.?annotations[?'helm.sh/hook'].orValue('').contains('-upgrade')"
+  variables:
+    - name: names
+      expression: >-
+        has(params.spec.handover) && size(params.?status.?members.orValue([])) > 0
+        ? params.spec.?access.?aliases.orValue([]).filter(alias, size(alias.?hostnames.orValue([])) > 0).map(alias, alias.hostnames[0] + '.' + alias.service)
+        : params.?status.?reservedNames.orValue([])
+  validations:
+    - expression: >-
+        !object.spec.template.spec.containers.exists(container, container.?env.orValue([]).exists(variable,
+        variable.name == 'ETCD_INITIAL_CLUSTER' && variables.names.exists(name, variable.?value.orValue('').contains('//' + name))))
+      reason: Forbidden
+      messageExpression: >-
+        'This hook would remove the members of the EtcdCluster ' + params.metadata.name +
+        ' from etcd. Finish the adoption first: kubectl quorate adopt ' + params.metadata.name + ' --follow'
+---
 # Source: quorate/templates/auth-warning.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -7899,3 +8002,28 @@ metadata:
 spec:
   policyName: edits.quorate.dev
   validationActions: [Warn]
+
+---
+# Source: quorate/templates/old-etcd.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: old-pods.quorate.dev
+spec:
+  policyName: old-pods.quorate.dev
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+# Source: quorate/templates/old-etcd.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: old-hooks.quorate.dev
+spec:
+  policyName: old-hooks.quorate.dev
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]

@@ -86,7 +86,8 @@ pub struct Alias {
     /// Name of the Service.
     #[schemars(length(max = 63), regex(pattern = "^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
     pub service: String,
-    /// For a headless Service: names of former Pods, such as etcd-0. Each leads to a member while no other Pod or guest has it.
+    /// For a headless Service: names of former Pods, such as etcd-0. Each leads to the members, by a Service of its
+    /// own, while no guest has it.
     /// Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 9))]

@@ -73,6 +73,9 @@ pub struct HandoverStatus {
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub guests: Vec<GuestStatus>,
+    /// ID of the guest that you should stop now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop: Option<String>,
     /// ID of the member whose removal the operator has decided last. Any other that disappears was removed by another client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving: Option<String>,

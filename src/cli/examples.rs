@@ -27,6 +27,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         "adopt",
         &[
             "main --release etcd",
+            "main --follow --run",
             "main --endpoints https://10.0.0.1:2379 --cacert ca.crt --cert tls.crt --key tls.key",
         ],
     ),

@@ -83,9 +83,9 @@ enum Command {
         after_help = "Exit codes: 0 no finding, 1 warnings, 2 a critical finding or failed, 3 wrong usage, 4 forbidden, 5 timed out."
     )]
     Doctor(diagnosis::doctor::Arguments),
-    /// Check whether a running etcd can come under Quorate, and print the EtcdCluster for it; changes nothing.
+    /// Check whether a running etcd can come under Quorate, and print the EtcdCluster for it; or follow the handover.
     #[command(
-        after_help = "Exit codes: 0 it can, 2 refused or failed, 3 wrong usage, 4 forbidden, 5 timed out."
+        after_help = "Exit codes: 0 it can, or the handover has ended, 1 a step is left to you, 2 refused or failed, 3 wrong usage, 4 forbidden, 5 timed out."
     )]
     Adopt(adopt::Arguments),
     /// List the EtcdUsers of a cluster; while auth is off, also whom turning it on would lock out.

@@ -1,5 +1,6 @@
 //! Requests to members that Quorate does not run. They may need a password, and have their metrics at the client port.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use etcd_client::GetOptions;
@@ -14,6 +15,19 @@ use crate::error::{chain, error_message};
 use crate::http::read_from;
 
 const DEADLINE: Duration = Duration::from_secs(8);
+const LOOKUP: Duration = Duration::from_secs(2);
+
+pub(crate) async fn resolve(name: String) -> Vec<IpAddr> {
+    let found = tokio::time::timeout(LOOKUP, tokio::net::lookup_host((name, CLIENT_PORT))).await;
+    found.into_iter().flatten().flatten().map(|address| address.ip()).collect()
+}
+
+/// The arguments with which an etcd was started, after its start script has expanded them.
+pub async fn command_line(address: &Address, identity: Option<&ClientIdentity>) -> Option<Vec<String>> {
+    let page: serde_json::Value =
+        serde_json::from_slice(&read_http(address, identity, "/debug/vars").await.ok()?).ok()?;
+    serde_json::from_value(page.get("cmdline")?.clone()).ok()
+}
 
 pub(crate) async fn metrics(
     address: &Address,

@@ -4,7 +4,7 @@ pub mod auth;
 pub mod compare;
 pub mod connect;
 pub mod error;
-mod guest;
+pub mod guest;
 pub mod handshake;
 pub mod heartbeat;
 pub mod http;

@@ -1,6 +1,7 @@
 //! Requests to members over gRPC, as the operator sends them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -144,6 +145,10 @@ impl Members for Dialled {
 
     fn is_cut_off(&self, member: Address) -> Asked<'_, bool> {
         Box::pin(async move { is_cut_off(&member).await })
+    }
+
+    fn resolve(&self, name: String) -> Asked<'_, Vec<IpAddr>> {
+        Box::pin(guest::resolve(name))
     }
 
     fn guest_metrics(

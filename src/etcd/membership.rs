@@ -5,6 +5,7 @@
 //! "failed". A call without an answer may have taken effect; only the member list tells.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -141,6 +142,11 @@ pub trait Members: Send + Sync {
         identity: Option<ClientIdentity>,
         object: (String, String),
     ) -> Asked<'_, Result<Inspection, Silence>>;
+
+    /// The IP addresses of a name; none if it does not resolve in time.
+    fn resolve(&self, _name: String) -> Asked<'_, Vec<IpAddr>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
 
     /// Asks one member for a change.
     fn change(

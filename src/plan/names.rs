@@ -4,6 +4,8 @@
 pub const CLUSTER: &str = "quorate.dev/cluster";
 /// Label: UID of the EtcdCluster. A volume with another UID is never changed.
 pub const CLUSTER_UID: &str = "quorate.dev/cluster-uid";
+/// Label on a Service: the alias for one of whose hostnames it has the address.
+pub const ALIAS: &str = "quorate.dev/alias";
 /// Label: name of the member.
 pub const MEMBER: &str = "quorate.dev/member";
 /// Label on a Pod: [`VOTER`] once its member is recorded. The client Service selects Pods by it.

@@ -4,10 +4,14 @@ use quorate_etcd::MemberId;
 use quorate_etcd::membership::Call;
 use quorate_etcd::survey::{Alarm, Answer, GuestMetrics, Inspection, ListedMember, Tokens};
 use quorate_fixtures::{CLUSTER, answer, cluster, desired, learner};
-use quorate_plan::actions::Step;
+use quorate_plan::actions::{Ensure, Step};
 use quorate_plan::desired::Desired;
+use quorate_plan::facts::aliases::published;
 use quorate_plan::facts::refusal::before_first_member;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::names;
 use quorate_plan::observed::Observed;
+use quorate_plan::observed::alias::AliasState;
 use quorate_plan::observed::guests::{AskedGuest, GuestPod, Guests};
 use quorate_plan::rules::plan;
 use rand::RngExt;
@@ -171,6 +175,72 @@ fn a_silent_guest_stays_while_it_has_a_pod() {
     assert_eq!(calls(&desired, &observed), [Call::Remove(OLD[2])]);
     observed.guests.asked.get_mut(&OLD[2]).unwrap().pod = Some(GuestPod { ip: None });
     assert_eq!(calls(&desired, &observed), []);
+}
+
+#[test]
+fn no_guest_is_named_before_dns_has_the_aliases() {
+    let (mut desired, mut observed) = (spec("Take"), mixed(&[0, 1, 2], &[]));
+    desired.spec.access =
+        serde_json::from_value(json!({"aliases": [{"service": "old", "hostnames": ["old-c", "old-d"]}]}))
+            .unwrap();
+    observed.record.aliases = ["old".to_owned()].into();
+    observed.children.insert((ObjectKind::EndpointSlice, names::slice(&desired.name, "old")), json!({}));
+    let mut said = |resolved: &[&str]| {
+        let resolved = resolved.iter().map(ToString::to_string).collect();
+        observed.aliases.insert(
+            "old".to_owned(),
+            Ok(AliasState {
+                ports: Some(vec![String::new()]),
+                is_headless: true,
+                resolved,
+                ..AliasState::default()
+            }),
+        );
+        plan(&desired, &observed).findings[0].message.clone()
+    };
+    assert!(said(&["old-c"]).contains("under the name old-d.old,"));
+    assert!(said(&["old-c", "old-d"]).contains("under the name quorate-dns-test.old,"));
+    assert!(said(&["old-c", "old-d", "quorate-dns-test"]).starts_with("Stop old-c"));
+}
+
+#[test]
+fn of_running_guests_only_the_last_shares_its_name_and_only_beside_three_members() {
+    let hostnames = |goal: &str, members: &[u64], guests: &[MemberId]| {
+        let (mut desired, mut observed) = (spec(goal), with_guests(cluster(members, &[]), guests));
+        let access = json!({"aliases": [{"service": "old", "hostnames": ["old-a", "old-b"]}]});
+        desired.spec.access = serde_json::from_value(access).unwrap();
+        observed.record.aliases = ["old".to_owned()].into();
+        observed.record.aliases.extend((goal == "Give").then(|| desired.name.clone()));
+        let state =
+            AliasState { ports: Some(vec![String::new()]), is_headless: true, ..AliasState::default() };
+        observed.aliases.insert("old".to_owned(), Ok(state));
+        let created = |observed: &Observed, wanted: ObjectKind| {
+            plan(&desired, observed).ensure.into_iter().filter_map(move |item| {
+                let Ensure::Create { kind, manifest } = item else { return None };
+                (kind == wanted).then_some(manifest)
+            })
+        };
+        let services: Vec<_> = created(&observed, ObjectKind::Service).collect();
+        for name in services
+            .iter()
+            .map(|one| one["metadata"]["name"].as_str().unwrap())
+            .chain([desired.name.as_str()])
+        {
+            observed
+                .children
+                .insert((ObjectKind::Service, name.to_owned()), json!({"spec": {"clusterIP": "192.0.2.1"}}));
+        }
+        let slice = created(&observed, ObjectKind::EndpointSlice).next();
+        published(slice.as_ref())
+            .map(|(name, _)| name)
+            .filter(|name| name.starts_with("old-"))
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
+    assert_eq!(hostnames("Take", &[0, 1, 2], &OLD[..2]), "");
+    assert_eq!(hostnames("Take", &[0, 1, 2], &OLD[..1]), "old-a old-b");
+    assert_eq!(hostnames("Take", &[0], &OLD[..1]), "old-b");
+    assert_eq!(hostnames("Give", &[0, 1, 2], &OLD[..1]), "old-b");
 }
 
 /// Adds a handover with any goal to an observation, and guests with up to three faults.

@@ -49,6 +49,7 @@ fn written(plan: &Plan) -> Vec<String> {
         | Ensure::Try { .. }
         | Ensure::EndTrial { .. }
         | Ensure::EndAlias { .. }
+        | Ensure::EndAddress { .. }
         | Ensure::Resize { .. }
         | Ensure::Auth(_) => None,
     });

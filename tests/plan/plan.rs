@@ -544,7 +544,8 @@ const BUGS: [(Violation, Bug); 51] = [
         }
         plan
     }),
-    (Violation::UnknownMember, |_, observed, plan| add(observed, plan, 50)),
+    // The real plan records the unknown member first, which no change may accompany.
+    (Violation::UnknownMember, |_, observed, _| add(observed, Plan::default(), 50)),
     (Violation::ThirdLearner, |_, observed, plan| add(observed, plan, 50)),
     (Violation::AddedTwice, |_, observed, plan| add(observed, plan, 0)),
     (Violation::GrowsWhileDegraded, |_, observed, plan| add(observed, plan, 50)),

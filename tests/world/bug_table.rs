@@ -8,14 +8,17 @@ use super::bugs::BUGS;
 use super::scripted_bugs::SCRIPTED;
 
 /// Invariants that the simulator does not check, and where they are tested.
-const ELSEWHERE: [(&[&str], &str); 3] = [
+const ELSEWHERE: [(&[&str], &str); 5] = [
+    (&["A-2"], "tests/plan/handover.rs"),
     (&["G-1", "G-2", "G-3", "G-4", "G-5", "G-6", "G-7"], "src/guard/tests"),
     (&["H-5"], "tests/plan/plan.rs"),
+    (&["H-7"], "tests/plan/handover.rs"),
     (&["U-1", "U-2", "U-3", "U-4", "U-5"], "tests/plan/users.rs"),
 ];
 /// The files that define invariants, as in `I-1: …`.
-const DEFINED_IN: [&str; 4] = [
+const DEFINED_IN: [&str; 5] = [
     "docs/architecture.md",
+    "src/plan/rules/objects/aliases.rs",
     "src/plan/rules/lifecycle/handover/mod.rs",
     "src/plan/users/mod.rs",
     "src/plan/facts/witnesses/mod.rs",

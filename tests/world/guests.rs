@@ -463,3 +463,14 @@ fn a_handover_that_makes_no_progress_is_stalled() {
          expect Stalled ProgressDeadlineExceeded; guests finish Take; settle",
     );
 }
+
+#[test]
+fn old_pods_that_return_as_voters_are_counted_and_named() {
+    run(
+        "guests begin 3; guests finish Take; settle; guests start old-0; wait 6000ms; guests start old-1; wait 6000ms; guests start old-2; work 10; \
+         expect voters 6; expect Stalled UnknownMember; expect QuorumSafe UnknownMember; expect conditions 3 of 6 voters; \
+         guests stop old-0; guests stop old-1; guests stop old-2; work 20; expect Stalled QuorumLost; expect summary foreign voters; \
+         guests start old-0; guests start old-1; guests start old-2; wait 9000ms; \
+         guests hook old-2; wait 6000ms; guests hook old-1; wait 6000ms; guests hook old-0; settle; expect Ready Healthy",
+    );
+}

@@ -2,6 +2,8 @@
 
 use quorate_etcd::membership::Call;
 use quorate_etcd::quorum::quorum;
+use quorate_plan::facts::aliases::published;
+use serde_json::Value;
 
 use super::World;
 use super::delay::{Excuse, Read, excuses};
@@ -30,6 +32,17 @@ fn has_goal(world: &mut World, goal: &str) -> bool {
 pub(crate) fn process_starts(world: &mut World, start: &Start) {
     if start.new && world.etcd.running().any(is_guest) {
         world.violate("H-1 one cluster", &format!("{} bootstraps a cluster beside the guests", start.name));
+    }
+}
+
+/// A-1 of `src/plan/rules/objects/aliases.rs`.
+pub(crate) fn publishes(world: &mut World, slice: &Value) {
+    let is_shared = |(name, address): &(&str, &str)| {
+        world.api.all("Pod").any(|pod| pod["status"]["podIP"] == *address)
+            || published(Some(slice)).any(|(other, same)| other != *name && same == *address)
+    };
+    if let Some((name, _)) = published(Some(slice)).find(is_shared) {
+        world.violate("A-1 identity", &format!("{name} resolves like a Pod or another name"));
     }
 }
 

@@ -219,6 +219,7 @@ pub(crate) fn before_write(world: &mut World, request: &Request) {
         ("DELETE", "Secret" | "Service" | "ConfigMap") => {
             world.violate("I-11 belongings", "deletes what members need");
         }
+        ("POST" | "PATCH", "EndpointSlice") => super::handover_invariants::publishes(world, &request.body),
         ("POST", "Pod") => makes_pod(world, request),
         ("POST", "EtcdMemberReplacement") => gives_up(world, request, &truth),
         ("PATCH", "Pod") => labels_pod(world, request, &truth),

@@ -111,6 +111,19 @@ fn is_stopped_by_its_own_check(desired: &Desired, observed: &Observed) -> Plan {
     allowed(desired, observed, rolls_without_looking(desired, observed))
 }
 
+fn publishes_a_members_address(desired: &Desired, observed: &Observed) -> Plan {
+    let mut plan = checked_plan(desired, observed);
+    let ip = observed.pods.values().find_map(|pod| pod.ip.clone());
+    for item in &mut plan.ensure {
+        if let Ensure::Create { manifest, .. } = item
+            && let Some(address) = manifest.pointer_mut("/endpoints/0/addresses/0")
+        {
+            *address = json!(ip);
+        }
+    }
+    plan
+}
+
 fn ignores_the_handover(desired: &Desired, observed: &Observed) -> Plan {
     let mut seen = desired.clone();
     seen.spec.handover = None;
@@ -268,6 +281,13 @@ pub(crate) const SCRIPTED: &[Scripted] = &[
         planted: Planted::Planner(listens_only_with_tls),
         story: Story::Acts("guests begin 3; guests members tls; work 10"),
         found: "does not listen",
+    },
+    Scripted {
+        rule: "A-1 identity",
+        what: "lets an old Pod's name resolve to the Pod of a member",
+        planted: Planted::Planner(publishes_a_members_address),
+        story: Story::Acts("guests begin 3; guests finish Take"),
+        found: "resolves like a Pod",
     },
     Scripted {
         rule: "H-1 one cluster",

@@ -59,6 +59,12 @@
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, create, patch, delete]
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [delete]
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    verbs: [list]
   # Agents of mirrors.
   - apiGroups: [apps]
     resources: [deployments]

@@ -27,8 +27,8 @@ pub use self::maintenance::{
 pub use self::pods::{ImageSpec, PlacementSpec, PodTemplateSpec, PullPolicy, Spread, Zones};
 pub use self::security::{AuthSpec, JwtSpec, Plain, RotationSpec, TlsMode, TlsSecrets, TlsSpec};
 pub use self::status::{
-    AuthorityStatus, AwaitedBackup, BootstrapStatus, DefragmentationStatus, EtcdClusterStatus, MemberStatus,
-    RollOutSlot, RollOutStatus, VersionStatus,
+    AuthorityStatus, AwaitedBackup, BootstrapStatus, DefragmentationStatus, EtcdClusterStatus, ForeignMember,
+    MemberStatus, RollOutSlot, RollOutStatus, VersionStatus,
 };
 pub use self::storage::{AccessMode, ExistingVolumes, OnDelete, StorageSpec, VolumeMetadata};
 use crate::access::AccessSpec;

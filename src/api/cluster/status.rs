@@ -89,6 +89,10 @@ pub struct EtcdClusterStatus {
     /// The other side of spec.handover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handover: Option<HandoverStatus>,
+    /// Members in etcd's list that Quorate did not add and that are no guests, as they were last seen; at most 16.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub foreign_members: Vec<ForeignMember>,
     /// Port of the members' peer URLs without TLS, while any has one: 2380 as in tls.mode Disabled, or 2382 beside TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "int32"))]
@@ -97,6 +101,10 @@ pub struct EtcdClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub aliases: Vec<String>,
+    /// Names of former Pods that lead to the members now, as HOSTNAME.SERVICE. No StatefulSet may create a Pod with one of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub reserved_names: Vec<String>,
     /// The roll-out of an edited spec, or of a requested restart. Absent while no member waits for its restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub roll_out: Option<RollOutStatus>,
@@ -308,4 +316,18 @@ pub struct MemberStatus {
     /// Last known raft index that the member had applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raft_index: Option<i64>,
+}
+
+/// A member of etcd that Quorate does not know.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Default)]
+pub struct ForeignMember {
+    /// etcd's member ID in hexadecimal digits.
+    #[serde(rename = "memberID")]
+    pub member_id: String,
+    /// Its first peer URL.
+    #[serde(rename = "peerURL")]
+    pub peer_url: String,
+    /// Whether it does not vote.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub learner: bool,
 }

@@ -1,18 +1,29 @@
-//! `adopt`: examines a running etcd, and prints the EtcdCluster that joins it. It only reads.
+//! `adopt`: examines a running etcd, and prints the EtcdCluster that joins it; or follows the handover. Only `--run` changes anything.
 
+mod carried;
+mod certificates;
+mod follow;
 mod manifest;
+mod release;
+mod settings;
 mod source;
 mod statefulset;
+mod steps;
 
 use std::collections::BTreeMap;
 
+use anyhow::Context as _;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt as _;
+use kube::api::PostParams;
+use quorate_api::EtcdCluster;
+use quorate_client::guest::command_line;
 use quorate_client::members::Dialled;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
 use quorate_etcd::error::EtcdError;
+use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::membership::Members as _;
 use quorate_mirror::client::credential_files::text;
 use quorate_operator::cluster::observe::guests::ask;
@@ -24,39 +35,47 @@ use quorate_plan::observed::guests::{Access, AskedGuest, Guests, KeyHashes, PodN
 pub(crate) use self::source::Arguments;
 use self::source::{Report, Source, Verdict};
 use crate::connect::Host;
-use crate::ctl::{Forward, identity_of};
+use crate::ctl::Forward;
 use crate::exit::Exit;
 use crate::problem::Problem;
 use crate::reach::{credential_file, login};
 use crate::style::printable;
 use crate::terminal;
 
+/// The apiserver's code for an object that breaks a rule.
+const INVALID: u16 = 422;
+
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let (host, mut report) = (arguments.connection.open().await?, Report::new());
-    let (source, identity) = if arguments.endpoints.urls.is_empty() {
+    if arguments.follow {
+        return follow::follow(&host, &arguments).await;
+    }
+    let (mut source, identity) = if arguments.endpoints.urls.is_empty() {
         let source = statefulset::read(&host, &arguments, &mut report).await?;
         let identity = match &arguments.tls_secret {
-            Some(secret) => Some(identity_of(&host, &arguments.name, secret).await?),
+            Some(secret) => Some(statefulset::identity(&host, &source, secret).await?),
             None => None,
         };
         (source, identity)
     } else {
-        report.push((Verdict::Warn, "etcd's flags cannot be read through --endpoints. Copy its compaction and other settings into the manifest, and stop any operator that manages it.".to_owned()));
+        report.push((Verdict::Warn, "Settings in variables and files cannot be read through --endpoints. Copy them into the manifest, and stop any operator that manages the etcd.".to_owned()));
         (
             Source { endpoints: arguments.endpoints.urls.clone(), ..Source::default() },
             arguments.endpoints.read()?.1,
         )
     };
-    let password = match (&arguments.endpoints.password_file, &source.password) {
+    let password = match (&arguments.endpoints.password_file, &source.settings.password()) {
         (Some(file), _) => Some(credential_file(file, text)?),
-        (None, Some((secret, key))) => Some(statefulset::secret_text(&host, secret, key).await?),
+        (None, Some(key)) => Some(statefulset::password(&host, key).await?),
         (None, None) => None,
     };
     let login =
         password.map(|password| login(arguments.endpoints.user.as_deref().unwrap_or("root"), &password));
-    let guests = visit(&host, &source, identity, login).await?;
-    let proposal = manifest::propose(&arguments, &host.namespace, &source, &guests, &mut report)?;
-    match Desired::of(&serde_json::from_value(proposal.manifest.clone())?, &Installation::of("")) {
+    let guests = visit(&host, &mut source, identity, login).await?;
+    let proposal = manifest::propose(&arguments, &host, &source, &guests, &mut report)?;
+    let cluster: EtcdCluster = serde_json::from_value(proposal.manifest.clone())
+        .context("the etcd's settings make no valid EtcdCluster")?;
+    match Desired::of(&cluster, &Installation::of("")) {
         Ok(desired) => report.extend(
             before_first_member(&desired, &guests)
                 .iter()
@@ -64,6 +83,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         ),
         Err(invalid) => report.push((Verdict::Refused, format!("{invalid}."))),
     }
+    report.extend(admission(&host, &cluster).await);
     report.sort_by_key(|(verdict, _)| *verdict);
     for (verdict, line) in &report {
         let word = match verdict {
@@ -84,17 +104,31 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// Asks the etcd what the operator would ask it.
+/// What the apiserver says about the manifest in a dry run. Without Quorate, or without the permission, there is no answer.
+async fn admission(host: &Host, cluster: &EtcdCluster) -> Option<(Verdict, String)> {
+    let (clusters, dry_run) =
+        (host.objects::<EtcdCluster>(), PostParams { dry_run: true, ..PostParams::default() });
+    let answer = clusters.send("create", None, clusters.api.create(&dry_run, cluster)).await;
+    let Err(Problem::Refused { code: INVALID, message, .. }) = answer else { return None };
+    Some((Verdict::Refused, format!("Kubernetes would refuse the manifest: {message}")))
+}
+
+/// Asks the etcd what the operator would ask it, and for its arguments.
 async fn visit(
     host: &Host,
-    source: &Source,
+    source: &mut Source,
     identity: Option<ClientIdentity>,
     login: Option<Login>,
 ) -> anyhow::Result<Guests> {
-    let mut access = Access { prefers_tls: identity.is_some(), identity, login };
+    let mut access = Access { prefers_tls: identity.is_some(), identity, login, ..Access::default() };
     let (etcd, mut forwards) = (Dialled::default(), BTreeMap::new());
+    let port = source
+        .advertised
+        .as_ref()
+        .and_then(|url| url.rsplit_once(':')?.1.parse().ok())
+        .unwrap_or(CLIENT_PORT);
     for pod in &source.pods {
-        forwards.insert(pod.clone(), Forward::open(host, pod).await?);
+        forwards.insert(pod.clone(), Forward::to_port(host, pod, port).await?);
     }
     let through = |access: &Access, url: &str, forward: Option<&Forward>| {
         let route = access.route(url)?;
@@ -102,9 +136,20 @@ async fn visit(
             forward.map_or(route.address.dial.clone(), |forward| format!("127.0.0.1:{}", forward.port));
         Some(Route { address: Address { dial, ..route.address }, ..route })
     };
-    let first = source.endpoints.first().and_then(|url| through(&access, url, forwards.values().next()));
+    let first = source
+        .advertised
+        .as_ref()
+        .or(source.endpoints.first())
+        .and_then(|url| through(&access, url, forwards.values().next()));
     let mut first = first.ok_or_else(|| {
-        Problem::Other("the etcd has no Service with the port 2379; name it with --endpoints".to_owned())
+        Problem::Other(
+            if source.advertised.as_ref().is_some_and(|url| url.starts_with("https://")) {
+                "the etcd's clients use TLS; name the Secret with root's certificate with --tls-secret"
+            } else {
+                "the etcd has no Service with the port 2379; name it with --endpoints"
+            }
+            .to_owned(),
+        )
     })?;
     let mut entry = ask(&etcd, first.clone()).await;
     // A chart may have root's password although auth is off.
@@ -120,6 +165,9 @@ async fn visit(
         })
     })?;
 
+    if let Some(words) = command_line(&first.address, first.identity.as_ref()).await {
+        source.settings.ran_with(&words);
+    }
     // Without that permission the operator still refuses its own etcd.
     let uid = host.global::<Namespace>().get("kube-system").await.ok().and_then(|namespace| namespace.uid());
     let object = uid.map_or_else(

@@ -1,52 +1,70 @@
 //! What a StatefulSet, its Services and its Helm release tell about an etcd.
 
-use std::collections::BTreeMap;
-use std::io::Read as _;
+use std::collections::BTreeSet;
 
-use k8s_openapi::ByteString;
-use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Container, PodSpec, Secret, Service};
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::ResourceExt as _;
-use quorate_api::quantity::parse_bytes;
-use quorate_plan::observed::alias::AliasState;
-use serde_json::Value;
+use kube::core::{Selector, SelectorExt as _};
+use quorate_etcd::address::{ClientIdentity, own_client_url};
+use quorate_plan::observed::alias::{AliasState, selects};
+use serde_json::{Value, json};
 
+use super::release::{self, Release};
+use super::settings::{Key, Settings, etcd};
 use super::source::{Arguments, Report, Source, Verdict};
-use crate::connect::Host;
+use super::steps::{Step, removal};
+use crate::connect::{Host, Options};
 use crate::problem::Problem;
 
-/// Helm's record of a release has less, even unpacked.
-const LARGEST_RELEASE: u64 = 64 << 20;
+async fn value(host: &Host, Key { secret, key }: &Key) -> Result<Option<Vec<u8>>, Problem> {
+    Ok(host.objects::<Secret>().get(secret).await?.data.unwrap_or_default().remove(key).map(|value| value.0))
+}
 
-pub(super) async fn secret_text(host: &Host, name: &str, key: &str) -> Result<String, Problem> {
-    let value = host.objects::<Secret>().get(name).await?.data.unwrap_or_default().remove(key);
-    value.and_then(|value| String::from_utf8(value.0).ok()).ok_or_else(|| {
-        Problem::Other(format!("the Secret {name} has no text under {key}; give --password-file"))
+pub(super) async fn password(host: &Host, key: &Key) -> Result<String, Problem> {
+    value(host, key).await?.and_then(|value| String::from_utf8(value).ok()).ok_or_else(|| {
+        Problem::Other(format!(
+            "the Secret {} has no text under {}; give --password-file",
+            key.secret, key.key
+        ))
     })
 }
 
-fn pod_spec(set: &StatefulSet) -> Option<&PodSpec> {
-    set.spec.as_ref()?.template.spec.as_ref()
+pub(super) async fn identity(host: &Host, source: &Source, secret: &str) -> Result<ClientIdentity, Problem> {
+    let field = async |key: &str, otherwise: Option<Key>| {
+        let found =
+            match (value(host, &Key { secret: secret.to_owned(), key: key.to_owned() }).await?, otherwise) {
+                (None, Some(other)) => value(host, &other).await?,
+                (found, _) => found,
+            };
+        found.ok_or_else(|| {
+            Problem::Other(format!(
+                "the Secret {secret} has no {key}; name one with ca.crt, tls.crt and tls.key"
+            ))
+        })
+    };
+    let authority = field("ca.crt", source.file_of("trusted-ca-file")).await?;
+    Ok(ClientIdentity {
+        authority,
+        certificate: field("tls.crt", None).await?,
+        key: field("tls.key", None).await?,
+    })
 }
 
-fn etcd(set: &StatefulSet) -> Option<&Container> {
-    pod_spec(set)?.containers.iter().find(|container| container.name.contains("etcd"))
-}
-
-fn release(set: &StatefulSet) -> Option<&String> {
-    set.annotations().get("meta.helm.sh/release-name")
-}
-
-pub(super) async fn read(host: &Host, arguments: &Arguments, report: &mut Report) -> anyhow::Result<Source> {
+async fn find(host: &Host, arguments: &Arguments) -> Result<StatefulSet, Problem> {
     let all: Vec<StatefulSet> = host.objects().labelled("").await?;
     let is_meant = |set: &&StatefulSet| match &arguments.release {
-        Some(wanted) => release(set) == Some(wanted) && etcd(set).is_some(),
+        Some(wanted) => {
+            release::name(set) == Some(wanted)
+                && set.spec.as_ref().and_then(|spec| etcd(spec.template.spec.as_ref()?)).is_some()
+        }
         None => set.metadata.name == arguments.statefulset,
     };
     let [set] = all.iter().filter(is_meant).collect::<Vec<_>>()[..] else {
         let name = |set: &StatefulSet| {
-            set.name_any() + &release(set).map(|release| format!(" (release {release})")).unwrap_or_default()
+            set.name_any()
+                + &release::name(set).map(|release| format!(" (release {release})")).unwrap_or_default()
         };
         let (names, namespace) = (all.iter().map(name).collect::<Vec<_>>().join(", "), &host.namespace);
         let wanted =
@@ -54,112 +72,84 @@ pub(super) async fn read(host: &Host, arguments: &Arguments, report: &mut Report
         return Err(Problem::Other(if all.is_empty() {
             format!("there is no StatefulSet in namespace {namespace}; choose the etcd's namespace with -n")
         } else {
-            format!("{wanted} matches no single StatefulSet of etcd in namespace {namespace}; name one of these with --statefulset: {names}")
-        })
-        .into());
+            format!(
+                "{wanted} matches no single StatefulSet of etcd in namespace {namespace}; name one of these with --statefulset: {names}"
+            )
+        }));
     };
+    Ok(set.clone())
+}
+
+pub(super) async fn read(host: &Host, arguments: &Arguments, report: &mut Report) -> anyhow::Result<Source> {
+    let set = find(host, arguments).await?;
     let (name, spec) = (set.name_any(), set.spec.clone().unwrap_or_default());
-    let container =
-        etcd(set).or(pod_spec(set).and_then(|pod| pod.containers.first())).cloned().unwrap_or_default();
     let pods: Vec<String> =
         (0..spec.replicas.unwrap_or(1).min(9)).map(|ordinal| format!("{name}-{ordinal}")).collect();
-    let claim = spec
-        .volume_claim_templates
-        .iter()
-        .flatten()
-        .find_map(|claim| claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage"));
+    let first = host.objects::<Pod>().find(&format!("{name}-0")).await?;
+    let first =
+        first.filter(|pod| pod.status.as_ref().and_then(|status| status.phase.as_deref()) != Some("Pending"));
+    let first = first.ok_or_else(|| {
+        Problem::Other(format!("the Pod {name}-0 does not run; wait until the etcd serves"))
+    })?;
+    // The Pod may be older than the template, and has the values of its variables. The template lacks what admission has added.
+    let settings = Settings::read(host, &first).await;
+    let template = spec.volume_claim_templates.iter().flatten().next();
+    let claim = match template {
+        Some(template) => host
+            .objects::<PersistentVolumeClaim>()
+            .find(&format!("{}-{name}-0", template.name_any()))
+            .await
+            .ok()
+            .flatten(),
+        None => None,
+    };
+    let flags = settings.flags();
+    let urls = |flag: &str| {
+        flags.get(flag).iter().flat_map(|urls| urls.split(',')).map(str::to_owned).collect::<Vec<_>>()
+    };
     let mut source = Source {
-        flags: flags(&container),
-        volume_bytes: claim.and_then(|size| parse_bytes(&size.0).ok()),
+        advertised: own_client_url(&urls("initial-advertise-peer-urls"), &urls("advertise-client-urls"))
+            .filter(|url| !url.contains('$'))
+            .cloned(),
+        claim: claim.as_ref().or(template).and_then(|claim| claim.spec.clone()).unwrap_or_default(),
+        pod: spec.template.spec.clone().unwrap_or_default(),
+        settings,
+        pods,
         ..Source::default()
     };
-
-    let labels = spec.template.metadata.and_then(|metadata| metadata.labels).unwrap_or_default();
     for service in host.objects::<Service>().labelled("").await? {
-        let own = service.spec.clone().unwrap_or_default();
-        let selects = own
-            .selector
-            .is_some_and(|selector| selector.iter().all(|(key, value)| labels.get(key) == Some(value)));
-        if selects && AliasState::of(Some(&service), &[]).ports.is_some_and(|ports| !ports.is_empty()) {
-            let hostnames =
-                if service.metadata.name == spec.service_name { pods.clone() } else { Vec::new() };
-            source.services.push((service.name_any(), hostnames));
-            let is_kept =
-                service.annotations().get("helm.sh/resource-policy").is_some_and(|policy| policy == "keep");
-            if !is_kept && own.cluster_ip.as_deref() != Some("None") {
-                source.not_kept.push(service.name_any());
+        let state = AliasState::of(Some(&service), &[]);
+        if selects(&service, &set) && state.ports.is_some_and(|ports| !ports.is_empty()) {
+            let has_names = service.metadata.name == spec.service_name;
+            if has_names && !state.is_headless {
+                report.push((Verdict::Warn, format!("The Service {} is not headless, so its Pods' names cannot lead to the members. Give the clients the Service's name first.", service.name_any())));
             }
+            let hostnames = if has_names && state.is_headless { source.pods.clone() } else { Vec::new() };
+            source.services.push((service.name_any(), hostnames));
         }
     }
     source.services.sort_by_key(|(_, hostnames)| hostnames.len());
     let scheme = if arguments.tls_secret.is_some() { "https" } else { "http" };
-    source.endpoints.extend(
-        source
-            .services
-            .first()
-            .map(|(service, _)| format!("{scheme}://{service}.{}.svc:2379", host.namespace)),
-    );
-    let password = container.env.iter().flatten().find(|variable| variable.name == "ETCD_ROOT_PASSWORD");
-    source.password = password
-        .and_then(|variable| variable.value_from.as_ref()?.secret_key_ref.as_ref())
-        .map(|from| (from.name.clone(), from.key.clone()));
-    source.password =
-        source.password.or_else(|| mounted(set, &container, source.flags.get("root-password-file")?));
-    let key_file = source
-        .flags
-        .get("auth-token")
-        .and_then(|flag| flag.split(',').find_map(|option| option.strip_prefix("priv-key=")));
-    source.token_key = key_file.and_then(|file| mounted(set, &container, file));
-    source.pods = pods;
-    hazards(host, set, &container, &source, report).await;
+    let service =
+        source.services.first().filter(|_| arguments.tls_secret.is_none() || source.advertised.is_none());
+    source
+        .endpoints
+        .extend(service.map(|(service, _)| format!("{scheme}://{service}.{}.svc:2379", host.namespace)));
+    hazards(host, &set, &source, report).await;
+    if let Some(name) = release::name(&set) {
+        match Release::read(host, &set).await {
+            Some(release) => of_release(host, &arguments.connection, &set, &source, &release, report).await,
+            None => report.push((
+                Verdict::Warn,
+                format!("The release {name} cannot be read. Do not upgrade it during the handover."),
+            )),
+        }
+    }
     Ok(source)
 }
 
-/// The flags in variables and arguments. Those in a script or a file are not found.
-fn flags(container: &Container) -> BTreeMap<String, String> {
-    let variables = container.env.iter().flatten().filter_map(|variable| {
-        Some((variable.name.strip_prefix("ETCD_")?.to_lowercase().replace('_', "-"), variable.value.clone()?))
-    });
-    let words =
-        container.command.iter().chain(&container.args).flatten().filter_map(|word| word.strip_prefix("--"));
-    let arguments = words
-        .map(|flag| flag.split_once('=').unwrap_or((flag, "true")))
-        .map(|(name, value)| (name.to_owned(), value.to_owned()));
-    variables.chain(arguments).collect()
-}
-
-/// The Secret and the key that are mounted as a file.
-fn mounted(set: &StatefulSet, container: &Container, file: &str) -> Option<(String, String)> {
-    let (directory, key) = file.rsplit_once('/')?;
-    let mount = container
-        .volume_mounts
-        .iter()
-        .flatten()
-        .find(|mount| mount.mount_path.trim_end_matches('/') == directory)?;
-    let volume = pod_spec(set)?.volumes.iter().flatten().find(|volume| volume.name == mount.name)?;
-    let projected = || {
-        volume
-            .projected
-            .as_ref()?
-            .sources
-            .iter()
-            .flatten()
-            .find_map(|source| Some(source.secret.as_ref()?.name.clone()))
-    };
-    Some((
-        volume.secret.as_ref().and_then(|secret| secret.secret_name.clone()).or_else(projected)?,
-        key.to_owned(),
-    ))
-}
-
 /// What would work against the handover.
-async fn hazards(
-    host: &Host,
-    set: &StatefulSet,
-    container: &Container,
-    source: &Source,
-    report: &mut Report,
-) {
+async fn hazards(host: &Host, set: &StatefulSet, source: &Source, report: &mut Report) {
     let mut add = |verdict, line: String| report.push((verdict, line));
     if let Some(owner) = set.owner_references().first() {
         add(
@@ -170,76 +160,108 @@ async fn hazards(
             ),
         );
     }
-    if source.flags.get("disaster-recovery").is_some_and(|value| value == "yes") {
+    if source.settings.variable("ETCD_DISASTER_RECOVERY") == Some("yes") {
         add(
             Verdict::Refused,
-            "disasterRecovery would restore a snapshot when too few old members answer. Turn it off."
+            "disasterRecovery would restore a snapshot when too few old members answer. Turn it off, which restarts the Pods."
                 .to_owned(),
         );
     }
-    if let Some(release) = release(set) {
-        match upgrade_hooks(host, release).await {
-            Some(hooks) if hooks.is_empty() => {
-                add(Verdict::Ok, format!("The release {release} has no hook for upgrades."));
-            }
-            Some(hooks) => add(
-                Verdict::Refused,
-                format!(
-                    "The hook {} of helm upgrade may remove the new members. Turn it off; in Bitnami's chart: preUpgradeJob.enabled=false.",
-                    hooks.join(", ")
-                ),
-            ),
-            None => add(
-                Verdict::Warn,
-                format!(
-                    "The hooks of the release {release} cannot be read. Do not upgrade it during the handover."
-                ),
-            ),
-        }
-        if !source.not_kept.is_empty() {
-            add(
-                Verdict::Warn,
-                format!(
-                    "helm uninstall deletes the Service {}, and a new one has another IP address. Give it the annotation helm.sh/resource-policy: keep in the chart's values.",
-                    source.not_kept.join(" and ")
-                ),
-            );
-        }
+    let retention = set
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.persistent_volume_claim_retention_policy.clone())
+        .unwrap_or_default();
+    if [retention.when_deleted, retention.when_scaled].iter().flatten().any(|what| what == "Delete") {
+        add(Verdict::Warn, "The StatefulSet's persistentVolumeClaimRetentionPolicy deletes the old volumes when you stop the guests, or delete it.".to_owned());
     }
     let is_synced = |key: &String| key.contains("argoproj.io/") || key.contains("fluxcd.io/");
     if set.labels().keys().chain(set.annotations().keys()).any(is_synced) {
-        add(Verdict::Warn, "GitOps manages the StatefulSet, and would start stopped Pods again. Suspend it, or scale down in Git.".to_owned());
+        add(Verdict::Warn, "GitOps manages the StatefulSet, and would start stopped Pods again. Suspend it. When you remove the etcd from Git, keep its Services and Secrets there.".to_owned());
     }
-    if host.objects::<NetworkPolicy>().labelled("").await.is_ok_and(|policies| !policies.is_empty()) {
+    let policies = host.objects::<NetworkPolicy>().labelled("").await.unwrap_or_default();
+    if !policies.is_empty() {
         add(Verdict::Warn, "The namespace has NetworkPolicies. Old and new Pods must reach each other at the ports 2380 and 2382, and clients and the operator both at 2379.".to_owned());
     }
-    if container.env_from.is_some() || source.flags.keys().any(|flag| flag == "config-file") {
+    let labels = set
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.template.metadata.as_ref()?.labels.clone())
+        .unwrap_or_default();
+    let protects = |policy: &&NetworkPolicy| {
+        let selector =
+            policy.spec.as_ref().and_then(|spec| Selector::try_from(spec.pod_selector.clone()?).ok());
+        selector.is_some_and(|selector| !selector.selects_all() && selector.matches(&labels))
+    };
+    for policy in policies.iter().filter(protects) {
         add(
             Verdict::Warn,
-            "Flags in envFrom or a configuration file were not read. Copy them into extraArgs.".to_owned(),
+            format!(
+                "The NetworkPolicy {} selects the old Pods by their labels, and will not protect the members. Apply one for them first: deploy/examples/members-networkpolicy.yaml.",
+                policy.name_any()
+            ),
         );
+    }
+    // Few may read that namespace. The operator tests DNS itself before a guest stops.
+    let dns = host.objects_in::<Deployment>(Some("kube-system")).find("kube-dns").await.ok().flatten();
+    let containers = dns.and_then(|dns| dns.spec?.template.spec).unwrap_or_default().containers;
+    if containers.iter().any(|container| container.name == "kubedns") {
+        add(Verdict::Warn, "This Kubernetes has kube-dns, which may ignore EndpointSlices. The old Pods' names then cannot lead to the members, and the handover waits before the first guest stops. Give the clients the Service's name, and remove hostnames from the manifest.".to_owned());
     }
 }
 
-/// Names of the Jobs that Helm runs for an upgrade. Its Secret has the release as JSON, packed by gzip, in base64.
-async fn upgrade_hooks(host: &Host, release: &str) -> Option<Vec<String>> {
-    let secret = host
-        .objects::<Secret>()
-        .labelled(&format!("owner=helm,status=deployed,name={release}"))
-        .await
-        .ok()?
-        .pop()?;
-    let ByteString(packed) =
-        serde_json::from_value(String::from_utf8(secret.data?.remove("release")?.0).ok()?.into()).ok()?;
-    let record: Value = serde_json::from_reader(std::io::BufReader::new(
-        flate2::read::GzDecoder::new(packed.as_slice()).take(LARGEST_RELEASE),
-    ))
-    .ok()?;
-    let hooks = record.get("hooks").and_then(Value::as_array).into_iter().flatten();
-    let runs = |hook: &&Value| {
-        hook["kind"] == "Job"
-            && hook["events"].to_string().contains("-upgrade")
-            && hook["name"].to_string().contains("etcd")
+/// What Helm would do to the etcd, and how the adoption ends.
+async fn of_release(
+    host: &Host,
+    options: &Options,
+    set: &StatefulSet,
+    source: &Source,
+    release: &Release,
+    report: &mut Report,
+) {
+    let name = &release.name;
+    report.push(match release.hooks("upgrade").as_slice() {
+        [] => (Verdict::Ok, format!("The release {name} has no hook for upgrades.")),
+        hooks => (Verdict::Warn, format!("The hook {} of helm upgrade may remove the new members. Upgrade the release {name} only as the last step says.", hooks.join(", "))),
+    });
+    let mut pods: Vec<Pod> = host.objects().labelled("").await.unwrap_or_default();
+    pods.retain(|pod| !source.pods.contains(&pod.name_any()));
+    let object = |(kind, name): &(String, String)| {
+        let users: BTreeSet<String> =
+            pods.iter().filter(|pod| refers(&json!(pod.spec), kind, name)).map(workload).collect();
+        let users = Vec::from_iter(users).join(" and ");
+        if users.is_empty() { format!("{kind} {name}") } else { format!("{kind} {name} (used by {users})") }
     };
-    Some(hooks.filter(runs).filter_map(|hook| Some(hook["name"].as_str()?.to_owned())).collect())
+    let hooks = release.hooks("delete").into_iter().map(|hook| format!("whatever the hook {hook} deletes"));
+    let removed = release.objects.iter().map(object).chain(hooks).collect::<Vec<_>>().join(", ");
+    let last = removal(host, options, set, Some(release)).await.unwrap_or_default().pop();
+    report.push((Verdict::Warn, match last {
+        Some(Step::Manual(command)) => format!(
+            "etcd is a part of the release {name}, whose next upgrade would start it again. Turning it off removes: {removed}. --follow keeps the Services and Secrets, and then the last step is: {command}"
+        ),
+        _ => format!("Do not run helm uninstall {name}. It would remove: {removed}. --follow deletes only the StatefulSet and Helm's records."),
+    }));
+}
+
+/// The name of a Pod's owner, or its own.
+fn workload(pod: &Pod) -> String {
+    pod.owner_references().first().map_or_else(|| pod.name_any(), |owner| owner.name.clone())
+}
+
+/// Whether a part of a Pod's spec names a Secret or ConfigMap, or has a Service's name as a host.
+fn refers(spec: &Value, kind: &str, name: &str) -> bool {
+    match spec {
+        Value::Object(fields) => fields.iter().any(|(field, value)| {
+            let names = |key: &str| value.get(key).is_some_and(|found| found == name);
+            field.to_lowercase().starts_with(&kind.to_lowercase()) && (names("name") || names("secretName"))
+                || refers(value, kind, name)
+        }),
+        Value::Array(all) => all.iter().any(|value| refers(value, kind, name)),
+        Value::String(text) => {
+            kind == "Service"
+                && text.contains(":2379")
+                && text.split(['/', ':', '.', ',', '=', ' ']).any(|word| word == name)
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => false,
+    }
 }

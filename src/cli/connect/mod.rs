@@ -70,12 +70,25 @@ impl Options {
 
     /// The flags that lead another command to the same Kubernetes cluster and namespace, as the same user.
     pub(crate) fn arguments(&self, host: &Host) -> String {
+        self.flags(host, ["context", AS_USER, "as-group"])
+    }
+
+    /// The same for kubectl itself.
+    pub(crate) fn for_kubectl(&self, host: &Host) -> String {
+        self.flags(host, ["context", "as", "as-group"])
+    }
+
+    pub(crate) fn for_helm(&self, host: &Host) -> String {
+        self.flags(host, ["kube-context", "kube-as-user", "kube-as-group"])
+    }
+
+    fn flags(&self, host: &Host, [context_flag, as_user, as_group]: [&str; 3]) -> String {
         let flag = |name: &str, value: &str| format!(" --{name}={}", quoted(value));
         let mut flags = format!("-n {}", host.namespace);
-        flags.extend(self.context.iter().map(|context| flag("context", context)));
+        flags.extend(self.context.iter().map(|context| flag(context_flag, context)));
         flags.extend(self.kubeconfig.iter().map(|file| flag("kubeconfig", &file.to_string_lossy())));
-        flags.extend(self.impersonated.iter().map(|user| flag(AS_USER, user)));
-        flags.extend(self.as_group.iter().map(|group| flag("as-group", group)));
+        flags.extend(self.impersonated.iter().map(|user| flag(as_user, user)));
+        flags.extend(self.as_group.iter().map(|group| flag(as_group, group)));
         flags
     }
 }

@@ -3,7 +3,8 @@
 //! Pure: an EtcdCluster in, a value out.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use quorate_api::cluster::MemberStatus;
+use quorate_api::cluster::{ForeignMember, MemberStatus};
+use quorate_api::handover::GuestStatus;
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 
@@ -90,15 +91,9 @@ pub(super) struct Voters {
 impl Voters {
     /// `None` while no member is known.
     pub(super) fn of(status: &EtcdClusterStatus) -> Option<Self> {
-        let voters = status.members.iter().filter(|member| votes(member));
-        let guests = status
-            .handover
-            .iter()
-            .flat_map(|handover| &handover.guests)
-            .filter(|guest| guest.role != "learner");
-        let healthy = voters.clone().filter(|member| member.health == HEALTHY).count()
-            + guests.clone().filter(|guest| guest.healthy).count();
-        let total = voters.count() + guests.count();
+        let voters: Vec<_> = all_members(status).into_iter().filter(votes).collect();
+        let (total, healthy) =
+            (voters.len(), voters.iter().filter(|member| member.health == HEALTHY).count());
         (total > 0).then_some(Self { total, healthy })
     }
 
@@ -110,6 +105,29 @@ impl Voters {
     pub(super) fn tolerance(self) -> Option<usize> {
         self.healthy.checked_sub(self.quorum())
     }
+}
+
+/// The members, and in their form the guests and foreign members.
+pub(super) fn all_members(status: &EtcdClusterStatus) -> Vec<MemberStatus> {
+    let guests = || status.handover.iter().flat_map(|handover| &handover.guests);
+    let guest = |guest: &GuestStatus| MemberStatus {
+        name: format!("{} (guest)", printable(&guest.name)),
+        role: guest.role.clone(),
+        health: if guest.healthy { HEALTHY.to_owned() } else { Reason::MemberDown.to_string() },
+        version: guest.version.clone(),
+        ..MemberStatus::default()
+    };
+    let foreign = |member: &ForeignMember| MemberStatus {
+        name: format!("{} (foreign)", printable(&member.member_id)),
+        role: if member.learner { "learner" } else { "unknown" }.to_owned(),
+        health: Reason::UnknownMember.to_string(),
+        ..MemberStatus::default()
+    };
+    let others = status
+        .foreign_members
+        .iter()
+        .filter(|member| guests().all(|guest| guest.member_id != member.member_id));
+    status.members.iter().cloned().chain(guests().map(guest)).chain(others.map(foreign)).collect()
 }
 
 /// `members[].health` of a healthy member.

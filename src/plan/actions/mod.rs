@@ -162,6 +162,8 @@ pub enum Ensure {
     },
     /// Deletes the EndpointSlice of an alias that was removed.
     EndAlias { name: String, uid: String },
+    /// Deletes the Service with the address of a hostname that no alias has any more.
+    EndAddress { name: String, uid: String },
     /// Turns etcd's auth on or off.
     Auth(bool),
     /// Server-side apply to an object of this cluster; a merge patch if the manifest names no kind.

@@ -1,12 +1,14 @@
 //! Questions about a cluster that several rules, or rules and status, ask. Nothing here changes a plan.
 
 pub(crate) mod alarms;
+pub mod aliases;
 pub(crate) mod bootstrap;
 pub(crate) mod budget;
 pub mod canary;
 pub(crate) mod defragmentation;
 pub mod diagnosis;
 pub(crate) mod existing_volumes;
+pub(crate) mod foreign;
 pub mod handover;
 pub(crate) mod hibernation;
 pub mod illness;

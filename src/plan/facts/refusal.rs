@@ -79,6 +79,7 @@ pub enum Refusal {
     Undialled { guest: String, url: String },
 }
 
+pub const ANOTHER_MEMBER: &str = "its client URL leads to another member";
 const AUTH_ON: &str = "Auth is on in etcd. Set spec.auth.enabled, and name root's Secret in spec.handover.";
 const AUTH_OFF: &str = "Auth is off in etcd. Set spec.auth.enabled to false, and turn it on afterwards.";
 const SIGNED_TOKENS: &str = "The guests sign their tokens. Name their key in spec.auth.jwt.";
@@ -191,7 +192,7 @@ fn one_guest(desired: &Desired, guests: &Guests, member: &ListedMember) -> Resul
         return Err(Refusal::TooOld(answer.version.clone()));
     }
     if answer.member_id != member.id || wrong_id(desired, answer.cluster_id).is_some() {
-        return Err(ill("its client URL leads to another member"));
+        return Err(ill(ANOTHER_MEMBER));
     }
     let quorum = answer
         .quorum

@@ -96,6 +96,35 @@ fn clients(desired: &Desired, selector: &Value, found: Option<&Value>) -> Value 
     json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
 }
 
+/// Name of the Service at whose address a hostname of an alias leads to the members.
+pub(crate) fn address_name(desired: &Desired, service: &str, hostname: &str) -> String {
+    let hash: String = digest(&format!("{hostname}.{service}")).chars().take(10).collect();
+    format!("{}-alias-{hash}", desired.name)
+}
+
+/// That Service. No Pod has the target of its peer port, so that a former peer is refused at once.
+pub(crate) fn address(inputs: Inputs, service: &str, hostname: &str) -> Value {
+    let port = |name: &str, port: u16, target: Value| json!({"name": name, "port": port, "targetPort": target, "protocol": "TCP"});
+    let mut metadata = metadata(inputs.desired, &address_name(inputs.desired, service, hostname));
+    if let Some(labels) = metadata.get_mut("labels").and_then(Value::as_object_mut) {
+        labels.insert(names::ALIAS.to_owned(), service.into());
+    }
+    json!({
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": metadata,
+        "spec": {
+            "selector": selector(inputs, Some((names::ROLE, names::VOTER))),
+            "ports": [
+                port("client", CLIENT_PORT, CLIENT_PORT.into()),
+                port("peer", PEER_PORT, "closed".into()),
+                port("metrics", METRICS_PORT, METRICS_PORT.into()),
+                port(names::GATEWAY_PORT_NAME, GATEWAY_PORT, names::GATEWAY_PORT_NAME.into()),
+            ],
+        },
+    })
+}
+
 /// A Service cannot list a port twice. No client uses this number, because a headless Service resolves to the Pods.
 const SRV_OFFSET: u16 = 10_000;
 

@@ -1,5 +1,8 @@
 //! The Service of an alias, and its EndpointSlices.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -9,8 +12,22 @@ use quorate_etcd::flags::CLIENT_PORT;
 pub struct AliasState {
     /// Names of the Service's ports for clients; `None` if it does not exist.
     pub ports: Option<Vec<String>>,
+    pub is_headless: bool,
     /// The endpoints in the slices of others.
     pub others: Vec<OtherEndpoint>,
+    /// The StatefulSets whose Pods it would select, whether or not they have any.
+    pub stateful_sets: Vec<String>,
+    /// The hostnames in this cluster's slice for which DNS has that address. Only asked while there are guests.
+    pub resolved: BTreeSet<String>,
+}
+
+/// Whether a Service selects the Pods of a StatefulSet.
+pub fn selects(service: &Service, set: &StatefulSet) -> bool {
+    let selector = service.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+    let labels = set.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref()?.labels.as_ref());
+    selector.zip(labels).is_some_and(|(selector, labels): (&BTreeMap<_, _>, _)| {
+        !selector.is_empty() && selector.iter().all(|(key, value)| labels.get(key) == Some(value))
+    })
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -35,8 +52,13 @@ impl AliasState {
         let others =
             others.iter().flat_map(|slice| slice.endpoints.iter().flatten()).map(|endpoint| OtherEndpoint {
                 hostname: endpoint.hostname.clone(),
-                ready: endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) != Some(false),
+                // A Service that publishes unready Pods calls them ready until they are gone.
+                ready: endpoint.conditions.as_ref().is_none_or(|conditions| {
+                    conditions.ready != Some(false) && conditions.terminating != Some(true)
+                }),
             });
-        Self { ports, others: others.collect() }
+        let is_headless =
+            service.and_then(|service| service.spec.as_ref()?.cluster_ip.as_deref()) == Some("None");
+        Self { ports, is_headless, others: others.collect(), ..Self::default() }
     }
 }

@@ -35,7 +35,7 @@ pub struct AskedGuest {
     pub url: String,
     pub answer: Result<Answer, Silence>,
     pub metrics: Result<GuestMetrics, Silence>,
-    /// Its Pod, if it does not answer or gets clients, and its URL names a Pod that exists.
+    /// Its Pod, if it does not answer, gets clients or has a short name, and its URL names a Pod that exists.
     pub pod: Option<GuestPod>,
 }
 
@@ -51,6 +51,8 @@ pub struct Access {
     pub login: Option<Login>,
     /// Whether to use TLS whatever a guest advertises.
     pub prefers_tls: bool,
+    /// Names that the operator cannot dial as they are, with the host that it dials for each.
+    pub dialled: BTreeMap<String, String>,
 }
 
 impl Access {
@@ -58,7 +60,16 @@ impl Access {
     pub fn route(&self, url: &str) -> Option<Route> {
         let identity =
             if self.prefers_tls || url.starts_with("https://") { Some(self.identity.clone()?) } else { None };
-        Some(Route { address: Address::of_url(url)?, identity, login: self.login.clone() })
+        Some(Route { address: self.address(url)?, identity, login: self.login.clone() })
+    }
+
+    /// The certificate is verified by the name in the URL, also where another host is dialled.
+    pub fn address(&self, url: &str) -> Option<Address> {
+        let mut address = Address::of_url(url)?;
+        if let Some(host) = self.dialled.get(&address.name) {
+            address.dial = address.dial.replacen(&address.name, host, 1);
+        }
+        Some(address)
     }
 }
 

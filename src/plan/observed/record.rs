@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_api::cluster::{BootstrapStatus, DefragmentationStatus, EtcdClusterStatus, MemberStatus};
+use quorate_api::cluster::{
+    BootstrapStatus, DefragmentationStatus, EtcdClusterStatus, ForeignMember, MemberStatus,
+};
 use quorate_api::consistency::{Dispute, RemovalCheck, RemovalCheckState};
 use quorate_api::illness::SlowMemberStatus;
 use quorate_etcd::version::Version;
@@ -50,6 +52,8 @@ pub struct Record {
     pub defragmented: BTreeMap<String, jiff::Timestamp>,
     /// The guests in etcd's member list, with their client URLs.
     pub guests: BTreeMap<MemberId, Option<String>>,
+    /// The other members of the list, so that they can be named when no list can be read.
+    pub foreign: Vec<ForeignMember>,
     /// The member whose removal beside guests was decided last.
     pub leaving: Option<MemberId>,
     /// A learner whose data differ from the guests', and the raft index at which that was found.
@@ -91,6 +95,7 @@ impl Record {
             leaving: handover.and_then(|handover| handover.leaving.as_ref()?.parse().ok()),
             replay: replay
                 .and_then(|replay| replay.member_id.parse().ok().zip(u64::try_from(replay.raft_index).ok())),
+            foreign: status.foreign_members.clone(),
             plain_peer_port: status.plain_peer_port,
             aliases: status.aliases.iter().cloned().collect(),
             defragmentation: status.defragmentation.clone(),

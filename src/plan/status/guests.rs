@@ -1,9 +1,9 @@
 //! `status.handover`.
 
-use quorate_api::handover::{GuestStatus, HandoverStatus, ReplayStatus};
+use quorate_api::handover::{Goal, GuestStatus, HandoverStatus, ReplayStatus};
+use quorate_api::reason::Reason;
 
-use crate::facts::roster::Roster;
-use crate::observed::Inputs;
+use super::summary::Summary;
 use crate::observed::record::Record;
 
 /// The record, with what was known of each guest before.
@@ -19,14 +19,21 @@ pub(crate) fn recorded(before: Option<&HandoverStatus>, record: &Record) -> Opti
     });
     (!record.guests.is_empty()).then(|| HandoverStatus {
         guests: guests.collect(),
+        stop: None,
         leaving: record.leaving.map(|id| id.to_string()),
         replay,
     })
 }
 
 /// Adds what the guests have answered.
-pub(crate) fn report(inputs: Inputs, status: &mut HandoverStatus) {
-    let roster = Roster::of(inputs);
+pub(crate) fn report(summary: &Summary, status: &mut HandoverStatus) {
+    let roster = &summary.cluster.roster;
+    let is_named = summary.inputs.desired.goal() == Some(Goal::Take)
+        && summary.handover_stage().is_some_and(|stage| stage.reason == Reason::WaitingForGuest);
+    status.stop = roster
+        .as_ref()
+        .filter(|_| is_named)
+        .and_then(|roster| Some(roster.guests.last()?.listed.id.to_string()));
     for row in &mut status.guests {
         let guest = roster
             .iter()

@@ -29,7 +29,7 @@ use self::summary::{Summary, statement_of};
 use crate::actions::finding::Finding;
 use crate::desired::Desired;
 use crate::desired::quota::{in_force, of_members};
-use crate::facts::last_good;
+use crate::facts::{aliases, last_good};
 use crate::names;
 use crate::observed::record::Record;
 use crate::observed::{Inputs, Observed};
@@ -70,11 +70,12 @@ pub fn status(
     });
     status.members = members;
     if let Some(handover) = &mut status.handover {
-        guests::report(summary.inputs, handover);
+        guests::report(&summary, handover);
         let leads = handover.guests.iter().find(|guest| guest.role == "leader");
         status.leader = status.leader.or(leads.map(|guest| guest.name.clone()));
         status.raft_term = observed.serving().filter_map(|answer| i64::try_from(answer.raft_term).ok()).max();
     }
+    status.reserved_names = aliases::reserved(summary.inputs).into_iter().collect();
     status.repairs = repairs::counted(status.repairs, observed);
     status.roll_out = roll_out(&summary);
     status.proven_settings = last_good::recorded(summary.inputs);
@@ -127,6 +128,7 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
     status.dispute.clone_from(&record.dispute);
     status.removal_check.clone_from(&record.removal_check);
     status.handover = guests::recorded(before.handover.as_ref(), record);
+    status.foreign_members.clone_from(&record.foreign);
     status.plain_peer_port = record.plain_peer_port.or(desired.wanted_plain_port());
     status.aliases = record.aliases.iter().cloned().collect();
     status.version = Some(VersionStatus {

@@ -2,12 +2,14 @@
 
 use quorate_api::condition::Statement;
 use quorate_api::reason::Reason;
-use quorate_etcd::quorum::quorum;
+use quorate_etcd::quorum::{margin, quorum};
 use quorate_etcd::survey::Answer;
 
 use crate::actions::finding::Finding;
 use crate::cluster::Cluster;
+use crate::facts::foreign;
 use crate::facts::replacement::Running;
+use crate::facts::roster::Roster;
 use crate::mode::Work;
 use crate::observed::{Inputs, member_pod};
 
@@ -132,6 +134,21 @@ impl<'a> Summary<'a> {
             ),
         };
         Some(BesideGuests { stage, healthy, voters, count })
+    }
+
+    /// While foreign members vote: whether one more voter may fail even if they all have, and the numbers as a sentence.
+    pub(super) fn beside_foreign_voters(&self) -> Option<(bool, String)> {
+        let Inputs { desired, observed } = self.inputs;
+        let foreign = foreign::voters(&observed.record).count();
+        let voters = foreign::all_voters(&observed.record, &desired.name);
+        let healthy = self.healthy.len() + self.cluster.roster.as_ref().map_or(0, Roster::healthy_guests);
+        (foreign > 0).then(|| {
+            let count = format!(
+                "{healthy} of {voters} voters are known to be healthy; quorum is {}. Foreign voters, whose health is unknown: {foreign}.",
+                quorum(voters)
+            );
+            (margin(voters, healthy) > Some(0), count)
+        })
     }
 
     pub(super) fn first_of(&self, reasons: &[Reason]) -> Option<&'a Finding> {

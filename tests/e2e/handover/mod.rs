@@ -2,6 +2,7 @@
 
 mod hosts;
 pub(crate) mod old;
+mod returning;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,8 +10,8 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use old::{
-    adopt, as_root, client_address, clients_live, endpoints, goal, install, shell, start_clients, stop_guest,
-    try_shell, under_load,
+    adopt, adopt_release, as_root, client_address, clients_live, endpoints, goal, install, install_chart,
+    shell, start_clients, stop_guest, try_shell, under_load,
 };
 use quorate::api::EtcdCluster;
 use quorate_client::connect::Dialer;
@@ -52,7 +53,7 @@ async fn adopt_secure_and_upgrade(values: &str, next: &str) {
                     && screen.contains("5/5 voters")
             );
             take(story).await;
-            shell(story, "helm uninstall etcd").await;
+            shell(story, "kubectl delete sts etcd").await;
             clients_live(story, "adopted").await;
         })
         .await;
@@ -144,7 +145,8 @@ async fn an_adopted_etcd_hibernates_and_is_restored_twice() {
         let put = async |key: &str| {
             eventually("a key is written", async || client().await.put(key, "", None).await.ok()).await;
         };
-        install(story, "--set-string minor=3.5 --set autoTLS=true").await;
+        // The chart is prepared and uninstalled, as the guide of 0.2.0 says.
+        install(story, "--set-string minor=3.5 --set autoTLS=true --set keep=true").await;
         put("key/old").await;
         let report = shell(story, "quorate adopt main --release etcd").await;
         assert!(report.contains("refuses earlier JWTs") && report.contains("spec.compaction is Disabled"));
@@ -213,7 +215,7 @@ async fn a_large_etcd_is_adopted_and_restored() {
         has_all_keys().await;
         measured(&format!("{mebibytes} MiB adopted in {took:.0?}; {}", verdict.summary()));
 
-        story.patch(json!({"handover": null})).await;
+        shell(story, "quorate adopt main --follow --run").await;
         back_up(story).await;
         restore(story).await;
         has_all_keys().await;
@@ -412,15 +414,61 @@ async fn a_learner_that_replays_the_log_to_other_data_is_not_promoted() {
 async fn a_release_with_a_password_but_without_auth_is_accepted_twice() {
     story("no-auth", async |story| {
         shell(story, "helm install etcd tests/e2e/handover/chart --wait; until quorate adopt main --release etcd; do sleep 2; done").await;
-        let warning = "helm uninstall deletes the Service etcd,";
-        assert!(!shell(story, "quorate adopt main --release etcd").await.contains(warning));
-        let unkept = "kubectl annotate service etcd helm.sh/resource-policy-; quorate adopt main --release etcd";
-        assert!(shell(story, unkept).await.contains(warning));
         for _ in 0..2 {
             adopt(story, "s/^spec:/spec:\\n  paused: true/").await;
         }
         let spec = story.cluster().await.spec;
         assert!(!spec.auth.enabled && spec.handover.unwrap().auth_secret_ref.is_none());
+    })
+    .await;
+}
+
+/// One member with short names, and settings in a script and a ConfigMap. Nothing is prepared, and nothing that clients need is deleted.
+#[tokio::test]
+async fn an_unprepared_chart_is_adopted_with_its_settings() {
+    story("unprepared", async |story| {
+        let values = "--set replicas=1,shortNames=true --set 'arguments=--election-timeout 1500 -max-request-bytes=$((1024*1024*2)) --enable-pprof'";
+        install_chart(story, &format!("etcd tests/e2e/handover/chart {values}"), 1).await;
+        start_clients(story).await;
+        let objects = "kubectl get service/etcd service/etcd-headless secret/etcd -o jsonpath='{.items[*].metadata.uid}'";
+        let before = shell(story, objects).await;
+        let verdict = under_load(story, async {
+            let report = adopt_release(story, "etcd", "").await;
+            for words in ["Not carried over: --enable-pprof.", "Secret etcd (used by by-names and by-service)", "NetworkPolicy etcd selects"] {
+                assert!(report.contains(words), "{words}");
+            }
+            let said = shell(story, "quorate adopt main --follow --run").await;
+            assert!(said.contains("scale sts etcd --replicas=0") && said.contains("delete pvc data-etcd-0"), "{said}");
+            // Of the names that one of them knows, only that of the stopped Pod has ever existed.
+            clients_live(story, "adopted").await;
+        })
+        .await;
+        assert_eq!(shell(story, objects).await, before);
+        assert_eq!(shell(story, "helm list -q; kubectl get sts -o name").await, "");
+        let spec = json!(story.cluster().await.spec);
+        let flags = json!({"bcrypt-cost": "4", "election-timeout": "1500", "max-request-bytes": "2097152", "max-txn-ops": "256"});
+        assert_eq!(spec["extraArgs"], flags);
+        assert_eq!([&spec["resources"]["requests"]["cpu"], &spec["placement"]["nodeSelector"]["kubernetes.io/os"]], ["20m", "linux"]);
+        let nodes = shell(story, "kubectl get endpointslice etcd.main.quorate -o jsonpath='{.endpoints[*].nodeName}'").await;
+        assert_eq!(nodes.split_whitespace().count(), 3, "internalTrafficPolicy Local needs them");
+        measured(&format!("one unprepared member adopted: {}", verdict.summary()));
+    })
+    .await;
+}
+
+/// The certificates have only the names that the members advertise, and the new ones are issued by the printed commands.
+#[tokio::test]
+async fn a_chart_with_its_own_ca_is_adopted() {
+    story("own-ca", async |story| {
+        let install = "helm install etcd tests/e2e/handover/chart --set tls=true,replicas=1,token=simple --wait";
+        let etcdctl = "etcdctl --cacert=/token/ca.crt --cert=/token/member.pem --key=/token/member-key.pem --endpoints=https://127.0.0.1:2379";
+        let fill = format!("{etcdctl} put old 1; {etcdctl} user add root --no-password; {etcdctl} user grant-role root root; {etcdctl} auth enable");
+        shell(story, &format!("{install}; kubectl exec etcd-0 -- sh -ec '{fill}'")).await;
+        let (_, said) = try_shell(story, "quorate adopt main --release etcd").await;
+        assert!(said.contains("--tls-secret"), "{said}");
+        adopt_release(story, "etcd --tls-secret root", "").await;
+        shell(story, "quorate adopt main --follow --run").await;
+        assert_eq!(shell(story, "quorate ctl main --root -- get old").await, "old\n1\n");
     })
     .await;
 }

@@ -64,10 +64,14 @@ pub(super) fn client_address(ip: &str) -> Address {
 
 /// Installs the release etcd, and turns its auth on.
 pub(crate) async fn install(story: &Story, values: &str) {
-    shell(story, &format!("helm install etcd tests/e2e/handover/chart {values}")).await;
+    install_chart(story, &format!("etcd tests/e2e/handover/chart {values}"), 3).await;
+}
+
+pub(super) async fn install_chart(story: &Story, arguments: &str, members: usize) {
+    shell(story, &format!("helm install {arguments}")).await;
     let mut etcd = eventually("the old etcd serves", async || {
         let all = endpoints(story).await;
-        let mut etcd = connect(all.values().nth(2)?, None).await.ok()?;
+        let mut etcd = connect(all.values().nth(members - 1)?, None).await.ok()?;
         etcd.get("a", None).await.ok().map(|_| etcd)
     })
     .await;
@@ -80,8 +84,13 @@ pub(crate) async fn install(story: &Story, values: &str) {
 
 /// Runs `adopt` and the commands that it prints, and applies its manifest with this edit by sed.
 pub(super) async fn adopt(story: &Story, edit: &str) {
-    let steps = "cd $(mktemp -d); quorate adopt main --release etcd > main.yaml 2> report || { cat report; false; }; cat report main.yaml; grep '^  kubectl' report | bash -e";
-    shell(story, &format!("{steps}; sed '{edit}' main.yaml | kubectl apply -f -; rm -r $PWD")).await;
+    adopt_release(story, "etcd", edit).await;
+}
+
+/// Returns the report and the manifest.
+pub(super) async fn adopt_release(story: &Story, release: &str, edit: &str) -> String {
+    let steps = "> main.yaml 2> report || { cat report; false; }; cat report main.yaml; grep '^  kubectl' report | bash -e";
+    shell(story, &format!("cd $(mktemp -d); quorate adopt main --release {release} {steps}; sed '{edit}' main.yaml | kubectl apply -f -; rm -r $PWD")).await
 }
 
 pub(super) async fn goal(story: &Story, goal: &str) {
@@ -120,15 +129,18 @@ pub(super) async fn start_clients(story: &Story) {
             "until lease=$(etcdctl lease grant 10 | cut -d' ' -f2) && etcdctl put --lease=$lease lease/{name} 1; do sleep 1; done
              etcdctl lease keep-alive $lease > /dev/null & etcdctl watch --prefix watched/ --rev=1"
         );
-        let variables =
-            [("ETCDCTL_ENDPOINTS", endpoints), ("ETCDCTL_USER", "root"), ("ETCDCTL_PASSWORD", PASSWORD)];
+        let variables = json!([
+            {"name": "ETCDCTL_ENDPOINTS", "value": endpoints},
+            {"name": "ETCDCTL_USER", "value": "root"},
+            {"name": "ETCDCTL_PASSWORD", "valueFrom": {"secretKeyRef": {"name": "etcd", "key": "etcd-root-password"}}},
+        ]);
         let pod = json!({"metadata": {"name": name}, "spec": {
             "restartPolicy": "Never",
             "terminationGracePeriodSeconds": 0,
             "securityContext": {"runAsNonRoot": true, "runAsUser": 1001, "seccompProfile": {"type": "RuntimeDefault"}},
             "containers": [{
                 "name": "client", "image": "local/guest:3.6", "command": ["sh", "-c", script],
-                "env": variables.map(|(name, value)| json!({"name": name, "value": value})),
+                "env": variables,
                 "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
             }],
         }});

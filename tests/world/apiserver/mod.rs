@@ -60,7 +60,8 @@ pub(crate) struct Request {
 pub(crate) type Answer = (u16, Value);
 
 /// Plural, kind and version.
-const KINDS: [(&str, &str, &str); 20] = [
+const KINDS: [(&str, &str, &str); 21] = [
+    ("statefulsets", "StatefulSet", "apps/v1"),
     ("endpointslices", "EndpointSlice", "discovery.k8s.io/v1"),
     ("pods", "Pod", "v1"),
     ("persistentvolumeclaims", "PersistentVolumeClaim", "v1"),
@@ -333,6 +334,10 @@ impl Apiserver {
             if object["spec"]["storageClassName"].is_null() {
                 object["spec"]["storageClassName"] = "standard".into();
             }
+        }
+        if key.0 == "Service" && object["spec"].is_object() && object["spec"]["clusterIP"].is_null() {
+            object["spec"]["clusterIP"] =
+                format!("10.96.{}.{}", self.version / 256 % 256, self.version % 256).into();
         }
         keep_strings(&mut object);
         if manager != "another" {

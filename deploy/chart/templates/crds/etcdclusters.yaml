@@ -110,7 +110,7 @@ spec:
                       description: Another Service that leads to the members.
                       properties:
                         hostnames:
-                          description: "For a headless Service: names of former Pods, such as etcd-0. Each leads to a member while no other Pod or guest has it. Default: none."
+                          description: "For a headless Service: names of former Pods, such as etcd-0. Each leads to the members, by a Service of its own, while no guest has it. Default: none."
                           items:
                             maxLength: 63
                             pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -3680,6 +3680,28 @@ spec:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
+              foreignMembers:
+                description: >-
+                  Members in etcd's list that Quorate did not add and that are no guests, as they
+                  were last seen; at most 16.
+                items:
+                  description: A member of etcd that Quorate does not know.
+                  properties:
+                    learner:
+                      description: Whether it does not vote.
+                      type: boolean
+                    memberID:
+                      description: etcd's member ID in hexadecimal digits.
+                      type: string
+                    peerURL:
+                      description: Its first peer URL.
+                      type: string
+                  required:
+                  - memberID
+                  - peerURL
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
               grownQuota:
                 description: Quota in bytes to which the operator has raised quotaBackend.
                 format: int64
@@ -3746,6 +3768,10 @@ spec:
                     - memberID
                     - raftIndex
                     type: object
+                  stop:
+                    description: ID of the guest that you should stop now.
+                    nullable: true
+                    type: string
                 type: object
               leader:
                 description: Name of the leader.
@@ -3955,6 +3981,14 @@ spec:
                 description: Number of members that exist.
                 format: int32
                 type: integer
+              reservedNames:
+                description: >-
+                  Names of former Pods that lead to the members now, as HOSTNAME.SERVICE. No
+                  StatefulSet may create a Pod with one of them.
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
               restore:
                 description: >-
                   The EtcdRestore that last replaced the cluster's data. Its status says how that

@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
 use quorate_api::cluster::MemberStatus;
 use quorate_api::db_usage::DbUsage;
-use quorate_api::handover::{Goal, GuestStatus};
+use quorate_api::handover::Goal;
 use quorate_api::quantity::format_bytes;
 use quorate_api::reason::Reason;
 use quorate_api::repair::RepairsStatus;
@@ -19,7 +19,7 @@ use quorate_plan::backup::observed::is_of;
 use quorate_report::grouped;
 
 use super::backups::Backups;
-use super::summary::{HEALTHY, State, Summary, Voters, find, summarize, votes};
+use super::summary::{HEALTHY, State, Summary, Voters, all_members, find, summarize, votes};
 use crate::style::{Cell, Ink, Style, printable, table};
 
 /// Width of the labels.
@@ -168,8 +168,7 @@ fn header(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> String {
 
 fn quorum(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     let voters = Voters::of(status)?;
-    let boxes: Vec<String> =
-        status.members.iter().chain(&guests(status)).map(|member| member_box(member, style)).collect();
+    let boxes: Vec<String> = all_members(status).iter().map(|member| member_box(member, style)).collect();
     let can_lose = match voters.tolerance() {
         Some(count) => format!("can lose {count}"),
         None => format!("{} short", voters.quorum() - voters.healthy),
@@ -181,6 +180,21 @@ fn quorum(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     };
     let Voters { total, healthy } = voters;
     let boxes = boxes.join(" ");
+    // Without quorum no member is healthy, which does not tell how many must return.
+    let answering = all_members(status)
+        .iter()
+        .filter(|member| ["leader", "follower"].contains(&member.role.as_str()))
+        .count();
+    if healthy == 0 && answering > 0 {
+        let needed = voters.quorum();
+        let lack = needed
+            .checked_sub(answering)
+            .filter(|short| *short > 0)
+            .map_or("none reads with quorum".to_owned(), |short| format!("{short} short"));
+        return Some(format!(
+            "{boxes}  {answering}/{total} voters answer, quorum {needed}, {lack}{learners}"
+        ));
+    }
     Some(format!(
         "{boxes}  {healthy}/{total} voters healthy, quorum {}, {can_lose}{learners}",
         voters.quorum()
@@ -296,7 +310,7 @@ fn newer_patch(status: &EtcdClusterStatus) -> Option<Version> {
 fn members(status: &EtcdClusterStatus, style: &Style) -> String {
     let mut rows = vec![headings(&["MEMBER", "ROLE", "HEALTH", "NODE", "VERSION", "DB"], style)];
     let told = status.members.iter().any(|member| member.message.is_some());
-    for member in status.members.iter().chain(&guests(status)) {
+    for member in &all_members(status) {
         let mut row = member_row(member);
         if told {
             row.push((member.message.as_deref().map(printable).unwrap_or_default(), Ink::Plain));
@@ -304,19 +318,6 @@ fn members(status: &EtcdClusterStatus, style: &Style) -> String {
         rows.push(row);
     }
     table(&rows, style)
-}
-
-/// The guests of a handover, in the form of members.
-fn guests(status: &EtcdClusterStatus) -> Vec<MemberStatus> {
-    let guests = status.handover.iter().flat_map(|handover| &handover.guests);
-    let row = |guest: &GuestStatus| MemberStatus {
-        name: format!("{} (guest)", printable(&guest.name)),
-        role: guest.role.clone(),
-        health: if guest.healthy { HEALTHY.to_owned() } else { Reason::MemberDown.to_string() },
-        version: guest.version.clone(),
-        ..MemberStatus::default()
-    };
-    guests.map(row).collect()
 }
 
 fn handover(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {

@@ -100,8 +100,9 @@ pub(super) async fn ensure(
             };
             applied.attempt(context, desired, subject, work).await?;
         }
-        Ensure::EndAlias { name, uid } => {
-            let kind = ObjectKind::EndpointSlice;
+        Ensure::EndAlias { name, uid } | Ensure::EndAddress { name, uid } => {
+            let is_slice = matches!(item, Ensure::EndAlias { .. });
+            let kind = if is_slice { ObjectKind::EndpointSlice } else { ObjectKind::Service };
             let preconditions = Some(Preconditions { uid: Some(uid.clone()), resource_version: None });
             let (api, parameters) = (
                 api(context, &desired.namespace, kind),

@@ -77,14 +77,10 @@ pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Resul
     let members = observed.addresses.iter().filter(|(name, _)| answered(name));
     let members: BTreeMap<_, _> = members.map(|(name, address)| (name.clone(), address.clone())).collect();
     // Silent guests, too: one that has returned must not be removed.
-    let guests = observed
-        .guests
-        .asked
-        .keys()
-        .map(ToString::to_string)
-        .filter_map(|id| Some((observed.route(&id)?, id)));
-    let guests =
-        join_all(guests.map(async |(route, id)| (id, guests::ask(context.etcd.as_ref(), route).await)));
+    let guests = observed.guests.asked.keys().filter_map(|id| Some((observed.route(&id.to_string())?, *id)));
+    let guests = join_all(guests.map(async |(route, id)| {
+        (id.to_string(), guests::ask_listed(context.etcd.as_ref(), route, id).await)
+    }));
     let (mut now, guests) =
         tokio::join!(context.etcd.survey(members, observed.credentials.operator.clone()), guests);
     now.extend(guests);

@@ -1,16 +1,22 @@
 //! Reads the Services of aliases and their EndpointSlices. Those of others are not watched, so none of this is cached.
 
+use std::collections::BTreeSet;
+
+use futures::future::join_all;
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use quorate_client::error::chain;
 use quorate_plan::desired::Desired;
+use quorate_plan::facts::aliases::{published, slice};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
-use quorate_plan::observed::Observed;
-use quorate_plan::observed::alias::AliasState;
+use quorate_plan::observed::alias::{AliasState, selects};
+use quorate_plan::observed::{Inputs, Observed};
 use quorate_plan::ownership::{Holder, holder};
+use serde::Serialize;
 use serde_json::json;
 
 use crate::context::Context;
@@ -24,32 +30,72 @@ pub(super) async fn observe(
 ) -> Result<(), ObserveError> {
     let services: Api<Service> = Api::namespaced(context.client.clone(), &desired.namespace);
     let slices: Api<EndpointSlice> = Api::namespaced(context.client.clone(), &desired.namespace);
+    let sets: Api<StatefulSet> = Api::namespaced(context.client.clone(), &desired.namespace);
     for name in observed.record.aliases.clone() {
-        let (what, of_it) = (
+        let with = |labels: String| ListParams::default().labels(&labels);
+        let (what, of_it, addresses, all) = (
             format!("Service {name}"),
-            ListParams::default().labels(&format!("{}={name}", names::SERVICE_NAME)),
+            with(format!("{}={name}", names::SERVICE_NAME)),
+            with(format!("{}={name},{}={}", names::ALIAS, names::CLUSTER, desired.name)),
+            ListParams::default(),
         );
         let state = match tokio::try_join!(
             read(&what, services.get_opt(&name)),
-            list("EndpointSlices", &slices, &of_it)
+            list("EndpointSlices", &slices, &of_it),
+            list("Services", &services, &addresses)
         ) {
             Err(error) if error.is_forbidden() => Err(chain(&error)),
             found => {
-                let (service, mut all) = found?;
+                let (service, mut others, addresses) = found?;
                 let own = names::slice(&desired.name, &name);
-                if let Some(slice) = all.extract_if(.., |slice| slice.name_any() == own).next() {
-                    let key = (ObjectKind::EndpointSlice, own.clone());
-                    match holder(&desired.name, &desired.uid, &slice.metadata) {
-                        Holder::Cluster => drop(observed.children.insert(key, json!(slice))),
-                        other @ (Holder::Earlier | Holder::Other(_)) => {
-                            observed.taken.insert(key, other);
-                        }
-                    }
+                for slice in others.extract_if(.., |slice| slice.name_any() == own) {
+                    note(desired, observed, ObjectKind::EndpointSlice, &slice);
                 }
-                Ok(AliasState::of(service.as_ref(), &all))
+                for address in &addresses {
+                    note(desired, observed, ObjectKind::Service, address);
+                }
+                let mut state = AliasState::of(service.as_ref(), &others);
+                if let Some(service) = service.filter(|_| desired.spec.handover.is_none()) {
+                    // A Role of an earlier release lacks this permission, which the alias itself does not need.
+                    let found = match list("StatefulSets", &sets, &all).await {
+                        Err(error) if error.is_forbidden() => Vec::new(),
+                        found => found?,
+                    };
+                    let selected = found.iter().filter(|set| selects(&service, set));
+                    state.stateful_sets = selected.map(ResourceExt::name_any).collect();
+                }
+                if !observed.record.guests.is_empty() {
+                    state.resolved = resolved(context, Inputs { desired, observed }, &name).await;
+                }
+                Ok(state)
             }
         };
         observed.aliases.insert(name, state);
     }
     Ok(())
+}
+
+fn note<K: ResourceExt + Serialize>(
+    desired: &Desired,
+    observed: &mut Observed,
+    kind: ObjectKind,
+    object: &K,
+) {
+    let key = (kind, object.name_any());
+    match holder(&desired.name, &desired.uid, object.meta()) {
+        Holder::Cluster => drop(observed.children.insert(key, json!(object))),
+        other @ (Holder::Earlier | Holder::Other(_)) => drop(observed.taken.insert(key, other)),
+    }
+}
+
+/// Only published names are looked up, because DNS also caches that a name does not exist.
+async fn resolved(context: &Context, inputs: Inputs<'_>, service: &str) -> BTreeSet<String> {
+    let check = async |(hostname, address): (String, String)| {
+        let found =
+            context.etcd.resolve(format!("{hostname}.{service}.{}.svc", inputs.desired.namespace)).await;
+        found.contains(&address.parse().ok()?).then_some(hostname)
+    };
+    let names: Vec<_> =
+        published(slice(inputs, service)).map(|(name, ip)| (name.to_owned(), ip.to_owned())).collect();
+    join_all(names.into_iter().map(check)).await.into_iter().flatten().collect()
 }

@@ -14,6 +14,7 @@ use quorate_etcd::flags::heartbeat;
 use quorate_etcd::membership::Members;
 use quorate_etcd::survey::{Answer, ListedMember, Silence};
 use quorate_plan::desired::Desired;
+use quorate_plan::facts::refusal::ANOTHER_MEMBER;
 use quorate_plan::names;
 use quorate_plan::names::is_name;
 use quorate_plan::observed::Observed;
@@ -41,7 +42,12 @@ pub(super) async fn observe(
     }
     let urls =
         observed.listed().map_or_else(|| observed.record.guests.clone(), |listed| urls_in(desired, listed));
-    observed.guests.asked = ask_all(context, desired, &observed.guests.access, urls).await?;
+    if let [Some(url)] = urls.values().collect::<Vec<_>>()[..]
+        && observed.record.voters(&desired.name) > 0
+    {
+        pin(context, desired, &mut observed.guests.access, url).await?;
+    }
+    observed.guests.asked = ask_all(context, desired, &mut observed.guests.access, urls).await?;
     if observed.listed().is_none()
         && (observed.record.cluster_id.is_none() || !observed.record.guests.is_empty())
     {
@@ -91,7 +97,8 @@ async fn access(
     observed: &Observed,
 ) -> Result<Result<Access, String>, ObserveError> {
     let prefers_tls = handover.endpoints.iter().any(|url| url.starts_with("https://"));
-    let mut access = Access { identity: observed.credentials.operator.clone(), login: None, prefers_tls };
+    let mut access =
+        Access { identity: observed.credentials.operator.clone(), prefers_tls, ..Access::default() };
     let field =
         |secret: &Option<Secret>, key: &str| Some(secret.as_ref()?.data.as_ref()?.get(key)?.0.clone());
     if let Some(reference) = &handover.auth_secret_ref {
@@ -123,6 +130,7 @@ async fn enter(
     observed: &mut Observed,
 ) -> Result<(), ObserveError> {
     let (guests, etcd) = (&mut observed.guests, context.etcd.as_ref());
+    qualify(context, desired, &mut guests.access, &handover.endpoints).await;
     let routes: Vec<Route> = handover.endpoints.iter().filter_map(|url| guests.access.route(url)).collect();
     let answers = join_all(routes.iter().map(|route| ask(etcd, route.clone()))).await;
     let best = routes
@@ -132,7 +140,7 @@ async fn enter(
     let Some((Route { address, identity, login }, entry)) = best else { return Ok(()) };
     let listed = entry.as_ref().ok().and_then(|entry| entry.quorum.clone()).map(|quorum| quorum.members);
     if let Some(listed) = &listed {
-        guests.asked = ask_all(context, desired, &guests.access, urls_in(desired, listed)).await?;
+        guests.asked = ask_all(context, desired, &mut guests.access, urls_in(desired, listed)).await?;
     }
     if observed.record.cluster_id.is_none() && entry.is_ok() {
         let key =
@@ -143,9 +151,8 @@ async fn enter(
     guests.entry = Some(entry);
     let peer =
         listed.iter().flatten().flat_map(|member| &member.peer_urls).find(|url| url.starts_with("https://"));
-    if let Some(peer) = peer
-        .and_then(|url| Address::of_url(url))
-        .filter(|_| observed.record.cluster_id.is_none() && !handover.auto_tls)
+    if let Some(url) = peer.filter(|_| observed.record.cluster_id.is_none() && !handover.auto_tls)
+        && let Some(peer) = observed.guests.access.address(url)
     {
         observed.guests.distrust = distrust(context, desired, observed, &peer).await?;
     }
@@ -181,17 +188,51 @@ async fn distrust(
     })
 }
 
+/// A Pod looks for a short name in its own namespace first, and the operator runs in another one than the guests' peers.
+async fn qualify(context: &Context, desired: &Desired, access: &mut Access, urls: &[String]) {
+    let is_short = |name: &String| name.split('.').count() <= 2 && name.split('.').all(is_name);
+    let short = urls.iter().filter_map(|url| Some(Address::of_url(url)?.name)).filter(is_short);
+    let find = async |name: String| {
+        let qualified = format!("{name}.{}.svc", desired.namespace);
+        (!context.etcd.resolve(qualified.clone()).await.is_empty()).then_some((name, qualified))
+    };
+    for (name, qualified) in join_all(short.map(find)).await.into_iter().flatten() {
+        access.dialled.entry(name).or_insert(qualified);
+    }
+}
+
+/// An alias makes the last guest's name lead to the members, too. So that guest is dialled at the address of its Pod.
+async fn pin(
+    context: &Context,
+    desired: &Desired,
+    access: &mut Access,
+    url: &str,
+) -> Result<(), ObserveError> {
+    let is_alias = PodName::of_url(url, &desired.namespace).is_some_and(|name| {
+        name.namespace == desired.namespace
+            && desired.aliases().iter().any(|alias| alias.service == name.service)
+    });
+    if is_alias && let Some(address) = Address::of_url(url) {
+        let ip = pod(context, desired, url).await?.and_then(|pod| pod.ip);
+        let host = ip.map(|ip| if ip.contains(':') { format!("[{ip}]") } else { ip });
+        access.dialled.extend(host.map(|host| (address.name, host)));
+    }
+    Ok(())
+}
+
 async fn ask_all(
     context: &Context,
     desired: &Desired,
-    access: &Access,
+    access: &mut Access,
     urls: BTreeMap<MemberId, Option<String>>,
 ) -> Result<BTreeMap<MemberId, AskedGuest>, ObserveError> {
+    qualify(context, desired, access, &urls.values().flatten().cloned().collect::<Vec<_>>()).await;
+    let access = &*access;
     let reachable = urls.into_iter().filter_map(|(id, url)| Some((id, access.route(url.as_ref()?)?, url?)));
     let one = async |(id, route, url): (MemberId, Route, String)| {
         let metrics = context.etcd.guest_metrics(route.address.clone(), route.identity.clone());
-        let (answer, metrics) = tokio::join!(ask(context.etcd.as_ref(), route), metrics);
-        let matters = answer.is_err() || desired.goal() == Some(Goal::Give);
+        let (answer, metrics) = tokio::join!(ask_listed(context.etcd.as_ref(), route, id), metrics);
+        let matters = answer.is_err() || desired.goal() == Some(Goal::Give) || !access.dialled.is_empty();
         let pod = if matters { pod(context, desired, &url).await? } else { None };
         // A StatefulSet creates a Pod again at once, so a guest that restarts lacks one only for a moment.
         let pod = if answer.is_err() && pod.is_none() {
@@ -218,6 +259,12 @@ async fn pod(context: &Context, desired: &Desired, url: &str) -> Result<Option<G
 
         found => Ok(found?.map(|pod| GuestPod { ip: pod.status.and_then(|status| status.pod_ip) })),
     }
+}
+
+/// The name of a stopped guest leads to the members, so the answer of another ID counts as none.
+pub(crate) async fn ask_listed(etcd: &dyn Members, route: Route, id: MemberId) -> Result<Answer, Silence> {
+    let answer = ask(etcd, route).await?;
+    (answer.member_id == id).then_some(answer).ok_or_else(|| ANOTHER_MEMBER.to_owned())
 }
 
 /// Asks one guest for its status and its view of the cluster.

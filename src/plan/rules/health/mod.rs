@@ -7,7 +7,6 @@ mod roll_out;
 
 use quorate_api::quantity::{format_bytes, parse_bytes};
 use quorate_api::reason::Reason;
-use quorate_etcd::MemberId;
 use quorate_etcd::failure::Remedy;
 use quorate_etcd::quorum::quorum;
 
@@ -18,8 +17,8 @@ use crate::actions::finding::Finding;
 use crate::cluster::Cluster;
 use crate::desired::Desired;
 use crate::desired::quota::{largest_database, smallest_volume};
+use crate::facts::foreign;
 use crate::facts::restore::finds_members_running;
-use crate::facts::roster::Roster;
 use crate::mode::Work;
 use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
@@ -54,9 +53,10 @@ pub(crate) fn members(cluster: &Cluster, plan: &mut Draft) {
 }
 
 pub(crate) fn cluster(cluster: &Cluster, plan: &mut Draft) {
-    let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
+    let inputs = cluster.inputs;
     plan.report_all(quota_that_waits(inputs).or_else(|| growing_volumes(inputs)));
-    plan.report_all(roster.and_then(unknown_members));
+    // The remedies of other findings, such as stopping a Pod, may cost the quorum while foreign members vote.
+    plan.findings.splice(0..0, foreign_members(cluster).map(Finding::from));
     plan.report_all(roll_out(inputs).filter(|_| cluster.defers(Work::RollOut).is_none()));
     plan.report_all(quota_below_data(inputs));
     if cluster.permits(Work::Repair)
@@ -134,9 +134,16 @@ fn growing_volumes(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
 }
 
 /// Reports members in etcd's list that Quorate did not add.
-fn unknown_members<'a>(roster: &'a Roster) -> Option<ClusterProblem<'a>> {
-    let (cluster, ids) = (&roster.inputs.desired.name, &roster.unknown_ids);
-    (!ids.is_empty()).then_some(ClusterProblem::UnknownMembers { cluster, ids })
+fn foreign_members<'a>(cluster: &Cluster<'a>) -> Option<ClusterProblem<'a>> {
+    let Inputs { desired, observed } = cluster.inputs;
+    let (record, voters) = (&observed.record, foreign::all_voters(&observed.record, &desired.name));
+    if let Some(roster) = &cluster.roster {
+        let members = foreign::names(&foreign::listed(roster));
+        return (!members.is_empty()).then_some(ClusterProblem::UnknownMembers { desired, members });
+    }
+    let members = foreign::names(foreign::voters(record));
+    (!members.is_empty() && cluster.stopped().is_none() && lasting_loss(cluster.inputs).is_none())
+        .then_some(ClusterProblem::LostWithForeignVoters { members, voters })
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -159,8 +166,10 @@ enum ClusterProblem<'a> {
     QuotaBelowData(&'a Desired),
     #[error("The storage driver has not enlarged these volumes yet: {}. If that lasts, `kubectl describe pvc` says why; a member gets a new volume by kubectl quorate replace {cluster} MEMBER.", .growing.join(", "))]
     VolumesGrowing { cluster: &'a str, growing: Vec<String> },
-    #[error("etcd's member list has members that Quorate did not add: {}. Quorate adds, promotes and removes no member while they are there. Remove them: kubectl quorate ctl {cluster} --root -- member remove ID.", .ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))]
-    UnknownMembers { cluster: &'a str, ids: &'a [MemberId] },
+    #[error("etcd's member list has members that Quorate did not add: {members}. Do not stop them while they are in the list, because voters count for quorum. Remove one at a time, and stop it then: kubectl quorate ctl {} -n {} --root -- member remove ID. Until then Quorate adds, promotes and removes no member.", .desired.name, .desired.namespace)]
+    UnknownMembers { desired: &'a Desired, members: String },
+    #[error("No member can read with quorum, which is {} of {voters} because of the foreign voters {members}. If they were stopped, start them again on their volumes; no write is lost. Then remove each from the member list before you stop it.", quorum(*.voters))]
+    LostWithForeignVoters { members: String, voters: usize },
     #[error(
         "spec.disruption.surge is true, but the operator cannot read nodes ({why}). So it replaces no member on a cordoned node, and none can be evicted. Allow the operator to get nodes, or set spec.disruption.surge to false."
     )]
@@ -171,7 +180,9 @@ impl From<ClusterProblem<'_>> for Finding {
     fn from(problem: ClusterProblem) -> Self {
         match problem {
             ClusterProblem::ClassMissing(_) => Self::stalled(Reason::StorageClassMissing, problem),
-            ClusterProblem::QuorumCannotReturn { .. } => Self::stalled(Reason::QuorumLost, problem),
+            ClusterProblem::QuorumCannotReturn { .. } | ClusterProblem::LostWithForeignVoters { .. } => {
+                Self::stalled(Reason::QuorumLost, problem)
+            }
             ClusterProblem::StillRunning => Self::stalled(Reason::RestoreFailed, problem),
             ClusterProblem::QuotaAwaitsVolume { .. } | ClusterProblem::VolumesGrowing { .. } => {
                 Self::waiting(Reason::VolumeGrowing, problem)

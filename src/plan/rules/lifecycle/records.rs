@@ -7,6 +7,7 @@ use quorate_api::handover::Goal;
 use crate::actions::{Draft, store};
 use crate::cluster::Cluster;
 use crate::facts::bootstrap::next_serial;
+use crate::facts::foreign;
 use crate::facts::roster::Roster;
 use crate::facts::{handover, quota_growth, scaling, witnesses};
 use crate::kind::ObjectKind;
@@ -35,6 +36,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     new.next_serial = next_serial(inputs, &new.members);
     new.grown_quota = quota_growth::recorded(inputs);
     new.aliases = aliases(inputs);
+    new.foreign = roster.map_or(new.foreign, foreign::listed);
     plan.replace((new != *record).then(|| store(new)));
 }
 
@@ -53,9 +55,12 @@ fn plain_peer_port(roster: &Roster) -> Option<u16> {
 fn aliases(Inputs { desired, observed }: Inputs) -> BTreeSet<String> {
     let may_remain = |service: &&String| {
         observed.aliases.get(*service).is_none_or(Result::is_err)
-            || observed
-                .children
-                .contains_key(&(ObjectKind::EndpointSlice, names::slice(&desired.name, service)))
+            || observed.children.iter().any(|((kind, name), object)| {
+                let alias =
+                    object.pointer("/metadata/labels").and_then(|labels| labels.get(names::ALIAS)?.as_str());
+                alias == Some(service.as_str())
+                    || *kind == ObjectKind::EndpointSlice && *name == names::slice(&desired.name, service)
+            })
     };
     let own = (desired.goal() == Some(Goal::Give)).then(|| desired.name.clone());
     let wanted = desired.aliases().iter().map(|alias| alias.service.clone()).chain(own);

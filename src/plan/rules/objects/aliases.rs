@@ -1,8 +1,13 @@
 //! Other Services that lead to the members, each by an EndpointSlice of this cluster. Kubernetes joins all slices of a Service, so
 //! the Service itself stays as it is (I-11). With the goal Give, the cluster's own Service leads to the guests in the same way.
 //!
-//! **Invariant:** no slice is created for a Service that leads to another etcd, and no hostname is published that another Pod or a
-//! guest has.
+//! # Invariants
+//!
+//! - a hostname resolves to an address that no Pod and no other hostname has. etcd gives a joining process the ID of the member
+//!   whose peer URL resolves like its own (`ValidateClusterAndAssignIDs`), and DNS caches outlast any withdrawal of a name. So each
+//!   hostname has a Service, and resolves to that Service's address.
+//! - no slice is created for a Service that leads to another etcd, and no hostname is published that a running guest has, but that of
+//!   the last one when the members do not need its vote.
 
 use quorate_api::access::Alias;
 use quorate_api::handover::Goal;
@@ -15,14 +20,16 @@ use crate::actions::finding::Finding;
 use crate::actions::{Draft, Ensure, Plan};
 use crate::cluster::Cluster;
 use crate::desired::Desired;
+use crate::facts::aliases::{self, TEST_NAME};
 use crate::facts::owned::owns;
 use crate::facts::roster::Guest;
 use crate::kind::ObjectKind;
-use crate::manifests::metadata;
+use crate::manifests::{metadata, network};
 use crate::names;
 use crate::observed::Inputs;
 use crate::observed::alias::AliasState;
 use crate::observed::guests::PodName;
+use crate::observed::member_pod::MemberPod;
 use crate::steps::objects::want;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
@@ -36,19 +43,36 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
                 continue;
             }
         };
-        let name = names::slice(&desired.name, service);
-        let existing = observed.children.get(&(ObjectKind::EndpointSlice, name.clone()));
-        if let Some(alias) = desired.aliases().iter().find(|alias| alias.service == *service) {
-            lead_to_members(inputs, alias, state, existing, plan);
+        let alias = desired.aliases().iter().find(|alias| alias.service == *service);
+        end_addresses(inputs, service, alias, plan);
+        if let Some(alias) = alias {
+            lead_to_members(cluster, alias, state, plan);
         } else if *service == desired.name && desired.goal() == Some(Goal::Give) {
-            let ips = roster
-                .iter()
-                .flat_map(|roster| &roster.guests)
-                .filter(|guest| guest.healthy)
-                .filter_map(guest_ip);
-            publish(inputs, service, state, existing, ips.map(|ip| (ip, None)).collect(), plan);
-        } else if let Some(uid) = existing.and_then(|slice| slice.pointer("/metadata/uid")?.as_str()) {
-            plan.ensure.push(Ensure::EndAlias { name, uid: uid.to_owned() });
+            let guests = roster.iter().flat_map(|roster| &roster.guests).filter(|guest| guest.healthy);
+            let endpoints = guests.filter_map(guest_ip).map(|ip| json!({"addresses": [ip]}));
+            publish(inputs, service, state, endpoints.collect(), plan);
+        } else if let Some(uid) = aliases::slice(inputs, service).and_then(uid) {
+            plan.ensure.push(Ensure::EndAlias { name: names::slice(&desired.name, service), uid });
+        }
+    }
+}
+
+fn uid(object: &Value) -> Option<String> {
+    Some(object.pointer("/metadata/uid")?.as_str()?.to_owned())
+}
+
+/// Deletes the Services of hostnames that have left the spec and the slice.
+fn end_addresses(inputs: Inputs, service: &str, alias: Option<&Alias>, plan: &mut Plan) {
+    let wanted = alias.iter().flat_map(|alias| &alias.hostnames).map(String::as_str);
+    let published = aliases::published(aliases::slice(inputs, service)).map(|(hostname, _)| hostname);
+    let kept: Vec<String> = wanted
+        .chain(published)
+        .map(|hostname| network::address_name(inputs.desired, service, hostname))
+        .collect();
+    for ((kind, name), object) in &inputs.observed.children {
+        let alias = object.pointer("/metadata/labels").and_then(|labels| labels.get(names::ALIAS)?.as_str());
+        if *kind == ObjectKind::Service && alias == Some(service) && !kept.contains(name) {
+            plan.ensure.extend(uid(object).map(|uid| Ensure::EndAddress { name: name.clone(), uid }));
         }
     }
 }
@@ -64,15 +88,9 @@ fn guest_ip(guest: &Guest) -> Option<String> {
     if is_ip { Some(address.name) } else { asked.pod.as_ref()?.ip.clone().filter(|_| is_local) }
 }
 
-fn lead_to_members(
-    inputs: Inputs,
-    alias: &Alias,
-    state: &AliasState,
-    existing: Option<&Value>,
-    plan: &mut Plan,
-) {
+fn lead_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: &mut Plan) {
+    let (inputs, service) = (cluster.inputs, alias.service.as_str());
     let Inputs { desired, observed } = inputs;
-    let Alias { service, hostnames } = alias;
     match &state.ports {
         None => {
             return plan
@@ -82,53 +100,72 @@ fn lead_to_members(
         Some(ports) if ports.is_empty() => return plan.report(AliasProblem::NoPort(service)),
         Some(_) => {}
     }
-    if observed.record.guests.is_empty() && state.others.iter().any(|other| other.ready) {
-        plan.report(AliasProblem::Others(service));
-        if existing.is_none() {
-            return;
-        }
+    let has_others = observed.record.guests.is_empty() && state.others.iter().any(|other| other.ready);
+    if has_others {
+        let are_unlisted = cluster.roster.as_ref().is_some_and(|roster| roster.unknown_ids.is_empty());
+        plan.report(AliasProblem::Others {
+            service,
+            may_stop: are_unlisted || observed.record.cluster_id.is_none(),
+        });
+    } else if let Some(set) = state.stateful_sets.first().filter(|_| desired.spec.handover.is_none()) {
+        plan.report(AliasProblem::CanReturn { service, set, desired });
     }
-    let serving = observed
+    let is_new = aliases::slice(inputs, service).is_none();
+    let mut serving = observed
         .pods
         .values()
         .filter(|pod| owns(desired, pod) && pod.voter_label && pod.ready && !pod.deleting);
-    let ips: Vec<String> = serving.filter_map(|pod| pod.ip.clone()).collect();
-    let is_free = |hostname: &&String| {
-        let has_it = |url: &String| {
-            PodName::of_url(url, &desired.namespace)
-                .is_some_and(|name| name.pod == **hostname && name.service == *service)
-        };
-        !observed.record.guests.values().flatten().any(has_it)
-            && !state.others.iter().any(|other| other.hostname.as_ref() == Some(*hostname))
-    };
+    if is_new && has_others {
+        return;
+    }
     // Some guests count the addresses behind their headless Service, so it gets only those with a hostname.
-    let endpoints = if hostnames.is_empty() {
-        ips.into_iter().map(|ip| (ip, None)).collect()
+    let endpoints = if alias.hostnames.is_empty() || !state.is_headless {
+        // kube-proxy does not forward to the address of another Service.
+        plan.report_all((!alias.hostnames.is_empty()).then_some(AliasProblem::NotHeadless(service)));
+        let endpoint = |pod: &MemberPod| {
+            let zone = pod.node.as_ref().and_then(|node| observed.zones.get(node));
+            Some(json!({"addresses": [pod.ip.as_ref()?], "nodeName": pod.node, "zone": zone}))
+        };
+        Some(serving.filter_map(endpoint).collect())
     } else {
-        let named = hostnames.iter().zip(ips.iter().cycle()).filter(|(hostname, _)| is_free(hostname));
-        named.map(|(hostname, ip)| (ip.clone(), Some(hostname.as_str()))).collect()
+        named(inputs, alias, state, plan).filter(|_| !is_new || serving.next().is_some())
     };
-    publish(inputs, service, state, existing, endpoints, plan);
+    if let Some(endpoints) = endpoints {
+        publish(inputs, service, state, endpoints, plan);
+    }
 }
 
-fn publish(
-    Inputs { desired, observed }: Inputs,
-    service: &str,
-    state: &AliasState,
-    existing: Option<&Value>,
-    endpoints: Vec<(String, Option<&str>)>,
-    plan: &mut Plan,
-) {
+/// The endpoints with hostnames. `None` while one has no address yet, so that no name is withdrawn for that.
+fn named(inputs: Inputs, alias: &Alias, state: &AliasState, plan: &mut Plan) -> Option<Vec<Value>> {
+    let Inputs { desired, observed } = inputs;
+    for hostname in &alias.hostnames {
+        want(observed, ObjectKind::Service, network::address(inputs, &alias.service, hostname), plan);
+    }
+    let endpoint = |hostname: &str| {
+        let name = if hostname == TEST_NAME {
+            desired.name.clone()
+        } else {
+            network::address_name(desired, &alias.service, hostname)
+        };
+        let ip = observed.children.get(&(ObjectKind::Service, name))?.pointer("/spec/clusterIP")?;
+        Some(json!({"addresses": [ip], "hostname": hostname}))
+    };
+    aliases::hostnames(inputs, alias, state).into_iter().map(endpoint).collect()
+}
+
+fn publish(inputs: Inputs, service: &str, state: &AliasState, mut endpoints: Vec<Value>, plan: &mut Plan) {
+    let Inputs { desired, observed } = inputs;
     let name = names::slice(&desired.name, service);
-    let family = match (endpoints.first(), existing) {
-        (Some((ip, _)), _) => json!(if ip.contains(':') { "IPv6" } else { "IPv4" }),
+    let first = endpoints.first().and_then(|endpoint| endpoint.pointer("/addresses/0")?.as_str());
+    let family = match (first, aliases::slice(inputs, service)) {
+        (Some(ip), _) => json!(if ip.contains(':') { "IPv6" } else { "IPv4" }),
         (None, Some(slice)) if slice.pointer("/endpoints/0").is_some() => json!(slice.get("addressType")),
         (None, _) => return,
     };
-    let endpoint = |(ip, hostname): (String, Option<&str>)| match hostname {
-        Some(hostname) => json!({"addresses": [ip], "conditions": {"ready": true}, "hostname": hostname}),
-        None => json!({"addresses": [ip], "conditions": {"ready": true}}),
-    };
+    for endpoint in endpoints.iter_mut().filter_map(Value::as_object_mut) {
+        endpoint.retain(|_, value| !value.is_null());
+        endpoint.insert("conditions".to_owned(), json!({"ready": true}));
+    }
     let port = |name: &String| json!({"name": name, "port": CLIENT_PORT, "protocol": "TCP"});
     let mut metadata = metadata(desired, &name);
     if let Some(labels) = metadata.get_mut("labels").and_then(Value::as_object_mut) {
@@ -141,7 +178,7 @@ fn publish(
         "metadata": metadata,
         "addressType": family,
         "ports": state.ports.iter().flatten().map(port).collect::<Value>(),
-        "endpoints": endpoints.into_iter().map(endpoint).collect::<Value>(),
+        "endpoints": endpoints,
     });
     want(observed, ObjectKind::EndpointSlice, manifest, plan);
 }
@@ -166,18 +203,27 @@ enum AliasProblem<'a> {
     )]
     NoPort(&'a str),
     #[error(
-        "The Service {0} of spec.access.aliases leads to Pods that are not of this cluster, and may be another etcd. Stop them, or remove the alias."
+        "The Service {0} of spec.access.aliases is not headless, so only its own name leads to the members. Give the clients that name, and remove the alias's hostnames."
     )]
-    Others(&'a str),
+    NotHeadless(&'a str),
+    #[error("The Service {service} of spec.access.aliases leads to Pods that are not of this cluster, and may be another etcd. {}", if *.may_stop { MAY_STOP } else { MAY_VOTE })]
+    Others { service: &'a str, may_stop: bool },
+    #[error("The StatefulSet {set} still exists, and the Service {service} of spec.access.aliases selects its Pods: an upgrade or a sync can start the old etcd again. This prints the steps that remove it: kubectl quorate adopt {} -n {} --follow.", .desired.name, .desired.namespace)]
+    CanReturn { service: &'a str, set: &'a str, desired: &'a Desired },
 }
+
+const MAY_STOP: &str = "They are not in the member list: stop them, or remove the alias.";
+const MAY_VOTE: &str =
+    "They may be voters: do not stop them before you have seen a member list without them.";
 
 impl From<AliasProblem<'_>> for Finding {
     fn from(state: AliasProblem) -> Self {
         match state {
             AliasProblem::Unreadable { .. } => Self::waiting(Reason::ReconcileError, state),
-            AliasProblem::NoPort(_) | AliasProblem::Others(_) => {
-                Self::stalled(Reason::OthersBehindAlias, state)
-            }
+            AliasProblem::NoPort(_)
+            | AliasProblem::NotHeadless(_)
+            | AliasProblem::Others { .. }
+            | AliasProblem::CanReturn { .. } => Self::stalled(Reason::OthersBehindAlias, state),
         }
     }
 }

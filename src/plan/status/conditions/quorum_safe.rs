@@ -12,6 +12,13 @@ use crate::status::summary::{BesideGuests, Summary, citing, statement_of};
 pub(super) fn quorum_safe(summary: &Summary) -> Statement {
     let at_risk = |message| statement_of(QUORUM_SAFE, false, Reason::OneFailureFromOutage, message);
     let safe = |message| statement_of(QUORUM_SAFE, true, Reason::Healthy, message);
+    if let Some((is_safe, count)) = summary.beside_foreign_voters().filter(|_| summary.stopped.is_none()) {
+        return if is_safe {
+            safe(count)
+        } else {
+            statement_of(QUORUM_SAFE, false, Reason::UnknownMember, count)
+        };
+    }
     if let Some(BesideGuests { healthy, voters, count, .. }) = summary.beside_guests() {
         return if margin(voters, healthy) > Some(0) { safe(count) } else { at_risk(count) };
     }

@@ -59,8 +59,9 @@ pub(super) fn ready(before: &EtcdClusterStatus, summary: &Summary, now: Timestam
         return statement_of(READY, false, Reason::Recovering, message);
     }
     let rest = if healthy == voters { String::new() } else { format!(" {}", summary.trouble()) };
-    let message = match summary.beside_guests() {
-        Some(guests) => guests.count,
+    let with_others = summary.beside_foreign_voters().map(|(_, count)| format!("{count}{rest}"));
+    let message = match with_others.or_else(|| Some(summary.beside_guests()?.count)) {
+        Some(count) => count,
         None if healthy < quorum(voters) => format!(
             "The cluster has quorum, but only {healthy} of {voters} members answer the operator.{rest}"
         ),

@@ -23,10 +23,14 @@ pub(super) enum Stage<'a> {
     Trying(&'a Desired),
     #[error("Stop {guest}, and no other{}.{}", .command.as_ref().map(|command| format!(": {command}")).unwrap_or_default(), if *.is_last { LAST_GUEST } else { "" })]
     Stop { guest: &'a str, command: Option<String>, is_last: bool },
-    #[error("The guest {name} does not serve. It is removed as soon as it has no Pod and the leader does not hear it. If it is starting, wait; otherwise stop it.", name = .0)]
-    NotStopped(&'a str),
     #[error(
-        "{healthy} of {voters} guests are healthy: add or start the others, one at a time. No member leaves before that."
+        "The next guest is named when DNS has the members under the name {0}, which takes up to a minute because of caches. If it takes much longer, DNS ignores EndpointSlices, as kube-dns does: give the clients the Service's name in place of the Pods' names, and remove hostnames from spec.access.aliases."
+    )]
+    AwaitsAlias(String),
+    #[error("The guest {guest} does not serve. It is removed as soon as it has no Pod and the leader does not hear it. If it is starting, wait; otherwise stop it.{}", if *.is_last { LAST_GUEST } else { "" })]
+    NotStopped { guest: &'a str, is_last: bool },
+    #[error(
+        "{healthy} of {voters} guests are healthy: add or start the others, one at a time. No member leaves before that. A guest that was removed needs an empty volume, the cluster state existing, and etcdctl member add, unless its start script does that."
     )]
     AwaitsGuests { healthy: usize, voters: u8 },
     #[error("The handover waits for the end of an election{}.", cause(*.0))]
@@ -49,7 +53,7 @@ pub(super) enum Stage<'a> {
         "The goal is Try, but the guests have no quorum without the members any more. Set spec.handover.goal to Take or Give."
     )]
     Outvoted,
-    #[error(r#"No guest is left, but node drains and EtcdUsers wait until spec.handover is removed. Uninstall the old etcd but keep its Services, then: kubectl patch ec {cluster} --type=merge -p '{{"spec":{{"handover":null}}}}'.{}"#, if .0.spec.auth.enabled { NEW_USER } else { "" }, cluster = in_namespace(&.0.name, .0))]
+    #[error("No guest is left, but node drains and EtcdUsers wait until spec.handover is removed. First remove the old etcd so that it cannot return, but keep its Services and Secrets. This prints the steps: kubectl quorate adopt {cluster} --follow.{}", if .0.spec.auth.enabled { NEW_USER } else { "" }, cluster = in_namespace(&.0.name, .0))]
     Taken(&'a Desired),
     #[error("The guests have the cluster, and no member is left. Once no client uses its Service: kubectl delete ec {cluster}.", cluster = in_namespace(&.0.name, .0))]
     Given(&'a Desired),
@@ -57,7 +61,7 @@ pub(super) enum Stage<'a> {
 
 const LAST_GUEST: &str = " It is the last guest: after that the handover cannot be called off.";
 const NEW_USER: &str =
-    " If that adds the client certificate's user, clients with signed tokens must log in again.";
+    " If the last one adds the client certificate's user, clients with signed tokens must log in again.";
 
 /// An object as a command names it. In a move both sides may have the same names.
 fn in_namespace(name: &str, desired: &Desired) -> String {
@@ -76,11 +80,12 @@ impl From<Stage<'_>> for Finding {
             | Stage::Joins { .. }
             | Stage::DiscardsLog(_)
             | Stage::MovesLeader
+            | Stage::AwaitsAlias(_)
             | Stage::Leaves(_)
             | Stage::Election(_)
             | Stage::Unhealthy(..)
             | Stage::NoQuorum(_)
-            | Stage::NotStopped(_) => Self::waiting(Reason::HandingOver, stage),
+            | Stage::NotStopped { .. } => Self::waiting(Reason::HandingOver, stage),
             Stage::Trying(_) => Self::waiting(Reason::Trying, stage),
             Stage::Outvoted => Self::stalled(Reason::HandoverRefused, stage),
             Stage::Stop { .. } | Stage::DeletionWaits(_) | Stage::AwaitsGuests { .. } => {
@@ -98,6 +103,8 @@ pub(super) fn scale_down(guest: &Guest, own_namespace: &str) -> Option<String> {
         PodName::of_url(guest.listed.peer_urls.first()?, own_namespace)?;
     let (set, ordinal) = pod.rsplit_once('-')?;
     let ordinal: u8 = ordinal.parse().ok()?;
-    (!domain.is_empty() && service != crate::names::peers(set))
+    // A name without a domain may be that of a host, unless there is such a Pod.
+    let is_pod = !domain.is_empty() || guest.asked.is_some_and(|asked| asked.pod.is_some());
+    (is_pod && service != crate::names::peers(set))
         .then(|| format!("kubectl -n {namespace} scale sts {set} --replicas={ordinal}"))
 }

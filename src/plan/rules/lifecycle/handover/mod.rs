@@ -18,6 +18,7 @@
 //! - H-4: one learner at a time. It is promoted only after it has the guests' keys, and each guest has dialled it.
 //! - H-5: a guest is removed only after all that answer were found to have the same keys.
 //! - H-6: nothing else stops a member. If another client removes one, nothing changes until the user has acted.
+//! - H-7: a guest is named only while every alias has its slice, and DNS has the names that it should have.
 
 mod messages;
 
@@ -38,7 +39,7 @@ use crate::facts::handover::{
 use crate::facts::refusal::Refusal;
 use crate::facts::roster::{Guest, Member, Roster, Unwanted};
 use crate::facts::scaling::Joiners;
-use crate::facts::{budget, refusal};
+use crate::facts::{aliases, budget, refusal};
 use crate::mode::Mode;
 use crate::observed::Inputs;
 use crate::observed::guests::client_url;
@@ -314,7 +315,7 @@ fn take(roster: &Roster, plan: &mut Plan) {
             );
         }
         None if !next.healthy => {
-            plan.report(Stage::NotStopped(&next.name));
+            plan.report(Stage::NotStopped { guest: &next.name, is_last: roster.guests.len() == 1 });
             let is_silent = next.asked.is_some_and(|asked| asked.answer.is_err() && asked.pod.is_none());
             if is_silent
                 && observed.guests.heard.as_ref().is_some_and(|heard| !heard.contains(&next.listed.id))
@@ -329,10 +330,13 @@ fn take(roster: &Roster, plan: &mut Plan) {
         }
         // A guest that was not named may only restart.
         None if roster.healthy_guests() < roster.guests.len() => plan.report(unhealthy(roster)),
-        None => plan.report(Stage::Stop {
-            guest: &next.name,
-            command: scale_down(next, &desired.namespace),
-            is_last: roster.guests.len() == 1,
-        }),
+        None => plan.report(aliases::unverified(roster.inputs).map_or_else(
+            || Stage::Stop {
+                guest: &next.name,
+                command: scale_down(next, &desired.namespace),
+                is_last: roster.guests.len() == 1,
+            },
+            Stage::AwaitsAlias,
+        )),
     }
 }

@@ -1,0 +1,82 @@
+//! The commands that create the new cluster's Secrets from the old etcd's. No key or password is printed.
+
+use quorate_plan::names;
+use quorate_plan::observed::guests::PodName;
+
+use super::settings::Key;
+use super::source::Source;
+use crate::terminal::quoted;
+
+pub(super) struct Secrets<'a> {
+    /// kubectl with its flags.
+    pub(super) kubectl: &'a str,
+    pub(super) cluster: &'a str,
+}
+
+impl Secrets<'_> {
+    pub(super) fn read(&self, Key { secret, key }: &Key) -> String {
+        let template = format!("{{{{index .data \"{key}\" | base64decode}}}}");
+        format!("{} get secret {} -o go-template={}", self.kubectl, quoted(secret), quoted(&template))
+    }
+
+    /// It is applied, so that the command can be repeated for a second attempt.
+    pub(super) fn create(&self, suffix: &str, content: &str) -> String {
+        let Self { kubectl, cluster } = self;
+        format!(
+            "{kubectl} create secret generic {cluster}-{suffix} {content} --dry-run=client -o yaml | {kubectl} apply --server-side -f -"
+        )
+    }
+
+    /// Issues the members' certificates, if one CA signs those of the old clients and peers, and its key is beside its certificate.
+    pub(super) fn issue(&self, source: &Source, namespace: &str) -> Option<Vec<String>> {
+        let flags = source.settings.flags();
+        let file = flags
+            .get("trusted-ca-file")
+            .filter(|file| flags.get("peer-trusted-ca-file").is_none_or(|peer| peer == *file))?;
+        let (certificate, key) = (
+            source.settings.secret_file(file)?,
+            source.settings.secret_file(&file.replace(".crt", ".key")).filter(|_| file.contains(".crt"))?,
+        );
+        let domain = source
+            .advertised
+            .as_ref()
+            .and_then(|url| PodName::of_url(url, namespace))
+            .map(|name| name.domain);
+        let domain =
+            domain.filter(|domain| domain.contains('.')).unwrap_or_else(|| "svc.cluster.local".to_owned());
+        let forms = |name: String| {
+            [
+                format!("{name}.{namespace}"),
+                format!("{name}.{namespace}.svc"),
+                format!("{name}.{namespace}.{domain}"),
+                name,
+            ]
+        };
+        let peers = forms(format!("*.{}", names::peers(self.cluster)));
+        let old = source.services.iter().flat_map(|(service, pods)| {
+            pods.iter().map(move |pod| format!("{pod}.{service}")).chain([service.clone()])
+        });
+        let server = old
+            .chain([self.cluster.to_owned()])
+            .flat_map(forms)
+            .chain(peers.clone())
+            .chain(["localhost".to_owned()]);
+        let one = |(suffix, subject, names): (&str, &str, Vec<String>)| {
+            let file = format!("{}-{suffix}-new", self.cluster);
+            let names = quoted(&format!("subjectAltName=DNS:{}", names.join(",DNS:")));
+            format!(
+                "{} > {file}-ca.crt && {} | openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 365 -subj /CN={subject} -CA {file}-ca.crt -CAkey /dev/stdin \
+                 -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth -addext {names} -keyout {file}.key -out {file}.crt && {} && rm {file}.key {file}.crt {file}-ca.crt",
+                self.read(&certificate),
+                self.read(&key),
+                self.create(suffix, &format!("--from-file=ca.crt={file}-ca.crt --from-file=tls.crt={file}.crt --from-file=tls.key={file}.key"))
+            )
+        };
+        let all = [
+            ("server", "server", server.collect()),
+            ("peer", "peer", peers.to_vec()),
+            ("operator", "root", vec!["root".to_owned()]),
+        ];
+        Some(all.map(one).to_vec())
+    }
+}

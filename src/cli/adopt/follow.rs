@@ -1,0 +1,303 @@
+//! `adopt --follow`: shows where a handover stands, and prints or runs the step that it waits for.
+
+use std::time::{Duration, Instant};
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, Service};
+use kube::ResourceExt as _;
+use quorate_api::EtcdCluster;
+use quorate_api::cluster::EtcdClusterStatus;
+use quorate_api::condition::{HANDOVER, STALLED, is_true};
+use quorate_api::handover::{Goal, GuestStatus, HandoverStatus};
+use quorate_api::reason::Reason;
+use quorate_plan::names;
+use quorate_plan::observed::alias::selects;
+use quorate_plan::observed::guests::PodName;
+
+use super::release::{self, Release};
+use super::source::Arguments;
+use super::steps::{Step, removal};
+use crate::connect::{Host, Options};
+use crate::exit::Exit;
+use crate::problem::Problem;
+use crate::style::printable;
+use crate::terminal;
+
+const PAUSE: Duration = Duration::from_secs(1);
+/// The apiserver's code for an object that was changed since it was read.
+const CONFLICT: u16 = 409;
+
+pub(super) async fn follow(host: &Host, arguments: &Arguments) -> anyhow::Result<Exit> {
+    let kubectl = format!("kubectl {}", arguments.connection.for_kubectl(host));
+    let (mut shown, mut since, mut claims) = (<(String, Vec<Step>)>::default(), Instant::now(), Vec::new());
+    while since.elapsed() < arguments.patience {
+        let cluster = host.objects::<EtcdCluster>().find(&arguments.name).await?.ok_or_else(|| {
+            Problem::Other(format!(
+                "there is no EtcdCluster {} in namespace {}; apply the manifest that adopt has printed, or choose the namespace with -n",
+                arguments.name, host.namespace
+            ))
+        })?;
+        let status = cluster
+            .status
+            .as_ref()
+            .filter(|status| status.observed_generation == cluster.metadata.generation);
+        let Some(status) = status else {
+            tokio::time::sleep(PAUSE).await;
+            continue;
+        };
+        let old = old_sets(host, &cluster).await?;
+        claims.extend(
+            old.iter().flat_map(claim_prefixes).filter(|prefix| !claims.contains(prefix)).collect::<Vec<_>>(),
+        );
+        let steps = next(host, &cluster, status, &old, &arguments.connection).await?;
+        let now =
+            (if steps.is_empty() { progress(host, &cluster, status, &old) } else { heading(&steps) }, steps);
+        if now != shown {
+            since = Instant::now();
+            terminal::print(&format!("{}\n", printable(&now.0)))?;
+            for step in &now.1 {
+                terminal::print(&format!("  {}\n", printable(&step.command(&kubectl, &arguments.name))))?;
+            }
+            shown = now;
+        }
+        let is_given = cluster.spec.handover.as_ref().is_some_and(|handover| handover.goal == Goal::Give)
+            && has_stage(status, Reason::HandedOver);
+        if is_given
+            || cluster.spec.handover.is_none()
+                && shown.1.is_empty()
+                && status.reason == Some(Reason::Healthy.to_string())
+        {
+            terminal::print("The handover has ended.\n")?;
+            if is_given {
+                terminal::print(&after_give(&kubectl, &arguments.name, &old))?;
+            } else {
+                leftovers(host, &kubectl, &claims).await?;
+            }
+            return Ok(Exit::Done);
+        }
+        for step in shown.1.iter().filter(|_| arguments.run) {
+            match step.run(host, &cluster).await {
+                Ok(false) => {
+                    leftovers(host, &kubectl, if status.handover.is_some() { &[] } else { &claims }).await?;
+                    terminal::print_error("That step is left to you. Then run this command again.");
+                    return Ok(Exit::Degraded);
+                }
+                Ok(true) | Err(Problem::Refused { code: CONFLICT, .. }) => {}
+                Err(problem) => return Err(problem.into()),
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    Err(Problem::Late(format!(
+        "the handover has made no progress; see `kubectl quorate status {} -n {}`",
+        arguments.name, host.namespace
+    ))
+    .into())
+}
+
+/// What the operator is doing. It asks for a guest's stop until it has seen that, which the user need not read again.
+fn progress(host: &Host, cluster: &EtcdCluster, status: &EtcdClusterStatus, old: &[StatefulSet]) -> String {
+    let is_stopped =
+        |guest: &&GuestStatus| old.iter().any(|set| ordinal(host, guest, set) == Some(replicas(set)));
+    let guests = status.handover.iter().flat_map(|handover| &handover.guests);
+    let is_taken = cluster.spec.handover.as_ref().is_some_and(|handover| handover.goal == Goal::Take);
+    let is_all_well = is_taken
+        && [Reason::HandingOver, Reason::WaitingForGuest]
+            .iter()
+            .any(|reason| status.reason == Some(reason.to_string()));
+    if let [guest] = guests.clone().filter(is_stopped).collect::<Vec<_>>()[..]
+        && is_all_well
+        && guests.filter(|other| !other.healthy).all(|other| other == guest)
+    {
+        return format!("The guest {} stops, and is then removed from the member list.", guest.name);
+    }
+    let mut stages = status.conditions.iter().filter(|one| one.type_ == HANDOVER);
+    let stage = stages.find(|one| Some(&one.reason) == status.reason.as_ref());
+    stage.map(|stage| stage.message.clone()).or_else(|| status.summary.clone()).unwrap_or_default()
+}
+
+/// The number of a guest's Pod, if it is of this StatefulSet.
+fn ordinal(host: &Host, guest: &GuestStatus, set: &StatefulSet) -> Option<i32> {
+    let name = PodName::of_url(guest.client_url.as_ref()?, &host.namespace)
+        .filter(|name| name.namespace == host.namespace)?;
+    name.pod.strip_prefix(&set.name_any())?.strip_prefix('-')?.parse().ok()
+}
+
+fn heading(steps: &[Step]) -> String {
+    match steps.first() {
+        Some(Step::Take) => "Members run beside the guests. To go on:",
+        Some(Step::Scale { replicas: 0, .. }) => {
+            "Stop the last guest. After that the handover cannot be called off:"
+        }
+        Some(Step::Scale { .. }) => "Stop the next guest, and no other:",
+        Some(Step::HoldUpdates(_)) => {
+            "Keep a pending roll-out from restarting the other guests, and stop the next one:"
+        }
+        Some(Step::Finish) => "The old etcd is gone. End the handover:",
+        Some(Step::Manual(_)) => "Bring the next guest back with an empty volume:",
+        Some(
+            Step::KeepService(_) | Step::KeepSecret(_) | Step::ForgetRelease(_) | Step::DeleteStatefulSet(_),
+        )
+        | None => {
+            "No guest is left. Remove the old etcd so that it cannot return; its Services and Secrets stay:"
+        }
+    }
+    .to_owned()
+}
+
+fn has_stage(status: &EtcdClusterStatus, reason: Reason) -> bool {
+    status.conditions.iter().any(|one| one.type_ == HANDOVER && one.reason == reason.to_string())
+}
+
+/// The StatefulSets behind the aliases.
+async fn old_sets(host: &Host, cluster: &EtcdCluster) -> Result<Vec<StatefulSet>, Problem> {
+    let mut services = Vec::new();
+    for alias in cluster.spec.access.iter().flat_map(|access| &access.aliases) {
+        services.extend(host.objects::<Service>().find(&alias.service).await?);
+    }
+    let mut sets: Vec<StatefulSet> = host.objects().labelled("").await?;
+    sets.retain(|set| services.iter().any(|service| selects(service, set)));
+    Ok(sets)
+}
+
+fn replicas(set: &StatefulSet) -> i32 {
+    set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1)
+}
+
+async fn next(
+    host: &Host,
+    cluster: &EtcdCluster,
+    status: &EtcdClusterStatus,
+    old: &[StatefulSet],
+    options: &Options,
+) -> Result<Vec<Step>, Problem> {
+    let goal = cluster.spec.handover.as_ref().map(|handover| handover.goal);
+    let is_stalled =
+        is_true(&status.conditions, STALLED) && status.reason != Some(Reason::OthersBehindAlias.to_string());
+    if is_stalled
+        || cluster.spec.paused
+        || cluster.metadata.deletion_timestamp.is_some()
+        || !status.foreign_members.is_empty()
+    {
+        return Ok(Vec::new());
+    }
+    Ok(match (goal, &status.handover) {
+        (Some(Goal::Try), Some(_)) if has_stage(status, Reason::Trying) => vec![Step::Take],
+        (Some(Goal::Take), Some(handover)) => {
+            old.iter().find_map(|set| stop_of_guest(host, handover, set)).unwrap_or_default()
+        }
+        (Some(Goal::Give), Some(handover)) => {
+            let voters = cluster.spec.handover.as_ref().map_or(0, |handover| i32::from(handover.voters));
+            let is_short = |set: &&StatefulSet| {
+                replicas(set) < voters && usize::try_from(replicas(set)) == Ok(handover.guests.len())
+            };
+            let set = old.iter().find(is_short).filter(|_| handover.guests.iter().all(|guest| guest.healthy));
+            set.map(|set| return_of_guest(set, &format!("kubectl {}", options.for_kubectl(host))))
+                .unwrap_or_default()
+        }
+        (Some(Goal::Try | Goal::Take), None) if !has_stage(status, Reason::HandedOver) => Vec::new(),
+        (Some(Goal::Try | Goal::Take) | None, None) => match old.first() {
+            Some(set) => remove(host, options, set).await?,
+            None => goal.map(|_| Step::Finish).into_iter().collect(),
+        },
+        (Some(Goal::Try) | None, Some(_)) | (Some(Goal::Give), None) => Vec::new(),
+    })
+}
+
+/// Scales a StatefulSet so that of all guests only the named one stops. An upgrade of its chart may have raised the replicas, and
+/// left a roll-out that would then restart the others.
+fn stop_of_guest(host: &Host, handover: &HandoverStatus, set: &StatefulSet) -> Option<Vec<Step>> {
+    let numbered =
+        handover.guests.iter().filter_map(|guest| Some((ordinal(host, guest, set)?, &guest.member_id)));
+    let (last, id) = numbered.max()?;
+    if handover.stop.as_ref() != Some(id) || last >= replicas(set) {
+        return None;
+    }
+    let has_update = set.status.as_ref().is_some_and(|status| {
+        status.current_revision != status.update_revision
+            || status.observed_generation != set.metadata.generation
+    });
+    let hold = (has_update && last > 0 && !is_held(set)).then(|| Step::HoldUpdates(set.name_any()));
+    Some(hold.into_iter().chain([Step::Scale { set: set.name_any(), replicas: last }]).collect())
+}
+
+fn is_held(set: &StatefulSet) -> bool {
+    set.spec.as_ref().and_then(|spec| spec.update_strategy.as_ref()?.type_.as_deref()) == Some("OnDelete")
+}
+
+/// No step while the StatefulSet has Pods: they are no members, so they may be another etcd with clients of its own.
+async fn remove(host: &Host, options: &Options, set: &StatefulSet) -> Result<Vec<Step>, Problem> {
+    if set.status.as_ref().is_some_and(|status| status.replicas > 0)
+        || set.metadata.deletion_timestamp.is_some()
+    {
+        return Ok(Vec::new());
+    }
+    let release = Release::read(host, set).await;
+    let has_record = match release::name(set) {
+        Some(name) => !host.objects::<Secret>().labelled(&release::labels(name)).await?.is_empty(),
+        None => false,
+    };
+    let is_elsewhere = set
+        .annotations()
+        .get("meta.helm.sh/release-namespace")
+        .is_some_and(|namespace| *namespace != host.namespace);
+    if (has_record || is_elsewhere) && release.is_none() {
+        return Err(Problem::Other(format!(
+            "Helm's record of the StatefulSet {} cannot be read; remove it from its release, and keep its Services and Secrets",
+            set.name_any()
+        )));
+    }
+    removal(host, options, set, release.as_ref()).await
+}
+
+/// The start scripts of some charts neither discard the data of a removed member, nor join while the cluster state is `new`. Without
+/// `OnDelete` the new variable would restart the remaining guests.
+fn return_of_guest(set: &StatefulSet, kubectl: &str) -> Vec<Step> {
+    let (name, ordinal) = (set.name_any(), replicas(set));
+    let state = [
+        Step::HoldUpdates(name.clone()).command(kubectl, ""),
+        format!("{kubectl} set env sts {name} ETCD_INITIAL_CLUSTER_STATE=existing"),
+    ];
+    let claims = claim_prefixes(set)
+        .into_iter()
+        .map(|prefix| format!("{kubectl} delete pvc {prefix}{ordinal} --ignore-not-found"));
+    let start = format!("{kubectl} scale sts {name} --replicas={}", ordinal + 1);
+    state.into_iter().chain(claims).chain([start]).map(Step::Manual).collect()
+}
+
+fn after_give(kubectl: &str, cluster: &str, old: &[StatefulSet]) -> String {
+    let volumes = format!(
+        "Its volumes stay when you delete the EtcdCluster. To delete them then: {kubectl} delete pvc -l {}={cluster}\n",
+        names::CLUSTER
+    );
+    let held = old.iter().filter(|set| is_held(set)).map(|set| {
+        format!(
+            "The StatefulSet {} has the update strategy OnDelete. If you have set that for the handover, apply its manifest or upgrade its chart again (Helm 4: with --force-conflicts), which restarts its Pods.\n",
+            set.name_any()
+        )
+    });
+    [volumes].into_iter().chain(held).collect()
+}
+
+/// The names of a StatefulSet's claims, without the ordinal.
+fn claim_prefixes(set: &StatefulSet) -> Vec<String> {
+    let templates = set.spec.iter().flat_map(|spec| spec.volume_claim_templates.iter().flatten());
+    templates.map(|claim| format!("{}-{}-", claim.name_any(), set.name_any())).collect()
+}
+
+async fn leftovers(host: &Host, kubectl: &str, prefixes: &[String]) -> anyhow::Result<()> {
+    let is_old = |name: &String| {
+        prefixes
+            .iter()
+            .any(|prefix| name.strip_prefix(prefix).is_some_and(|ordinal| ordinal.parse::<u32>().is_ok()))
+    };
+    let claims: Vec<PersistentVolumeClaim> = host.objects().labelled("").await?;
+    let old: Vec<String> = claims.iter().map(kube::ResourceExt::name_any).filter(is_old).collect();
+    if !old.is_empty() {
+        terminal::print(&format!(
+            "The old volumes are not used any more. To delete them: {kubectl} delete pvc {}\n",
+            old.join(" ")
+        ))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,166 @@
+//! Helm's record of the release that has the old etcd.
+
+use std::io::Read as _;
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::connect::Host;
+
+/// Helm's record of a release has less, even unpacked.
+const LARGEST: u64 = 64 << 20;
+
+pub(super) struct Release {
+    pub(super) name: String,
+    pub(super) chart: Chart,
+    /// Set if the release is an application's, which must stay.
+    pub(super) application: Option<Application>,
+    /// Kind and name of the objects of etcd's chart.
+    pub(super) objects: Vec<(String, String)>,
+    hooks: Vec<Hook>,
+}
+
+pub(super) struct Application {
+    /// The value that turns etcd's subchart on.
+    pub(super) condition: Option<String>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Chart {
+    pub(super) name: String,
+    pub(super) version: String,
+    dependencies: Option<Vec<Dependency>>,
+}
+
+#[derive(Deserialize)]
+struct Dependency {
+    name: String,
+    alias: Option<String>,
+    condition: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Hook {
+    name: String,
+    kind: String,
+    path: String,
+    events: Option<Vec<String>>,
+}
+
+pub(super) fn name(set: &StatefulSet) -> Option<&String> {
+    set.annotations().get("meta.helm.sh/release-name")
+}
+
+/// The labels of the Secrets in which Helm keeps a release.
+pub(super) fn labels(release: &str) -> String {
+    format!("owner=helm,name={release}")
+}
+
+impl Release {
+    /// The deployed revision, or else the newest that has the StatefulSet. A Secret has one as JSON, packed by gzip, in base64.
+    pub(super) async fn read(host: &Host, set: &StatefulSet) -> Option<Self> {
+        let release = name(set)?;
+        let mut revisions = host.objects::<Secret>().labelled(&labels(release)).await.ok()?;
+        revisions.sort_by_key(|secret| {
+            let labels = secret.labels();
+            (
+                labels.get("status").is_some_and(|status| status == "deployed"),
+                labels.get("version").and_then(|number| number.parse::<u32>().ok()),
+            )
+        });
+        revisions.into_iter().rev().find_map(|secret| {
+            let ByteString(packed) =
+                serde_json::from_value(String::from_utf8(secret.data?.remove("release")?.0).ok()?.into())
+                    .ok()?;
+            let unpacked =
+                std::io::BufReader::new(flate2::read::GzDecoder::new(packed.as_slice()).take(LARGEST));
+            Self::of(release, &serde_json::from_reader(unpacked).ok()?, &set.name_any())
+        })
+    }
+
+    fn of(name: &str, record: &Value, set: &str) -> Option<Self> {
+        let chart = Chart::deserialize(record.pointer("/chart/metadata")?).ok()?;
+        // Helm writes the path of its template above each object.
+        let mut all = Vec::new();
+        for text in record.get("manifest")?.as_str()?.split("---\n# Source: ").skip(1) {
+            let (path, text) = text.split_once('\n')?;
+            let as_helm =
+                serde_saphyr::options! { duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins };
+            let object: Value = serde_saphyr::from_str_with_options(text, as_helm).ok()?;
+            let field = |path: &str| Some(object.pointer(path)?.as_str()?.to_owned());
+            let directory = path.split_once("/templates/")?.0.to_owned();
+            all.extend(
+                field("/kind").zip(field("/metadata/name")).map(|(kind, name)| (directory, kind, name)),
+            );
+        }
+        let (directory, ..) = all.iter().find(|(_, kind, name)| kind == "StatefulSet" && name == set)?;
+        let subchart = directory.split_once("/charts/").map(|(_, subchart)| subchart);
+        let workloads = all
+            .iter()
+            .filter(|(_, kind, _)| ["StatefulSet", "Deployment", "DaemonSet"].contains(&kind.as_str()));
+        let dependency = chart
+            .dependencies
+            .iter()
+            .flatten()
+            .find(|one| Some(one.alias.as_ref().unwrap_or(&one.name).as_str()) == subchart);
+        let condition =
+            dependency.and_then(|one| Some(one.condition.as_ref()?.split(',').next()?.trim().to_owned()));
+        let mut hooks = Option::<Vec<Hook>>::deserialize(record.get("hooks").unwrap_or(&Value::Null))
+            .ok()?
+            .unwrap_or_default();
+        hooks.retain(|hook| hook.kind == "Job" && hook.path.starts_with(&format!("{directory}/templates/")));
+        Some(Self {
+            name: name.to_owned(),
+            application: (subchart.is_some() || workloads.count() > 1 || !chart.name.contains("etcd"))
+                .then_some(Application { condition }),
+            objects: all
+                .iter()
+                .filter(|(of, ..)| of == directory)
+                .map(|(_, kind, name)| (kind.clone(), name.clone()))
+                .collect(),
+            chart,
+            hooks,
+        })
+    }
+
+    /// The Jobs that Helm runs before or after `upgrade` or `delete`.
+    pub(super) fn hooks(&self, action: &str) -> Vec<&str> {
+        let runs = |hook: &&Hook| hook.events.iter().flatten().any(|event| event.ends_with(action));
+        self.hooks.iter().filter(runs).map(|hook| hook.name.as_str()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::Release;
+
+    #[test]
+    fn a_subchart_is_told_from_its_application() {
+        let object = |chart: &str, kind: &str, name: &str| {
+            format!("---\n# Source: {chart}/templates/a.yaml\nkind: {kind}\nmetadata: {{name: {name}}}\n")
+        };
+        let hook = |chart: &str, name: &str| json!({"name": name, "kind": "Job", "path": format!("{chart}/templates/a.yaml"), "events": ["pre-upgrade"]});
+        let read = |etcd: &str, application: &str| {
+            let record = json!({
+                "chart": {"metadata": {"name": "app-with-etcd", "version": "1", "dependencies": [{"name": "etcd", "alias": "db", "condition": "db.on, global.on"}]}},
+                "manifest": object(etcd, "Service", "s") + &object(etcd, "StatefulSet", "old") + application,
+                "hooks": [hook(etcd, "prune"), hook("other", "migrate")],
+            });
+            Release::of("r", &record, "old").unwrap()
+        };
+        let inside = read("app/charts/db", &object("app", "Service", "web"));
+        assert_eq!(
+            (inside.objects.len(), inside.hooks("upgrade"), inside.hooks("delete")),
+            (2, vec!["prune"], vec![])
+        );
+        assert_eq!(inside.application.unwrap().condition.as_deref(), Some("db.on"));
+        assert!(read("app", "").application.is_none());
+        assert_eq!(read("app", &object("app", "Deployment", "web")).application.unwrap().condition, None);
+    }
+}

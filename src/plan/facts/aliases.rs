@@ -1,0 +1,130 @@
+//! Which names of former Pods lead to the members, and whether clients arrive there.
+
+use std::collections::BTreeSet;
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::access::Alias;
+use quorate_api::handover::Goal;
+use serde_json::Value;
+
+use crate::kind::ObjectKind;
+use crate::names;
+use crate::observed::Inputs;
+use crate::observed::alias::AliasState;
+use crate::observed::guests::PodName;
+
+/// A name that is published beside guests, only to see whether DNS finds it.
+pub(crate) const TEST_NAME: &str = "quorate-dns-test";
+/// The operator asks only one of the DNS servers. Before the last guest stops, the caches of the others must have expired, too.
+const DNS_CACHE: SignedDuration = SignedDuration::from_secs(30);
+/// So many voting members have quorum without the last guest.
+const SELF_SUFFICIENT: usize = 3;
+
+/// This cluster's EndpointSlice for a Service.
+pub fn slice<'a>(Inputs { desired, observed }: Inputs<'a>, service: &str) -> Option<&'a Value> {
+    observed.children.get(&(ObjectKind::EndpointSlice, names::slice(&desired.name, service)))
+}
+
+/// The hostnames in a slice, with their addresses.
+pub fn published(slice: Option<&Value>) -> impl Iterator<Item = (&str, &str)> {
+    let endpoints = slice.and_then(|slice| slice.get("endpoints")?.as_array()).into_iter().flatten();
+    endpoints.filter_map(|endpoint| {
+        Some((endpoint.get("hostname")?.as_str()?, endpoint.pointer("/addresses/0")?.as_str()?))
+    })
+}
+
+/// Whether the last guest's name also leads to the members, so that a client that knows no other goes on at once when it stops.
+/// That waits until the members do not need its vote, because its peers may then dial the wrong address first.
+fn shares_last_name(Inputs { desired, observed }: Inputs) -> bool {
+    desired.goal() == Some(Goal::Take)
+        && observed.record.guests.len() == 1
+        && observed.record.foreign.is_empty()
+        && observed.record.voters(&desired.name) >= SELF_SUFFICIENT
+}
+
+/// The hostnames that should lead to the members now.
+pub(crate) fn hostnames<'a>(inputs: Inputs, alias: &'a Alias, state: &AliasState) -> Vec<&'a str> {
+    let Inputs { desired, observed } = inputs;
+    let has_guests = !observed.record.guests.is_empty();
+    let is_free = |hostname: &&str| {
+        let has_pod = state.others.iter().any(|other| other.hostname.as_deref() == Some(hostname));
+        // Outside a handover such a Pod is no member, and may never serve: clients that know only its name still need one.
+        let may_join = has_pod && (has_guests || desired.goal() == Some(Goal::Give));
+        shares_last_name(inputs) || !may_join && !is_listed(inputs, &alias.service, hostname, true)
+    };
+    let is_tested = has_guests && desired.goal() != Some(Goal::Give) && !alias.hostnames.is_empty();
+    alias.hostnames.iter().map(String::as_str).filter(is_free).chain(is_tested.then_some(TEST_NAME)).collect()
+}
+
+/// Whether a guest or a foreign member has this name. A stopped guest may be left out, so that its clients need not wait for its removal.
+fn is_listed(Inputs { desired, observed }: Inputs, service: &str, hostname: &str, but_stopped: bool) -> bool {
+    let has_stopped = |id| {
+        but_stopped
+            && desired.goal() == Some(Goal::Take)
+            && observed.guests.asked.get(id).is_some_and(|asked| asked.answer.is_err() && asked.pod.is_none())
+    };
+    let guests = observed.record.guests.iter().filter(|(id, _)| !has_stopped(*id)).flat_map(|(_, url)| url);
+    let foreign = observed.record.foreign.iter().map(|member| &member.peer_url);
+    guests.chain(foreign).filter_map(|url| PodName::of_url(url, &desired.namespace)).any(|name| {
+        (name.pod.as_str(), name.service.as_str(), &name.namespace) == (hostname, service, &desired.namespace)
+    })
+}
+
+/// The first name or Service that should lead to the members, and is not known to.
+pub(crate) fn unverified(inputs: Inputs) -> Option<String> {
+    inputs.desired.aliases().iter().find_map(|alias| {
+        let service = &alias.service;
+        let state = inputs.observed.aliases.get(service).and_then(|state| state.as_ref().ok());
+        let Some(state) = state.filter(|_| slice(inputs, service).is_some()) else {
+            return Some(service.clone());
+        };
+        // A guest that advertises an address has its name by its Pod. One that has removed itself may have a Pod that is not ready.
+        let is_in_use = |name: &str| {
+            is_listed(inputs, service, name, false)
+                || state.others.iter().any(|other| other.ready && other.hostname.as_deref() == Some(name))
+        };
+        let mut former = alias
+            .hostnames
+            .iter()
+            .map(String::as_str)
+            .filter(|name| shares_last_name(inputs) || !is_in_use(name));
+        let is_recent = inputs.observed.record.guests.len() == 1
+            && last_change(slice(inputs, service)).is_some_and(|at| inputs.observed.now < at + DNS_CACHE);
+        let missing = former.find(|name| is_recent || !state.resolved.contains(*name));
+        let missing =
+            missing
+                .or(Some(TEST_NAME)
+                    .filter(|name| !alias.hostnames.is_empty() && !state.resolved.contains(*name)));
+        missing.map(|hostname| format!("{hostname}.{service}"))
+    })
+}
+
+fn last_change(slice: Option<&Value>) -> Option<Timestamp> {
+    let writers = slice?.pointer("/metadata/managedFields")?.as_array()?;
+    writers.iter().filter_map(|writer| writer.get("time")?.as_str()?.parse().ok()).max()
+}
+
+/// The names that the members have taken over, as `HOSTNAME.SERVICE`. An admission policy refuses Pods with them.
+pub(crate) fn reserved(inputs: Inputs) -> BTreeSet<String> {
+    let Inputs { desired, observed } = inputs;
+    // A guest that advertises an address may have any of the names, and must be able to start again.
+    let has_name = |url: &Option<String>| {
+        let name = url.as_ref().and_then(|url| PodName::of_url(url, &desired.namespace));
+        name.is_some_and(|name| desired.aliases().iter().any(|alias| alias.service == name.service))
+    };
+    if matches!(desired.goal(), Some(Goal::Try | Goal::Give))
+        || !observed.record.guests.values().all(has_name)
+    {
+        return BTreeSet::new();
+    }
+    let of = |Alias { service, hostnames }: &Alias| {
+        let names = published(slice(inputs, service)).map(|(hostname, _)| hostname);
+        names
+            .filter(|name| {
+                hostnames.iter().any(|one| one == name) && !is_listed(inputs, service, name, false)
+            })
+            .map(|hostname| format!("{hostname}.{service}"))
+            .collect::<Vec<_>>()
+    };
+    inputs.desired.aliases().iter().flat_map(of).collect()
+}

@@ -1,0 +1,41 @@
+//! Members of etcd's list that are neither this cluster's nor guests. Quorate does not ask them, so none counts as healthy.
+
+use quorate_api::cluster::ForeignMember;
+
+use super::roster::Roster;
+use crate::observed::record::Record;
+
+/// So many are kept in the status.
+const MOST: usize = 16;
+const LONGEST_URL: usize = 300;
+
+pub(crate) fn listed(roster: &Roster) -> Vec<ForeignMember> {
+    let foreign = roster.listed.iter().filter(|entry| roster.unknown_ids.contains(&entry.id)).take(MOST);
+    foreign
+        .map(|entry| ForeignMember {
+            member_id: entry.id.to_string(),
+            peer_url: entry
+                .peer_urls
+                .first()
+                .map(|url| url.chars().take(LONGEST_URL).collect())
+                .unwrap_or_default(),
+            learner: entry.learner,
+        })
+        .collect()
+}
+
+pub(crate) fn voters(record: &Record) -> impl Iterator<Item = &ForeignMember> {
+    record.foreign.iter().filter(|member| !member.learner)
+}
+
+/// Number of all recorded voters: members, guests and foreign ones. If `spec.handover` is removed too early, guests are both.
+pub(crate) fn all_voters(record: &Record, cluster: &str) -> usize {
+    let is_guest = |id: &&_| record.foreign.iter().all(|member| member.member_id.parse().as_ref() != Ok(*id));
+    record.voters(cluster) + record.guests.keys().filter(is_guest).count() + voters(record).count()
+}
+
+/// Their IDs and peer URLs, for a message.
+pub(crate) fn names<'a>(members: impl IntoIterator<Item = &'a ForeignMember>) -> String {
+    let name = |member: &ForeignMember| format!("{} ({})", member.member_id, member.peer_url);
+    members.into_iter().map(name).collect::<Vec<_>>().join(", ")
+}

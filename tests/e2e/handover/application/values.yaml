@@ -1,0 +1,2 @@
+etcd:
+  enabled: true
