@@ -39,7 +39,7 @@ pub(crate) struct Endpoints {
     pub(crate) urls: Vec<String>,
     /// File with the CAs of the members' certificates, for --endpoints with https.
     #[arg(long, visible_alias = "ca", value_name = "FILE", requires = "endpoints")]
-    cacert: Option<PathBuf>,
+    pub(crate) cacert: Option<PathBuf>,
     /// File with a client certificate, if members need one. If auth is on, its common name must be a user with the permissions for the command.
     #[arg(long, value_name = "FILE", requires_all = ["cacert", "key"])]
     cert: Option<PathBuf>,

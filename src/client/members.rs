@@ -11,7 +11,7 @@ use quorate_etcd::address::{Address, ClientIdentity, Login};
 use quorate_etcd::hash::{Compared, Copies, Depth, KeyHash, Participants};
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
 use quorate_etcd::metrics::STARTED;
-use quorate_etcd::survey::{Alarm, GuestMetrics, Inspection, Peers, Silence, Survey};
+use quorate_etcd::survey::{Alarm, GuestMetrics, Inspection, ListedMember, Peers, Silence, Survey};
 use quorate_etcd::{ClusterId, MemberId};
 
 use crate::compare::compare;
@@ -69,6 +69,16 @@ impl Members for Dialled {
             let mut client = client(&member, &self.dialer(identity)).await?;
             ask_roll(&mut client).await.map_err(|error| change_error(&error))
         }))
+    }
+
+    fn local_list(&self, member: Address, identity: Option<ClientIdentity>) -> Asked<'_, Vec<ListedMember>> {
+        Box::pin(async move {
+            let ask = async {
+                let mut client = client(&member, &self.dialer(identity)).await?;
+                client.member_list().await.map_err(|error| change_error(&error))
+            };
+            within(ask).await.map(|list| listed(&list)).unwrap_or_default()
+        })
     }
 
     fn hash(

@@ -82,6 +82,14 @@ pub trait Members: Send + Sync {
     /// Asks one member for the current member list, after a linearizable read.
     fn roll(&self, member: Address, identity: Option<ClientIdentity>)
     -> Asked<'_, Result<Roll, ChangeError>>;
+    /// The member list as one member has applied it, which needs no quorum. Empty if it does not answer.
+    fn local_list(
+        &self,
+        _member: Address,
+        _identity: Option<ClientIdentity>,
+    ) -> Asked<'_, Vec<ListedMember>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
     /// Asks one member for the hash of its data at a revision. Until it has answered it serves no client, and it keeps
     /// computing when the request is cancelled.
     fn hash(

@@ -235,7 +235,7 @@ async fn finish(shared: &Shared, operators: &mut [Operator; 2], goal: &str) {
             return;
         }
         obey(world);
-        if ["add or start", "start them on their", "Repair that first", "bring them back"]
+        if ["add or start", "start them on their", "find the cause and repair it", "bring them back"]
             .iter()
             .any(|words| message.contains(words))
             || reason == "HandoverRefused"

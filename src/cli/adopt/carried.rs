@@ -136,7 +136,7 @@ fn lost_of_pod(pod: &PodSpec) -> Vec<String> {
         (pod.runtime_class_name.is_some(), "runtimeClassName"),
         (pod.host_network == Some(true), "hostNetwork"),
     ];
-    let own = etcd(pod).or(pod.containers.first()).map(|container| &container.name);
+    let own = etcd(pod).map(|container| &container.name);
     let others = pod
         .containers
         .iter()

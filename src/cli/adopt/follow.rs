@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, Service};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Service};
 use kube::ResourceExt as _;
 use quorate_api::EtcdCluster;
 use quorate_api::cluster::EtcdClusterStatus;
@@ -14,7 +14,7 @@ use quorate_plan::names;
 use quorate_plan::observed::alias::selects;
 use quorate_plan::observed::guests::PodName;
 
-use super::release::{self, Release};
+use super::release::Release;
 use super::source::Arguments;
 use super::steps::{Step, removal};
 use crate::connect::{Host, Options};
@@ -50,8 +50,10 @@ pub(super) async fn follow(host: &Host, arguments: &Arguments) -> anyhow::Result
             old.iter().flat_map(claim_prefixes).filter(|prefix| !claims.contains(prefix)).collect::<Vec<_>>(),
         );
         let steps = next(host, &cluster, status, &old, &arguments.connection).await?;
-        let now =
-            (if steps.is_empty() { progress(host, &cluster, status, &old) } else { heading(&steps) }, steps);
+        let now = (
+            if steps.is_empty() { progress(host, &cluster, status, &old, &kubectl) } else { heading(&steps) },
+            steps,
+        );
         if now != shown {
             since = Instant::now();
             terminal::print(&format!("{}\n", printable(&now.0)))?;
@@ -96,7 +98,13 @@ pub(super) async fn follow(host: &Host, arguments: &Arguments) -> anyhow::Result
 }
 
 /// What the operator is doing. It asks for a guest's stop until it has seen that, which the user need not read again.
-fn progress(host: &Host, cluster: &EtcdCluster, status: &EtcdClusterStatus, old: &[StatefulSet]) -> String {
+fn progress(
+    host: &Host,
+    cluster: &EtcdCluster,
+    status: &EtcdClusterStatus,
+    old: &[StatefulSet],
+    kubectl: &str,
+) -> String {
     let is_stopped =
         |guest: &&GuestStatus| old.iter().any(|set| ordinal(host, guest, set) == Some(replicas(set)));
     let guests = status.handover.iter().flat_map(|handover| &handover.guests);
@@ -110,6 +118,16 @@ fn progress(host: &Host, cluster: &EtcdCluster, status: &EtcdClusterStatus, old:
         && guests.filter(|other| !other.healthy).all(|other| other == guest)
     {
         return format!("The guest {} stops, and is then removed from the member list.", guest.name);
+    }
+    if let Some(set) = old.iter().find(|set| has_pods(set) && replicas(set) > 0)
+        && status.reason == Some(Reason::OthersBehindAlias.to_string())
+        && status.foreign_members.is_empty()
+        && status.handover.is_none()
+    {
+        let name = set.name_any();
+        return format!(
+            "The StatefulSet {name} has Pods that are not in the member list. If no client needs their data: {kubectl} scale sts {name} --replicas=0"
+        );
     }
     let mut stages = status.conditions.iter().filter(|one| one.type_ == HANDOVER);
     let stage = stages.find(|one| Some(&one.reason) == status.reason.as_ref());
@@ -227,27 +245,14 @@ fn is_held(set: &StatefulSet) -> bool {
 
 /// No step while the StatefulSet has Pods: they are no members, so they may be another etcd with clients of its own.
 async fn remove(host: &Host, options: &Options, set: &StatefulSet) -> Result<Vec<Step>, Problem> {
-    if set.status.as_ref().is_some_and(|status| status.replicas > 0)
-        || set.metadata.deletion_timestamp.is_some()
-    {
+    if has_pods(set) || set.metadata.deletion_timestamp.is_some() {
         return Ok(Vec::new());
     }
-    let release = Release::read(host, set).await;
-    let has_record = match release::name(set) {
-        Some(name) => !host.objects::<Secret>().labelled(&release::labels(name)).await?.is_empty(),
-        None => false,
-    };
-    let is_elsewhere = set
-        .annotations()
-        .get("meta.helm.sh/release-namespace")
-        .is_some_and(|namespace| *namespace != host.namespace);
-    if (has_record || is_elsewhere) && release.is_none() {
-        return Err(Problem::Other(format!(
-            "Helm's record of the StatefulSet {} cannot be read; remove it from its release, and keep its Services and Secrets",
-            set.name_any()
-        )));
-    }
-    removal(host, options, set, release.as_ref()).await
+    removal(host, options, set, Release::read(host, set).await?.as_ref()).await
+}
+
+fn has_pods(set: &StatefulSet) -> bool {
+    set.status.as_ref().is_some_and(|status| status.replicas > 0)
 }
 
 /// The start scripts of some charts neither discard the data of a removed member, nor join while the cluster state is `new`. Without
@@ -266,14 +271,15 @@ fn return_of_guest(set: &StatefulSet, kubectl: &str) -> Vec<Step> {
 }
 
 fn after_give(kubectl: &str, cluster: &str, old: &[StatefulSet]) -> String {
+    const ROLLING: &str = r#"{"spec":{"updateStrategy":{"type":"RollingUpdate"}}}"#;
     let volumes = format!(
-        "Its volumes stay when you delete the EtcdCluster. To delete them then: {kubectl} delete pvc -l {}={cluster}\n",
+        "To delete the EtcdCluster and its volumes:\n  {kubectl} delete ec {cluster}\n  {kubectl} delete pvc -l {}={cluster}\n",
         names::CLUSTER
     );
     let held = old.iter().filter(|set| is_held(set)).map(|set| {
         format!(
-            "The StatefulSet {} has the update strategy OnDelete. If you have set that for the handover, apply its manifest or upgrade its chart again (Helm 4: with --force-conflicts), which restarts its Pods.\n",
-            set.name_any()
+            "The StatefulSet {name} has the update strategy OnDelete. If you have set that for the handover, this sets it back and restarts the Pods; the next upgrade by Helm 4 needs --force-conflicts:\n  {kubectl} patch sts {name} --type=merge -p '{ROLLING}'\n",
+            name = set.name_any()
         )
     });
     [volumes].into_iter().chain(held).collect()

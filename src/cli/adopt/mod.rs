@@ -50,7 +50,23 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if arguments.follow {
         return follow::follow(&host, &arguments).await;
     }
+    // Without Quorate, or without the permission, there is no answer.
+    let existing = host.objects::<EtcdCluster>().find(&arguments.name).await.ok().flatten();
+    if existing.is_some_and(|cluster| {
+        cluster.spec.handover.is_some() && cluster.status.is_some_and(|status| !status.members.is_empty())
+    }) {
+        let (name, flags) = (&arguments.name, arguments.connection.arguments(&host));
+        terminal::print_error(&format!(
+            "REFUSED  The handover of the EtcdCluster {name} has begun. To go on: kubectl quorate adopt {name} {flags} --follow"
+        ));
+        return Ok(Exit::Unavailable);
+    }
     let (mut source, identity) = if arguments.endpoints.urls.is_empty() {
+        if arguments.endpoints.cacert.is_some() {
+            terminal::print_error(
+                "WARN     --cacert, --cert and --key are only used with --endpoints. For a StatefulSet, give --tls-secret.",
+            );
+        }
         let source = statefulset::read(&host, &arguments, &mut report).await?;
         let identity = match &arguments.tls_secret {
             Some(secret) => Some(statefulset::identity(&host, &source, secret).await?),

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::connect::Host;
+use crate::problem::Problem;
 
 /// Helm's record of a release has less, even unpacked.
 const LARGEST: u64 = 64 << 20;
@@ -62,9 +63,14 @@ pub(super) fn labels(release: &str) -> String {
 
 impl Release {
     /// The deployed revision, or else the newest that has the StatefulSet. A Secret has one as JSON, packed by gzip, in base64.
-    pub(super) async fn read(host: &Host, set: &StatefulSet) -> Option<Self> {
-        let release = name(set)?;
-        let mut revisions = host.objects::<Secret>().labelled(&labels(release)).await.ok()?;
+    /// `None` if Helm has no record; an error if it may have one that cannot be read.
+    pub(super) async fn read(host: &Host, set: &StatefulSet) -> Result<Option<Self>, Problem> {
+        let Some(release) = name(set) else { return Ok(None) };
+        let mut revisions = host.objects::<Secret>().labelled(&labels(release)).await?;
+        let namespace = set.annotations().get("meta.helm.sh/release-namespace");
+        if revisions.is_empty() && namespace.is_none_or(|namespace| *namespace == host.namespace) {
+            return Ok(None);
+        }
         revisions.sort_by_key(|secret| {
             let labels = secret.labels();
             (
@@ -72,13 +78,19 @@ impl Release {
                 labels.get("version").and_then(|number| number.parse::<u32>().ok()),
             )
         });
-        revisions.into_iter().rev().find_map(|secret| {
+        let found = revisions.into_iter().rev().find_map(|secret| {
             let ByteString(packed) =
                 serde_json::from_value(String::from_utf8(secret.data?.remove("release")?.0).ok()?.into())
                     .ok()?;
             let unpacked =
                 std::io::BufReader::new(flate2::read::GzDecoder::new(packed.as_slice()).take(LARGEST));
             Self::of(release, &serde_json::from_reader(unpacked).ok()?, &set.name_any())
+        });
+        found.map(Some).ok_or_else(|| {
+            Problem::Other(format!(
+                "Helm's record of the StatefulSet {} cannot be read; remove it from its release, and keep its Services and Secrets",
+                set.name_any()
+            ))
         })
     }
 

@@ -36,14 +36,19 @@ pub(super) struct Settings {
     unread: Vec<String>,
 }
 
-pub(super) fn etcd(pod: &PodSpec) -> Option<&Container> {
+pub(super) fn named_etcd(pod: &PodSpec) -> Option<&Container> {
     pod.containers.iter().find(|container| container.name.contains("etcd"))
+}
+
+/// The container that runs etcd: by its name, or else the first.
+pub(super) fn etcd(pod: &PodSpec) -> Option<&Container> {
+    named_etcd(pod).or(pod.containers.first())
 }
 
 impl Settings {
     pub(super) async fn read(host: &Host, pod: &Pod) -> Self {
         let (mut settings, spec) = (Self::default(), pod.spec.clone().unwrap_or_default());
-        let Some(container) = etcd(&spec).or(spec.containers.first()) else { return settings };
+        let Some(container) = etcd(&spec) else { return settings };
         for from in container.env_from.iter().flatten() {
             let name = |key: &str| format!("{}{key}", from.prefix.as_deref().unwrap_or_default());
             if let Some(map) = &from.config_map_ref {

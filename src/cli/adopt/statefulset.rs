@@ -12,7 +12,7 @@ use quorate_plan::observed::alias::{AliasState, selects};
 use serde_json::{Value, json};
 
 use super::release::{self, Release};
-use super::settings::{Key, Settings, etcd};
+use super::settings::{Key, Settings, named_etcd};
 use super::source::{Arguments, Report, Source, Verdict};
 use super::steps::{Step, removal};
 use crate::connect::{Host, Options};
@@ -57,7 +57,7 @@ async fn find(host: &Host, arguments: &Arguments) -> Result<StatefulSet, Problem
     let is_meant = |set: &&StatefulSet| match &arguments.release {
         Some(wanted) => {
             release::name(set) == Some(wanted)
-                && set.spec.as_ref().and_then(|spec| etcd(spec.template.spec.as_ref()?)).is_some()
+                && set.spec.as_ref().and_then(|spec| named_etcd(spec.template.spec.as_ref()?)).is_some()
         }
         None => set.metadata.name == arguments.statefulset,
     };
@@ -138,8 +138,10 @@ pub(super) async fn read(host: &Host, arguments: &Arguments, report: &mut Report
     hazards(host, &set, &source, report).await;
     if let Some(name) = release::name(&set) {
         match Release::read(host, &set).await {
-            Some(release) => of_release(host, &arguments.connection, &set, &source, &release, report).await,
-            None => report.push((
+            Ok(Some(release)) => {
+                of_release(host, &arguments.connection, &set, &source, &release, report).await;
+            }
+            Ok(None) | Err(_) => report.push((
                 Verdict::Warn,
                 format!("The release {name} cannot be read. Do not upgrade it during the handover."),
             )),

@@ -125,7 +125,10 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         return needs_nothing(name, *output);
     }
     output.text(&format!("\n{}\n", evidence(&members)))?;
-    let plan = recovery::plan(name, &members, survivor.as_deref()).map_err(Problem::Other)?;
+    let foreign = found.status.as_ref().map_or(&[][..], |status| &status.foreign_members);
+    let plan = recovery::plan(name, &members, survivor.as_deref())
+        .or_else(|refusal| recovery::without_foreign_voter(&members, foreign).ok_or(refusal))
+        .map_err(Problem::Other)?;
     // A missing permission to list them does not hold up a recovery.
     let schedules = status::backups::schedules(host, name).await.unwrap_or_default();
     let backup = schedules.into_iter().filter_map(|one| one.status?.last).max_by_key(|last| last.revision);

@@ -7,6 +7,7 @@ use quorate_api::access::Alias;
 use quorate_api::handover::Goal;
 use serde_json::Value;
 
+use crate::desired::Desired;
 use crate::kind::ObjectKind;
 use crate::names;
 use crate::observed::Inputs;
@@ -30,6 +31,14 @@ pub fn published(slice: Option<&Value>) -> impl Iterator<Item = (&str, &str)> {
     let endpoints = slice.and_then(|slice| slice.get("endpoints")?.as_array()).into_iter().flatten();
     endpoints.filter_map(|endpoint| {
         Some((endpoint.get("hostname")?.as_str()?, endpoint.pointer("/addresses/0")?.as_str()?))
+    })
+}
+
+/// Whether a URL has the name of a Pod behind one of the aliases.
+pub fn has_pod_name(desired: &Desired, url: &str) -> bool {
+    PodName::of_url(url, &desired.namespace).is_some_and(|name| {
+        name.namespace == desired.namespace
+            && desired.aliases().iter().any(|alias| alias.service == name.service)
     })
 }
 
@@ -108,10 +117,7 @@ fn last_change(slice: Option<&Value>) -> Option<Timestamp> {
 pub(crate) fn reserved(inputs: Inputs) -> BTreeSet<String> {
     let Inputs { desired, observed } = inputs;
     // A guest that advertises an address may have any of the names, and must be able to start again.
-    let has_name = |url: &Option<String>| {
-        let name = url.as_ref().and_then(|url| PodName::of_url(url, &desired.namespace));
-        name.is_some_and(|name| desired.aliases().iter().any(|alias| alias.service == name.service))
-    };
+    let has_name = |url: &Option<String>| url.as_ref().is_some_and(|url| has_pod_name(desired, url));
     if matches!(desired.goal(), Some(Goal::Try | Goal::Give))
         || !observed.record.guests.values().all(has_name)
     {

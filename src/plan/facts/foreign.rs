@@ -1,8 +1,10 @@
 //! Members of etcd's list that are neither this cluster's nor guests. Quorate does not ask them, so none counts as healthy.
 
 use quorate_api::cluster::ForeignMember;
+use quorate_etcd::survey::ListedMember;
 
 use super::roster::Roster;
+use crate::observed::Inputs;
 use crate::observed::record::Record;
 
 /// So many are kept in the status.
@@ -10,8 +12,21 @@ const MOST: usize = 16;
 const LONGEST_URL: usize = 300;
 
 pub(crate) fn listed(roster: &Roster) -> Vec<ForeignMember> {
-    let foreign = roster.listed.iter().filter(|entry| roster.unknown_ids.contains(&entry.id)).take(MOST);
+    for_status(roster.listed.iter().filter(|entry| roster.unknown_ids.contains(&entry.id)))
+}
+
+/// The foreign members while no member reads with quorum. The addition of one may have ended quorum before it was recorded.
+pub(crate) fn without_quorum(Inputs { desired, observed }: Inputs) -> Vec<ForeignMember> {
+    let is_foreign = |entry: &&ListedMember| {
+        desired.member_of(&entry.peer_urls).is_none() && !desired.is_guest(&entry.peer_urls)
+    };
+    let found = for_status(observed.guests.without_quorum.iter().filter(is_foreign));
+    if found.is_empty() { observed.record.foreign.clone() } else { found }
+}
+
+fn for_status<'a>(foreign: impl Iterator<Item = &'a ListedMember>) -> Vec<ForeignMember> {
     foreign
+        .take(MOST)
         .map(|entry| ForeignMember {
             member_id: entry.id.to_string(),
             peer_url: entry

@@ -12,7 +12,7 @@
 
 use jiff::Timestamp;
 use quorate_api::backup::BackupMade;
-use quorate_api::cluster::MemberStatus;
+use quorate_api::cluster::{ForeignMember, MemberStatus};
 use quorate_etcd::failure::Failure;
 use quorate_etcd::quorum::quorum;
 use serde::Deserialize;
@@ -163,6 +163,17 @@ pub fn plan<'a>(name: &str, all: &'a [Voter], chosen: Option<&str>) -> Result<Re
         ),
     })?;
     Ok(RecoveryPlan { source, lost: names(all, |member| !member.is_alive()), all })
+}
+
+/// The plan for a single member beside one foreign voter, which counts as lost. Each acknowledged write needed both, so the member has
+/// all of them, and the other cannot go on alone.
+pub fn without_foreign_voter<'a>(all: &'a [Voter], foreign: &'a [ForeignMember]) -> Option<RecoveryPlan<'a>> {
+    let ([source], [other]) = (all, foreign) else { return None };
+    (!other.learner && source.pod.running && source.can_be_source()).then(|| RecoveryPlan {
+        source,
+        lost: vec![&other.member_id],
+        all,
+    })
 }
 
 fn names(all: &[Voter], wanted: impl Fn(&Voter) -> bool) -> Vec<&str> {

@@ -73,20 +73,32 @@ async fn a_subchart_cannot_come_back_by_an_upgrade_or_a_rollback() {
     .await;
 }
 
+fn commands(said: &str) -> String {
+    said.lines().filter(|line| line.starts_with("  kubectl ")).collect::<Vec<_>>().join("\n")
+}
+
 #[tokio::test]
 async fn a_guest_whose_script_does_not_rejoin_returns_by_the_printed_steps() {
     story("give-steps", async |story| {
         install(story, "--set rejoins=false").await;
         adopt(story, "s/goal: Try/goal: Take/").await;
         stop_guest(story, 3).await;
+        let (_, again) = try_shell(story, "quorate adopt main --release etcd").await;
+        assert!(again.contains("has begun. To go on: kubectl quorate adopt main"), "{again}");
         goal(story, "Give").await;
         let (_, said) = try_shell(story, "quorate adopt main --follow --run").await;
-        let steps: Vec<&str> = said.lines().filter(|line| line.starts_with("  kubectl ")).collect();
         let pods = "kubectl get pod etcd-0 etcd-1 -o jsonpath='{.items[*].metadata.uid}'";
         let before = shell(story, pods).await;
-        shell(story, &steps.join("\n")).await;
-        assert!(shell(story, "quorate adopt main --follow").await.contains("The guests have the cluster"));
+        shell(story, &commands(&said)).await;
+        let said = shell(story, "quorate adopt main --follow").await;
+        assert!(said.contains("The guests have the cluster"), "{said}");
         assert_eq!(shell(story, pods).await, before);
+
+        shell(story, &commands(&said)).await;
+        shell(story, "kubectl rollout status sts/etcd --timeout=3m").await;
+        shell(story, "helm upgrade etcd tests/e2e/handover/chart --reuse-values --force-conflicts --wait")
+            .await;
+        assert_eq!(shell(story, "kubectl get ec,pvc -o name | grep -c main || true").await, "0\n");
     })
     .await;
 }
@@ -102,6 +114,25 @@ async fn an_upgrade_in_the_middle_restarts_no_guest() {
         shell(story, "helm upgrade etcd tests/e2e/handover/chart --no-hooks --force-conflicts").await;
         let said = shell(story, "quorate adopt main --follow --run").await;
         assert!(said.contains("OnDelete") && said.contains("scale sts etcd --replicas=1"), "{said}");
+    })
+    .await;
+}
+
+/// etcd lets a single member add a voter that has not started, and has no quorum from then on.
+#[tokio::test]
+async fn a_foreign_voter_whose_addition_ends_quorum_is_named() {
+    story("added-voter", async |story| {
+        story.create(json!({"replicas": 1})).await;
+        story.healthy().await;
+        let add = "quorate ctl main -- put a kept; quorate ctl main --root -- member add old-0 --peer-urls=http://old-0.old:2380";
+        shell(story, add).await;
+        let said = story.condition("Stalled", "QuorumLost").await;
+        assert!(said.contains("2 of 2") && said.contains("http://old-0.old:2380"), "{said}");
+        let (_, plan) = try_shell(story, "quorate recover main").await;
+        let command = plan.lines().find_map(|line| line.trim().strip_prefix("kubectl quorate recover")).expect(&plan);
+        shell(story, &format!("quorate recover{command}")).await;
+        assert!(story.healthy().await.foreign_members.is_empty());
+        assert_eq!(shell(story, "quorate ctl main -- get a --print-value-only").await, "kept\n");
     })
     .await;
 }

@@ -14,6 +14,7 @@ use quorate_etcd::flags::heartbeat;
 use quorate_etcd::membership::Members;
 use quorate_etcd::survey::{Answer, ListedMember, Silence};
 use quorate_plan::desired::Desired;
+use quorate_plan::facts::aliases;
 use quorate_plan::facts::refusal::ANOTHER_MEMBER;
 use quorate_plan::names;
 use quorate_plan::names::is_name;
@@ -76,6 +77,18 @@ pub(super) async fn observe(
     }
     observed.guests.keys = super::guest_keys::compare(context, desired, observed).await;
     Ok(())
+}
+
+/// The member list of a cluster whose members all answer, and have no leader. A member that lags alone may have an old list.
+pub(super) async fn without_quorum(context: &Context, observed: &Observed) -> Vec<ListedMember> {
+    let leaderless: Vec<_> = observed.known_answers().filter(|(_, answer)| answer.leader.is_none()).collect();
+    let newest = leaderless.iter().max_by_key(|(_, answer)| answer.applied_index);
+    match newest.and_then(|(name, _)| observed.route(name)) {
+        Some(route) if leaderless.len() == observed.record.members.len() && observed.listed().is_none() => {
+            context.etcd.local_list(route.address, route.identity).await
+        }
+        _ => Vec::new(),
+    }
 }
 
 fn urls_in(desired: &Desired, listed: &[ListedMember]) -> BTreeMap<MemberId, Option<String>> {
@@ -188,17 +201,20 @@ async fn distrust(
     })
 }
 
+fn is_short(name: &str) -> bool {
+    name.split('.').count() <= 2 && name.split('.').all(is_name)
+}
+
 /// A Pod looks for a short name in its own namespace first, and the operator runs in another one than the guests' peers.
 async fn qualify(context: &Context, desired: &Desired, access: &mut Access, urls: &[String]) {
-    let is_short = |name: &String| name.split('.').count() <= 2 && name.split('.').all(is_name);
-    let short = urls.iter().filter_map(|url| Some(Address::of_url(url)?.name)).filter(is_short);
+    let names = urls.iter().filter_map(|url| Some(Address::of_url(url)?.name));
+    let short = names.filter(|name| is_short(name) && !access.dialled.contains_key(name));
     let find = async |name: String| {
         let qualified = format!("{name}.{}.svc", desired.namespace);
         (!context.etcd.resolve(qualified.clone()).await.is_empty()).then_some((name, qualified))
     };
-    for (name, qualified) in join_all(short.map(find)).await.into_iter().flatten() {
-        access.dialled.entry(name).or_insert(qualified);
-    }
+    let found = join_all(short.map(find)).await;
+    access.dialled.extend(found.into_iter().flatten());
 }
 
 /// An alias makes the last guest's name lead to the members, too. So that guest is dialled at the address of its Pod.
@@ -208,11 +224,9 @@ async fn pin(
     access: &mut Access,
     url: &str,
 ) -> Result<(), ObserveError> {
-    let is_alias = PodName::of_url(url, &desired.namespace).is_some_and(|name| {
-        name.namespace == desired.namespace
-            && desired.aliases().iter().any(|alias| alias.service == name.service)
-    });
-    if is_alias && let Some(address) = Address::of_url(url) {
+    if aliases::has_pod_name(desired, url)
+        && let Some(address) = Address::of_url(url)
+    {
         let ip = pod(context, desired, url).await?.and_then(|pod| pod.ip);
         let host = ip.map(|ip| if ip.contains(':') { format!("[{ip}]") } else { ip });
         access.dialled.extend(host.map(|host| (address.name, host)));
@@ -232,7 +246,9 @@ async fn ask_all(
     let one = async |(id, route, url): (MemberId, Route, String)| {
         let metrics = context.etcd.guest_metrics(route.address.clone(), route.identity.clone());
         let (answer, metrics) = tokio::join!(ask_listed(context.etcd.as_ref(), route, id), metrics);
-        let matters = answer.is_err() || desired.goal() == Some(Goal::Give) || !access.dialled.is_empty();
+        // Only its Pod shows that a short name is a Pod's.
+        let is_short = Address::of_url(&url).is_some_and(|address| is_short(&address.name));
+        let matters = answer.is_err() || desired.goal() == Some(Goal::Give) || is_short;
         let pod = if matters { pod(context, desired, &url).await? } else { None };
         // A StatefulSet creates a Pod again at once, so a guest that restarts lacks one only for a moment.
         let pod = if answer.is_err() && pod.is_none() {
@@ -256,7 +272,6 @@ async fn pod(context: &Context, desired: &Desired, url: &str) -> Result<Option<G
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &namespace);
     match read(&format!("Pod {name}"), pods.get_opt(&name)).await {
         Err(error) if error.is_forbidden() => Ok(None),
-
         found => Ok(found?.map(|pod| GuestPod { ip: pod.status.and_then(|status| status.pod_ip) })),
     }
 }

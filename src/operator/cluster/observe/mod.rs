@@ -199,6 +199,7 @@ pub async fn observe(
         spare(&mut observed, name, "it is being defragmented");
     }
     Box::pin(guests::observe(context, desired, &mut observed)).await?;
+    observed.guests.without_quorum = guests::without_quorum(context, &observed).await;
     Box::pin(aliases::observe(context, desired, &mut observed)).await?;
     if observed.record.guests.is_empty() {
         verify(context, desired, status, &mut observed).await;

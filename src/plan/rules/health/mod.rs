@@ -143,7 +143,7 @@ fn foreign_members<'a>(cluster: &Cluster<'a>) -> Option<ClusterProblem<'a>> {
     }
     let members = foreign::names(foreign::voters(record));
     (!members.is_empty() && cluster.stopped().is_none() && lasting_loss(cluster.inputs).is_none())
-        .then_some(ClusterProblem::LostWithForeignVoters { members, voters })
+        .then_some(ClusterProblem::LostWithForeignVoters { desired, members, voters })
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -168,8 +168,8 @@ enum ClusterProblem<'a> {
     VolumesGrowing { cluster: &'a str, growing: Vec<String> },
     #[error("etcd's member list has members that Quorate did not add: {members}. Do not stop them while they are in the list, because voters count for quorum. Remove one at a time, and stop it then: kubectl quorate ctl {} -n {} --root -- member remove ID. Until then Quorate adds, promotes and removes no member.", .desired.name, .desired.namespace)]
     UnknownMembers { desired: &'a Desired, members: String },
-    #[error("No member can read with quorum, which is {} of {voters} because of the foreign voters {members}. If they were stopped, start them again on their volumes; no write is lost. Then remove each from the member list before you stop it.", quorum(*.voters))]
-    LostWithForeignVoters { members: String, voters: usize },
+    #[error("No member can read with quorum, which is {} of {voters} because of the foreign voters {members}. If they were stopped, start them again on their volumes; no write is lost. Then remove each from the member list before you stop it.{}", quorum(*.voters), if *.voters == 2 { format!(" If it cannot start, this shows how to go on without it: kubectl quorate recover {} -n {}.", .desired.name, .desired.namespace) } else { String::new() })]
+    LostWithForeignVoters { desired: &'a Desired, members: String, voters: usize },
     #[error(
         "spec.disruption.surge is true, but the operator cannot read nodes ({why}). So it replaces no member on a cordoned node, and none can be evicted. Allow the operator to get nodes, or set spec.disruption.surge to false."
     )]

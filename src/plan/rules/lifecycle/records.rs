@@ -36,7 +36,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     new.next_serial = next_serial(inputs, &new.members);
     new.grown_quota = quota_growth::recorded(inputs);
     new.aliases = aliases(inputs);
-    new.foreign = roster.map_or(new.foreign, foreign::listed);
+    new.foreign = roster.map_or_else(|| foreign::without_quorum(inputs), foreign::listed);
     plan.replace((new != *record).then(|| store(new)));
 }
 

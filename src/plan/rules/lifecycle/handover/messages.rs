@@ -35,7 +35,7 @@ pub(super) enum Stage<'a> {
     AwaitsGuests { healthy: usize, voters: u8 },
     #[error("The handover waits for the end of an election{}.", cause(*.0))]
     Election(Option<&'a str>),
-    #[error("The handover waits for {}, which cannot serve{}. Repair that first.", .0.join(" and "), cause(*.1))]
+    #[error("The handover waits for {}, which cannot serve{}. If that lasts, find the cause and repair it.", .0.join(" and "), cause(*.1))]
     Unhealthy(Vec<&'a str>, Option<&'a str>),
     #[error("The etcd has no quorum, or a member that matches none of spec.handover.peers. If guests were stopped, scale their StatefulSet up again or start them on their volumes; no write is lost{}.", cause(*.0))]
     NoQuorum(Option<&'a str>),
