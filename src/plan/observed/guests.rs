@@ -24,8 +24,7 @@ pub struct Guests {
     pub keys: Option<KeyHashes>,
     /// The members that answer the leader's heartbeats. Only asked while a guest is silent, and one of the cluster's own leads.
     pub heard: Option<BTreeSet<MemberId>>,
-    /// The newest member's own list. Only asked while all members answer and none has a leader, as after the addition of a voter to a
-    /// single member.
+    /// The only member's own list. Only asked while it does not read with quorum, as after the addition of a voter.
     pub without_quorum: Vec<ListedMember>,
     pub access: Access,
 }

@@ -43,11 +43,11 @@ async fn back_up(story: &Story) {
 #[tokio::test]
 async fn a_healthy_cluster_has_no_finding() {
     story_alone("well", async |story| {
-        story.create(json!({})).await;
+        story.create(json!({"access": {"gateway": "OwnPort"}})).await;
         story.healthy().await;
         back_up(story).await;
         let (found, ()) = tokio::join!(report(story, "doctor main"), story.write("key-", 500));
-        assert_eq!(found, json!({"findings": [], "notChecked": []}));
+        assert_eq!(found, json!({"findings": [], "notChecked": [], "advice": []}));
     })
     .await;
 }

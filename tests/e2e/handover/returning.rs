@@ -128,9 +128,10 @@ async fn a_foreign_voter_whose_addition_ends_quorum_is_named() {
         shell(story, add).await;
         let said = story.condition("Stalled", "QuorumLost").await;
         assert!(said.contains("2 of 2") && said.contains("http://old-0.old:2380"), "{said}");
-        let (_, plan) = try_shell(story, "quorate recover main").await;
-        let command = plan.lines().find_map(|line| line.trim().strip_prefix("kubectl quorate recover")).expect(&plan);
-        shell(story, &format!("quorate recover{command}")).await;
+        let (_, shown) = try_shell(story, "quorate status main").await;
+        assert!(shown.contains("no quorum, which needs 2 of 2 voters"), "{shown}");
+        let printed = "quorate recover main | sed -n 's/ -n [^ ]*$//; s/^  kubectl //p'";
+        shell(story, &format!("eval \"$({printed})\"")).await;
         assert!(story.healthy().await.foreign_members.is_empty());
         assert_eq!(shell(story, "quorate ctl main -- get a --print-value-only").await, "kept\n");
     })

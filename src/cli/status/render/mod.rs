@@ -195,6 +195,13 @@ fn quorum(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
             "{boxes}  {answering}/{total} voters answer, quorum {needed}, {lack}{learners}"
         ));
     }
+    // A member that runs without quorum lets the operator's read time out, like one that is down.
+    if healthy == 0 && status.reason == Some(Reason::QuorumLost.to_string()) {
+        return Some(format!(
+            "{boxes}  no quorum, which needs {} of {total} voters{learners}",
+            voters.quorum()
+        ));
+    }
     Some(format!(
         "{boxes}  {healthy}/{total} voters healthy, quorum {}, {can_lose}{learners}",
         voters.quorum()

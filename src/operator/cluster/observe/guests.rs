@@ -28,6 +28,8 @@ use crate::read::{get, read};
 
 /// A member that has answered none of so many heartbeats counts as dead for the Service.
 pub(crate) const HEARTBEATS: u32 = 5;
+/// A member has its own list in memory.
+const LOCAL_LIST: Duration = Duration::from_secs(1);
 const RECREATION: Duration = Duration::from_secs(2);
 
 /// Adds the guests to an observation of the members.
@@ -79,16 +81,13 @@ pub(super) async fn observe(
     Ok(())
 }
 
-/// The member list of a cluster whose members all answer, and have no leader. A member that lags alone may have an old list.
+/// The member list of a single member that does not read with quorum. etcd lets only that one add a voter that ends quorum.
 pub(super) async fn without_quorum(context: &Context, observed: &Observed) -> Vec<ListedMember> {
-    let leaderless: Vec<_> = observed.known_answers().filter(|(_, answer)| answer.leader.is_none()).collect();
-    let newest = leaderless.iter().max_by_key(|(_, answer)| answer.applied_index);
-    match newest.and_then(|(name, _)| observed.route(name)) {
-        Some(route) if leaderless.len() == observed.record.members.len() && observed.listed().is_none() => {
-            context.etcd.local_list(route.address, route.identity).await
-        }
-        _ => Vec::new(),
-    }
+    let members: Vec<_> = observed.record.members.iter().collect();
+    let ([(name, id)], None) = (members.as_slice(), observed.listed()) else { return Vec::new() };
+    let Some(Route { address, identity, .. }) = observed.route(name) else { return Vec::new() };
+    let listed = tokio::time::timeout(LOCAL_LIST, context.etcd.local_list(address, identity)).await.ok();
+    listed.filter(|listed| listed.iter().any(|member| member.id == **id)).unwrap_or_default()
 }
 
 fn urls_in(desired: &Desired, listed: &[ListedMember]) -> BTreeMap<MemberId, Option<String>> {
