@@ -55,8 +55,8 @@ spec:
             properties:
               clusterRef:
                 description: >-
-                  The EtcdCluster. Its spec.access.namespaces must name this namespace. After an
-                  edit the user is removed from the former cluster.
+                  The EtcdCluster. Its spec.access must allow this namespace. After an edit the
+                  user is removed from the former cluster.
                 properties:
                   name:
                     description: Name of the EtcdCluster.
@@ -192,12 +192,20 @@ spec:
                 description: Name of the Secret, once it was written.
                 nullable: true
                 type: string
+              sizeBytes:
+                description: >-
+                  Bytes in the keys and values that its spec lets it write, without older
+                  revisions. It is updated when it has changed by a tenth. Absent until such a key was
+                  found.
+                format: int64
+                nullable: true
+                type: integer
               summary:
                 description: The current state in one sentence.
                 nullable: true
                 type: string
               user:
-                description: Name of the user and of its role in etcd.
+                description: "Name of the user and of its role in etcd: NAMESPACE/NAME, and a number such as /2 if certificates of that name were revoked."
                 nullable: true
                 type: string
             type: object

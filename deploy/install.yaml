@@ -151,11 +151,83 @@ spec:
                         self.all(name,
                         name.matches('^([*][.])?[a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?([.][a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?)*$') ||
                         name.matches('^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$'))
+                  namespaceSelectors:
+                    description: "The same for namespaces that namespaces does not name, by their labels. The first selector that matches counts. Whoever may label a namespace can give it this access. A change of labels takes effect within a minute. Default: none."
+                    items:
+                      description: The keys that the EtcdUsers of each namespace with certain labels may use.
+                      properties:
+                        budget:
+                          description: "Most bytes in the keys and values below prefixes, such as 500Mi. While the namespace has more, its users may only read. Older revisions are not counted. Default: no limit."
+                          maxLength: 8
+                          nullable: true
+                          pattern: ^[1-9][0-9]{0,5}(Ki|Mi|Gi)$
+                          type: string
+                        matchLabels:
+                          additionalProperties:
+                            type: string
+                          description: Labels that the namespace must have.
+                          maxProperties: 8
+                          minProperties: 1
+                          type: object
+                        maxUsers:
+                          description: "Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000."
+                          format: int32
+                          maximum: 1000.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                        prefixes:
+                          description: "Prefixes below which its users may read and write. Each has {namespace}, which stands for its name, and a separator after that, such as /tenants/{namespace}/. Default: none."
+                          items:
+                            maxLength: 128
+                            minLength: 1
+                            type: string
+                          maxItems: 8
+                          type: array
+                          x-kubernetes-list-type: set
+                          x-kubernetes-validations:
+                          - message: >-
+                              a prefix of access.namespaceSelectors needs {namespace} and a separator after
+                              it, or the namespaces would share keys. Use one such as /tenants/{namespace}/.
+                            rule: >-
+                              self.all(prefix, prefix.contains('{namespace}') &&
+                              !prefix.matches('[{]namespace[}]([-a-z0-9{]|$)'))
+                        readOnlyPrefixes:
+                          description: "Prefixes below which they may only read. These may have {namespace} and a separator, too. Default: none."
+                          items:
+                            maxLength: 128
+                            minLength: 1
+                            type: string
+                          maxItems: 8
+                          type: array
+                          x-kubernetes-list-type: set
+                          x-kubernetes-validations:
+                          - message: "{namespace} in access.namespaceSelectors needs a separator after it, or it would cover longer names. Use a prefix such as /config/{namespace}/."
+                            rule: self.all(prefix, !prefix.matches('[{]namespace[}]([-a-z0-9{]|$)'))
+                      required:
+                      - matchLabels
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
                   namespaces:
                     description: "The namespaces whose EtcdUsers get access, and to which keys. This namespace must be named, too. What is removed here is revoked. Default: none."
                     items:
                       description: The keys that the EtcdUsers of one namespace may use.
                       properties:
+                        budget:
+                          description: "Most bytes in the keys and values below prefixes, such as 500Mi. While the namespace has more, its users may only read. Older revisions are not counted. Default: no limit."
+                          maxLength: 8
+                          nullable: true
+                          pattern: ^[1-9][0-9]{0,5}(Ki|Mi|Gi)$
+                          type: string
+                        maxUsers:
+                          description: "Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000."
+                          format: int32
+                          maximum: 1000.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
                         name:
                           description: Name of the namespace.
                           maxLength: 63
@@ -3277,7 +3349,7 @@ spec:
                 description: Encryption and authentication of connections.
                 properties:
                   caSecretRef:
-                    description: "In mode OperatorManaged: a Secret in this namespace that you keep, with the CA that signs the certificates of servers and clients, in tls.crt and tls.key (PKCS#8). So clients also trust a cluster that is created again. A new cluster waits for it and copies it; the operator never writes it. Default: the operator creates the CA."
+                    description: "A Secret in this namespace that you keep, with a CA in tls.crt and tls.key (PKCS#8); the operator never writes it. In mode OperatorManaged it signs the certificates of servers and clients, so that clients also trust a cluster that is created again; a new cluster waits for it and copies it. In mode Secrets it signs only those of EtcdUsers. Default: the operator creates the CA, or in mode Secrets issues no certificate."
                     nullable: true
                     properties:
                       name:
@@ -3396,9 +3468,9 @@ spec:
                     mode Secrets, or remove tls.secrets.
                   rule: self.mode == 'Secrets' || !has(self.secrets)
                 - message: >-
-                    tls.caSecretRef is only used in tls.mode OperatorManaged. Use that mode, or
-                    remove tls.caSecretRef.
-                  rule: self.mode == 'OperatorManaged' || !has(self.caSecretRef)
+                    tls.caSecretRef is not used in tls.mode Disabled. Use another mode, or remove
+                    tls.caSecretRef.
+                  rule: self.mode != 'Disabled' || !has(self.caSecretRef)
                 - messageExpression: "'tls.mode cannot change in place (' + oldSelf.mode + ' -> ' + self.mode + '): members with the old and the new mode cannot connect to each other. ' + (oldSelf.mode == 'Disabled' ? 'Use tls.plain: [Clients, Peers] in the same edit.' : 'Keep the mode, or create a new EtcdCluster and copy the keys.')"
                   rule: >-
                     self.mode == oldSelf.mode || (oldSelf.mode == 'Disabled' && has(self.plain) &&
@@ -3500,6 +3572,11 @@ spec:
                     description: UID of the earlier EtcdCluster whose volumes this one has adopted.
                     nullable: true
                     type: string
+                  awaitsAuth:
+                    description: >-
+                      Whether the members stay out of the Service until auth is on, and the EtcdUsers
+                      are as their specs say.
+                    type: boolean
                   beside:
                     description: >-
                       Volumes with data of earlier EtcdClusters of this name, found when this one was
@@ -7244,8 +7321,8 @@ spec:
             properties:
               clusterRef:
                 description: >-
-                  The EtcdCluster. Its spec.access.namespaces must name this namespace. After an
-                  edit the user is removed from the former cluster.
+                  The EtcdCluster. Its spec.access must allow this namespace. After an edit the
+                  user is removed from the former cluster.
                 properties:
                   name:
                     description: Name of the EtcdCluster.
@@ -7381,12 +7458,20 @@ spec:
                 description: Name of the Secret, once it was written.
                 nullable: true
                 type: string
+              sizeBytes:
+                description: >-
+                  Bytes in the keys and values that its spec lets it write, without older
+                  revisions. It is updated when it has changed by a tenth. Absent until such a key was
+                  found.
+                format: int64
+                nullable: true
+                type: integer
               summary:
                 description: The current state in one sentence.
                 nullable: true
                 type: string
               user:
-                description: Name of the user and of its role in etcd.
+                description: "Name of the user and of its role in etcd: NAMESPACE/NAME, and a number such as /2 if certificates of that name were revoked."
                 nullable: true
                 type: string
             type: object
@@ -7519,6 +7604,10 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch]
+  # Their labels, for spec.access.namespaceSelectors.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [list]
 ---
 # Source: quorate/templates/rbac.yaml
 # What people need who look after clusters, in the roles that they have already.
@@ -7740,13 +7829,21 @@ spec:
     resourceRules:
       - apiGroups: [quorate.dev]
         apiVersions: [v1alpha1]
-        operations: [UPDATE]
+        operations: [CREATE, UPDATE]
         resources: [etcdclusters]
   validations:
-    - expression: "!object.spec.auth.enabled || oldObject.spec.auth.enabled"
+    - expression: "!object.spec.auth.enabled || oldObject == null || oldObject.spec.auth.enabled"
       message: >-
         This is only a notice: auth locks out clients of the HTTP gateway (Patroni, APISIX) and clients without TLS, unless they have a password.
         Before you turn it on, see kubectl quorate users
+    - expression: "!object.spec.auth.enabled || has(object.spec.handover) || !has(object.spec.tls.plain) || !('Peers' in object.spec.tls.plain)"
+      message: >-
+        This is only a notice: with Peers in spec.tls.plain, a client that reaches port 2382 can read and change all data in spite of auth.
+        Remove Peers
+    - expression: "!object.spec.auth.enabled || object.spec.compaction.mode != 'Disabled'"
+      message: >-
+        This is only a notice: with auth only root may compact, so with spec.compaction.mode Disabled the history fills the database.
+        Use another mode
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1

@@ -79,7 +79,7 @@ groups:
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdmemberill
       - alert: EtcdCertificateExpiring
         expr: >-
-          max by (cluster, reason) (label_join(quorate_cluster_condition{type="CertificatesValid", status="False"},
+          max by (cluster, reason) (label_join(quorate_cluster_condition{type="CertificatesValid", status="False", reason!="NotEnforced"},
           "cluster", "/", "namespace", "name")) == 1
         for: 1h
         labels:
@@ -87,6 +87,24 @@ groups:
         annotations:
           description: 'Certificates of {{ $labels.cluster }} are not renewed: {{ $labels.reason }}.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdcertificateexpiring
+      - alert: EtcdAccessNotEnforced
+        expr: >-
+          min by (cluster) (label_join(quorate_cluster_access_enforced, "cluster", "/", "namespace", "name")) == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          description: 'Clients of {{ $labels.cluster }} can get past auth or a revocation.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdaccessnotenforced
+      - alert: EtcdUserNotReady
+        expr: >-
+          min by (namespace, name) (quorate_user_ready) == 0 or min by (namespace, name) (quorate_user_enforced) == 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The EtcdUser {{ $labels.namespace }}/{{ $labels.name }} does not have the permissions of its spec.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdusernotready
       - alert: EtcdBackupFailing
         expr: >-
           min by (namespace, name) (quorate_backup_ready) == 0

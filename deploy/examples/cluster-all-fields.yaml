@@ -188,6 +188,14 @@ spec:
   #   - name: shop
   #     prefixes: [/shop/]
   #     readOnlyPrefixes: [/config/]
+  #     budget: 500Mi
+  #     maxUsers: 10
+  #   namespaceSelectors:
+  #   - matchLabels: {etcd: shared}
+  #     prefixes: ['/tenants/{namespace}/']
+  #     readOnlyPrefixes: [/config/]
+  #     budget: 100Mi
+  #     maxUsers: 10
   #   aliases:
   #   - service: etcd-headless
   #     hostnames: [etcd-0, etcd-1, etcd-2]

@@ -47,6 +47,11 @@ pub struct AccessSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"], "maxItems" = 1000))]
     pub namespaces: Vec<NamespaceAccess>,
+    /// The same for namespaces that namespaces does not name, by their labels. The first selector that matches counts. Whoever may label a
+    /// namespace can give it this access. A change of labels takes effect within a minute. Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 8))]
+    pub namespace_selectors: Vec<SelectedAccess>,
 }
 
 /// Where etcd's HTTP gateway (/v3/, /health, /metrics) listens: SharedPort (on 2379, with gRPC); OwnPort (on 2383, which makes
@@ -78,6 +83,44 @@ pub struct NamespaceAccess {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 32), inner(length(min = 1, max = 256)))]
     pub read_only_prefixes: Vec<String>,
+    /// Most bytes in the keys and values below prefixes, such as 500Mi. While the namespace has more, its users may only read. Older
+    /// revisions are not counted. Default: no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 8), regex(pattern = "^[1-9][0-9]{0,5}(Ki|Mi|Gi)$"))]
+    pub budget: Option<String>,
+    /// Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1000))]
+    pub max_users: Option<i32>,
+}
+
+/// The keys that the EtcdUsers of each namespace with certain labels may use.
+#[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Default)]
+#[serde(rename_all = "camelCase")]
+pub struct SelectedAccess {
+    /// Labels that the namespace must have.
+    #[schemars(extend("minProperties" = 1, "maxProperties" = 8))]
+    pub match_labels: BTreeMap<String, String>,
+    /// Prefixes below which its users may read and write. Each has {namespace}, which stands for its name, and a separator after that,
+    /// such as /tenants/{namespace}/. Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 8), inner(length(min = 1, max = 128)))]
+    #[x_kube(validation = rules::prefixes_have_the_namespace())]
+    pub prefixes: Vec<String>,
+    /// Prefixes below which they may only read. These may have {namespace} and a separator, too. Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 8), inner(length(min = 1, max = 128)))]
+    #[x_kube(validation = rules::namespace_is_separated())]
+    pub read_only_prefixes: Vec<String>,
+    /// Most bytes in the keys and values below prefixes, such as 500Mi. While the namespace has more, its users may only read. Older
+    /// revisions are not counted. Default: no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 8), regex(pattern = "^[1-9][0-9]{0,5}(Ki|Mi|Gi)$"))]
+    pub budget: Option<String>,
+    /// Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1000))]
+    pub max_users: Option<i32>,
 }
 
 /// Another Service that leads to the members.

@@ -323,8 +323,10 @@ reasons! {
     RestoreChecked,
     /// An EtcdRestore is impossible, and has changed nothing.
     RestoreRejected,
-    /// An EtcdUser exists, but auth is off.
+    /// An EtcdUser exists, but auth is off; or clients can get past auth or a revocation.
     NotEnforced,
+    /// An EtcdUser cannot write while its namespace exceeds its budget.
+    OverBudget,
     /// An EtcdUser cannot write while a mirror's fence is closed.
     Fenced,
     /// An EtcdUser waits for its cluster.

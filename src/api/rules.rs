@@ -468,8 +468,8 @@ pub(crate) fn secrets_are_used() -> Rule {
 }
 
 pub(crate) fn ca_is_used() -> Rule {
-    Rule::new("self.mode == 'OperatorManaged' || !has(self.caSecretRef)").message(
-        "tls.caSecretRef is only used in tls.mode OperatorManaged. Use that mode, or remove tls.caSecretRef.",
+    Rule::new("self.mode != 'Disabled' || !has(self.caSecretRef)").message(
+        "tls.caSecretRef is not used in tls.mode Disabled. Use another mode, or remove tls.caSecretRef.",
     )
 }
 
@@ -514,6 +514,23 @@ pub(crate) fn grace_is_enough() -> Rule {
 pub(crate) fn user_is_not_root() -> Rule {
     Rule::new("self >= 1 && self <= 2147483647")
         .message("podTemplate.runAsUser must be from 1 to 2147483647: members never run as root. Use 65532.")
+}
+
+/// Without a separator, the prefix of the namespace a would cover that of ab.
+const UNSEPARATED: &str = "prefix.matches('[{]namespace[}]([-a-z0-9{]|$)')";
+
+pub(crate) fn prefixes_have_the_namespace() -> Rule {
+    Rule::new(format!("self.all(prefix, prefix.contains('{{namespace}}') && !{UNSEPARATED})")).message(
+        "a prefix of access.namespaceSelectors needs {namespace} and a separator after it, or the namespaces would share keys. Use one \
+         such as /tenants/{namespace}/.",
+    )
+}
+
+pub(crate) fn namespace_is_separated() -> Rule {
+    Rule::new(format!("self.all(prefix, !{UNSEPARATED})")).message(
+        "{namespace} in access.namespaceSelectors needs a separator after it, or it would cover longer names. Use a prefix such as \
+         /config/{namespace}/.",
+    )
 }
 
 pub(crate) fn names_are_names() -> Rule {

@@ -41,7 +41,7 @@ use crate::rules::name_fits_a_label;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdUserSpec {
-    /// The EtcdCluster. Its spec.access.namespaces must name this namespace. After an edit the user is removed from the former cluster.
+    /// The EtcdCluster. Its spec.access must allow this namespace. After an edit the user is removed from the former cluster.
     pub cluster_ref: UserClusterRef,
     /// The keys that the application may use. Permissions add up, so one may lie within another only if it allows more.
     #[schemars(extend("x-kubernetes-list-type" = "atomic", "minItems" = 1, "maxItems" = 32))]
@@ -98,7 +98,7 @@ pub struct UserStatus {
     /// The generation that the operator has seen; -1 before the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Name of the user and of its role in etcd.
+    /// Name of the user and of its role in etcd: NAMESPACE/NAME, and a number such as /2 if certificates of that name were revoked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// ID of the etcd cluster in which the user was last seen. Absent while it has no user there.
@@ -110,6 +110,10 @@ pub struct UserStatus {
     /// When the certificate in the Secret expires. It is renewed before that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_expires: Option<String>,
+    /// Bytes in the keys and values that its spec lets it write, without older revisions. It is updated when it has changed by a tenth.
+    /// Absent until such a key was found.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size_bytes: Option<i64>,
     /// The reason for the current state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -127,6 +131,15 @@ impl EtcdUser {
     /// Name of the user and of its role in etcd. The slash keeps it apart from `root`, and from the users of other namespaces.
     pub fn user_name(&self) -> String {
         format!("{}/{}", self.namespace().unwrap_or_default(), self.name_any())
+    }
+
+    /// The name that it has in etcd now: [`Self::user_name`], and a number if certificates of that name were revoked.
+    pub fn etcd_name(&self) -> String {
+        let own = self.user_name();
+        let recorded = self.status.as_ref().and_then(|status| status.user.clone());
+        recorded
+            .filter(|name| name.strip_prefix(&own).is_some_and(|rest| rest.starts_with('/')))
+            .unwrap_or(own)
     }
 
     /// Name of the Secret for the application.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
+use quorate_etcd::users::MARKER;
 
 use crate::bolt::{Damage, Database, Pages};
 use crate::contents::{KEYS, decoded};
@@ -85,7 +86,7 @@ pub enum Auth {
     /// Users and roles stay.
     Off,
     /// The same as when the operator turns it on: `root` is the superuser, and this user may read and write every key unless it
-    /// has a role already.
+    /// has a role already. The users of EtcdUsers lose role and password, which the operator gives back to those that still exist.
     On { user: String },
 }
 
@@ -172,6 +173,12 @@ impl Metadata {
             if !self.users.get(root).is_some_and(|user| user.roles.iter().any(|role| role == root)) {
                 put(USERS, root, self.with_own_role(root).encode_to_vec());
             }
+            for (name, user) in self.users.iter().filter(|(name, _)| self.is_of_etcd_user(name)) {
+                let locked = User { password: Vec::new(), roles: Vec::new(), ..user.clone() };
+                if locked != *user {
+                    put(USERS, name, locked.encode_to_vec());
+                }
+            }
         }
         if !entries.is_empty() {
             // Tokens of an earlier revision are refused.
@@ -179,6 +186,10 @@ impl Metadata {
             entries.entry(AUTH).or_default().insert(AUTH_REVISION.to_vec(), revision.to_vec());
         }
         entries
+    }
+
+    fn is_of_etcd_user(&self, name: &[u8]) -> bool {
+        name.contains(&b'/') && self.roles.contains_key(&[MARKER.as_bytes(), name].concat())
     }
 
     /// A user with the role of its name. A new one has no password, and logs in with a certificate.

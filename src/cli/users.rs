@@ -4,8 +4,10 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_api::cluster::{Plain, TlsMode};
 use quorate_api::condition::{READY, is_true};
+use quorate_api::quantity::format_bytes;
 use quorate_api::user::{Access, Permission};
 use quorate_api::{EtcdCluster, EtcdUser};
+use quorate_plan::users::status::SIGNED_TOKENS;
 use serde_json::json;
 
 use crate::connect::{self, Host};
@@ -149,8 +151,11 @@ fn permission(permission: &Permission) -> String {
 }
 
 fn render(cluster: &EtcdCluster, users: &[EtcdUser], locked_out: &[String], style: &Style) -> String {
-    let mut rows =
-        vec![["USER", "LOGIN", "STATUS", "REQUESTS"].map(|title| (title.to_owned(), Ink::Heading)).to_vec()];
+    let mut rows = vec![
+        ["USER", "LOGIN", "STATUS", "SIZE", "REQUESTS"]
+            .map(|title| (title.to_owned(), Ink::Heading))
+            .to_vec(),
+    ];
     let mut notes = String::new();
     for user in users {
         let status = user.status.clone().unwrap_or_default();
@@ -160,6 +165,10 @@ fn render(cluster: &EtcdCluster, users: &[EtcdUser], locked_out: &[String], styl
             (
                 printable(status.reason.as_deref().unwrap_or("Pending")),
                 if is_ready(user) { Ink::Good } else { Ink::Bad },
+            ),
+            (
+                status.size_bytes.map_or("-".to_owned(), |bytes| format_bytes(bytes.unsigned_abs())),
+                Ink::Plain,
             ),
             (user.spec.permissions.iter().map(permission).collect::<Vec<_>>().join(", "), Ink::Plain),
         ]);
@@ -175,6 +184,9 @@ fn render(cluster: &EtcdCluster, users: &[EtcdUser], locked_out: &[String], styl
     } else {
         table(&rows, style) + &notes
     };
+    if cluster.spec.auth.jwt.is_some() && users.iter().any(|user| user.spec.password) {
+        text += &format!("\n{}\n", style.wrap(SIGNED_TOKENS, 0));
+    }
     if !locked_out.is_empty() {
         text += "\nAuth is off, so nothing is enforced. Turning it on locks out:\n";
         for line in locked_out {

@@ -10,6 +10,7 @@ use etcd_client::{
 use futures::future::try_join_all;
 use quorate_etcd::ClusterId;
 use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::flags::SMALL_DATABASE;
 use quorate_etcd::key::escaped;
 use quorate_etcd::metrics::Metrics;
 use quorate_etcd::survey::Silence;
@@ -20,6 +21,8 @@ use crate::auth::is_on;
 use crate::connect::connect;
 use crate::error::{EtcdError, chain, classify, error_message};
 use crate::http::read_from;
+use crate::key_hash::{LONG_DEADLINE, Pace, turn};
+use crate::key_pages::KeyPages;
 
 /// Longer than etcd's own timeout.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -77,6 +80,40 @@ impl Admin {
             Err(_) => crate::survey::metrics(&self.address).await.ok()?,
         };
         metrics.whole("etcd_debugging_auth_revision")
+    }
+
+    /// The member's revision, and the bytes in use in its database.
+    pub async fn position(&self) -> Result<(i64, u64), Silence> {
+        let status = ask(self.client.maintenance_client().status()).await?;
+        Ok((
+            status.header().map_or(0, etcd_client::ResponseHeader::revision),
+            status.raft_used_db_size().unsigned_abs(),
+        ))
+    }
+
+    /// Reads the keys with these prefixes at a revision, at the pace of a comparison. `visit` gets each, the size of its value, and its lease.
+    pub async fn scan(
+        &self,
+        prefixes: &[Vec<u8>],
+        (revision, bytes): (i64, u64),
+        mut visit: impl FnMut(&[u8], usize, i64),
+    ) -> Result<(), Silence> {
+        let (mut client, _turn) = (self.client.clone(), turn(1, bytes > SMALL_DATABASE).await);
+        let all = async {
+            let mut pace = Pace::new();
+            for prefix in prefixes {
+                let mut pages = KeyPages::of_member(revision).under(prefix);
+                while let Some(keys) = ask(pages.next(&mut client)).await? {
+                    for key in &keys {
+                        visit(key.key(), key.value().len(), key.lease());
+                    }
+                    pace.rest().await;
+                }
+            }
+            Ok(())
+        };
+        let late = |_| Err(format!("the keys were not read within {}s", LONG_DEADLINE.as_secs()));
+        tokio::time::timeout(LONG_DEADLINE, all).await.unwrap_or_else(late)
     }
 
     pub async fn is_auth_on(&self) -> Result<bool, Silence> {

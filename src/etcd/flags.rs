@@ -17,6 +17,9 @@ pub const DATA_DIR: &str = "/var/lib/etcd/data";
 /// Where the member's certificates are mounted.
 pub const TLS_DIR: &str = "/etc/quorate/tls";
 
+/// The flag for the file with revoked client certificates, which etcd reads for each new connection. It checks only serial numbers.
+pub const REVOCATION_LIST: &str = "--client-crl-file=";
+
 /// `GOGC`: Go collects garbage when the heap has grown by this percentage of what is in use. Its default is 100.
 pub const GC_PERCENT: u32 = 200;
 

@@ -9,6 +9,7 @@ pub mod context;
 mod control;
 pub mod failure;
 pub mod lease;
+mod ledger;
 pub mod listen;
 mod lock;
 pub mod memory;

@@ -4,11 +4,12 @@
 
 use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, Taint};
-use quorate_etcd::MemberId;
+use quorate_etcd::{ClusterId, MemberId};
 use quorate_plan::actions::finding::Finding;
 use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
@@ -36,6 +37,8 @@ pub struct Memory {
     clock: Clock,
     objects: Mutex<Objects>,
     nodes: Mutex<Nodes>,
+    /// Whether the controller of EtcdUsers runs, which needs their CRD and permissions.
+    pub(crate) has_users: AtomicBool,
     /// Held while all nodes are read.
     pub(crate) reading_nodes: tokio::sync::Mutex<()>,
     /// Clusters that had a slot for a roll-out at a time, or may have got one since. Held while a slot is granted.
@@ -69,6 +72,8 @@ struct ObjectState {
     findings: Arc<Findings>,
     /// When the last member began to restart or move for an edit.
     turn: Option<Timestamp>,
+    /// The etcd whose users were last brought to their specs.
+    users_synced: Option<ClusterId>,
 }
 
 /// What is known about the nodes, for all clusters.
@@ -89,6 +94,8 @@ pub enum Question {
     Auth,
     /// Which mirrors have fenced the cluster.
     Fences,
+    /// Whether the certificates of a mirror are still valid.
+    Certificates,
     /// Which nodes have room for a member that shares its node or zone with others.
     Room,
 }
@@ -107,6 +114,7 @@ impl Memory {
             clock,
             objects: Mutex::default(),
             nodes: Mutex::default(),
+            has_users: AtomicBool::default(),
             reading_nodes: tokio::sync::Mutex::default(),
             slots: tokio::sync::Mutex::default(),
         }
@@ -180,6 +188,15 @@ impl Memory {
             }
             due
         })
+    }
+
+    pub(crate) fn users_are_synced(&self, uid: &str, cluster: ClusterId) {
+        self.change(uid, |state| state.users_synced = Some(cluster));
+    }
+
+    /// Whether the controller of EtcdUsers has yet to bring the users of this etcd to their specs.
+    pub(crate) fn awaits_users(&self, uid: &str, cluster: Option<ClusterId>) -> bool {
+        self.has_users.load(Ordering::Relaxed) && self.read(uid, |state| state.users_synced) != cluster
     }
 
     pub(crate) fn claim_is_taken(&self, uid: &str, name: String) {

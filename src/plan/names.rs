@@ -85,6 +85,12 @@ pub const NONE: &str = "none";
 pub const DEFRAGMENT: &str = "quorate.dev/defragment";
 /// Annotation on an EtcdCluster: a new value requests new CAs.
 pub const ROTATE_AUTHORITY: &str = "quorate.dev/rotate-authority";
+/// Annotation on an EtcdUser: a new value revokes its certificates, and gives it a new one and a new password. Its Secret has a hash of the last value.
+pub const REVOKE: &str = "quorate.dev/revoke";
+/// Annotation on an EtcdUser: a time. For ten minutes from then it may write although its namespace exceeds its budget.
+pub const CLEAN_UP: &str = "quorate.dev/clean-up";
+/// Annotation on a Pod and on the ConfigMap with the revocation list: a hash of that list. A change makes the kubelet update the file.
+pub const REVOKED: &str = "quorate.dev/revoked";
 /// Annotation on an EtcdCluster: the member whose data a user has chosen with `kubectl quorate resolve`.
 pub const KEEP_DATA_OF: &str = "quorate.dev/keep-data-of";
 /// Annotation on a Pod: why its member does not serve, and until when the guard may stop etcd so that its clients move.
@@ -187,6 +193,16 @@ pub fn client_certificate(cluster: &str) -> String {
 /// Secret with a member's server and peer certificates.
 pub fn member_certificate(member: &str) -> String {
     format!("{member}-tls")
+}
+
+/// Whether a value of [`ALLOW_MIRRORS_FROM`] allows a namespace.
+pub fn allows_mirrors(value: Option<&String>, namespace: &str) -> bool {
+    value.is_some_and(|value| value.split(',').map(str::trim).any(|one| one == namespace || one == "*"))
+}
+
+/// ConfigMap with the certificates that were issued to EtcdUsers and mirrors, and the revocation list.
+pub fn revocations(cluster: &str) -> String {
+    format!("{cluster}-revocations")
 }
 
 /// ConfigMap with the settings that an application needs to connect.

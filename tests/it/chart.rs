@@ -264,6 +264,7 @@ fn an_operator_for_certain_namespaces_has_rights_only_there() {
         json!([
             {"apiGroups": ["storage.k8s.io"], "resources": ["storageclasses"], "verbs": ["get"]},
             {"apiGroups": [""], "resources": ["nodes"], "verbs": ["get", "list", "watch"]},
+            {"apiGroups": [""], "resources": ["namespaces"], "verbs": ["list"]},
         ])
     );
     assert!(!some.contains_key("ClusterRole quorate-operator"), "it has rights in all namespaces");

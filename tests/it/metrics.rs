@@ -14,6 +14,7 @@ fn sample() -> ClusterSample {
         |type_: &str, status: &str, reason: &str| (type_.to_owned(), status.to_owned(), reason.to_owned());
     ClusterSample {
         ready: true,
+        access_enforced: Some(true),
         known: 3,
         healthy: 2,
         margin: 0,
@@ -57,7 +58,11 @@ pub(crate) fn all() -> Metrics {
         .get_or_create(&ReconcileLabels { kind: "EtcdCluster".to_owned(), result: "success" })
         .inc();
     metrics.tell("team", "main", &sample());
-    metrics.tell("team", "shop", &quorate_operator::users::UserSample { ready: true });
+    metrics.tell(
+        "team",
+        "shop",
+        &quorate_operator::users::UserSample { ready: true, enforced: true, size_bytes: 7 },
+    );
     metrics.tell("team", "dc", &mirror());
     metrics.tell(
         "team",
@@ -133,6 +138,7 @@ fn a_cluster_has_these_series() {
         quorate_cluster_members{namespace="team",name="main",state="healthy"} 2
         quorate_cluster_member_ill{namespace="team",name="main",member="main-1",member_node="node-b",cause="Disk"} 1
         quorate_cluster_quorum_margin{namespace="team",name="main"} 0
+        quorate_cluster_access_enforced{namespace="team",name="main"} 1
         quorate_cluster_condition{namespace="team",name="main",type="Ready",status="True",reason="Healthy"} 1
         quorate_cluster_condition{namespace="team",name="main",type="QuorumSafe",status="False",reason="OneFailureFromOutage"} 1
         quorate_cluster_db_bytes{namespace="team",name="main",type="size"} 20480

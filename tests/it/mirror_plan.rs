@@ -61,6 +61,7 @@ fn fields(keys: &[&str]) -> Fields {
 
 fn main_cluster(namespace: &str) -> Cluster {
     Cluster {
+        has_operators_ca: true,
         namespace: namespace.to_owned(),
         name: "main".to_owned(),
         members: ["main-0", "main-1", "main-3"].map(str::to_owned).to_vec(),

@@ -137,14 +137,16 @@ fn the_chart_reference_is_current() {
 }
 
 /// The annotations that users set or remove.
-const OF_USERS: [&str; 10] = [
+const OF_USERS: [&str; 12] = [
     "adopt",
     "allow-mirrors-from",
+    "clean-up",
     "defragment",
     "delete-after",
     "keep-data-of",
     "restart",
     "resync",
+    "revoke",
     "rotate-authority",
     "verify",
     "writers-stopped",

@@ -13,7 +13,7 @@ use quorate_etcd::survey::{Answer, ListedMember};
 use quorate_etcd::{ClusterId, MemberId};
 use quorate_fixtures::answer;
 use quorate_operator::cluster::apply::issue::{
-    change_authority, issue_authority, issue_leaf, issue_old_client,
+    change_authority, issue_authority, issue_client, issue_leaf, issue_old_client, revocation_list,
 };
 use quorate_plan::actions::{Ensure, Step};
 use quorate_plan::desired::{Desired, settings};
@@ -23,10 +23,12 @@ use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::member_volume::Volume;
 use quorate_plan::rules::plan;
 use quorate_plan::status::status;
+use quorate_plan::tls::client_ca::ClientCa;
 use quorate_plan::tls::credentials;
 use quorate_plan::tls::credentials::{
     CertificateAuthority, Credentials, Leaf, LeafState, Presented, RotationStage, SecretState,
 };
+use quorate_plan::tls::revocation::{Holder, Ledger};
 use quorate_plan::tls::rotation::{RotationStep, due};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -497,4 +499,65 @@ fn a_new_cluster_waits_for_the_kept_ca_and_a_running_one_reports_another() {
     // The CAs above it are not trusted.
     let chain = own["client-ca.crt"].clone() + &other["client-ca.crt"];
     assert!(kept(&chain, &own["client-ca.key"], start()) == of(&own));
+}
+
+fn client_certificate(ca: &ClientCa) -> String {
+    issue_client(ca, (None, "shop/app"), hours(24), start()).unwrap().remove("tls.crt").unwrap()
+}
+
+fn client_ca() -> ClientCa {
+    let fields = issue_authority(&desired(&json!({}), &json!({})), start()).unwrap();
+    let SecretState::Usable(authority) = credentials::authority(Some(&secret(&fields))) else {
+        panic!("no CA")
+    };
+    ClientCa::of(&authority)
+}
+
+#[test]
+fn a_certificate_is_revoked_with_its_holder_and_stays_so_until_it_expires() {
+    let user = |uid: &str, request: Option<&str>| -> quorate::api::EtcdUser {
+        let annotations: BTreeMap<_, _> =
+            request.map(|request| ("quorate.dev/revoke", request)).into_iter().collect();
+        let metadata = json!({"namespace": "shop", "name": "app", "uid": uid, "annotations": annotations});
+        serde_json::from_value(
+            json!({"metadata": metadata, "spec": {"clusterRef": {"name": "main"}, "permissions": []}}),
+        )
+        .unwrap()
+    };
+    let (ca, mut recorded) = (client_ca(), Ledger::default());
+    let [own, mirrors] = [(); 2].map(|()| client_certificate(&ca));
+    recorded.record(&Holder::user(&user("u1", Some("1"))), &own);
+    recorded.record(&Holder::mirror("shop", "dc"), &mirrors);
+    for (users, is_kept, is_revoked) in [
+        (vec![user("u1", Some("1"))], false, false),
+        (vec![user("u1", None)], false, false),
+        (vec![user("u1", Some("2"))], false, true),
+        (vec![user("u2", Some("1"))], false, true),
+        (vec![], false, true),
+        (vec![], true, false),
+    ] {
+        let mut ledger = recorded.clone();
+        ledger.end_users(&users, |_| is_kept, start());
+        ledger.end_users(&[user("u1", Some("1"))], |_| false, start());
+        ledger.end_mirrors(Some(&"other, shop".to_owned()), start());
+        assert_eq!([ledger.is_revoked(&own), ledger.is_revoked(&mirrors)], [is_revoked, false], "{users:?}");
+    }
+    recorded.end_mirrors(None, start());
+    assert_eq!([recorded.is_revoked(&own), recorded.is_revoked(&mirrors)], [false, true]);
+    recorded.end_mirrors(None, start() + hours(25));
+    assert_eq!(recorded, Ledger::default());
+}
+
+#[test]
+fn a_namespace_that_fills_the_ledger_loses_only_its_own_revocations() {
+    let (ca, mut ledger, long) = (client_ca(), Ledger::default(), "n".repeat(63));
+    let first = client_certificate(&ca);
+    ledger.record(&Holder::mirror("shop", "dc"), &first);
+    for _ in 0..2700 {
+        ledger.record(&Holder::mirror(&long, &long), &client_certificate(&ca));
+    }
+    ledger.end_mirrors(None, start());
+    let bytes =
+        json!(ledger).to_string().len() + revocation_list(&ledger, Some(&ca.pair), start()).unwrap().len();
+    assert!(ledger.is_revoked(&first) && ledger.revoked().count() < 2700 && bytes < 1_000_000, "{bytes}");
 }

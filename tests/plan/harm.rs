@@ -51,6 +51,7 @@ fn written(plan: &Plan) -> Vec<String> {
         | Ensure::EndAlias { .. }
         | Ensure::EndAddress { .. }
         | Ensure::Resize { .. }
+        | Ensure::Revocations(_)
         | Ensure::Auth(_) => None,
     });
     written

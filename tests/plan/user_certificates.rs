@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Secret;
 use quorate_api::EtcdCluster;
 use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
-use quorate_plan::tls::user_certificates::{hints, problems, required};
+use quorate_plan::tls::user_certificates::{bypass, hints, problems, required};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Usage, IsCa, Issuer, KeyPair,
 };
@@ -173,7 +173,7 @@ fn missing_fields_and_names_expiry_and_a_wrong_user_are_reported() {
     let mut user = parameters(&[], &BOTH);
     user.distinguished_name.push(DnType::CommonName, "app");
     let user = fields((&user.signed_by(&key, &ca.issuer).unwrap().pem(), &key.serialize_pem()), &ca.pem);
-    let found = problem_messages(&THREE, [&good, &good, &user, &user], now());
+    let found = problem_messages(&THREE, [&good, &good, &user, &good], now());
     assert_eq!(found, ["own-operator: tls.crt has the common name app, and auth needs root"]);
 
     let desired = desired();
@@ -276,5 +276,21 @@ fn an_encoding_that_etcd_cannot_read_is_named() {
             "",
             "etcd skips prose"
         );
+    }
+}
+
+#[test]
+fn common_names_that_defeat_auth_or_have_no_user_are_reported() {
+    let ca = ca("clients");
+    let named = |name: &str| {
+        let (mut parameters, key) = (parameters(&NAMES, &BOTH), KeyPair::generate().unwrap());
+        parameters.distinguished_name.push(DnType::CommonName, name);
+        fields((&parameters.signed_by(&key, &ca.issuer).unwrap().pem(), &key.serialize_pem()), &ca.pem)
+    };
+    let root = named("root");
+    for (name, is_user) in [("root", true), ("main-client", true), ("etcd", false)] {
+        assert_eq!(bypass(&desired(), Some(&secret(&named(name)))).is_some(), is_user, "{name}");
+        let hints = problem_messages(&THREE, [&root, &root, &root, &named(name)], now());
+        assert_eq!(hints.join("").contains("lacks the common name main-client"), !is_user, "{name}");
     }
 }

@@ -1,12 +1,15 @@
 //! What an EtcdUser is granted, and the changes in etcd that lead there.
 
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use quorate_api::EtcdUser;
+use quorate_api::access::NamespaceAccess;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, Grant, PermissionKind, Range};
 use quorate_plan::users::changes::{Taken, Wanted, owned, removal, update};
-use quorate_plan::users::consent::{MOST_USERS, Refusal, Verdict, judge_all};
+use quorate_plan::users::consent::{MOST_USERS, Refusal, Verdict, consents, judge_all};
 use quorate_plan::users::secret;
+use quorate_plan::users::usage::{Meter, Ranges, Usage, restrict};
 use serde_json::{Value, json};
 
 const NAME: &str = "shop/app";
@@ -32,7 +35,8 @@ fn only_what_the_owner_allows_is_granted_and_a_refusal_costs_no_other_permission
             1,
             "[1] is not granted: the EtcdCluster main in db",
         ),
-        ("shop", json!([{"key": "/config/a"}]), 0, "ReadWrite on \"/config/a\""),
+        ("shop", json!([{"key": "/config/a"}]), 1, "[0] is granted only for reading"),
+        ("shop", json!([{"key": "/other"}]), 0, "ReadWrite on \"/other\""),
         (
             "shop",
             json!([{"key": "/shop/a"}, {"prefix": "/shop/"}]),
@@ -220,11 +224,83 @@ fn a_fence_is_not_repaired_and_a_new_user_does_not_open_it() {
 }
 
 #[test]
-fn the_secret_loses_the_gateway_port_that_the_operator_wrote_but_not_a_users_own() {
-    for (port, is_removed) in [("2383", true), ("8443", false)] {
-        let data = [("gatewayPort".to_owned(), ByteString(port.into()))].into();
-        let observed = Secret { data: Some(data), ..Secret::default() };
+fn the_secret_loses_only_fields_that_the_operator_wrote() {
+    let all = ["gatewayPort", "password", "tls.crt", "tls.key"];
+    let written = |manager: &str, keys: &[&str]| {
+        let keys: serde_json::Map<String, Value> =
+            keys.iter().map(|key| (format!("f:{key}"), json!({}))).collect();
+        json!({"manager": manager, "fieldsV1": {"f:data": keys}})
+    };
+    for own in 0..=all.len() {
+        let managed = json!([written("quorate", &all[..own]), written("kubectl-patch", &all[own..])]);
+        let observed = Secret {
+            data: Some(all.map(|key| (key.to_owned(), ByteString("2383".into()))).into()),
+            metadata: serde_json::from_value(json!({"managedFields": managed})).unwrap(),
+            ..Secret::default()
+        };
         let patch = secret::manifest(&user("shop", "app", &json!([])), Some(&observed), &[].into()).unwrap();
-        assert_eq!(patch["data"].get("gatewayPort").is_some(), is_removed, "{patch}");
+        assert_eq!(patch["data"].as_object().unwrap().keys().collect::<Vec<_>>(), all[..own], "{patch}");
     }
+}
+
+#[test]
+fn a_selector_gives_each_namespace_its_own_prefix_and_its_own_limit() {
+    let access = json!({
+        "namespaces": [{"name": "named", "prefixes": ["/named/"]}],
+        "namespaceSelectors": [{"matchLabels": {"etcd": "shared"}, "prefixes": ["/t/{namespace}/"], "maxUsers": 1}],
+    });
+    let labels = json!({"a": {"etcd": "shared"}, "ab": {"etcd": "shared"}, "named": {"etcd": "shared"}, "other": {"etcd": "no"}});
+    let all = consents(&serde_json::from_value(access).unwrap(), &serde_json::from_value(labels).unwrap());
+    let asks = [
+        ("a", "/t/a/"),
+        ("a", "/t/a/"),
+        ("ab", "/t/a/"),
+        ("ab", "/t/ab/"),
+        ("named", "/t/named/"),
+        ("other", "/t/other/"),
+    ];
+    let users: Vec<_> = asks
+        .iter()
+        .zip(0..)
+        .map(|((namespace, prefix), number)| {
+            user(namespace, &format!("u{number}"), &json!([{"prefix": prefix}]))
+        })
+        .collect();
+    let verdicts = judge_all(&all, Some("1"), &users);
+    assert_eq!(verdicts.iter().map(|verdict| verdict.grants.len()).collect::<Vec<_>>(), [1, 0, 0, 1, 0, 0]);
+    assert_eq!(verdicts[1].refusal, Some(Refusal::TooManyInNamespace(1)));
+}
+
+#[test]
+fn only_the_namespace_over_its_budget_loses_writes() {
+    let consents: Vec<NamespaceAccess> = ["a", "b"]
+        .map(|name| serde_json::from_value(json!({"name": name, "prefixes": [format!("/{name}/"), format!("/{name}/x/")], "budget": "1Ki"})).unwrap())
+        .into();
+    let mut users =
+        [user("a", "app", &json!([{"key": "/a/k"}])), user("b", "app", &json!([{"prefix": "/b/"}]))];
+    let ranges = Ranges::of(&consents, &users, &judge_all(&consents, None, &users));
+    assert_eq!(ranges.prefixes(), [b"/a/", b"/b/"]);
+    let mut meter = Meter::new(ranges);
+    // A key that no user asks for counts for the budget, and one below two prefixes counts once.
+    for (key, bytes) in [("/a/k", 6), ("/a/kk", 1100), ("/b/x/1", 1000), ("/b0", 5000)] {
+        meter.add(key.as_bytes(), bytes, 0);
+    }
+    let (usage, now) = (meter.finish(), Timestamp::UNIX_EPOCH + SignedDuration::from_hours(1));
+    assert_eq!(["a/app", "b/app"].map(|name| usage.of_user(name).unwrap().bytes), [10, 1006]);
+    assert_eq!([18, 19].map(|growth| usage.pause(growth, false).as_secs()), [60, 5]);
+    let writes = |users: &[EtcdUser], usage: &Usage| {
+        let mut verdicts = judge_all(&consents, None, users);
+        restrict(&consents, (users, &mut verdicts), usage, now);
+        verdicts.iter().map(|verdict| verdict.grants[0].kind == PermissionKind::ReadWrite).collect::<Vec<_>>()
+    };
+    assert_eq!(writes(&users, &usage), [false, true]);
+    for (minutes, may_write) in [(-11, false), (-9, true), (1, true), (60, false)] {
+        let since = now + SignedDuration::from_mins(minutes);
+        users[0].metadata.annotations = Some([("quorate.dev/clean-up".to_owned(), since.to_string())].into());
+        assert_eq!(writes(&users, &usage), [may_write, true], "{minutes}");
+    }
+    // An operator that has just started has measured nothing.
+    assert_eq!(writes(&users, &Usage::default()), [true, true]);
+    users[0].status.get_or_insert_default().reason = Some("OverBudget".to_owned());
+    assert_eq!(writes(&users, &Usage::default()), [false, true]);
 }

@@ -8,19 +8,21 @@ use super::bugs::BUGS;
 use super::scripted_bugs::SCRIPTED;
 
 /// Invariants that the simulator does not check, and where they are tested.
-const ELSEWHERE: [(&[&str], &str); 5] = [
+const ELSEWHERE: [(&[&str], &str); 6] = [
     (&["A-2"], "tests/plan/handover.rs"),
     (&["G-1", "G-2", "G-3", "G-4", "G-5", "G-6", "G-7"], "src/guard/tests"),
     (&["H-5"], "tests/plan/plan.rs"),
     (&["H-7"], "tests/plan/handover.rs"),
     (&["U-1", "U-2", "U-3", "U-4", "U-5"], "tests/plan/users.rs"),
+    (&["U-6", "U-7", "U-8"], "tests/e2e/users/access.rs"),
 ];
 /// The files that define invariants, as in `I-1: …`.
-const DEFINED_IN: [&str; 5] = [
+const DEFINED_IN: [&str; 6] = [
     "docs/architecture.md",
     "src/plan/rules/objects/aliases.rs",
     "src/plan/rules/lifecycle/handover/mod.rs",
     "src/plan/users/mod.rs",
+    "src/plan/tls/revocation.rs",
     "src/plan/facts/witnesses/mod.rs",
 ];
 const HEAD: &str = "| check | finds an operator that |\n|---|---|\n";

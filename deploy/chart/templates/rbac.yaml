@@ -96,6 +96,10 @@
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch]
+  # Their labels, for spec.access.namespaceSelectors.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [list]
 {{- end }}
 {{- /* A fixed name where it looks after all: a second such operator is refused by Helm. */}}
 {{- $clusterRole := "quorate-operator" }}

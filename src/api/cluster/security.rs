@@ -33,9 +33,10 @@ pub struct TlsSpec {
     /// need two minutes to deliver a renewed certificate to its Pods, so lifetimes of a few minutes are for tests only.
     #[serde(default)]
     pub rotation: RotationSpec,
-    /// In mode OperatorManaged: a Secret in this namespace that you keep, with the CA that signs the certificates of servers and
-    /// clients, in tls.crt and tls.key (PKCS#8). So clients also trust a cluster that is created again. A new cluster waits for
-    /// it and copies it; the operator never writes it. Default: the operator creates the CA.
+    /// A Secret in this namespace that you keep, with a CA in tls.crt and tls.key (PKCS#8); the operator never writes it. In mode
+    /// OperatorManaged it signs the certificates of servers and clients, so that clients also trust a cluster that is created again; a
+    /// new cluster waits for it and copies it. In mode Secrets it signs only those of EtcdUsers. Default: the operator creates the CA, or
+    /// in mode Secrets issues no certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_secret_ref: Option<SecretRef>,
     /// Names of Secrets in this namespace with your certificates, for mode Secrets. Each has the keys tls.crt, tls.key

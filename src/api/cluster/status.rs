@@ -263,6 +263,9 @@ pub struct BootstrapStatus {
     /// UID of the earlier EtcdCluster whose volumes this one has adopted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopted: Option<String>,
+    /// Whether the members stay out of the Service until auth is on, and the EtcdUsers are as their specs say.
+    #[serde(default, rename = "awaitsAuth", skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_auth: bool,
 }
 
 /// State of a member.

@@ -91,7 +91,7 @@ impl CertificateFiles {
         let mut files = Self::store(&secret, &secret_name)?;
         if found.spec.password {
             let password = OsString::from_vec(field(&secret, &secret_name, "password")?);
-            files.login = vec![("ETCDCTL_USER", found.user_name().into()), ("ETCDCTL_PASSWORD", password)];
+            files.login = vec![("ETCDCTL_USER", found.etcd_name().into()), ("ETCDCTL_PASSWORD", password)];
         }
         Ok(files)
     }

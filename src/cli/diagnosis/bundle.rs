@@ -12,7 +12,9 @@ use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
 use kube::api::{ApiResource, DynamicObject, ListParams, LogParams};
-use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdMemberReplacement, EtcdRestore};
+use quorate_api::{
+    EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdMemberReplacement, EtcdMirror, EtcdRestore, EtcdUser,
+};
 use quorate_diagnosis::redact;
 use quorate_plan::names;
 use serde_json::{Value, json};
@@ -76,6 +78,8 @@ impl Bundle {
             ApiResource::erase::<EtcdBackupSchedule>(&()),
             ApiResource::erase::<EtcdBackup>(&()),
             ApiResource::erase::<EtcdRestore>(&()),
+            ApiResource::erase::<EtcdUser>(&()),
+            ApiResource::erase::<EtcdMirror>(&()),
             ApiResource::erase::<Pod>(&()),
             ApiResource::erase::<PersistentVolumeClaim>(&()),
             ApiResource::erase::<Service>(&()),
@@ -88,16 +92,19 @@ impl Bundle {
             let (is_own, mut all) = (kind.group == quorate_api::GROUP, ListParams::default().limit(OBJECTS));
             all.label_selector =
                 (!is_own && kind.kind != "Event").then(|| format!("{}={name}", names::CLUSTER));
-            let Some(list) = self.found(host.untyped(&kind, Some(&host.namespace)).list(&all).await) else {
-                continue;
+            // Users and mirrors may be in any namespace.
+            let is_anywhere = ["EtcdUser", "EtcdMirror"].contains(&kind.kind.as_str());
+            let everywhere =
+                if is_anywhere { self.found(host.untyped(&kind, None).list(&all).await) } else { None };
+            let list = match everywhere {
+                Some(list) => Some(list),
+                None => self.found(host.untyped(&kind, Some(&host.namespace)).list(&all).await),
             };
+            let Some(list) = list else { continue };
             let belongs = |object: &DynamicObject| match kind.kind.as_str() {
                 "EtcdCluster" => object.name_any() == name,
                 "Event" => object.data.pointer("/involvedObject/uid").is_some_and(|uid| uids.contains(uid)),
-                _ => {
-                    !is_own
-                        || object.data.pointer("/spec/clusterRef/name").is_some_and(|cluster| cluster == name)
-                }
+                _ => !is_own || refers_to(object, &host.namespace, name),
             };
             let objects: Vec<DynamicObject> = list.into_iter().filter(belongs).collect();
             uids.extend(objects.iter().filter_map(|object| object.uid().map(Value::from)));
@@ -171,6 +178,16 @@ impl Bundle {
             self.path.display()
         ))
     }
+}
+
+/// Whether an object, or one of its sites, names the cluster.
+fn refers_to(object: &DynamicObject, namespace: &str, name: &str) -> bool {
+    let Some(spec) = object.data.get("spec") else { return false };
+    let sites = spec.get("sites").and_then(Value::as_array).into_iter().flatten();
+    sites.chain([spec]).filter_map(|part| part.get("clusterRef")).any(|cluster| {
+        let home = cluster.get("namespace").and_then(Value::as_str).or(object.metadata.namespace.as_deref());
+        cluster.get("name").is_some_and(|found| found == name) && home == Some(namespace)
+    })
 }
 
 pub(super) async fn pods(host: &Host, namespace: Option<&str>, labels: &str) -> Result<Vec<Pod>, Problem> {

@@ -1,6 +1,7 @@
 //! The checks of a cluster as a whole.
 
 use jiff::{SignedDuration, Timestamp};
+use quorate_api::cluster::{CompactionMode, Plain};
 use quorate_api::condition::{
     ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, DATA_CONSISTENT, HANDOVER, QUORUM_SAFE, READY, STALLED,
 };
@@ -23,6 +24,7 @@ pub(super) fn check(facts: &Facts, report: &mut Report) {
     leases(facts, report);
     let Some(cluster) = &facts.cluster else { return foreign(facts, report) };
     conditions(cluster, report);
+    auth(cluster, report);
     match facts.schedules.as_deref() {
         None => report.unchecked.push("backups, because the EtcdBackupSchedules cannot be listed".to_owned()),
         Some([]) => report.add(Check::NoBackup, "The cluster has no EtcdBackupSchedule.".to_owned()),
@@ -100,6 +102,32 @@ fn conditions(cluster: &EtcdCluster, report: &mut Report) {
             report.add(Check::Status(reason), condition.message.clone());
         }
     }
+}
+
+/// Settings that defeat auth, or that do harm with it.
+fn auth(cluster: &EtcdCluster, report: &mut Report) {
+    let spec = &cluster.spec;
+    if !spec.auth.enabled || spec.handover.is_some() {
+        return;
+    }
+    if spec.tls.plain.contains(&Plain::Peers) {
+        let evidence = "spec.tls.plain has Peers, so a client that reaches port 2382 can read and change all data in spite of auth.";
+        report.add(Check::Status(Reason::NotEnforced), evidence.to_owned());
+    }
+    if spec.compaction.mode == CompactionMode::Disabled {
+        report.add(
+            Check::NoCompaction,
+            "spec.compaction.mode is Disabled, and with auth only root may compact.".to_owned(),
+        );
+    }
+    let has_users = spec
+        .access
+        .as_ref()
+        .is_some_and(|access| access.namespaces.len() + access.namespace_selectors.len() > 0);
+    report.advice.extend((has_users && spec.auth.jwt.is_some()).then_some(
+        "With spec.auth.jwt, each change of any EtcdUser ends all logins with a password. Give gRPC clients a certificate instead; \
+         `kubectl quorate users` shows who has a password.",
+    ));
 }
 
 fn problem(schedule: &EtcdBackupSchedule, now: Timestamp) -> Option<String> {

@@ -9,9 +9,10 @@ use quorate_api::repair::RepairCause;
 use quorate_etcd::quorum;
 use quorate_plan::desired::Desired;
 use quorate_plan::desired::quota::in_force;
+use quorate_plan::facts::access::{bypass, has_open_peer_port};
 use quorate_plan::names;
 use quorate_plan::observed::{Inputs, Observed};
-use quorate_plan::tls::credentials::LeafState;
+use quorate_plan::tls::credentials::{Auth, LeafState};
 
 use crate::metrics::{Amount, ConditionLabels, ObjectGauge, Sample, conditions, labels, one, truth};
 
@@ -37,6 +38,8 @@ pub struct ClusterSample {
     pub repairs: BTreeMap<String, i64>,
     /// Name, node and cause of each ill member.
     pub ill: Vec<[String; 3]>,
+    /// Whether auth and revocations hold; absent while there is neither auth nor a revocation that fails.
+    pub access_enforced: Option<bool>,
 }
 
 impl Sample for ClusterSample {
@@ -69,6 +72,11 @@ impl Sample for ClusterSample {
         ("cluster_quorum_margin", "How many more voters may fail; -1: quorum is lost.", |sample| {
             one(Some(Amount::Whole(sample.margin)))
         }),
+        (
+            "cluster_access_enforced",
+            "1 while spec.auth.enabled holds; 0 if auth is still off, or clients can get past it or past a revocation. Otherwise absent.",
+            |sample| sample.access_enforced.map(truth).unwrap_or_default(),
+        ),
         ("cluster_condition", "1 for each current condition.", |sample| conditions(&sample.conditions)),
         (
             "cluster_db_bytes",
@@ -129,11 +137,19 @@ impl ClusterSample {
                 })
                 .collect(),
             repairs: status.repairs.as_ref().map(|repairs| repairs.counts.clone()).unwrap_or_default(),
+            access_enforced: seen
+                .and_then(|(desired, observed)| is_enforced(status, Inputs { desired, observed })),
             certificate_ends: seen
                 .map(|(desired, observed)| certificate_ends(desired, observed))
                 .unwrap_or_default(),
         }
     }
+}
+
+fn is_enforced(status: &EtcdClusterStatus, inputs: Inputs) -> Option<bool> {
+    let is_bypassed = bypass(inputs).is_some() || has_open_peer_port(inputs.desired);
+    let is_off = status.auth.as_deref().and_then(Auth::of) == Some(Auth::Off);
+    (inputs.desired.spec.auth.enabled || is_bypassed).then_some(!is_bypassed && !is_off)
 }
 
 /// When the first certificate of each use expires. Certificates that are about to be renewed are left out.

@@ -4,6 +4,7 @@
 //! configuration file.
 
 pub mod apply;
+mod certificates;
 pub mod metrics;
 pub mod observe;
 pub mod probe;

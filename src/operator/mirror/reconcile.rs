@@ -18,6 +18,7 @@ use quorate_plan::names;
 use serde_json::{Value, json};
 
 use super::apply::apply;
+use super::certificates;
 use super::metrics::MirrorSample;
 use super::observe::observe;
 use super::watch::watch;
@@ -103,7 +104,8 @@ async fn pass(context: &Context, object: &EtcdMirror, scope: Option<&str>) -> Re
     if desired.deleting {
         return Ok(Pass::Done(Action::AwaitChange));
     }
-    let observed = observe(context, &desired, scope).await?;
+    let mut observed = observe(context, &desired, scope).await?;
+    Box::pin(certificates::provide(context, &desired, &mut observed)).await;
     let mut plan = plan(&desired, &observed, &before);
     let applied = apply(context, &desired, &observed, &plan).await;
     // Nothing can be created in this namespace any more. A watch reports its end.

@@ -27,7 +27,7 @@ pub(super) struct Members {
 #[derive(Default)]
 pub(super) struct Known {
     /// `None` if that did not reach etcd.
-    members: Option<Members>,
+    pub(super) members: Option<Members>,
     /// `None` if it is unknown.
     auth_revision: Option<(ClusterId, u64)>,
     fenced: Fences,
@@ -37,7 +37,7 @@ pub(super) struct Known {
 
 impl Members {
     /// A member that reads with quorum, and the fenced keys.
-    async fn connect(&self) -> Result<(Admin, Fences), Silence> {
+    pub(super) async fn connect(&self) -> Result<(Admin, Fences), Silence> {
         let mut why = "no member runs".to_owned();
         for address in &self.addresses {
             let asked = async {

@@ -5,10 +5,12 @@
 
 mod etcd;
 mod objects;
+mod sizes;
 mod sync;
 mod watch;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -47,6 +49,7 @@ pub(crate) async fn control(scopes: &[Scope], shared: &Arc<Shared>) {
     for scope in scopes {
         installed::<EtcdUser>(scope, &shared.context).await;
     }
+    shared.context.memory.has_users.store(true, Ordering::Relaxed);
     let users = Users { scopes: scopes.to_vec(), states: Mutex::default() };
     drive(users, watch::watch(scopes, &shared.watching).changes(), shared).await;
 }
@@ -75,6 +78,23 @@ impl Controller for Users {
     }
 }
 
+impl State {
+    /// Whether nothing has changed that no watch reports: sizes, users and fences in etcd, and the labels of namespaces.
+    async fn still_holds(&mut self, context: &Context) -> bool {
+        if self.sizes.advance(self.known.members.as_ref()).await {
+            return false;
+        }
+        // Sizes are asked for more often.
+        if self.checked.is_some_and(|checked| checked.elapsed() < CHECK / 2) {
+            return true;
+        }
+        self.checked = Some(Instant::now());
+        let (access, consents) = &self.consents;
+        objects::consents(context, access).await.is_ok_and(|now| now == *consents)
+            && self.known.still_holds().await
+    }
+}
+
 impl Users {
     async fn step(
         &self,
@@ -91,9 +111,9 @@ impl Users {
         }
         let left = state.due.and_then(|due| due.checked_duration_since(Instant::now()));
         if let Some(left) = left
-            && state.known.still_holds().await
+            && state.still_holds(context).await
         {
-            return Ok(Action::Quiet(left.clamp(COLLECTING.0, CHECK)));
+            return Ok(Action::Quiet(state.sizes.pause(left.clamp(COLLECTING.0, CHECK))));
         }
         (state.collecting, state.due) = (None, None);
         let pause = match sync::sync(context, &self.scopes, key, state).await? {
@@ -102,11 +122,16 @@ impl Users {
                 state.failing = None;
                 pause.max(RETRY.0)
             }
-            Outcome::Failed => {
-                (state.failing.get_or_insert_with(Instant::now).elapsed() / 4).clamp(RETRY.0, RETRY.1)
-            }
+            Outcome::Failed(longest) => (state.failing.get_or_insert_with(Instant::now).elapsed() / 4)
+                .min(longest)
+                .clamp(RETRY.0, RETRY.1),
         };
         state.due = Some(Instant::now() + pause);
-        Ok(Action::Quiet(pause.min(CHECK)))
+        state.checked = Some(Instant::now());
+        if state.sizes.advance(state.known.members.as_ref()).await {
+            state.due = None;
+            return Ok(Action::Quiet(COLLECTING.0));
+        }
+        Ok(Action::Quiet(state.sizes.pause(pause.min(CHECK))))
     }
 }

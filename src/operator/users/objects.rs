@@ -1,10 +1,11 @@
 //! The reads and writes in Kubernetes for EtcdUsers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::core::v1::{Pod, Secret};
+use k8s_openapi::api::core::v1::{Namespace, Pod, Secret};
 use kube::api::{ApiResource, DynamicObject, ListParams, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
+use quorate_api::access::{AccessSpec, NamespaceAccess};
 use quorate_api::condition::{READY, is_true};
 use quorate_api::reason::Reason;
 use quorate_api::user::UserStatus;
@@ -16,8 +17,10 @@ use quorate_plan::desired::Desired;
 use quorate_plan::names;
 use quorate_plan::names::is_name;
 use quorate_plan::observed::member_pod::MemberPod;
+use quorate_plan::tls::client_ca::ClientCa;
 use quorate_plan::tls::credentials;
-use quorate_plan::tls::credentials::{CertificateAuthority, SecretState};
+use quorate_plan::tls::credentials::SecretState;
+use quorate_plan::users::consent;
 use quorate_plan::users::status::Obstacle;
 use serde_json::Value;
 
@@ -25,7 +28,7 @@ use super::watch::cluster_of;
 use crate::change::Key;
 use crate::context::Context;
 use crate::failure::{ApplyError, ObserveError};
-use crate::metrics::{ObjectGauge, Sample, truth};
+use crate::metrics::{Amount, ObjectGauge, Sample, one, truth};
 use crate::read::{list, read};
 use crate::scope::Scope;
 use crate::write::{publish, put_status, write};
@@ -34,14 +37,27 @@ use crate::write::{publish, put_status, write};
 #[derive(Clone, Debug, PartialEq)]
 pub struct UserSample {
     pub ready: bool,
+    /// Whether etcd enforces its permissions, as far as is known.
+    pub enforced: bool,
+    /// Bytes in the keys and values that it may write.
+    pub size_bytes: i64,
 }
 
 impl Sample for UserSample {
     const KIND: &'static str = "EtcdUser";
-    const GAUGES: &'static [ObjectGauge<Self>] =
-        &[("user_ready", "1 while an EtcdUser's permissions and Secret are as its spec says.", |sample| {
+    const GAUGES: &'static [ObjectGauge<Self>] = &[
+        ("user_ready", "1 while an EtcdUser's permissions and Secret are as its spec says.", |sample| {
             truth(sample.ready)
-        })];
+        }),
+        ("user_enforced", "0 while an EtcdUser exists in a cluster whose auth is off.", |sample| {
+            truth(sample.enforced)
+        }),
+        (
+            "user_size_bytes",
+            "Keys and values that an EtcdUser may write, without older revisions, as in its status.",
+            |sample| one(Some(Amount::Whole(sample.size_bytes))),
+        ),
+    ];
 }
 
 /// The EtcdUsers of a cluster, and the names in etcd of those that this version cannot read.
@@ -58,11 +74,12 @@ pub(super) async fn users(
                 continue;
             }
             let name = format!("{}/{}", found.namespace().unwrap_or_default(), found.name_any());
+            let in_etcd = found.data.pointer("/status/user").and_then(Value::as_str).map(str::to_owned);
             match found.try_parse() {
                 Ok(user) => users.push(user),
                 Err(error) => {
                     tracing::warn!(user = name, error = %chain(&error), "an EtcdUser of another version of Quorate is left as it is");
-                    unreadable.insert(name);
+                    unreadable.extend(in_etcd.into_iter().chain([name]));
                 }
             }
         }
@@ -104,31 +121,67 @@ pub(super) async fn secret(
     .await
 }
 
-/// Root's certificate, and the CAs if they are the operator's.
+/// Root's certificate, and the CA of the users' certificates, or why that cannot be used. `None` if there is no such CA.
 pub(super) async fn certificates(
     context: &Context,
     desired: &Desired,
-) -> Result<(Option<ClientIdentity>, Option<CertificateAuthority>), ObserveError> {
-    let root = desired
-        .secrets()
-        .map_or_else(|| names::operator_certificate(&desired.name), |secrets| secrets.operator.clone());
-    let identity = credentials::operator_identity(secret(context, &desired.namespace, &root).await?.as_ref());
-    if desired.secrets().is_some() {
-        return Ok((identity, None));
-    }
-    Ok(
-        match credentials::authority(
-            secret(context, &desired.namespace, &names::authority(&desired.name)).await?.as_ref(),
-        ) {
-            SecretState::Usable(authority) => (identity, Some(authority)),
-            SecretState::Missing | SecretState::Damaged(_) => (identity, None),
-        },
-    )
+) -> Result<(Option<ClientIdentity>, Option<Result<ClientCa, String>>), ObserveError> {
+    let named = async |name: &str| secret(context, &desired.namespace, name).await;
+    let Some(own) = desired.secrets() else {
+        let root = credentials::operator_identity(
+            named(&names::operator_certificate(&desired.name)).await?.as_ref(),
+        );
+        let ca = match credentials::authority(named(&names::authority(&desired.name)).await?.as_ref()) {
+            SecretState::Usable(authority) => Ok(ClientCa::of(&authority)),
+            SecretState::Missing | SecretState::Damaged(_) => {
+                Err("the cluster's CA is missing or damaged".to_owned())
+            }
+        };
+        return Ok((root, Some(ca)));
+    };
+    let root = credentials::operator_identity(named(&own.operator).await?.as_ref());
+    let Some((ca, identity)) = desired.spec.tls.ca_secret_ref.as_ref().zip(root.as_ref()) else {
+        return Ok((root, None));
+    };
+    let trust = String::from_utf8_lossy(&identity.authority).into_owned();
+    let ca = ClientCa::own(
+        named(&ca.name).await?.as_ref(),
+        named(&own.server).await?.as_ref(),
+        trust,
+        context.now(),
+    );
+    Ok((
+        root,
+        Some(
+            ca.map_err(|why| format!("the CA in spec.tls.caSecretRef of its cluster cannot be used: {why}")),
+        ),
+    ))
 }
 
-/// The voters that run, the ready ones first.
+/// The consent for each namespace. Selectors cost one request each.
+pub(super) async fn consents(
+    context: &Context,
+    access: &AccessSpec,
+) -> Result<Vec<NamespaceAccess>, ObserveError> {
+    let (api, mut labels) = (Api::<Namespace>::all(context.client.clone()), BTreeMap::new());
+    for selector in &access.namespace_selectors {
+        let selected =
+            ListParams::default().labels_from(&selector.match_labels.clone().into_iter().collect());
+        let found = match read("Namespaces", api.list_metadata(&selected)).await {
+            // No namespace can have a label that is not valid.
+            Err(ObserveError::Read { source: kube::Error::Api(status), .. }) if status.code == 400 => {
+                continue;
+            }
+            found => found?,
+        };
+        labels.extend(found.into_iter().map(|namespace| (namespace.name_any(), namespace.labels().clone())));
+    }
+    Ok(consent::consents(access, &labels))
+}
+
+/// The members that run, those in the Service first. A new cluster has none there before its users are right.
 pub(super) async fn addresses(context: &Context, desired: &Desired) -> Result<Vec<Address>, ObserveError> {
-    let voters = format!("{}={},{}={}", names::CLUSTER_UID, desired.uid, names::ROLE, names::VOTER);
+    let voters = format!("{}={},{}", names::CLUSTER_UID, desired.uid, names::IN_BUDGET);
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let pods = list("Pods", &api, &ListParams::default().labels(&voters)).await?;
     let mut pods: Vec<_> = pods
@@ -136,7 +189,7 @@ pub(super) async fn addresses(context: &Context, desired: &Desired) -> Result<Ve
         .map(|pod| (pod.name_any(), MemberPod::of(pod, context.now())))
         .filter(|(_, pod)| pod.running)
         .collect();
-    pods.sort_by_key(|(_, pod)| (pod.deleting, !pod.ready));
+    pods.sort_by_key(|(_, pod)| (pod.deleting, !pod.voter_label, !pod.ready));
     let address = |(name, pod): (String, MemberPod)| {
         let dial = std::net::SocketAddr::new(pod.ip?.parse().ok()?, CLIENT_PORT).to_string();
         Some(Address { dial, name: desired.address(&name) })
@@ -173,7 +226,12 @@ pub(super) async fn report(
 ) -> Result<(), ApplyError> {
     let (namespace, name) = (user.namespace().unwrap_or_default(), user.name_any());
     if user.metadata.deletion_timestamp.is_none() {
-        context.metrics.tell(&namespace, &name, &UserSample { ready: is_true(&status.conditions, READY) });
+        let sample = UserSample {
+            ready: is_true(&status.conditions, READY),
+            enforced: status.reason != Some(Reason::NotEnforced.to_string()),
+            size_bytes: status.size_bytes.unwrap_or_default(),
+        };
+        context.metrics.tell(&namespace, &name, &sample);
     }
     let before = user.status.clone().unwrap_or_default();
     if before == status {

@@ -8,6 +8,7 @@ use futures::StreamExt;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
+use quorate_api::access::{AccessSpec, NamespaceAccess};
 use quorate_api::condition::{READY, is_true};
 use quorate_api::{EtcdCluster, EtcdUser};
 use quorate_client::error::chain;
@@ -15,21 +16,26 @@ use quorate_etcd::address::ClientIdentity;
 use quorate_etcd::users::Credential;
 use quorate_plan::desired::Desired;
 use quorate_plan::names;
-use quorate_plan::tls::credentials::{CertificateAuthority, end_of};
+use quorate_plan::tls::client_ca::ClientCa;
+use quorate_plan::tls::credentials::end_of;
+use quorate_plan::tls::revocation::{Holder, Ledger};
 use quorate_plan::users::changes::Wanted;
 use quorate_plan::users::consent::{Verdict, judge_all};
 use quorate_plan::users::secret;
 use quorate_plan::users::secret::Fields;
-use quorate_plan::users::status::{InEtcd, InSecret, Obstacle, status};
+use quorate_plan::users::status::{Circumstances, InEtcd, InSecret, Obstacle, status};
+use quorate_plan::users::usage::{Ranges, Size, restrict};
 use rand::distr::{Alphanumeric, SampleString};
 use tokio::time::Instant;
 
 use super::etcd::{Known, Members};
 use super::objects;
+use super::sizes::Sizes;
 use crate::change::Key;
-use crate::cluster::apply::issue::issue_user;
+use crate::cluster::apply::issue::issue_client;
 use crate::context::Context;
 use crate::failure::ReconcileError;
+use crate::ledger;
 use crate::scope::Scope;
 use crate::write::{refusal, set_finalizer};
 
@@ -42,7 +48,12 @@ pub(super) struct State {
     pub(super) failing: Option<Instant>,
     /// When everything is read again, even if nothing is known to have changed.
     pub(super) due: Option<Instant>,
+    /// When etcd and the labels of namespaces were last read.
+    pub(super) checked: Option<Instant>,
     pub(super) known: Known,
+    pub(super) sizes: Sizes,
+    /// The cluster's `spec.access`, and what it has meant for each namespace.
+    pub(super) consents: (AccessSpec, Vec<NamespaceAccess>),
     /// New passwords that etcd may have, and the Secret does not, by user.
     unsaved: BTreeMap<String, String>,
 }
@@ -52,7 +63,8 @@ pub(super) enum Outcome {
     NoUsers,
     /// Nothing is to do for this time.
     Settled(Duration),
-    Failed,
+    /// It is retried, after this time at the latest.
+    Failed(Duration),
 }
 
 /// Users whose objects are read or written at the same time.
@@ -65,7 +77,10 @@ struct Cluster {
     object: EtcdCluster,
     desired: Desired,
     root: Option<ClientIdentity>,
-    authority: Option<CertificateAuthority>,
+    /// `None` if the users bring their own certificates.
+    ca: Option<Result<ClientCa, String>>,
+    /// Why the namespaces of its selectors may not be listed.
+    unlisted: Option<String>,
 }
 
 struct User {
@@ -73,7 +88,18 @@ struct User {
     verdict: Verdict,
     /// Its own Secret, or why none can be written.
     secret: Result<Option<Secret>, InSecret>,
+    /// Whether the certificate in that is revoked. The password is then replaced, too.
+    is_revoked: bool,
     credential: Option<Credential>,
+}
+
+/// What [`finish`] has done for a user.
+struct Finished {
+    secret: InSecret,
+    /// The certificate in its Secret, if the operator has issued it; then the one before, if a revocation has replaced that.
+    certificates: Vec<(Holder, String)>,
+    /// Whether its status or finalizer could not be written.
+    has_failed: bool,
 }
 
 pub(super) async fn sync(
@@ -82,48 +108,41 @@ pub(super) async fn sync(
     key: &Key,
     state: &mut State,
 ) -> Result<Outcome, ReconcileError> {
-    let cluster = match objects::cluster(context, scopes, key).await? {
-        Ok((object, desired)) => {
-            let (root, authority) = objects::certificates(context, &desired).await?;
-            Ok(Cluster { object, desired, root, authority })
-        }
-        Err(obstacle) => Err(obstacle),
+    let cluster = read_cluster(context, scopes, key, state).await?;
+    let (mut users, mut kept) = objects::users(context, scopes, key).await?;
+    let has_users = !users.is_empty();
+    let obstacle = cluster.as_ref().map_or_else(
+        |obstacle| Some(obstacle.clone()),
+        |cluster| Obstacle::of(&cluster.object, &cluster.desired),
+    );
+    let ledger = revoke(context, cluster.as_ref().ok(), &users, &kept).await;
+    let undecided = undecided(cluster.as_ref().ok(), &mut users);
+    kept.extend(undecided.iter().map(|(user, _)| user.object.etcd_name()));
+    let (verdicts, cleans_up_until) = match &cluster {
+        Ok(cluster) => judge(cluster, &users, state, context.now()),
+        Err(_) => (vec![Verdict::default(); users.len()], None),
     };
-    let (users, unreadable) = objects::users(context, scopes, key).await?;
-    let verdicts = match &cluster {
-        Ok(cluster) => judge_all(
-            cluster.desired.spec.access.as_ref().map_or(&[], |access| &access.namespaces),
-            cluster.object.cluster_id(),
-            &users,
-        ),
-        Err(_) => vec![Verdict::default(); users.len()],
-    };
+    let mut pause =
+        cleans_up_until.map_or(RESYNC, |until| until.duration_since(context.now()).unsigned_abs());
     // A finalizer that was set while nothing can be granted would only hold a deletion up.
-    let may_grant =
-        cluster.as_ref().is_ok_and(|cluster| Obstacle::of(&cluster.object, &cluster.desired).is_none());
-    let mut users = together(
-        users
-            .into_iter()
-            .zip(verdicts)
-            .map(|(user, verdict)| prepare(context, user, verdict, may_grant))
-            .collect(),
-    )
-    .await;
+    let each = users.into_iter().zip(verdicts).map(|(user, verdict)| {
+        prepare(context, user, verdict, obstacle.is_none(), ledger.as_ref().ok().and_then(Option::as_ref))
+    });
+    let mut users = together(each.collect()).await;
     choose_credentials(&mut users, &mut state.unsaved);
 
     state.known.disconnect();
-    let in_etcd = match &cluster {
-        Ok(cluster) => change_etcd(context, cluster, &users, &unreadable, state).await?,
-        Err(obstacle) => Err(obstacle.clone()),
+    let in_etcd = match (&cluster, obstacle) {
+        (Ok(cluster), None) => change_etcd(context, cluster, &users, &kept, state).await?,
+        (_, obstacle) => Err(obstacle.unwrap_or(Obstacle::Missing)),
     };
-    let (cluster, has_users) = (cluster.as_ref().ok(), !users.is_empty());
-    // If the cluster is not Ready, its return wakes this controller.
-    let is_ready = cluster
-        .and_then(|cluster| cluster.object.status.as_ref())
-        .is_some_and(|status| is_true(&status.conditions, READY));
+    let cluster = cluster.as_ref().ok();
     let mut has_failed = match &in_etcd {
         Ok(states) => states.values().any(|state| matches!(state, InEtcd::Failed(_))),
-        Err(obstacle) => matches!(obstacle, Obstacle::Unreachable(_)) && (has_users || is_ready),
+        Err(obstacle) => {
+            matches!(obstacle, Obstacle::Unreachable(_))
+                && (has_users || cluster.is_some_and(Cluster::must_be_synced))
+        }
     };
     // No status can show this.
     if has_failed && !has_users {
@@ -132,30 +151,142 @@ pub(super) async fn sync(
             .map(|states| states.iter().find(|(_, state)| matches!(state, InEtcd::Failed(_))));
         tracing::warn!(cluster = %key, ?cause, "users of deleted EtcdUsers may be left in etcd; the removal is retried");
     }
-    let each = users.into_iter().map(|user| {
+    if let Some((cluster, members)) = cluster.zip(state.known.members.as_ref()).filter(|_| !has_failed) {
+        context.memory.users_are_synced(&cluster.desired.uid, members.cluster_id);
+    }
+    let with_states = users.into_iter().map(|user| {
         let found = in_etcd
             .as_ref()
-            .map(|states| states.get(&user.object.user_name()).cloned().unwrap_or(InEtcd::Absent));
-        finish(context, cluster, user, found.unwrap_or_else(|obstacle| InEtcd::Unknown(obstacle.clone())))
+            .map(|states| states.get(&user.object.etcd_name()).cloned().unwrap_or(InEtcd::Absent));
+        (user, found.unwrap_or_else(|obstacle| InEtcd::Unknown(obstacle.clone())))
     });
-    let mut pause = RESYNC;
-    for finished in together(each.collect()).await {
-        match finished {
-            Some(InSecret::Written(Some(ends))) => {
-                pause = pause.min(until_renewal(cluster, ends, context.now()));
-            }
-            Some(InSecret::Written(None) | InSecret::Untouched) => {}
-            Some(InSecret::Taken | InSecret::Failed(_)) | None => has_failed = true,
+    let each = with_states.chain(undecided).map(|(user, found)| {
+        let size = state.sizes.usage.of_user(&user.object.user_name());
+        finish(context, cluster, user, (found, size), ledger.as_ref().err())
+    });
+    let finished = together(each.collect()).await;
+    for Finished { secret, .. } in &finished {
+        if let InSecret::Written(Some(ends)) = secret {
+            pause = pause.min(until_renewal(cluster, *ends, context.now()));
+        }
+    }
+    has_failed |= finished
+        .iter()
+        .any(|one| one.has_failed || matches!(one.secret, InSecret::Taken | InSecret::Failed(_)));
+    match ledger.and(record(context, cluster, &finished).await) {
+        Ok(is_done) => has_failed |= !is_done,
+        Err(error) => {
+            tracing::warn!(cluster = %key, error, "the record of the users' certificates is not up to date; that is retried");
+            has_failed = true;
         }
     }
     if !has_failed && in_etcd.is_ok() {
         state.unsaved.clear();
     }
     Ok(match (has_failed, has_users) {
-        (true, _) => Outcome::Failed,
+        (true, _) => Outcome::Failed(pause),
         (false, true) => Outcome::Settled(pause),
         (false, false) => Outcome::NoUsers,
     })
+}
+
+async fn read_cluster(
+    context: &Context,
+    scopes: &[Scope],
+    key: &Key,
+    state: &mut State,
+) -> Result<Result<Cluster, Obstacle>, ReconcileError> {
+    state.consents = Default::default();
+    let (object, desired) = match objects::cluster(context, scopes, key).await? {
+        Ok(found) => found,
+        Err(obstacle) => return Ok(Err(obstacle)),
+    };
+    let access = desired.spec.access.clone().unwrap_or_default();
+    let (consents, unlisted) = match objects::consents(context, &access).await {
+        Ok(consents) => (consents, None),
+        Err(error) if error.is_forbidden() => (access.namespaces.clone(), Some(chain(&error))),
+        Err(error) => return Err(error.into()),
+    };
+    state.consents = (access, consents);
+    let (root, ca) = objects::certificates(context, &desired).await?;
+    Ok(Ok(Cluster { object, desired, root, ca, unlisted }))
+}
+
+/// Takes out the users that only a selector could allow, while namespaces cannot be listed. They stay as they are, and hold up no other.
+fn undecided(cluster: Option<&Cluster>, users: &mut Vec<EtcdUser>) -> Vec<(User, InEtcd)> {
+    let Some(Cluster { desired, unlisted: Some(why), .. }) = cluster else { return Vec::new() };
+    let named = desired.spec.access.iter().flat_map(|access| &access.namespaces);
+    let named: BTreeSet<String> = named.map(|consent| consent.name.clone()).collect();
+    let waits = |user: &mut EtcdUser| {
+        user.metadata.deletion_timestamp.is_none() && !named.contains(&user.namespace().unwrap_or_default())
+    };
+    let obstacle = Obstacle::Invalid(format!(
+        "its namespaceSelectors need the operator's permission to list namespaces ({why})"
+    ));
+    let with_obstacle = |object| {
+        let (verdict, secret) = (Verdict::default(), Err(InSecret::Untouched));
+        (
+            User { object, verdict, secret, is_revoked: false, credential: None },
+            InEtcd::Unknown(obstacle.clone()),
+        )
+    };
+    users.extract_if(.., waits).map(with_obstacle).collect()
+}
+
+impl Cluster {
+    /// Whether a sync must be repeated even without EtcdUsers. Otherwise the cluster's return wakes this controller.
+    fn must_be_synced(&self) -> bool {
+        self.object.status.as_ref().is_some_and(|status| {
+            is_true(&status.conditions, READY)
+                || status.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.awaits_auth)
+        })
+    }
+}
+
+/// The verdicts within consents and budgets, and when a user must stop cleaning up.
+fn judge(
+    cluster: &Cluster,
+    users: &[EtcdUser],
+    state: &mut State,
+    now: Timestamp,
+) -> (Vec<Verdict>, Option<Timestamp>) {
+    let consents = &state.consents.1;
+    let mut verdicts = judge_all(consents, cluster.object.cluster_id(), users);
+    state.sizes.wanted = Ranges::of(consents, users, &verdicts);
+    let until = restrict(consents, (users, &mut verdicts), &state.sizes.usage, now);
+    state.sizes.cleans_up = until.is_some();
+    (verdicts, until)
+}
+
+/// U-6. That needs no member, so it also holds for a cluster that is hibernated or being restored.
+async fn revoke(
+    context: &Context,
+    cluster: Option<&Cluster>,
+    users: &[EtcdUser],
+    kept: &BTreeSet<String>,
+) -> Result<Option<Ledger>, String> {
+    let Some(Cluster { desired, .. }) = cluster else { return Ok(None) };
+    let must_wait = desired.spec.paused || desired.spec.handover.is_some();
+    let now = context.now();
+    ledger::change(context, desired, |ledger| {
+        ledger.end_users(users, |name| must_wait || kept.contains(name), now);
+    })
+    .await
+}
+
+/// Records the certificates in the Secrets, also those that an earlier release has issued. Returns `false` if another sync must follow:
+/// there is no ledger yet, or a certificate that should be revoked was not in it.
+async fn record(context: &Context, cluster: Option<&Cluster>, finished: &[Finished]) -> Result<bool, String> {
+    let issued: Vec<_> = finished.iter().flat_map(|one| &one.certificates).collect();
+    let Some(cluster) = cluster.filter(|_| !issued.is_empty()) else { return Ok(true) };
+    let add = |ledger: &mut Ledger| {
+        for (holder, certificate) in &issued {
+            ledger.record(holder, certificate);
+        }
+    };
+    let mut replaced = finished.iter().flat_map(|one| one.certificates.iter().skip(1));
+    let ledger = ledger::change(context, &cluster.desired, add).await?;
+    Ok(ledger.is_some_and(|ledger| replaced.all(|(_, certificate)| ledger.is_revoked(certificate))))
 }
 
 async fn together<T>(each: Vec<impl Future<Output = T>>) -> Vec<T> {
@@ -164,15 +295,20 @@ async fn together<T>(each: Vec<impl Future<Output = T>>) -> Vec<T> {
 
 /// A certificate that ends with its CA is not renewed; the rotation of that is watched.
 fn until_renewal(cluster: Option<&Cluster>, ends: Timestamp, now: Timestamp) -> Duration {
-    let renewable =
-        cluster.filter(|cluster| cluster.authority.as_ref().is_some_and(|authority| ends < authority.ends));
+    let renewable = cluster.filter(|cluster| matches!(&cluster.ca, Some(Ok(ca)) if ends < ca.ends));
     renewable.map_or(RESYNC, |cluster| {
         (ends.duration_since(now) - cluster.desired.lives.renew_before).try_into().unwrap_or_default()
     })
 }
 
 /// Sets the finalizer of a user that gets access, and reads its Secret.
-async fn prepare(context: &Context, mut object: EtcdUser, verdict: Verdict, may_grant: bool) -> User {
+async fn prepare(
+    context: &Context,
+    mut object: EtcdUser,
+    verdict: Verdict,
+    may_grant: bool,
+    ledger: Option<&Ledger>,
+) -> User {
     let secret = async {
         if verdict.grants.is_empty() {
             return Err(InSecret::Untouched);
@@ -188,21 +324,33 @@ async fn prepare(context: &Context, mut object: EtcdUser, verdict: Verdict, may_
         }
     };
     let secret = secret.await;
-    User { object, verdict, secret, credential: None }
+    let is_revoked = secret.as_ref().ok().and_then(Option::as_ref).is_some_and(|found| {
+        let listed = secret::certificate(found).zip(ledger);
+        may_grant && secret::is_asked_to_end(&object, found)
+            || listed.is_some_and(|(certificate, ledger)| ledger.is_revoked(&certificate))
+    });
+    if let Some(name) =
+        ledger.and_then(|ledger| ledger.new_name(&object)).filter(|_| !verdict.grants.is_empty())
+    {
+        // This status is written in any case, and shows that etcd has no such user yet.
+        let status = object.status.get_or_insert_default();
+        (status.user, status.cluster_id, status.observed_generation) = (Some(name), None, None);
+    }
+    User { object, verdict, secret, is_revoked, credential: None }
 }
 
 fn choose_credentials(users: &mut [User], unsaved: &mut BTreeMap<String, String>) {
     let mut before = std::mem::take(unsaved);
-    for User { object, secret, credential, .. } in users {
+    for User { object, secret, is_revoked, credential, .. } in users {
         let Ok(secret) = secret else { continue };
-        *credential = Some(match secret.as_ref().and_then(secret::password) {
+        *credential = Some(match secret.as_ref().filter(|_| !*is_revoked).and_then(secret::password) {
             _ if !object.spec.password => Credential::Certificate,
             Some(password) => Credential::Password(password),
             None => {
                 let new = before
-                    .remove(&object.user_name())
+                    .remove(&object.etcd_name())
                     .unwrap_or_else(|| Alphanumeric.sample_string(&mut rand::rng(), PASSWORD_LENGTH));
-                unsaved.insert(object.user_name(), new.clone());
+                unsaved.insert(object.etcd_name(), new.clone());
                 Credential::Password(new)
             }
         });
@@ -213,12 +361,9 @@ async fn change_etcd(
     context: &Context,
     cluster: &Cluster,
     users: &[User],
-    unreadable: &BTreeSet<String>,
+    kept: &BTreeSet<String>,
     state: &mut State,
 ) -> Result<Result<BTreeMap<String, InEtcd>, Obstacle>, ReconcileError> {
-    if let Some(obstacle) = Obstacle::of(&cluster.object, &cluster.desired) {
-        return Ok(Err(obstacle));
-    }
     let Some((cluster_id, identity)) =
         cluster.object.cluster_id().and_then(|id| id.parse().ok()).zip(cluster.root.clone())
     else {
@@ -231,53 +376,57 @@ async fn change_etcd(
         .filter(|user| !user.verdict.grants.is_empty())
         .map(|user| {
             (
-                user.object.user_name(),
+                user.object.etcd_name(),
                 Wanted { grants: user.verdict.grants.clone(), credential: user.credential.clone() },
             )
         })
         .collect();
-    Ok(state.known.sync(context, members, &wanted, unreadable).await.map_err(Obstacle::Unreachable))
+    Ok(state.known.sync(context, members, &wanted, kept).await.map_err(Obstacle::Unreachable))
 }
 
-/// Writes the Secret and the status of a user, and lets it go if it has no access. `None` if one of the last two has failed.
+/// Writes the Secret and the status of a user, and lets it go if it has no access. `unrevoked` says why no certificate was revoked.
 async fn finish(
     context: &Context,
     cluster: Option<&Cluster>,
     mut user: User,
-    in_etcd: InEtcd,
-) -> Option<InSecret> {
-    let in_secret = match (cluster, &user.secret) {
-        (_, Err(state)) => state.clone(),
-        (Some(cluster), Ok(found)) if may_issue(cluster, &user, &in_etcd) => {
-            write_secret(context, cluster, &user, found.as_ref()).await.unwrap_or_else(InSecret::Failed)
-        }
-        _ => InSecret::Untouched,
-    };
+    (in_etcd, size): (InEtcd, Option<Size>),
+    unrevoked: Option<&String>,
+) -> Finished {
     let is_deleted = user.object.metadata.deletion_timestamp.is_some();
-    let is_free = match &in_etcd {
-        InEtcd::Absent => user.verdict.grants.is_empty(),
-        InEtcd::Unknown(obstacle) => is_deleted && obstacle.ends_access(),
-        InEtcd::Present { .. } | InEtcd::Taken | InEtcd::Failed(_) => false,
+    let (secret, certificates) = match (cluster, &user.secret, unrevoked) {
+        (_, _, Some(why)) => (
+            InSecret::Failed(format!("the cluster's record of certificates cannot be used ({why})")),
+            Vec::new(),
+        ),
+        (_, Err(state), None) => (state.clone(), Vec::new()),
+        (Some(cluster), Ok(found), None) if may_issue(cluster, &user, &in_etcd) => {
+            write_secret(context, cluster, &user, found.as_ref())
+                .await
+                .unwrap_or_else(|why| (InSecret::Failed(why), Vec::new()))
+        }
+        _ => (InSecret::Untouched, Vec::new()),
     };
+    let is_free = unrevoked.is_none()
+        && match &in_etcd {
+            InEtcd::Absent => user.verdict.grants.is_empty(),
+            InEtcd::Unknown(obstacle) => is_deleted && obstacle.ends_access(),
+            InEtcd::Present { .. } | InEtcd::Taken | InEtcd::Failed(_) => false,
+        };
+    let has_signed_tokens = cluster.is_some_and(|cluster| cluster.desired.spec.auth.jwt.is_some());
     let written = async {
         if !(is_free && is_deleted) {
-            let status =
-                status(&user.object, user.verdict.refusal.as_ref(), &in_etcd, &in_secret, context.now());
+            let (refusal, circumstances) =
+                (user.verdict.refusal.as_ref(), Circumstances { size, has_signed_tokens });
+            let status = status(&user.object, refusal, (&in_etcd, &secret), circumstances, context.now());
             objects::report(context, &mut user.object, status).await?;
         }
         if is_free { set_finalizer(context, &mut user.object, names::USER, false).await } else { Ok(()) }
     };
     let written = written.await;
-    written
-        .inspect_err(|error| {
-            tracing::warn!(
-                user = user.object.user_name(),
-                error = refusal(error),
-                "an EtcdUser is not updated"
-            );
-        })
-        .ok()?;
-    Some(in_secret)
+    if let Err(error) = &written {
+        tracing::warn!(user = user.object.user_name(), error = refusal(error), "an EtcdUser is not updated");
+    }
+    Finished { secret, certificates, has_failed: written.is_err() }
 }
 
 /// U-3. While etcd cannot be asked, certificates are still renewed, but nothing changes that etcd would have to know.
@@ -288,7 +437,10 @@ fn may_issue(cluster: &Cluster, user: &User, in_etcd: &InEtcd) -> bool {
     !matches!(obstacle, Obstacle::Paused | Obstacle::NoTls)
         && seen_in.is_some()
         && seen_in == cluster.object.cluster_id()
-        && found.is_some_and(|found| secret::password(found).is_some() == user.object.spec.password)
+        && found.is_some_and(|found| {
+            secret::password(found).is_some() == user.object.spec.password
+                && !secret::is_asked_to_end(&user.object, found)
+        })
 }
 
 async fn write_secret(
@@ -296,21 +448,31 @@ async fn write_secret(
     cluster: &Cluster,
     user: &User,
     found: Option<&Secret>,
-) -> Result<InSecret, String> {
-    let (Cluster { desired, root, authority, .. }, object, now) = (cluster, &user.object, context.now());
-    let certificate: Fields = match (authority, root) {
-        (Some(authority), _) => {
-            match found.and_then(|found| secret::valid_certificate(object, found, desired, authority, now)) {
-                Some(valid) => valid,
-                None => issue_user(desired, object, authority, now).map_err(|error| chain(&error))?,
-            }
+) -> Result<(InSecret, Vec<(Holder, String)>), String> {
+    let (Cluster { desired, root, ca, .. }, object, now) = (cluster, &user.object, context.now());
+    let certificate: Fields = match (ca, root) {
+        (Some(Ok(ca)), _) => {
+            let kept = found
+                .filter(|_| !user.is_revoked)
+                .and_then(|found| secret::valid_certificate(object, found, desired, ca, now));
+            let issue = || {
+                issue_client(
+                    ca,
+                    (secret::common_name(object).as_deref(), &object.etcd_name()),
+                    desired.lives.leaf,
+                    now,
+                )
+            };
+            kept.map_or_else(issue, Ok).map_err(|error| chain(&error))?
         }
-        (None, Some(root)) if desired.secrets().is_some() => {
+        (Some(Err(why)), _) => return Err(why.clone()),
+        (None, Some(root)) => {
             [("ca.crt".to_owned(), String::from_utf8_lossy(&root.authority).into_owned())].into()
         }
-        (None, _) => return Err("the cluster's CA is missing or damaged".to_owned()),
+        (None, None) => return Err("the operator's certificate is missing".to_owned()),
     };
-    let ends = certificate.get("tls.crt").and_then(|certificate| end_of(certificate).ok());
+    let issued = certificate.get("tls.crt").cloned();
+    let ends = issued.as_ref().and_then(|certificate| end_of(certificate).ok());
     let password = match &user.credential {
         Some(Credential::Password(password)) => Some(password.as_str()),
         Some(Credential::Certificate) | None => None,
@@ -320,5 +482,13 @@ async fn write_secret(
     {
         objects::put_secret(context, object, &manifest).await.map_err(|error| refusal(&error))?;
     }
-    Ok(InSecret::Written(ends))
+    // Without a ledger at that time, the revoked certificate is not in it.
+    let replaced = found
+        .zip(ca.as_ref().and_then(|ca| ca.as_ref().ok()))
+        .filter(|(found, _)| secret::is_asked_to_end(object, found));
+    let replaced = replaced.and_then(|(found, ca)| {
+        secret::valid_certificate(object, found, desired, ca, now)?.remove("tls.crt")
+    });
+    let holders = [Holder::user(object), Holder::user(object).before_request()];
+    Ok((InSecret::Written(ends), holders.into_iter().zip(issued.into_iter().chain(replaced)).collect()))
 }

@@ -164,6 +164,8 @@ pub enum Ensure {
     EndAlias { name: String, uid: String },
     /// Deletes the Service with the address of a hostname that no alias has any more.
     EndAddress { name: String, uid: String },
+    /// Writes the revocation list of this ledger, and creates its ConfigMap if that is missing.
+    Revocations(crate::tls::revocation::Ledger),
     /// Turns etcd's auth on or off.
     Auth(bool),
     /// Server-side apply to an object of this cluster; a merge patch if the manifest names no kind.

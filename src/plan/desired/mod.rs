@@ -77,6 +77,8 @@ pub struct Desired {
     pub lives: Lives,
     /// Value of the annotation that requests new CAs.
     pub rotation_request: Option<String>,
+    /// The other namespaces whose mirrors may use the cluster, as the annotation lists them.
+    pub mirror_consent: Option<String>,
     /// Value of the annotation that chooses a member's data in a dispute.
     pub data_choice: Option<String>,
     /// When a user has requested a defragmentation.
@@ -194,6 +196,7 @@ impl Desired {
             lives,
             data_choice: object.annotations().get(names::KEEP_DATA_OF).cloned(),
             rotation_request: object.annotations().get(names::ROTATE_AUTHORITY).cloned(),
+            mirror_consent: object.annotations().get(names::ALLOW_MIRRORS_FROM).cloned(),
             defragmentation_request: object
                 .annotations()
                 .get(names::DEFRAGMENT)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use quorate_api::cluster::BootstrapStatus;
 use quorate_etcd::MemberId;
 
+use super::access::needs_auth_first;
 use crate::desired::Desired;
 use crate::names;
 use crate::observed::Inputs;
@@ -26,6 +27,7 @@ pub(crate) fn start(inputs: Inputs, incarnation: i32, replicas: i32) -> Bootstra
         token: token(desired, incarnation),
         beside: beside.map(|(name, _)| name.clone()).collect(),
         adopted: observed.record.bootstrap.as_ref().and_then(|bootstrap| bootstrap.adopted.clone()),
+        awaits_auth: needs_auth_first(desired),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Questions about a cluster that several rules, or rules and status, ask. Nothing here changes a plan.
 
+pub mod access;
 pub(crate) mod alarms;
 pub mod aliases;
 pub(crate) mod bootstrap;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::{
-    Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EnvVar, EnvVarSource, KeyToPath,
-    ObjectFieldSelector, PodSpec, ProjectedVolumeSource, ResourceFieldSelector, SecretProjection, Volume,
-    VolumeProjection,
+    ConfigMapProjection, Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EnvVar, EnvVarSource,
+    KeyToPath, ObjectFieldSelector, PodSpec, ProjectedVolumeSource, ResourceFieldSelector, SecretProjection,
+    Volume, VolumeProjection,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use quorate_api::access::Gateway;
@@ -13,8 +13,8 @@ use quorate_api::backup::StartFrom;
 use quorate_api::cluster::{PodTemplateSpec, PullPolicy, TlsSecrets};
 use quorate_api::duration::parse_duration;
 use quorate_etcd::flags::{
-    CLIENT_PORT, Flags, GATEWAY_PORT, GC_PERCENT, InitialState, METRICS_PORT, PEER_PORT, SMALL_DATABASE,
-    TLS_DIR, add_gateway_port, log_limits, progress_interval, url,
+    CLIENT_PORT, Flags, GATEWAY_PORT, GC_PERCENT, InitialState, METRICS_PORT, PEER_PORT, REVOCATION_LIST,
+    SMALL_DATABASE, TLS_DIR, add_gateway_port, log_limits, progress_interval, url,
 };
 use quorate_etcd::{ClusterId, MemberId};
 use serde_json::{Value, json};
@@ -29,6 +29,7 @@ use crate::desired::{Desired, settings};
 use crate::names;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::topology::Places;
+use crate::tls::revocation::LIST;
 
 /// etcd moves leadership and ends within seconds; the guard needs five more to write its report.
 const DEFAULT_GRACE_SECONDS: i64 = 60;
@@ -40,6 +41,9 @@ const DRAIN_SECONDS: u32 = 2;
 
 /// Where the key for signed tokens is mounted.
 const JWT_DIR: &str = "/etc/quorate/jwt";
+
+const REVOCATIONS_VOLUME: &str = "quorate-revocations";
+const REVOCATIONS_DIR: &str = "/etc/quorate/revocations";
 
 /// The properties in which a Pod differs from the other Pods of its cluster.
 #[expect(clippy::struct_excessive_bools, reason = "properties that do not depend on each other")]
@@ -74,6 +78,8 @@ pub struct PodIdentity<'a> {
     pub votes: bool,
     /// Whether it gets the label of the client Service at once. Load balancers add their readiness gates only to new Pods.
     pub serves: bool,
+    /// Whether etcd refuses the certificates in the cluster's revocation list.
+    pub checks_revocations: bool,
     /// Whether it is the member from which the hash of the template is made, which must stay that of earlier releases.
     pub is_template: bool,
     /// Size of its volume.
@@ -112,6 +118,7 @@ impl<'a> PodIdentity<'a> {
             database_bytes: None,
             votes: true,
             serves: false,
+            checks_revocations: false,
             is_template: false,
             volume_bytes: None,
             placed: false,
@@ -241,6 +248,10 @@ fn etcd(desired: &Desired, member: &PodIdentity) -> Container {
     }
     if desired.spec.auth.jwt.is_some() {
         mounts.push(read_only_mount("quorate-jwt", JWT_DIR));
+    }
+    if member.checks_revocations {
+        mounts.push(read_only_mount(REVOCATIONS_VOLUME, REVOCATIONS_DIR));
+        command.push(format!("{REVOCATION_LIST}{REVOCATIONS_DIR}/{LIST}"));
     }
     if !member.is_template {
         mounts.push(read_only_mount(ORDERS_VOLUME, ORDERS_DIR));
@@ -397,6 +408,16 @@ fn volumes(desired: &Desired, member: &PodIdentity) -> Vec<Volume> {
     let mut volumes = vec![guard::volume(), claim_volume("data", member.name, None)];
     if let Some(jwt) = &desired.spec.auth.jwt {
         volumes.push(secret_volume("quorate-jwt", &jwt.secret_ref.name));
+    }
+    if member.checks_revocations {
+        // The kubelet keeps the last file if a named key is removed, and has a projected volume in memory, so a full disk cannot lose it (U-7).
+        let items = Some(vec![KeyToPath { key: LIST.to_owned(), path: LIST.to_owned(), mode: None }]);
+        let list = ConfigMapProjection { name: names::revocations(&desired.name), items, optional: None };
+        let sources = Some(vec![VolumeProjection { config_map: Some(list), ..VolumeProjection::default() }]);
+        volumes.push(Volume {
+            projected: Some(ProjectedVolumeSource { default_mode: None, sources }),
+            ..volume(REVOCATIONS_VOLUME)
+        });
     }
     if !member.is_template {
         let file = |(path, annotation): (&str, &str)| DownwardAPIVolumeFile {

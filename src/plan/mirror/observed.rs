@@ -64,6 +64,12 @@ impl Fields {
         Self(data.into_iter().map(|(key, ByteString(value))| (key, value)).collect())
     }
 
+    /// A Secret with these fields.
+    pub fn secret(&self) -> Secret {
+        let data = self.0.iter().map(|(key, value)| (key.clone(), ByteString(value.clone())));
+        Secret { data: Some(data.collect()), ..Secret::default() }
+    }
+
     /// Whether the field exists and is not empty.
     pub fn has(&self, key: &str) -> bool {
         self.0.get(key).is_some_and(|value| !value.is_empty())
@@ -101,6 +107,8 @@ pub struct Cluster {
     pub members: Vec<String>,
     /// Whether connections use TLS.
     pub tls: bool,
+    /// Whether the operator issues its certificates.
+    pub has_operators_ca: bool,
     /// Name of the applications' client Secret, and its fields if it exists; `None` if the EtcdCluster names no such
     /// Secret.
     pub client: Option<(String, Option<Fields>)>,
@@ -122,6 +130,7 @@ impl Cluster {
             namespace: object.namespace().unwrap_or_default(),
             members: voters.map(|member| member.name.clone()).collect(),
             tls: object.served_tls() != TlsMode::Disabled,
+            has_operators_ca: object.served_tls() == TlsMode::OperatorManaged,
             client: secret.map(|secret| (secret, None)),
             name,
         })
@@ -133,8 +142,7 @@ pub fn consents(cluster: &EtcdCluster, namespace: &str) -> bool {
     if cluster.namespace().as_deref() == Some(namespace) {
         return true;
     }
-    let allowed = cluster.annotations().get(names::ALLOW_MIRRORS_FROM);
-    allowed.is_some_and(|allowed| allowed.split(',').map(str::trim).any(|one| one == namespace || one == "*"))
+    names::allows_mirrors(cluster.annotations().get(names::ALLOW_MIRRORS_FROM), namespace)
 }
 
 /// Whether a Pod with the agent's labels belongs to the agent's Deployment. Other Pods may have the same labels. A Pod

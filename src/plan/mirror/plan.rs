@@ -298,7 +298,7 @@ fn formed<'a>(
 
 /// Every voter has its own endpoint: a request to one member must not be answered by another, which may be behind.
 fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result<Input, MirrorFinding> {
-    let Cluster { namespace, name, members, tls, client } = cluster;
+    let Cluster { namespace, name, members, tls, client, .. } = cluster;
     let address = |member: &String| url(*tls, &names::address(namespace, name, member), CLIENT_PORT);
     let here = *namespace == desired.namespace;
     let mut copy = None;

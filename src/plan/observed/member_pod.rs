@@ -95,6 +95,10 @@ pub struct MemberPod {
     pub created: Option<jiff::Timestamp>,
     /// Hash of the certificates of which its kubelet was last notified.
     pub certificates: Option<String>,
+    /// Whether etcd refuses the certificates in the revocation list.
+    pub checks_revocations: bool,
+    /// Hash of the list of which its kubelet was last notified.
+    pub revoked: Option<String>,
     /// Whether etcd compares its data with the other members' when it starts.
     pub checked: bool,
     /// Whether etcd gives free space of its database back when it starts.

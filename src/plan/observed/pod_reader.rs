@@ -106,6 +106,10 @@ impl MemberPod {
             guard_image: guard_image(pod),
             created: pod.creation_timestamp().map(|at| at.0),
             certificates: pod.annotations().get(names::CERTIFICATES).cloned(),
+            checks_revocations: command(pod)
+                .iter()
+                .any(|argument| argument.starts_with(quorate_etcd::flags::REVOCATION_LIST)),
+            revoked: pod.annotations().get(names::REVOKED).cloned(),
             checked: is_checked(&command(pod)),
             defragments: is_defragmented(&command(pod)),
             quota: quota(&command(pod)),

@@ -16,7 +16,7 @@ use self::maintenance::{alarms, canary, defragmentation, downgrade, restart};
 use self::members::{
     membership, old_data, pods, repair, replacement, replacement_status, retire, silent, slow,
 };
-use self::objects::{aliases, auth, shared};
+use self::objects::{aliases, auth, revocations, shared};
 use crate::actions::finding::Finding;
 use crate::actions::{Draft, Plan};
 use crate::cluster::Cluster;
@@ -41,6 +41,7 @@ const RULES: &[(Work, Rule)] = &[
     (Work::Objects, shared::rule),
     (Work::Objects, aliases::rule),
     (Work::Objects, shared::certificates::refresh_in_pods),
+    (Work::Objects, revocations::rule),
     (Work::Auth, auth::rule),
     (Work::Health, handover::report),
     (Work::Status, stop::report),

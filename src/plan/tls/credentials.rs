@@ -45,7 +45,7 @@ pub struct Presented {
 pub struct Credentials {
     /// The certificate authorities.
     pub authority: SecretState<CertificateAuthority>,
-    /// The CA of `spec.tls.caSecretRef`, if that is set.
+    /// The CA of `spec.tls.caSecretRef`, if that is set. With the user's own Secrets it only signs the certificates of EtcdUsers.
     pub kept_ca: Option<SecretState<KeyPairPem>>,
     /// The owners of their Secret, if Quorate has created it.
     pub owners: Option<Owners>,
@@ -72,6 +72,10 @@ pub struct Credentials {
     pub trust: Option<String>,
     /// State of etcd's auth; `None` if no member was asked in this observation.
     pub auth: Option<Auth>,
+    /// Whether the EtcdUsers have yet to be brought to their specs in this etcd. Only checked while the bootstrap awaits auth.
+    pub awaits_users: bool,
+    /// Why the user's own server certificate lets clients get past auth.
+    pub bypass: Option<String>,
     /// IDs of the mirrors that have fenced the cluster's roles; `None` if no member was asked.
     pub fenced_by: Option<Vec<String>>,
     /// Members that do not know the authority of the operator's certificate. Only checked if the user brings the
@@ -277,21 +281,10 @@ pub fn authority(secret: Option<&Secret>) -> SecretState<CertificateAuthority> {
 pub fn kept_ca(secret: Option<&Secret>, needed_until: Timestamp) -> SecretState<KeyPairPem> {
     let Some(secret) = secret else { return SecretState::Missing };
     let read = || {
-        const END: &str = "-----END CERTIFICATE-----";
-        let (chain, key) = (field(secret, "tls.crt")?, field(secret, "tls.key")?);
-        // Members must not trust the CAs above it.
-        let certificate = chain.split_once(END).map_or(chain.clone(), |(first, _)| format!("{first}{END}\n"));
-        if rcgen::KeyPair::from_pem(&key).is_err() {
-            return Err("tls.key is no RSA, ECDSA or Ed25519 key in PKCS#8 without a passphrase".to_owned());
-        }
-        let pair = KeyPairPem { certificate, key };
-        let end = check_pair(&pair, "tls.crt")?;
+        let (pair, end) = signing_ca(secret)?;
         if !may_cross(&pair.certificate) {
-            return Err(
-                "tls.crt is no CA, or has the path length 0 and so could not sign its successor".to_owned()
-            );
+            return Err("tls.crt has the path length 0, and so could not sign its successor".to_owned());
         }
-        with_certificate(&pair.certificate, can_issue).map_err(|why| format!("tls.crt {why}"))?;
         if end < needed_until {
             return Err(format!("tls.crt ends at {end}, within three times tls.rotation.renewBefore"));
         }
@@ -300,8 +293,32 @@ pub fn kept_ca(secret: Option<&Secret>, needed_until: Timestamp) -> SecretState<
     read().map_or_else(SecretState::Damaged, SecretState::Usable)
 }
 
+/// The certificates of a PEM file, each as PEM.
+pub(super) fn each_certificate(pem: &str) -> impl Iterator<Item = String> {
+    const END: &str = "-----END CERTIFICATE-----";
+    pem.split_inclusive(END).filter(|one| one.ends_with(END)).map(|one| format!("{}\n", one.trim_start()))
+}
+
+/// The CA in a user's Secret, and when it expires. The CAs above it are left out, because members must not trust them.
+pub(super) fn signing_ca(secret: &Secret) -> Result<(KeyPairPem, Timestamp), String> {
+    let (chain, key) = (field(secret, "tls.crt")?, field(secret, "tls.key")?);
+    if chain.starts_with('\u{feff}') {
+        return Err("tls.crt has a byte-order mark; save the file as ASCII".to_owned());
+    }
+    if rcgen::KeyPair::from_pem(&key).is_err() {
+        return Err("tls.key is no RSA, ECDSA or Ed25519 key in PKCS#8 without a passphrase".to_owned());
+    }
+    let pair = KeyPairPem { certificate: each_certificate(&chain).next().unwrap_or_default(), key };
+    let end = check_pair(&pair, "tls.crt")?;
+    with_certificate(&pair.certificate, can_issue).map_err(|why| format!("tls.crt {why}"))?;
+    Ok((pair, end))
+}
+
 /// Checks that what the operator signs with a CA is accepted.
 fn can_issue(ca: &X509Certificate) -> Result<(), String> {
+    if !ca.is_ca() {
+        return Err("is no CA".to_owned());
+    }
     if ca.key_usage().ok().flatten().is_some_and(|usage| !usage.value.key_cert_sign()) {
         return Err("lacks the key usage keyCertSign".to_owned());
     }
@@ -509,7 +526,7 @@ pub(crate) fn common_name(certificate: &str) -> Option<String> {
 }
 
 /// Checks that the text is a certificate that belongs to the key. Returns when it expires.
-fn check_pair(pair: &KeyPairPem, name: &str) -> Result<Timestamp, String> {
+pub(super) fn check_pair(pair: &KeyPairPem, name: &str) -> Result<Timestamp, String> {
     let key =
         rcgen::KeyPair::from_pem(&pair.key).map_err(|_| format!("the key of {name} is not a private key"))?;
     with_certificate(&pair.certificate, |certificate| {
@@ -523,7 +540,7 @@ fn check_pair(pair: &KeyPairPem, name: &str) -> Result<Timestamp, String> {
     .map_err(|why| format!("{name} {why}"))
 }
 
-fn check_signature(certificate: &str, signer: &str) -> Result<(), String> {
+pub(super) fn check_signature(certificate: &str, signer: &str) -> Result<(), String> {
     with_certificate(signer, |signer| {
         with_certificate(certificate, |certificate| {
             certificate
@@ -533,7 +550,7 @@ fn check_signature(certificate: &str, signer: &str) -> Result<(), String> {
     })
 }
 
-fn with_certificate<T>(
+pub(super) fn with_certificate<T>(
     pem: &str,
     read: impl FnOnce(&X509Certificate) -> Result<T, String>,
 ) -> Result<T, String> {

@@ -1,5 +1,7 @@
-//! A cluster's certificates: their state, the user's own, and the rotation of the CA.
+//! A cluster's certificates: their state, the user's own, the rotation of the CA, and revocation.
 
+pub mod client_ca;
 pub mod credentials;
+pub mod revocation;
 pub mod rotation;
 pub mod user_certificates;

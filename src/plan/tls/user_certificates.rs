@@ -27,7 +27,7 @@ use rustls::{CertificateError, RootCertStore};
 use x509_parser::prelude::{FromDer, GeneralName, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
-use super::credentials::{SecretProblem, field};
+use super::credentials::{SecretProblem, common_name, field};
 use crate::desired::Desired;
 use crate::names;
 
@@ -58,6 +58,8 @@ pub struct UserCertificates<'a> {
     pub reverse: Option<String>,
     /// The common name that it must have.
     pub common_name: Option<&'static str>,
+    /// The common name without which etcd has no user for it.
+    pub user: Option<String>,
     /// DNS names that only other clients need, with the purpose of each.
     pub hints: Vec<(String, &'static str)>,
 }
@@ -72,6 +74,7 @@ pub fn required<'a>(desired: &'a Desired, members: &[String]) -> Vec<UserCertifi
         names: Vec::new(),
         reverse: None,
         common_name: None,
+        user: None,
         hints: Vec::new(),
     };
     let reverse = format!("*.{}.{}.svc.", names::peers(&desired.name), desired.namespace);
@@ -86,8 +89,22 @@ pub fn required<'a>(desired: &'a Desired, members: &[String]) -> Vec<UserCertifi
         UserCertificates { names: addresses, reverse: Some(reverse), ..of(Use::Peer, secrets.peer.as_str()) },
         UserCertificates { common_name, ..of(Use::Operator, secrets.operator.as_str()) },
     ];
-    all.extend(secrets.client.iter().map(|client| of(Use::Client, client.as_str())));
+    let user = desired.spec.auth.enabled.then(|| names::client_certificate(&desired.name));
+    all.extend(
+        secrets.client.as_ref().map(|client| UserCertificates { user, ..of(Use::Client, client.as_str()) }),
+    );
     all
+}
+
+/// etcd's HTTP gateway passes requests on with the server certificate. One without a login runs as the user of that common name.
+pub fn bypass(desired: &Desired, server: Option<&Secret>) -> Option<String> {
+    let secret = &desired.secrets().filter(|_| desired.spec.auth.enabled)?.server;
+    let name = common_name(&field(server?, "tls.crt").ok()?)?;
+    (name == "root" || name == names::client_certificate(&desired.name) || name.contains('/')).then(|| {
+        format!(
+            "The server certificate in {secret} has the common name {name}, so a client of the HTTP gateway can act as that user without a login. Issue it with another common name, or with none."
+        )
+    })
 }
 
 /// Whether a Secret has all fields that are mounted.
@@ -141,6 +158,13 @@ pub fn hints(supplied: &[UserCertificates], secrets: &[Option<Secret>], now: Tim
         if one.use_ == Use::Server && missing_usage(Use::Client, &certificate).is_some() {
             found.push(format!(
                 "The certificate in {} lacks the usage clientAuth, which etcd's HTTP gateway needs.",
+                one.secret
+            ));
+        }
+        let own = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
+        if let Some(user) = one.user.as_deref().filter(|user| own != Some(user) && own != Some("root")) {
+            found.push(format!(
+                "The certificate in {} lacks the common name {user}, so etcd refuses its requests unless you have added a user for it.",
                 one.secret
             ));
         }

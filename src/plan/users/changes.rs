@@ -34,7 +34,6 @@ pub fn update(
     store: &AuthStore,
     name: &str,
     wanted: &Wanted,
-
     fences: &Fences,
 ) -> Result<Vec<AuthChange>, Taken> {
     let (own, marker, mut changes) = (|| name.to_owned(), format!("{MARKER}{name}"), Vec::new());

@@ -1,12 +1,17 @@
 //! Which permissions of an EtcdUser are granted (U-1). One that is refused does not cost the others, so a bad edit locks no
 //! application out.
 
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::EtcdUser;
-use quorate_api::access::NamespaceAccess;
+use quorate_api::access::{AccessSpec, NamespaceAccess, SelectedAccess};
 use quorate_api::reason::Reason;
 use quorate_api::user::{Access, Permission};
 use quorate_etcd::users::{Grant, PermissionKind, Range};
+
+use crate::names::CLEAN_UP;
 
 /// Quorate's own keys in etcd.
 const OWN_KEYS: &str = "/__quorate/";
@@ -27,8 +32,10 @@ pub struct Verdict {
 pub enum Refusal {
     #[error("The EtcdCluster {} in {} allows no users from the namespace {namespace}. Ask its owner to add that to spec.access.namespaces.", .cluster.1, .cluster.0)]
     Namespace { namespace: String, cluster: (String, String) },
-    #[error("spec.permissions[{index}] is not granted: the EtcdCluster {} in {} does not allow the namespace {} {:?} on {:?}. Use a prefix within {:?}, or ask the owner to extend spec.access.namespaces.", .cluster.1, .cluster.0, .consent.name, .permission.access, .permission.start(), allowed_prefixes(.consent, .permission).take(MOST_SHOWN).collect::<Vec<_>>())]
-    Outside { index: usize, permission: Permission, consent: NamespaceAccess, cluster: (String, String) },
+    #[error("spec.permissions[{index}] is not granted: the EtcdCluster {} in {} does not allow the namespace {} {:?} on {:?}. Use a prefix within {:?}, or ask the owner to extend spec.access.", .cluster.1, .cluster.0, .consent.name, .permission.access, .permission.start(), allowed_prefixes(.consent, .permission).take(MOST_SHOWN).collect::<Vec<_>>())]
+    Outside { index: usize, permission: Permission, consent: Box<NamespaceAccess>, cluster: (String, String) },
+    #[error("spec.permissions[{index}] is granted only for reading: the EtcdCluster {} in {} lets this namespace only read these keys. Set its access to Read, or ask the owner to extend spec.access.", .cluster.1, .cluster.0)]
+    ReadOnly { index: usize, cluster: (String, String) },
     #[error(
         "spec.permissions[{0}] is not granted: it covers Quorate's own keys below {OWN_KEYS}. Use a prefix of your own, such as /shop/."
     )]
@@ -41,9 +48,47 @@ pub enum Refusal {
         "The cluster of spec.clusterRef has {MOST_USERS} EtcdUsers, which is the limit. Delete another one, or use another cluster."
     )]
     TooMany,
+    #[error(
+        "The cluster of spec.clusterRef allows this namespace {0} EtcdUsers. Delete another one, or ask its owner to raise maxUsers."
+    )]
+    TooManyInNamespace(i32),
+    #[error(
+        "The keys of this namespace exceed its budget of {budget}, so its users may only read, and cannot renew leases that have keys, until a tenth of that is free. Ask the cluster's owner to raise that. Or delete keys, which this allows for ten minutes: kubectl -n {} annotate --overwrite eu {} {CLEAN_UP}=\"$(date -u +%FT%TZ)\".", .user.0, .user.1
+    )]
+    OverBudget { budget: String, user: (String, String) },
+    #[error(
+        "The keys of this namespace exceed its budget of {budget}. This user may write until {until}, to delete some."
+    )]
+    CleansUp { budget: String, until: Timestamp },
 }
 
-/// The verdict for each user. Beyond [`MOST_USERS`] the newest ones are refused.
+/// The consent for each namespace: those that `access` names, and of the namespaces with these `labels` those that a selector matches.
+pub fn consents(
+    access: &AccessSpec,
+    labels: &BTreeMap<String, BTreeMap<String, String>>,
+) -> Vec<NamespaceAccess> {
+    let selected =
+        labels.iter().filter(|(name, _)| access.namespaces.iter().all(|named| named.name != **name));
+    let selected = selected.filter_map(|(name, labels)| {
+        let matches = |selector: &&SelectedAccess| {
+            !selector.match_labels.is_empty()
+                && selector.match_labels.iter().all(|(key, value)| labels.get(key) == Some(value))
+        };
+        let selector = access.namespace_selectors.iter().find(matches)?;
+        let own =
+            |prefixes: &[String]| prefixes.iter().map(|prefix| prefix.replace("{namespace}", name)).collect();
+        Some(NamespaceAccess {
+            name: name.clone(),
+            prefixes: own(&selector.prefixes),
+            read_only_prefixes: own(&selector.read_only_prefixes),
+            budget: selector.budget.clone(),
+            max_users: selector.max_users,
+        })
+    });
+    access.namespaces.iter().cloned().chain(selected).collect()
+}
+
+/// The verdict for each user. Beyond the limit of a namespace, and beyond [`MOST_USERS`], the newest ones are refused.
 pub fn judge_all(consents: &[NamespaceAccess], cluster_id: Option<&str>, users: &[EtcdUser]) -> Vec<Verdict> {
     let mut verdicts: Vec<Verdict> = users.iter().map(|user| judge(consents, user)).collect();
     let mut granted: Vec<_> =
@@ -53,8 +98,17 @@ pub fn judge_all(consents: &[NamespaceAccess], cluster_id: Option<&str>, users: 
         user.status.as_ref().is_none_or(|status| status.cluster_id.as_deref() != cluster_id)
     };
     granted.sort_by_cached_key(|(user, _)| (is_new(user), user.creation_timestamp(), user.user_name()));
-    for (_, verdict) in granted.into_iter().skip(MOST_USERS) {
-        *verdict = Verdict { grants: Vec::new(), refusal: Some(Refusal::TooMany) };
+    let (mut all, mut counts) = (0, BTreeMap::<String, i32>::new());
+    for (user, verdict) in granted {
+        let namespace = user.namespace().unwrap_or_default();
+        let most =
+            consents.iter().find(|consent| consent.name == namespace).and_then(|consent| consent.max_users);
+        let count = counts.entry(namespace).or_default();
+        let refusal = most.filter(|most| *count >= *most).map(Refusal::TooManyInNamespace);
+        match refusal.or((all >= MOST_USERS).then_some(Refusal::TooMany)) {
+            None => (all, *count) = (all + 1, *count + 1),
+            refusal => *verdict = Verdict { grants: Vec::new(), refusal },
+        }
     }
     verdicts
 }
@@ -69,25 +123,31 @@ fn judge(consents: &[NamespaceAccess], user: &EtcdUser) -> Verdict {
     };
     let (mut verdict, mut allowed) = (Verdict::default(), Vec::new());
     for (index, permission) in user.spec.permissions.iter().enumerate() {
+        let is_allowed = |asked: &Permission| {
+            allowed_prefixes(consent, asked).any(|prefix| asked.start().starts_with(prefix))
+        };
+        let reading = Permission { access: Access::Read, ..permission.clone() };
         let refusal = if range(permission).overlaps(&Range::prefix(OWN_KEYS)) {
             Refusal::OwnKeys(index)
-        } else if !allowed_prefixes(consent, permission).any(|prefix| permission.start().starts_with(prefix))
-        {
+        } else if is_allowed(permission) {
+            allowed.push((index, permission.clone()));
+            continue;
+        } else if is_allowed(&reading) {
+            allowed.push((index, reading));
+            Refusal::ReadOnly { index, cluster: cluster.clone() }
+        } else {
             Refusal::Outside {
                 index,
                 permission: permission.clone(),
-                consent: consent.clone(),
+                consent: Box::new(consent.clone()),
                 cluster: cluster.clone(),
             }
-        } else {
-            allowed.push((index, permission));
-            continue;
         };
         verdict.refusal.get_or_insert(refusal);
     }
-    for &(index, permission) in &allowed {
+    for &(index, ref permission) in &allowed {
         // etcd finds a role's permission by its first key alone, so of two with the same one it could not change the second.
-        let hides = |&&(at, other): &&(usize, &Permission)| {
+        let hides = |&&(at, ref other): &&(usize, Permission)| {
             if other.start() == permission.start() {
                 return at < index;
             }
@@ -127,8 +187,11 @@ fn allowed_prefixes<'a>(
 impl Refusal {
     pub fn reason(&self) -> Reason {
         match self {
-            Self::Namespace { .. } | Self::Outside { .. } => Reason::ConsentMissing,
-            Self::OwnKeys(_) | Self::Overlap { .. } | Self::TooMany => Reason::InvalidSpec,
+            Self::Namespace { .. } | Self::Outside { .. } | Self::ReadOnly { .. } => Reason::ConsentMissing,
+            Self::OwnKeys(_) | Self::Overlap { .. } | Self::TooMany | Self::TooManyInNamespace(_) => {
+                Reason::InvalidSpec
+            }
+            Self::OverBudget { .. } | Self::CleansUp { .. } => Reason::OverBudget,
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Decides about the EtcdUsers of one cluster: what each is granted ([`consent`]), how etcd gets there ([`changes`]), what its Secret
-//! holds ([`secret`]), and its [`status`].
+//! holds ([`secret`]), how much it stores ([`usage`]), and its [`status`].
 //!
 //! # Invariants
 //!
@@ -10,8 +10,13 @@
 //! - U-4: no permission to write is granted on keys that a mirror has fenced. The fences are read after the roles, and again after the
 //!   changes.
 //! - U-5: nothing changes in etcd during a handover, because the other side may have EtcdUsers, too.
+//! - U-8: a cluster that begins with auth has no member in its Service before auth is on and its users match their specs. In the data
+//!   of a backup they have neither role nor password until then.
+//!
+//! U-6 and U-7, on revoked certificates, are in [`crate::tls::revocation`].
 
 pub mod changes;
 pub mod consent;
 pub mod secret;
 pub mod status;
+pub mod usage;

@@ -10,11 +10,11 @@ use quorate_etcd::flags::{CLIENT_PORT, GATEWAY_PORT, url};
 use serde_json::{Value, json};
 
 use crate::desired::Desired;
-use crate::manifests::common::{labels, owner};
+use crate::manifests::common::{digest, labels, owner};
 use crate::names;
-use crate::tls::credentials::{self, CertificateAuthority, Leaf, LeafKind, LeafState, field};
+use crate::tls::client_ca::{CERTIFICATE, ClientCa, unit};
+use crate::tls::credentials::{self, field};
 
-const CERTIFICATE: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
 const PASSWORD: &str = "password";
 const GATEWAY: &str = "gatewayPort";
 /// bcrypt takes no more than 72 bytes.
@@ -42,22 +42,33 @@ pub fn valid_certificate(
     user: &EtcdUser,
     secret: &Secret,
     desired: &Desired,
-    authority: &CertificateAuthority,
+    ca: &ClientCa,
     now: Timestamp,
 ) -> Option<Fields> {
-    let leaf = Leaf { secret: user.secret_name(), kind: LeafKind::Client };
-    let is_good = matches!(
-        credentials::leaf(&leaf, secret, authority, desired.lives.renew_before, now),
-        LeafState::Good(_)
-    );
-    let fields: Fields =
-        CERTIFICATE.iter().filter_map(|name| Some(((*name).to_owned(), field(secret, name).ok()?))).collect();
-    (is_good && credentials::common_name(fields.get("tls.crt")?) == common_name(user)).then_some(fields)
+    let fields = ca.valid(secret, desired.lives.renew_before, now)?;
+    let certificate = fields.get("tls.crt")?;
+    let is_own = credentials::common_name(certificate) == common_name(user)
+        && (!user.spec.password || unit(certificate) == Some(user.etcd_name()));
+    is_own.then_some(fields)
+}
+
+/// Whether the user asks for a revocation that its Secret has not seen.
+pub fn is_asked_to_end(user: &EtcdUser, secret: &Secret) -> bool {
+    request(user).is_some_and(|request| secret.annotations().get(names::REVOKE) != Some(&request))
+}
+
+fn request(user: &EtcdUser) -> Option<String> {
+    user.annotations().get(names::REVOKE).map(|request| digest(request))
+}
+
+/// The certificate in a Secret.
+pub fn certificate(secret: &Secret) -> Option<String> {
+    field(secret, "tls.crt").ok()
 }
 
 /// With auth, etcd's HTTP gateway refuses a certificate that has one.
 pub fn common_name(user: &EtcdUser) -> Option<String> {
-    (!user.spec.password).then(|| user.user_name())
+    (!user.spec.password).then(|| user.etcd_name())
 }
 
 /// All fields of the Secret.
@@ -67,7 +78,7 @@ pub fn fields(user: &EtcdUser, desired: &Desired, certificate: Fields, password:
         ("endpoints", url(true, &host, CLIENT_PORT)),
         ("host", host),
         ("port", CLIENT_PORT.to_string()),
-        ("username", user.user_name()),
+        ("username", user.etcd_name()),
     ];
     let gateway = desired.gateway().map(|_| (GATEWAY, GATEWAY_PORT.to_string()));
     let all =
@@ -83,24 +94,33 @@ pub fn manifest(user: &EtcdUser, observed: Option<&Secret>, fields: &Fields) -> 
         "labels": labels("etcd", (names::USER, &name), (names::USER_UID, &uid)),
         "ownerReferences": owner::<EtcdUser>(&name, &uid),
     });
+    if let Some(request) = request(user) {
+        metadata.as_object_mut()?.insert("annotations".to_owned(), json!({names::REVOKE: request}));
+    }
     let Some(secret) = observed else {
         return Some(
             json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": fields}),
         );
     };
-    let is_outdated = |name: &&str| !fields.contains_key(*name) && field(secret, name).is_ok();
-    // With another value the key is the user's own.
-    let gateway = (field(secret, GATEWAY) == Ok(GATEWAY_PORT.to_string())).then_some(GATEWAY);
+    let is_outdated =
+        |name: &&str| !fields.contains_key(*name) && field(secret, name).is_ok() && has_written(secret, name);
     let removed: serde_json::Map<String, Value> = CERTIFICATE
         .into_iter()
-        .chain([PASSWORD])
-        .chain(gateway)
+        .chain([PASSWORD, GATEWAY])
         .filter(is_outdated)
         .map(|name| (name.to_owned(), Value::Null))
         .collect();
     let is_current = removed.is_empty()
+        && !is_asked_to_end(user, secret)
         && fields.iter().all(|(name, value)| field(secret, name).as_ref() == Ok(value))
         && secret.owner_references().iter().any(|owner| owner.uid == uid);
     metadata.as_object_mut()?.insert("resourceVersion".to_owned(), secret.resource_version().into());
     (!is_current).then(|| json!({"metadata": metadata, "data": removed, "stringData": fields}))
+}
+
+/// Whether the value of a field is the operator's. Kubernetes records who has written it last.
+fn has_written(secret: &Secret, name: &str) -> bool {
+    let own = secret.managed_fields().iter().filter(|entry| entry.manager.as_deref() == Some(names::MANAGER));
+    own.filter_map(|entry| entry.fields_v1.as_ref()?.0.get("f:data"))
+        .any(|data| data.get(format!("f:{name}")).is_some())
 }

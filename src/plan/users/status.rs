@@ -8,6 +8,7 @@ use quorate_api::user::UserStatus;
 use quorate_api::{EtcdCluster, EtcdUser, condition};
 
 use super::consent::Refusal;
+use super::usage::{MANY_LEASED, Size, is_other_size};
 use crate::desired::Desired;
 
 /// Why the users in etcd are neither read nor changed.
@@ -92,14 +93,41 @@ pub enum InSecret {
     Failed(String),
 }
 
+/// What else is known of a user.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Circumstances {
+    /// `None` if it was not measured.
+    pub size: Option<Size>,
+    /// Whether its cluster has `spec.auth.jwt`.
+    pub has_signed_tokens: bool,
+}
+
+/// What signed tokens mean for users with a password.
+pub const SIGNED_TOKENS: &str = "With spec.auth.jwt, each change of any user ends all logins with a password. Clients that do not log in again, such as jetcd and npm's etcd3, then fail and lose their leases. Give gRPC clients a certificate instead.";
+
+impl Circumstances {
+    /// What etcd cannot keep apart, and the user should know.
+    fn warnings(self, user: &EtcdUser) -> String {
+        let tokens = (self.has_signed_tokens && user.spec.password).then(|| format!(" {SIGNED_TOKENS}"));
+        let leases = self.size.filter(|size| size.leased >= MANY_LEASED).map(|_| {
+            format!(" One of its leases has {MANY_LEASED} keys or more. With auth, etcd checks all of them at each put with that lease, which delays all users. Use more leases.")
+        });
+        tokens.into_iter().chain(leases).collect()
+    }
+}
+
 pub fn status(
     user: &EtcdUser,
     refusal: Option<&Refusal>,
-    etcd: &InEtcd,
-    secret: &InSecret,
+    (etcd, secret): (&InEtcd, &InSecret),
+    circumstances: Circumstances,
     now: Timestamp,
 ) -> UserStatus {
     let mut status = user.status.clone().unwrap_or_default();
+    let reported = status.size_bytes.unwrap_or_default().unsigned_abs();
+    if let Some(size) = circumstances.size.filter(|size| is_other_size(reported, size.bytes)) {
+        status.size_bytes = i64::try_from(size.bytes).ok();
+    }
     match secret {
         InSecret::Written(ends) => {
             (status.secret, status.certificate_expires) =
@@ -124,7 +152,10 @@ pub fn status(
         }
         InEtcd::Unknown(_) | InEtcd::Failed(_) => {}
     }
-    let ((reason, type_), message) = state(user, refusal, etcd, secret);
+    let ((reason, type_), mut message) = state(user, refusal, etcd, secret);
+    if type_ == READY {
+        message += &circumstances.warnings(user);
+    }
     let statement = |type_, status| Statement { type_, status, reason, message: message.clone() };
     let mut statements = vec![statement(type_, true)];
     statements.extend((type_ != READY).then(|| statement(READY, false)));
@@ -132,7 +163,7 @@ pub fn status(
         (user.metadata.generation.unwrap_or_default(), headline(statements.first()));
     UserStatus {
         observed_generation: Some(generation),
-        user: Some(user.user_name()),
+        user: Some(user.etcd_name()),
         reason: Some(reason),
         summary: Some(summary),
         conditions: condition::set(&status.conditions, &statements, generation, now),
@@ -147,7 +178,7 @@ fn state(
     etcd: &InEtcd,
     secret: &InSecret,
 ) -> ((Reason, &'static str), String) {
-    let (name, secret_name, (namespace, cluster)) = (user.user_name(), user.secret_name(), user.cluster());
+    let (name, secret_name, (namespace, cluster)) = (user.etcd_name(), user.secret_name(), user.cluster());
     let the_cluster = format!("The EtcdCluster {cluster} in {namespace}");
     let stalled = |reason: Reason, message: String| ((reason, STALLED), message);
     let retries = |message: String| {
@@ -192,7 +223,7 @@ fn state(
                 (false, _) => (
                     Reason::NotEnforced,
                     format!(
-                        "{the_cluster} has auth off, so no permission is enforced: every client can read and write all keys. Its owner must set spec.auth.enabled."
+                        "{the_cluster} has auth off, so no permission is enforced: every client can read and write all keys. Its owner must set spec.auth.enabled; if that is set, the cluster's status says what auth waits for."
                     ),
                 ),
                 (true, true) => (
@@ -205,10 +236,10 @@ fn state(
             };
             let own_certificate = match (secret, user.spec.password) {
                 (InSecret::Written(None), true) => {
-                    " The operator has no CA for this cluster: use a certificate of its owner's CA without a common name."
+                    " The operator has no CA for this cluster: use a certificate of its owner's CA without a common name, or have the owner set spec.tls.caSecretRef."
                 }
                 (InSecret::Written(None), false) => {
-                    " The operator has no CA for this cluster: use a certificate of its owner's CA with the user as common name."
+                    " The operator has no CA for this cluster: use a certificate of its owner's CA with the user as common name, or have the owner set spec.tls.caSecretRef."
                 }
                 _ => "",
             };

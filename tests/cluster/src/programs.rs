@@ -286,11 +286,13 @@ pub(crate) fn benchmark() -> Result<PathBuf> {
     Ok(build(&cache()?, &module, &Go::find()?)?.join(module.name))
 }
 
-/// Builds the example in Go as `client`, and installs Patroni and etcd3gw into `python`. Returns their directory.
+/// Builds the example in Go as `client`, and installs Patroni and etcd3gw into `python`, and npm's etcd3 into `node_modules`.
+/// Returns their directory.
 pub(crate) fn clients() -> Result<PathBuf> {
     const PACKAGES: [&str; 2] = ["patroni[etcd3,psycopg3]==4.1.5", "etcd3gw==2.8.0"];
+    const NPM: &str = "etcd3@1.1.2";
     let example = checkout()?.join("deploy/examples/users/client.go");
-    let key = short(Sha256::new_with_prefix(fs::read(&example)?).chain_update(PACKAGES.concat()));
+    let key = short(Sha256::new_with_prefix(fs::read(&example)?).chain_update(PACKAGES.concat() + NPM));
     let mut build = Go::find()?.command();
     once(cache()?.join(format!("programs/clients-{key}")), |directory| {
         build.current_dir(source(&etcd("etcd-3.6", ALWAYS))?).env("CGO_ENABLED", "0");
@@ -299,6 +301,11 @@ pub(crate) fn clients() -> Result<PathBuf> {
                 .args(["build", "-trimpath", "-gcflags=all=-dwarf=false", "-o"])
                 .arg(directory.join("client"))
                 .arg(&example),
+        )?;
+        finish(
+            Command::new("/usr/bin/npm")
+                .args(["install", "--silent", "--ignore-scripts", NPM, "--prefix"])
+                .arg(directory),
         )?;
         finish(
             Command::new("/usr/bin/pip3")

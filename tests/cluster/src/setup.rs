@@ -48,7 +48,14 @@ pub(crate) fn for_a_cluster() -> Result<Root> {
 
 /// Installs what Patroni needs.
 pub(crate) fn for_clients(root: &Root) -> Result<()> {
-    install(root, &[("postgresql", &["/usr/lib/postgresql"]), ("python3-pip", &["/usr/bin/pip3"])])
+    install(
+        root,
+        &[
+            ("postgresql", &["/usr/lib/postgresql"]),
+            ("python3-pip", &["/usr/bin/pip3"]),
+            ("npm", &["/usr/bin/npm"]),
+        ],
+    )
 }
 
 pub(crate) fn is_on_path(program: &str) -> bool {

@@ -3,7 +3,7 @@
 use etcd_client::{Client, GetOptions, Permission, Txn, TxnOp, WatchOptions};
 use serde_json::json;
 
-use super::{apply, auth_is_on, client, is_permitted, root, secret, until};
+use super::{apply, auth_is_on, client, is_answered, is_permitted, is_refused_soon, root, secret, until};
 use crate::handover::old::shell;
 use crate::support::{Story, eventually, in_namespace, story};
 
@@ -75,15 +75,18 @@ async fn matrix(home: &Story, app: &Story, minor: &str) {
     assert_eq!(permitted(&mut client(home, "main", &without_login).await.unwrap(), "/shop/a").await, "");
 
     let mut etcd = as_user(home, app, "root").await;
-    for (more, key, reason) in [
-        ("/other/", "/other/a", "ConsentMissing"),
-        ("/__quorate/", "/__quorate/a", "InvalidSpec"),
-        ("/config/", "/config/a", "ConsentMissing"),
-    ] {
+    for (more, key, reason) in
+        [("/other/", "/other/a", "ConsentMissing"), ("/__quorate/", "/__quorate/a", "InvalidSpec")]
+    {
         apply(app, home, "root", json!({"permissions": [{"prefix": "/shop/"}, {"prefix": more}]})).await;
         assert!(until(app, "root", reason).await.contains("spec.permissions[1]"));
         assert_eq!([permitted(&mut etcd, key).await, permitted(&mut etcd, "/shop/a").await], ["", "gwpdt"]);
     }
+
+    // It gets what both its spec and the consent allow.
+    apply(app, home, "root", json!({"permissions": [{"prefix": "/shop/"}, {"prefix": "/config/"}]})).await;
+    assert!(until(app, "root", "ConsentMissing").await.contains("only for reading"));
+    assert_eq!(permitted(&mut etcd, "/config/a").await, "gw");
 
     // What others have made stays, and what they change in Quorate's users does not.
     let (mut admin, taken, own) = (
@@ -121,8 +124,11 @@ async fn matrix(home: &Story, app: &Story, minor: &str) {
     );
     let mut deleted = as_user(home, app, "gateway").await;
     assert_eq!(permitted(&mut deleted, "/shop/a").await, "gwpdt");
+    let fields = secret(app, "gateway-etcd").await.unwrap();
+    assert!(is_answered(home, "main", &fields).await);
     shell(app, "kubectl delete eu gateway --timeout=2m").await;
     assert_eq!(permitted(&mut deleted, "/shop/a").await, "");
+    is_refused_soon(home, "main", &fields).await;
     apply(app, home, "root", spec(false)).await;
     until(app, "root", "Healthy").await;
     home.patch(json!({"access": null})).await;

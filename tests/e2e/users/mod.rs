@@ -1,9 +1,11 @@
 //! EtcdUsers, judged by what etcd lets their Secrets do.
 
+mod access;
 mod clients;
 mod many;
 mod matrix;
 mod pod;
+mod tenants;
 
 use std::collections::BTreeMap;
 
@@ -11,7 +13,7 @@ use etcd_client::Client;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Patch, PatchParams};
 use quorate::api::EtcdUser;
-use quorate_client::connect::Dialer;
+use quorate_client::connect::{Dialer, connect};
 use quorate_etcd::address::{ClientIdentity, Login};
 use serde_json::{Value, json};
 
@@ -58,6 +60,35 @@ pub(crate) async fn client(home: &Story, cluster: &str, fields: &Fields) -> Opti
 
 pub(crate) async fn root(home: &Story, cluster: &str) -> Option<Client> {
     client(home, cluster, &secret(home, &format!("{cluster}-operator")).await?).await
+}
+
+/// Whether any member takes a new connection with this certificate.
+async fn is_answered(home: &Story, cluster: &str, fields: &Fields) -> bool {
+    let field = |name: &str| fields[name].clone().into_bytes();
+    let identity =
+        ClientIdentity { authority: field("ca.crt"), certificate: field("tls.crt"), key: field("tls.key") };
+    for address in home.addresses_of(cluster).await.values() {
+        let answer = async {
+            match connect(address, Some(&identity)).await.ok()?.status().await {
+                Ok(_) => Some(()),
+                Err(error) => error.to_string().contains("etcdserver:").then_some(()),
+            }
+        };
+        if tokio::time::timeout(std::time::Duration::from_secs(2), answer)
+            .await
+            .is_ok_and(|answer| answer.is_some())
+        {
+            return true;
+        }
+    }
+    false
+}
+
+async fn is_refused_soon(home: &Story, cluster: &str, fields: &Fields) {
+    eventually("the certificate is refused", async || {
+        (!is_answered(home, cluster, fields).await).then_some(())
+    })
+    .await;
 }
 
 async fn auth_is_on(home: &Story, cluster: &str) {
@@ -161,11 +192,12 @@ async fn a_cluster_that_cannot_have_users_is_named_and_holds_no_deletion_up() {
         assert!(until(story, "app", "ClusterNotReady").await.contains("hibernated"));
         shell(story, "kubectl delete eu app plain --timeout=2m; kubectl wait ec/main --for=jsonpath='{.status.reason}'=Hibernated --timeout=3m").await;
         story.patch(json!({"state": "Running"})).await;
-        eventually("the user that was deleted meanwhile is refused", async || {
-            let error = client(story, "main", &fields).await?.get("/app/", None).await.err()?;
-            error.to_string().contains("permission denied").then_some(())
+        eventually("the user that was deleted meanwhile is removed", async || {
+            let users = root(story, "main").await?.user_list().await.ok()?;
+            (users.users() == ["main-client", "root"]).then_some(())
         })
         .await;
+        assert!(!is_answered(story, "main", &fields).await);
     })
     .await;
 }

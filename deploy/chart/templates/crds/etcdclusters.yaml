@@ -155,11 +155,83 @@ spec:
                         self.all(name,
                         name.matches('^([*][.])?[a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?([.][a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?)*$') ||
                         name.matches('^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$'))
+                  namespaceSelectors:
+                    description: "The same for namespaces that namespaces does not name, by their labels. The first selector that matches counts. Whoever may label a namespace can give it this access. A change of labels takes effect within a minute. Default: none."
+                    items:
+                      description: The keys that the EtcdUsers of each namespace with certain labels may use.
+                      properties:
+                        budget:
+                          description: "Most bytes in the keys and values below prefixes, such as 500Mi. While the namespace has more, its users may only read. Older revisions are not counted. Default: no limit."
+                          maxLength: 8
+                          nullable: true
+                          pattern: ^[1-9][0-9]{0,5}(Ki|Mi|Gi)$
+                          type: string
+                        matchLabels:
+                          additionalProperties:
+                            type: string
+                          description: Labels that the namespace must have.
+                          maxProperties: 8
+                          minProperties: 1
+                          type: object
+                        maxUsers:
+                          description: "Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000."
+                          format: int32
+                          maximum: 1000.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                        prefixes:
+                          description: "Prefixes below which its users may read and write. Each has {namespace}, which stands for its name, and a separator after that, such as /tenants/{namespace}/. Default: none."
+                          items:
+                            maxLength: 128
+                            minLength: 1
+                            type: string
+                          maxItems: 8
+                          type: array
+                          x-kubernetes-list-type: set
+                          x-kubernetes-validations:
+                          - message: >-
+                              a prefix of access.namespaceSelectors needs {namespace} and a separator after
+                              it, or the namespaces would share keys. Use one such as /tenants/{namespace}/.
+                            rule: >-
+                              self.all(prefix, prefix.contains('{namespace}') &&
+                              !prefix.matches('[{]namespace[}]([-a-z0-9{]|$)'))
+                        readOnlyPrefixes:
+                          description: "Prefixes below which they may only read. These may have {namespace} and a separator, too. Default: none."
+                          items:
+                            maxLength: 128
+                            minLength: 1
+                            type: string
+                          maxItems: 8
+                          type: array
+                          x-kubernetes-list-type: set
+                          x-kubernetes-validations:
+                          - message: "{namespace} in access.namespaceSelectors needs a separator after it, or it would cover longer names. Use a prefix such as /config/{namespace}/."
+                            rule: self.all(prefix, !prefix.matches('[{]namespace[}]([-a-z0-9{]|$)'))
+                      required:
+                      - matchLabels
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
                   namespaces:
                     description: "The namespaces whose EtcdUsers get access, and to which keys. This namespace must be named, too. What is removed here is revoked. Default: none."
                     items:
                       description: The keys that the EtcdUsers of one namespace may use.
                       properties:
+                        budget:
+                          description: "Most bytes in the keys and values below prefixes, such as 500Mi. While the namespace has more, its users may only read. Older revisions are not counted. Default: no limit."
+                          maxLength: 8
+                          nullable: true
+                          pattern: ^[1-9][0-9]{0,5}(Ki|Mi|Gi)$
+                          type: string
+                        maxUsers:
+                          description: "Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000."
+                          format: int32
+                          maximum: 1000.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
                         name:
                           description: Name of the namespace.
                           maxLength: 63
@@ -3281,7 +3353,7 @@ spec:
                 description: Encryption and authentication of connections.
                 properties:
                   caSecretRef:
-                    description: "In mode OperatorManaged: a Secret in this namespace that you keep, with the CA that signs the certificates of servers and clients, in tls.crt and tls.key (PKCS#8). So clients also trust a cluster that is created again. A new cluster waits for it and copies it; the operator never writes it. Default: the operator creates the CA."
+                    description: "A Secret in this namespace that you keep, with a CA in tls.crt and tls.key (PKCS#8); the operator never writes it. In mode OperatorManaged it signs the certificates of servers and clients, so that clients also trust a cluster that is created again; a new cluster waits for it and copies it. In mode Secrets it signs only those of EtcdUsers. Default: the operator creates the CA, or in mode Secrets issues no certificate."
                     nullable: true
                     properties:
                       name:
@@ -3400,9 +3472,9 @@ spec:
                     mode Secrets, or remove tls.secrets.
                   rule: self.mode == 'Secrets' || !has(self.secrets)
                 - message: >-
-                    tls.caSecretRef is only used in tls.mode OperatorManaged. Use that mode, or
-                    remove tls.caSecretRef.
-                  rule: self.mode == 'OperatorManaged' || !has(self.caSecretRef)
+                    tls.caSecretRef is not used in tls.mode Disabled. Use another mode, or remove
+                    tls.caSecretRef.
+                  rule: self.mode != 'Disabled' || !has(self.caSecretRef)
                 - messageExpression: "'tls.mode cannot change in place (' + oldSelf.mode + ' -> ' + self.mode + '): members with the old and the new mode cannot connect to each other. ' + (oldSelf.mode == 'Disabled' ? 'Use tls.plain: [Clients, Peers] in the same edit.' : 'Keep the mode, or create a new EtcdCluster and copy the keys.')"
                   rule: >-
                     self.mode == oldSelf.mode || (oldSelf.mode == 'Disabled' && has(self.plain) &&
@@ -3504,6 +3576,11 @@ spec:
                     description: UID of the earlier EtcdCluster whose volumes this one has adopted.
                     nullable: true
                     type: string
+                  awaitsAuth:
+                    description: >-
+                      Whether the members stay out of the Service until auth is on, and the EtcdUsers
+                      are as their specs say.
+                    type: boolean
                   beside:
                     description: >-
                       Volumes with data of earlier EtcdClusters of this name, found when this one was

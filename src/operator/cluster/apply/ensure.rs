@@ -18,6 +18,7 @@ use super::issue::change_authority;
 use super::objects::{Done, create, create_pod, fields_patch, merge, put, put_leaf};
 use super::pods::resize;
 use super::recheck::all_commit;
+use super::revocations::put_list;
 use crate::context::Context;
 use crate::failure::ApplyError;
 use crate::write::{api, end_trial, write};
@@ -113,6 +114,10 @@ pub(super) async fn ensure(
                 Ok(Done::Changed)
             };
             applied.attempt(context, desired, Subject::of(kind, name).part("/deletion"), work).await?;
+        }
+        Ensure::Revocations(ledger) => {
+            let subject = Subject::of(ObjectKind::ConfigMap, names::revocations(&desired.name));
+            applied.attempt(context, desired, subject, put_list(context, inputs, ledger)).await?;
         }
         Ensure::Auth(on) => match set_auth(context, inputs, *on).await? {
             Ok(note) => {

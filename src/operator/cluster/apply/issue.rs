@@ -3,18 +3,22 @@
 use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
-use quorate_api::EtcdUser;
 use quorate_etcd::address::ClientIdentity;
 use quorate_plan::desired::Desired;
+use quorate_plan::names;
+use quorate_plan::tls::client_ca::{CERTIFICATE, ClientCa};
 use quorate_plan::tls::credentials::{CLOCK_SKEW, CertificateAuthority, KeyPairPem, Leaf, LeafKind, end_of};
+use quorate_plan::tls::revocation::Ledger;
 use quorate_plan::tls::rotation::RotationStep;
-use quorate_plan::{names, users};
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose,
+    IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SanType,
 };
 
 use crate::failure::ApplyError;
+
+/// A revocation list is written again only when it changes.
+const LIST_LIFE: SignedDuration = SignedDuration::from_hours(87_600);
 
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
@@ -152,24 +156,54 @@ pub fn issue_leaf(
     Ok(fields)
 }
 
-/// Creates the certificate of an EtcdUser. Returns its fields in the Secret.
-pub(crate) fn issue_user(
-    desired: &Desired,
-    user: &EtcdUser,
-    authority: &CertificateAuthority,
+/// Creates the certificate of an EtcdUser or a mirror. Returns its fields in the Secret. `unit` names the holder, unless the common name does.
+pub fn issue_client(
+    ca: &ClientCa,
+    (common_name, unit): (Option<&str>, &str),
+    life: SignedDuration,
     now: Timestamp,
 ) -> Result<BTreeMap<String, String>, IssueError> {
-    let (name, signer) = (user.user_name(), &authority.client);
-    let mut parameters = leaf_parameters(&name, now, desired.lives.leaf, &signer.pair)?;
-    if users::secret::common_name(user).is_none() {
-        // A subject must not be empty.
+    let mut parameters = leaf_parameters(common_name.unwrap_or_default(), now, life, &ca.pair)?;
+    if common_name.is_none() {
         parameters.distinguished_name.remove(DnType::CommonName);
-        parameters.distinguished_name.push(DnType::OrganizationalUnitName, &name);
     }
-    let issued = sign(&parameters, &name, &signer.pair)?;
-    let chain = issued.certificate + signer.old.as_ref().map_or("", |(_, cross)| cross);
-    let fields = [("ca.crt", signer.trust(authority.stage)), ("tls.crt", chain), ("tls.key", issued.key)];
-    Ok(fields.map(|(name, pem)| (name.to_owned(), pem)).into())
+    if common_name != Some(unit) {
+        parameters.distinguished_name.push(DnType::OrganizationalUnitName, unit);
+    }
+    let issued = sign(&parameters, unit, &ca.pair)?;
+    let values = [ca.trust.clone(), issued.certificate + &ca.chain, issued.key];
+    Ok(CERTIFICATE.map(str::to_owned).into_iter().zip(values).collect())
+}
+
+/// Creates a revocation list in DER. etcd does not check who has signed it, so a key of its own does that if the CA is missing, or may
+/// not sign such lists.
+pub fn revocation_list(
+    ledger: &Ledger,
+    ca: Option<&KeyPairPem>,
+    now: Timestamp,
+) -> Result<Vec<u8>, IssueError> {
+    let revoked = ledger.revoked().map(|(serial, since)| RevokedCertParams {
+        serial_number: serial.into(),
+        revocation_time: time_of(since),
+        reason_code: None,
+        invalidity_date: None,
+    });
+    let list = CertificateRevocationListParams {
+        this_update: time_of(now - CLOCK_SKEW),
+        next_update: time_of(now + LIST_LIFE),
+        crl_number: u64::try_from(now.as_millisecond()).unwrap_or_default().into(),
+        issuing_distribution_point: None,
+        revoked_certs: revoked.collect(),
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    let by_ca = ca.and_then(|ca| {
+        list.signed_by(&Issuer::from_ca_cert_pem(&ca.certificate, KeyPair::from_pem(&ca.key).ok()?).ok()?)
+            .ok()
+    });
+    let name = "revocation list";
+    let signed = by_ca
+        .map_or_else(|| list.signed_by(&Issuer::new(parameters(name, now, now), KeyPair::generate()?)), Ok);
+    Ok(signed.map_err(|source| IssueError::Certificate { name: name.to_owned(), source })?.der().to_vec())
 }
 
 /// Creates a client certificate of the old authority that is valid for a minute. It only serves to find out which

@@ -9,6 +9,7 @@ mod membership;
 pub(crate) mod objects;
 mod pods;
 mod recheck;
+mod revocations;
 mod step;
 
 use futures::future::BoxFuture;

@@ -9,6 +9,7 @@ use futures::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 use quorate_api::cluster::EtcdClusterStatus;
+use quorate_api::reference::SecretRef;
 use quorate_client::auth::{AuthError, has_role, is_enabled};
 use quorate_client::connect::{Dialer, connect};
 use quorate_client::error::chain;
@@ -21,6 +22,7 @@ use quorate_plan::names;
 use quorate_plan::observed::member_volume::{Volume, holders};
 use quorate_plan::observed::record::Record;
 use quorate_plan::ownership::{Holder, holder};
+use quorate_plan::tls::client_ca::ClientCa;
 use quorate_plan::tls::credentials::{
     Auth, Credentials, LeafKind, LeafState, Presented, RotationStage, SecretState,
 };
@@ -67,6 +69,11 @@ pub(crate) async fn certificates(
     let stored = secrets.next().flatten();
     let authority = credentials::authority(stored.as_ref());
     let mut found = Credentials { authority, kept_ca, looked_at: context.now(), ..Credentials::default() };
+    if matches!(found.authority, SecretState::Usable(_)) {
+        found
+            .uids
+            .extend(stored.as_ref().and_then(Secret::uid).map(|uid| (names::authority(&desired.name), uid)));
+    }
     found.owners =
         stored.as_ref().filter(|secret| !matches!(whose(secret), Holder::Other(_))).map(|secret| {
             credentials::Owners {
@@ -150,6 +157,18 @@ async fn supplied_certificates(
     }
     found.operator = credentials::operator_identity(secrets.get(2).and_then(Option::as_ref));
     found.trust = secrets.get(2).and_then(Option::as_ref).and_then(user_certificates::trust);
+    let server = secrets.first().and_then(Option::as_ref);
+    found.bypass = user_certificates::bypass(desired, server);
+    if let Some(SecretRef { name }) = &desired.spec.tls.ca_secret_ref {
+        let ca = get(context, &Api::<Secret>::namespaced(context.client.clone(), &desired.namespace), name)
+            .await?;
+        match ClientCa::own(ca.as_ref(), server, String::new(), now) {
+            Ok(ca) => found.kept_ca = Some(SecretState::Usable(ca.pair)),
+            Err(why) => found.hints.push(format!(
+                "EtcdUsers get no certificate from the Secret {name} of spec.tls.caSecretRef: {why}."
+            )),
+        }
+    }
     Ok(found)
 }
 
@@ -272,7 +291,9 @@ async fn auth(
     let never_used = !wanted && seen.is_none_or(|seen| seen == Auth::Off);
     // The client's user of an adopted cluster is created when spec.handover is removed.
     let waits = seen == Some(Auth::Unfinished) && desired.spec.handover.is_some();
-    let settled = wanted && (seen == Some(Auth::On) || waits);
+    let is_closed =
+        status.and_then(|status| status.bootstrap.as_ref()).is_some_and(|bootstrap| bootstrap.awaits_auth);
+    let settled = wanted && !is_closed && (seen == Some(Auth::On) || waits);
     if never_used || (settled && !context.memory.is_due(&desired.uid, Question::Auth, AUTH_PAUSE)) {
         return None;
     }

@@ -142,6 +142,8 @@ pub async fn observe(
         ),
     );
     (credentials.presented, credentials.auth, credentials.fenced_by) = inspection;
+    credentials.awaits_users = record.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.awaits_auth)
+        && context.memory.awaits_users(&desired.uid, record.cluster_id);
     credentials.refused_by = refused_by(&credentials, &addresses, &survey).await;
     high_water::raise(&mut record, &pods, &survey, |id, mark| {
         context.memory.raise_mark(&desired.uid, id, mark)
@@ -576,9 +578,17 @@ async fn children(context: &Context, desired: &Desired) -> Result<Children, Obse
             desired.name.clone()
         ),
         child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, names::connection(&desired.name)),
+        async {
+            let name = names::revocations(&desired.name);
+            if desired.tls() {
+                child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, name).await
+            } else {
+                Ok(None)
+            }
+        },
     )?;
     let (mut ours, mut taken) = Children::default();
-    for (key, metadata, object) in [found.0, found.1, found.2, found.3].into_iter().flatten() {
+    for (key, metadata, object) in [found.0, found.1, found.2, found.3, found.4].into_iter().flatten() {
         let holder = holder(&desired.name, &desired.uid, &metadata);
         if holder == Holder::Cluster {
             ours.insert(key, object);

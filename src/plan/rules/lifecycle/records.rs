@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::facts::bootstrap::next_serial;
 use crate::facts::foreign;
 use crate::facts::roster::Roster;
-use crate::facts::{handover, quota_growth, scaling, witnesses};
+use crate::facts::{access, handover, quota_growth, scaling, witnesses};
 use crate::kind::ObjectKind;
 use crate::names;
 use crate::observed::Inputs;
@@ -36,6 +36,9 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     new.next_serial = next_serial(inputs, &new.members);
     new.grown_quota = quota_growth::recorded(inputs);
     new.aliases = aliases(inputs);
+    if let Some(bootstrap) = &mut new.bootstrap {
+        bootstrap.awaits_auth &= !access::may_open(inputs);
+    }
     new.foreign = roster.map_or_else(|| foreign::without_quorum(inputs), foreign::listed);
     plan.replace((new != *record).then(|| store(new)));
 }

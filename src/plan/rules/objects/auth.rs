@@ -5,8 +5,10 @@ use quorate_api::reason::Reason;
 use crate::actions::finding::Finding;
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
+use crate::desired::Desired;
+use crate::facts::access::is_closed;
 use crate::observed::Inputs;
-use crate::tls::credentials::Auth;
+use crate::tls::credentials::{Auth, SecretProblem};
 
 /// Turns etcd's auth on or off as the spec says, once the cluster serves. The operator cannot lock itself out, because
 /// its certificate is that of `root`.
@@ -21,23 +23,41 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             "on, but the cluster's clients have no user"
         }
         Some(Auth::Unfinished | Auth::On) if !wanted => "still on",
+        Some(Auth::On) if is_closed(observed) => return plan.report(awaits_users(desired)),
         Some(_) | None => return,
     };
     if !desired.tls() {
         return;
     }
-    plan.report(pending(wanted, is));
-    if serves && observed.credentials.problems.is_empty() {
+    plan.report(pending(wanted, is, is_closed(observed)));
+    // Only a certificate that is not root's would lock the operator out. No other problem holds protection back.
+    let is_root =
+        |problem: &SecretProblem| desired.secrets().is_some_and(|own| own.operator == problem.secret);
+    let may_lock_out =
+        observed.credentials.problems.iter().any(|problem| is_root(problem) && problem.ends.is_none());
+    if serves && !(wanted && may_lock_out) {
         plan.ensure.push(Ensure::Auth(wanted));
     }
 }
 
-fn pending(wanted: bool, is: &str) -> Finding {
-    let to = if wanted { "on" } else { "off" };
+fn pending(wanted: bool, is: &str, is_closed: bool) -> Finding {
+    let when = if wanted {
+        "on as soon as the cluster has quorum and the operator's certificate can be used"
+    } else {
+        "off as soon as the cluster has quorum"
+    };
+    let closed = if is_closed { " Until then no member is in the Service." } else { "" };
+    Finding::waiting(
+        Reason::AuthPending,
+        format!("spec.auth.enabled is {wanted}, but etcd's auth is {is}. It is turned {when}.{closed}"),
+    )
+}
+
+fn awaits_users(Desired { name, namespace, .. }: &Desired) -> Finding {
     Finding::waiting(
         Reason::AuthPending,
         format!(
-            "spec.auth.enabled is {wanted}, but etcd's auth is {is}. It is turned {to} as soon as the cluster serves and no Secret of spec.tls.secrets is damaged."
+            "The members enter the Service as soon as the users in etcd match the EtcdUsers. If that lasts, see kubectl quorate users {name} -n {namespace}, and the operator's log."
         ),
     )
 }

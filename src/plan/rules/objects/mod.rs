@@ -2,4 +2,5 @@
 
 pub(super) mod aliases;
 pub(super) mod auth;
+pub(super) mod revocations;
 pub(super) mod shared;

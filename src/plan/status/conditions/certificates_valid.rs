@@ -3,6 +3,7 @@
 use quorate_api::condition::{CERTIFICATES_VALID, Statement};
 use quorate_api::reason::Reason;
 
+use crate::facts::access::bypass;
 use crate::mode::Work;
 use crate::observed::Inputs;
 use crate::status::summary::{Summary, citing, statement_of};
@@ -13,13 +14,13 @@ pub(crate) fn certificates(summary: &Summary) -> Option<Statement> {
     if !desired.tls() {
         return None;
     }
-    let bad = [
-        Reason::SecretDamaged,
-        Reason::CertificateRefused,
-        Reason::CertificateExpired,
-        Reason::CertificateExpiring,
-    ];
-    if let Some(found) = summary.first_of(&bad) {
+    // An expiry is weeks away, and this holds now.
+    let is_broken =
+        summary.first_of(&[Reason::SecretDamaged, Reason::CertificateRefused, Reason::CertificateExpired]);
+    if let Some(message) = bypass(summary.inputs).filter(|_| is_broken.is_none()) {
+        return Some(statement_of(CERTIFICATES_VALID, false, Reason::NotEnforced, message));
+    }
+    if let Some(found) = is_broken.or_else(|| summary.first_of(&[Reason::CertificateExpiring])) {
         return Some(citing(CERTIFICATES_VALID, false, found));
     }
     let before = &desired.spec.tls.rotation.renew_before;

@@ -7,6 +7,7 @@ use quorate_api::reason::Reason;
 use quorate_etcd::quorum::quorum;
 
 use crate::actions::finding::{Finding, WAITS};
+use crate::facts::access::is_closed;
 use crate::observed::Inputs;
 use crate::status::summary::{BesideGuests, Summary, citing, statement_of};
 
@@ -52,6 +53,11 @@ pub(super) fn ready(before: &EtcdClusterStatus, summary: &Summary, now: Timestam
         return citing(READY, false, alarm);
     }
     let (healthy, voters) = (summary.healthy.len(), summary.voters);
+    if let Some(pending) =
+        summary.first_of(&[Reason::AuthPending]).filter(|_| is_closed(summary.inputs.observed))
+    {
+        return citing(READY, false, pending);
+    }
     if !summary.served {
         let message = format!(
             "{healthy} of {voters} members are healthy, but none of their Pods is ready for clients yet."

@@ -2,6 +2,7 @@
 
 mod ill;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::many::{USERS, apply_many};
 use super::pod::{Application, example};
-use super::{auth_is_on, client, is_permitted};
+use super::{apply, auth_is_on, client, is_permitted, until};
 use crate::handover::old::shell;
 use crate::support::{Story, eventually, in_namespace, measured, story};
 
@@ -199,6 +200,79 @@ async fn clients_in_go_and_python_work_while_users_are_added() {
         eventually("all still write", async || written().iter().zip(&before).all(|(now, before)| now > before).then_some(())).await;
         assert!(all.iter().all(|client| !client.log().contains("failed:")));
         measured(&format!("while {USERS} users were added, the examples in Go (certificate, password) and Python wrote {before:?} times, and 0 requests failed"));
+    })
+    .await;
+}
+
+/// Starts `tenant.js` for the user `node`.
+async fn node<'a>(app: &'a Story, home: &Story, prefix: &str, bytes: usize) -> Application<'a> {
+    let mut tenant = Application::new(app, home, "node", json!({"permissions": [{"prefix": prefix}]})).await;
+    let directory = tenant.directory.path();
+    std::fs::write(directory.join("tenant.js"), include_str!("tenant.js")).unwrap();
+    assert!(
+        Command::new("cp")
+            .arg("-r")
+            .arg(programs().join("node_modules"))
+            .arg(directory)
+            .status()
+            .unwrap()
+            .success()
+    );
+    tenant.start(
+        Path::new("/usr/bin/node"),
+        &["tenant.js".to_owned(), prefix.to_owned(), bytes.to_string()],
+        &BTreeMap::new(),
+    );
+    eventually("it writes", async || tenant.log().contains("written").then_some(())).await;
+    tenant
+}
+
+#[tokio::test]
+async fn a_tenant_that_adds_users_outgrows_its_budget_and_is_deleted_disturbs_no_other() {
+    story("two-tenants", async |home| {
+        in_namespace("greedy", async |app| {
+            cluster(home, home, json!({})).await;
+            let mut consents = json!(home.cluster().await.spec.access.unwrap().namespaces);
+            consents.as_array_mut().unwrap().push(json!({"name": app.namespace, "prefixes": ["/greedy/"], "budget": "20Mi"}));
+            home.patch(json!({"access": {"namespaces": consents}})).await;
+            let (kubernetes, quiet) = (apiserver(home, "tenant-a").await, node(home, home, "/shop/", 10).await);
+            let (maps, created, repeated) = (config_maps(&kubernetes).await, Cell::new(0), Cell::new(0));
+            let creates = async {
+                loop {
+                    let object = serde_json::from_value(json!({"metadata": {"name": format!("map-{}", created.get())}})).unwrap();
+                    let create = async || maps.create(&kube::api::PostParams::default(), &object).await;
+                    if create().await.is_err() {
+                        repeated.set(repeated.get() + 1);
+                        eventually("the request is repeated", async || create().await.ok()).await;
+                    }
+                    created.set(created.get() + 1);
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+            };
+            let other = async {
+                let greedy = node(app, home, "/greedy/", 100_000).await;
+                for number in 0..10 {
+                    apply(app, home, &format!("more-{number}"), json!({"permissions": [{"prefix": "/greedy/"}], "password": true})).await;
+                }
+                until(app, "node", "OverBudget").await;
+                eventually("its writes are refused", async || greedy.log().contains("permission denied").then_some(())).await;
+                shell(app, "kubectl delete eu --all --timeout=2m").await;
+                tokio::time::sleep(Duration::from_secs(15)).await;
+                greedy.log().matches("written").count()
+            };
+            let written = tokio::select! { written = Box::pin(other) => written, () = creates => 0 };
+            let log = quiet.log();
+            assert!(!log.contains("lost") && !log.contains("failed"), "{log}");
+            assert!(shell(home, "quorate ctl main -- get /shop/leader").await.contains("me"));
+            assert!(maps.list(&kube::api::ListParams::default()).await.unwrap().items.len() >= created.get());
+            measured(&format!(
+                "a tenant with a budget of 20 MiB wrote {written} values of 100 kB. Meanwhile an apiserver created {} objects and repeated {} requests; etcd3 wrote {} times and kept its lease",
+                created.get(),
+                repeated.get(),
+                log.matches("written").count()
+            ));
+        })
+        .await;
     })
     .await;
 }

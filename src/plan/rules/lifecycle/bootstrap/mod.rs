@@ -12,6 +12,7 @@ use quorate_etcd::{ClusterId, MemberId};
 use crate::actions::finding::Finding;
 use crate::actions::{Draft, Plan, store};
 use crate::cluster::Cluster;
+use crate::facts::access;
 use crate::facts::bootstrap::{next_serial, start, token};
 use crate::facts::existing_volumes;
 use crate::facts::owned::is_ours;
@@ -117,7 +118,8 @@ fn adopted(inputs: Inputs) -> Option<Plan> {
     let incarnation = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation);
     let token = token(desired, incarnation);
     let adopted = Some(uid).filter(|uid| **uid != desired.uid).or(desired.adopt.as_ref()).cloned();
-    let bootstrap = BootstrapStatus { incarnation, serials, token, beside: Vec::new(), adopted };
+    let awaits_auth = access::is_closed(observed);
+    let bootstrap = BootstrapStatus { incarnation, serials, token, beside: Vec::new(), adopted, awaits_auth };
     let grown_quota = record.grown_quota;
     Some(store(Record { bootstrap: Some(bootstrap), cluster_id, members, grown_quota, ..Record::default() }))
 }

@@ -4,7 +4,7 @@ use quorate_etcd::{ClusterId, MemberId};
 
 use crate::desired::Desired;
 use crate::facts::roster::{Member, Roster};
-use crate::facts::{budget, defragmentation, illness, last_good};
+use crate::facts::{access, budget, defragmentation, illness, last_good};
 use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::{Intent, Volume};
@@ -127,9 +127,10 @@ impl<'a> Instance<'a> {
             && !self.rests()
     }
 
-    /// Whether it stays out of the Service for a defragmentation, or because it is ill.
+    /// Whether it stays out of the Service until auth is on, for a defragmentation, or because it is ill.
     fn rests(&self) -> bool {
-        defragmentation::is_withdrawn(self.inputs, self.name)
+        access::is_closed(self.inputs.observed)
+            || defragmentation::is_withdrawn(self.inputs, self.name)
             || illness::avoided(self.inputs) == Some(self.name)
     }
 

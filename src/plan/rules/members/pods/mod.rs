@@ -21,7 +21,7 @@ use crate::facts::owned::{is_ours, owns};
 use crate::facts::replacement::Running;
 use crate::facts::roster::Roster;
 use crate::facts::scaling::{Joiners, learners_at_once, leaving, waits_for_its_turn};
-use crate::facts::{rebalance, replacement, safety};
+use crate::facts::{access, rebalance, replacement, safety};
 use crate::kind::ObjectKind;
 use crate::manifests::backup_store::mark as mark_of_backup;
 use crate::manifests::network::would_select;
@@ -32,6 +32,7 @@ use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::{Intent, Volume};
 use crate::observed::{Inputs, Observed};
 use crate::tls::credentials::LeafState;
+use crate::tls::revocation::has_list;
 
 /// Time within which a running etcd answers, if it has a majority of its peers. Without them it answers nothing.
 const COMING_UP: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
@@ -139,6 +140,10 @@ fn create(member: &Instance, volume: &Volume, plan: &mut Plan) {
     if desired.tls() && !certificates_exist(observed, name) {
         return;
     }
+    // A member that is needed for quorum does not wait for that.
+    if observed.record.cluster_id.is_none() && access::awaits_revocations(member.inputs) {
+        return;
+    }
     // It may have data even if its volume is not marked yet: etcd may have ended before the operator saw it run.
     if !member.joins && desired.release.is_too_old(observed) {
         return;
@@ -168,6 +173,7 @@ fn create(member: &Instance, volume: &Volume, plan: &mut Plan) {
             database_bytes: member.database_bytes().filter(|_| volume.incarnation > 0),
             votes: !member.joins,
             serves: member.serves_from_start(volume) && !member.has_quorum_alone(),
+            checks_revocations: desired.tls() && access::revocations(member.inputs).is_some_and(has_list),
             is_template: false,
             volume_bytes: volume.bytes(),
             placed: volume.bound,

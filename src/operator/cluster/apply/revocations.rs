@@ -1,0 +1,51 @@
+//! Writes the revocation list.
+
+use k8s_openapi::ByteString;
+use quorate_plan::facts::access::revocations;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::manifests::metadata;
+use quorate_plan::names;
+use quorate_plan::observed::Inputs;
+use quorate_plan::tls::credentials::SecretState;
+use quorate_plan::tls::revocation::{ISSUED, LIST, Ledger};
+use serde_json::json;
+
+use super::issue::revocation_list;
+use super::objects::{Done, create, merge};
+use crate::context::Context;
+use crate::failure::ApplyError;
+
+pub(super) async fn put_list(
+    context: &Context,
+    inputs: Inputs<'_>,
+    ledger: &Ledger,
+) -> Result<Done, ApplyError> {
+    let (Inputs { desired, observed }, kind) = (inputs, ObjectKind::ConfigMap);
+    let (credentials, name) = (&observed.credentials, names::revocations(&desired.name));
+    let signer = match (&credentials.authority, &credentials.kept_ca) {
+        (SecretState::Usable(authority), _) => Some(&authority.client.pair),
+        (_, Some(SecretState::Usable(own))) => Some(own),
+        _ => None,
+    };
+    let list = json!({LIST: ByteString(revocation_list(ledger, signer, context.now())?)});
+    if let Some(stored) = revocations(inputs) {
+        let patch = json!({
+            "metadata": {"resourceVersion": stored.pointer("/metadata/resourceVersion"), "annotations": {names::REVOKED: ledger.version()}},
+            "data": {ISSUED: json!(ledger).to_string()},
+            "binaryData": list,
+        });
+        return merge(context, desired, kind, &name, &patch).await;
+    }
+    let (mut metadata, ca) = (metadata(desired, &name), names::authority(&desired.name));
+    // The operator's CA outlives the EtcdCluster with its volumes, and so must its revocations. Neither owner is the controller, so the
+    // next EtcdCluster of this name takes the ConfigMap as its own.
+    if let Some((fields, uid)) = metadata.as_object_mut().zip(credentials.uids.get(&ca)) {
+        let owners = json!([
+            {"apiVersion": "v1", "kind": "Secret", "name": ca, "uid": uid},
+            {"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster", "name": desired.name, "uid": desired.uid},
+        ]);
+        fields.insert("ownerReferences".to_owned(), owners);
+    }
+    let manifest = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "binaryData": list});
+    create(context, desired, kind, &manifest).await
+}

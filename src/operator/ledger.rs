@@ -1,0 +1,54 @@
+//! Changes the record of a cluster's client certificates ([`Ledger`]), which several controllers write.
+
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::Api;
+use kube::api::{Patch, PatchParams};
+use quorate_client::error::chain;
+use quorate_plan::desired::Desired;
+use quorate_plan::names;
+use quorate_plan::ownership::{Holder, holder};
+use quorate_plan::tls::revocation::{ISSUED, Ledger};
+use serde_json::json;
+
+use crate::context::Context;
+use crate::read::read;
+use crate::write::{refusal, write};
+
+/// How often a change is tried while others write.
+const TRIES: usize = 4;
+
+/// Returns the ledger after the change. `None` if the cluster has none yet, or none that can be read, which its status reports.
+pub(crate) async fn change(
+    context: &Context,
+    cluster: &Desired,
+    change: impl Fn(&mut Ledger),
+) -> Result<Option<Ledger>, String> {
+    let (api, name) = (
+        Api::<ConfigMap>::namespaced(context.client.clone(), &cluster.namespace),
+        names::revocations(&cluster.name),
+    );
+    let what = format!("ConfigMap {name}");
+    for _ in 0..TRIES {
+        let found = read(&what, api.get_opt(&name)).await.map_err(|error| chain(&error))?;
+        let own =
+            found.filter(|found| holder(&cluster.name, &cluster.uid, &found.metadata) == Holder::Cluster);
+        let stored = own.and_then(|own| Some((Ledger::of(&json!(own)).ok()?, own.metadata.resource_version)));
+        let Some((before, version)) = stored else { return Ok(None) };
+        let mut after = before.clone();
+        change(&mut after);
+        if after == before {
+            return Ok(Some(after));
+        }
+        let patch = Patch::Merge(
+            json!({"metadata": {"resourceVersion": version}, "data": {ISSUED: json!(after).to_string()}}),
+        );
+        let parameters =
+            PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
+        match write(context, "change", what.clone(), api.patch(&name, &parameters, &patch)).await {
+            Ok(_) => return Ok(Some(after)),
+            Err(error) if error.is_conflict() => {}
+            Err(error) => return Err(refusal(&error)),
+        }
+    }
+    Err(format!("the {what} was changed by others {TRIES} times"))
+}

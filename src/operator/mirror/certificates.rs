@@ -1,0 +1,117 @@
+//! Gives a mirror a certificate of its own for each EtcdCluster in another namespace, so that it can be revoked with the consent (U-6).
+//!
+//! It has the common name of the cluster's client Secret, and is renewed with that.
+
+use std::collections::BTreeMap;
+
+use jiff::SignedDuration;
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
+use quorate_api::EtcdCluster;
+use quorate_client::error::chain;
+use quorate_plan::desired::Desired as ClusterDesired;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::mirror::desired::Desired;
+use quorate_plan::mirror::observed::{ClusterSeen, Fields, Observed};
+use quorate_plan::names;
+use quorate_plan::tls::client_ca::{ClientCa, unit};
+use quorate_plan::tls::credentials::{SecretState, authority};
+use quorate_plan::tls::revocation::{Holder, Ledger};
+
+use crate::cluster::apply::issue::issue_client;
+use crate::context::Context;
+use crate::ledger;
+use crate::memory::Question;
+use crate::read::read;
+
+/// Interval at which a certificate is checked against the CA and the ledger.
+const CHECK: SignedDuration = SignedDuration::from_mins(1);
+
+/// By site: the cluster's client Secret at the last check, and the mirror's own fields.
+#[derive(Default)]
+struct Checked(BTreeMap<String, (Fields, Fields)>);
+
+/// Replaces the fields of each such cluster's client Secret in the observation. If that fails, the mirror keeps what it has, or waits.
+pub(super) async fn provide(context: &Context, desired: &Desired, observed: &mut Observed) {
+    let mut before = context.memory.take::<Checked>(&desired.uid);
+    let (mut after, is_due) =
+        (Checked::default(), context.memory.is_due(&desired.uid, Question::Certificates, CHECK));
+    for (site, seen) in &mut observed.clusters {
+        let ClusterSeen::Formed(cluster) = seen else { continue };
+        let Some((_, fields)) = cluster
+            .client
+            .as_mut()
+            .filter(|_| cluster.has_operators_ca && cluster.namespace != desired.namespace)
+        else {
+            continue;
+        };
+        let Some(shared) = fields.take() else { continue };
+        let known = before.0.remove(site);
+        let copy = observed.children.get(&(ObjectKind::Secret, names::site_secret(&desired.name, site)));
+        let copy = copy.and_then(|copy| serde_json::from_value(copy.clone()).ok()).map(Fields::of);
+        let is_current = !is_due && known.as_ref().is_some_and(|(checked, _)| *checked == shared);
+        // One that could not be written yet is used again, so that the ledger does not fill.
+        let present = known.map(|(_, own)| own).or(copy);
+        let checked = match present.clone().filter(|_| is_current) {
+            Some(own) => Ok(own),
+            None => own(context, desired, (&cluster.namespace, &cluster.name), present.as_ref()).await,
+        };
+        match &checked {
+            Ok(own) => drop(after.0.insert(site.clone(), (shared, own.clone()))),
+            Err(error) => tracing::warn!(
+                site,
+                error,
+                "the mirror's certificate was not checked or issued; that is retried"
+            ),
+        }
+        *fields = checked.ok().or(present.filter(|present| present.has("tls.crt")));
+    }
+    context.memory.keep(&desired.uid, after);
+}
+
+/// The `present` fields if they are valid, or else new ones. The certificate is recorded before it is returned; if the cluster has no
+/// ledger yet, at a later check.
+async fn own(
+    context: &Context,
+    mirror: &Desired,
+    (namespace, name): (&str, &str),
+    present: Option<&Fields>,
+) -> Result<Fields, String> {
+    let (clusters, secrets) = (
+        Api::<EtcdCluster>::namespaced(context.client.clone(), namespace),
+        Api::<Secret>::namespaced(context.client.clone(), namespace),
+    );
+    let object = read(&format!("EtcdCluster {namespace}/{name}"), clusters.get(name))
+        .await
+        .map_err(|error| chain(&error))?;
+    let cluster = ClusterDesired::of(&object, &context.installation).map_err(|error| error.to_string())?;
+    let secret = names::authority(name);
+    let stored = read(&format!("Secret {namespace}/{secret}"), secrets.get_opt(&secret))
+        .await
+        .map_err(|error| chain(&error))?;
+    let SecretState::Usable(authority) = authority(stored.as_ref()) else {
+        return Err(format!("the CA of {namespace}/{name} is missing or damaged"));
+    };
+    let (ca, holder, now) =
+        (ClientCa::of(&authority), Holder::mirror(&mirror.namespace, &mirror.name), context.now());
+    let label = format!("mirror {}/{}", mirror.namespace, mirror.name);
+    let record = async |fields: BTreeMap<String, String>| {
+        let certificate = fields.get("tls.crt").cloned().unwrap_or_default();
+        let ledger =
+            ledger::change(context, &cluster, |ledger: &mut Ledger| ledger.record(&holder, &certificate))
+                .await?;
+        let fields = Fields(fields.into_iter().map(|(name, value)| (name, value.into_bytes())).collect());
+        Ok::<_, String>(ledger.is_none_or(|ledger| !ledger.is_revoked(&certificate)).then_some(fields))
+    };
+    let valid = present.and_then(|present| ca.valid(&present.secret(), cluster.lives.renew_before, now));
+    if let Some(valid) = valid.filter(|valid| {
+        valid.get("tls.crt").and_then(|certificate| unit(certificate)).as_ref() == Some(&label)
+    }) && let Some(fields) = record(valid).await?
+    {
+        return Ok(fields);
+    }
+    let user = names::client_certificate(name);
+    let issued =
+        issue_client(&ca, (Some(&user), &label), cluster.lives.leaf, now).map_err(|error| chain(&error))?;
+    record(issued).await?.ok_or_else(|| "its new certificate is revoked".to_owned())
+}

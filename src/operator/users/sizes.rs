@@ -1,0 +1,104 @@
+//! Measures in the background how much the users of one cluster store, so that no revocation waits for it.
+
+use std::time::Duration;
+
+use quorate_etcd::survey::Silence;
+use quorate_plan::users::usage::{Meter, Ranges, Usage};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::etcd::Members;
+
+/// How often a measurement is asked for its result.
+const RUNNING: Duration = Duration::from_secs(1);
+/// Interval at which the size of a database with budgets is read.
+const WITH_BUDGET: Duration = Duration::from_secs(5);
+
+/// A failure makes the next pause so much longer.
+const AFTER_FAILURE: Duration = Duration::from_mins(1);
+
+#[derive(Default)]
+pub(super) struct Sizes {
+    /// What the last sync wants to have measured.
+    pub(super) wanted: Ranges,
+    /// Whether a user deletes keys to get below its budget.
+    pub(super) cleans_up: bool,
+    /// The figures for statuses and permissions.
+    pub(super) usage: Usage,
+    last: Option<Measured>,
+    /// When the last measurement has ended; after a failure, a time to come.
+    ended: Option<Instant>,
+    /// At most one. It ends when this is dropped.
+    running: JoinSet<Result<Measured, Silence>>,
+}
+
+struct Measured {
+    usage: Usage,
+    /// The revision, and the bytes in use in the database.
+    position: (i64, u64),
+}
+
+impl Sizes {
+    /// Takes the result of a measurement, or starts one that is due. Returns whether a sync should act on new figures.
+    pub(super) async fn advance(&mut self, members: Option<&Members>) -> bool {
+        match self.running.try_join_next() {
+            Some(Ok(Ok(measured))) => {
+                let is_news = measured.usage.is_news(&self.usage);
+                // Other ranges have no figures yet, and a user that is reported over its budget waits for them.
+                let is_first = measured.usage.ranges != self.usage.ranges;
+                let must_sync = is_news || is_first && self.wanted.has_budget();
+                if is_news || is_first {
+                    self.usage = measured.usage.clone();
+                }
+                (self.last, self.ended) = (Some(measured), Some(Instant::now()));
+                return must_sync;
+            }
+            Some(failed) => {
+                let error = failed.map_or_else(|error| Some(error.to_string()), Result::err);
+                tracing::warn!(error, "the keys of EtcdUsers were not measured; that is retried");
+                self.ended = Some(Instant::now() + AFTER_FAILURE);
+            }
+            None if self.running.is_empty() => {
+                if let Some(members) = members.filter(|_| !self.wanted.prefixes().is_empty()) {
+                    self.start(members).await;
+                }
+            }
+            None => {}
+        }
+        false
+    }
+
+    async fn start(&mut self, members: &Members) {
+        let has_ended = |pause| self.ended.is_none_or(|ended| ended.elapsed() >= pause);
+        let usage = self.last.as_ref().map_or(&self.usage, |last| &last.usage);
+        let is_outdated = usage.ranges != self.wanted;
+        let is_wanted = self.wanted.has_other_budgets(&usage.ranges) || self.cleans_up;
+        // No growth could make it due yet.
+        if !has_ended(usage.pause(u64::MAX, is_wanted)) {
+            return;
+        }
+        let Ok((admin, _)) = members.connect().await else { return };
+        let Ok(position) = admin.position().await else { return };
+        let before = self.last.as_ref().map(|last| last.position).unwrap_or_default();
+        if (is_outdated || position.0 != before.0)
+            && has_ended(usage.pause(position.1.saturating_sub(before.1), is_wanted))
+        {
+            let (prefixes, mut meter) = (self.wanted.prefixes(), Meter::new(self.wanted.clone()));
+            self.running.spawn(async move {
+                admin.scan(&prefixes, position, |key, bytes, lease| meter.add(key, bytes, lease)).await?;
+                Ok(Measured { usage: meter.finish(), position })
+            });
+        }
+    }
+
+    /// The time until [`Self::advance`] should be called again, at most `longest`.
+    pub(super) fn pause(&self, longest: Duration) -> Duration {
+        if !self.running.is_empty() {
+            RUNNING
+        } else if self.wanted.has_budget() {
+            WITH_BUDGET.min(longest)
+        } else {
+            longest
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Whether the cluster keeps out the clients that it should.
+
+use quorate_api::cluster::Plain;
+use serde_json::Value;
+
+use super::owned::owns;
+use crate::desired::Desired;
+use crate::kind::ObjectKind;
+use crate::names;
+use crate::observed::{Inputs, Observed};
+use crate::tls::credentials::Auth;
+use crate::tls::revocation::listed_version;
+
+/// Whether a cluster with new data must get auth before it gets clients. An adopted etcd has its clients already.
+pub(crate) fn needs_auth_first(desired: &Desired) -> bool {
+    desired.spec.auth.enabled && desired.tls() && desired.spec.handover.is_none()
+}
+
+/// Whether the record keeps all members out of the Service (U-8).
+pub(crate) fn is_closed(observed: &Observed) -> bool {
+    observed.record.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.awaits_auth)
+}
+
+/// Whether that may end.
+pub(crate) fn may_open(Inputs { desired, observed }: Inputs) -> bool {
+    let credentials = &observed.credentials;
+    let is_protected = credentials.auth == Some(Auth::On) && !credentials.awaits_users;
+    !needs_auth_first(desired) || is_protected && observed.record.cluster_id.is_some()
+}
+
+/// The ConfigMap with the revocation list.
+pub fn revocations(Inputs { desired, observed }: Inputs<'_>) -> Option<&Value> {
+    observed.children.get(&(ObjectKind::ConfigMap, names::revocations(&desired.name)))
+}
+
+/// Whether that is missing, and can be created: there is a CA whose certificates the operator can revoke, or a Pod that mounts it.
+pub(crate) fn awaits_revocations(inputs: Inputs) -> bool {
+    let Inputs { desired, observed } = inputs;
+    let has_ca = match desired.secrets() {
+        Some(_) => desired.spec.tls.ca_secret_ref.is_some(),
+        None => observed.credentials.uids.contains_key(&names::authority(&desired.name)),
+    };
+    let is_taken = observed.taken.contains_key(&(ObjectKind::ConfigMap, names::revocations(&desired.name)));
+    let is_mounted = observed.pods.values().any(|pod| owns(desired, pod) && pod.checks_revocations);
+    (has_ca || is_mounted) && !is_taken && revocations(inputs).is_none()
+}
+
+/// How certificates let clients get past auth or a revocation, with the remedy.
+pub fn bypass(inputs: Inputs) -> Option<String> {
+    let Inputs { desired, observed } = inputs;
+    observed.credentials.bypass.clone().or_else(|| {
+        revocations(inputs).and_then(listed_version)?;
+        let pods = observed.pods.iter().filter(|(_, pod)| owns(desired, pod) && !pod.checks_revocations);
+        let members: Vec<&str> = pods.map(|(name, _)| name.as_str()).collect();
+        (!members.is_empty()).then(|| {
+            format!(
+                "Revoked certificates are still accepted by {}, whose Pods are older than the revocation list. Restart the members once: kubectl quorate restart {} -n {}.",
+                members.join(", "),
+                desired.name,
+                desired.namespace
+            )
+        })
+    })
+}
+
+/// Whether any client can get past auth as a peer. A handover may need that.
+pub fn has_open_peer_port(desired: &Desired) -> bool {
+    needs_auth_first(desired) && desired.spec.tls.plain.contains(&Plain::Peers)
+}

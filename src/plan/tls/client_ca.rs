@@ -1,0 +1,88 @@
+//! The CA that signs the certificates of EtcdUsers and mirrors: the operator's, or that of `spec.tls.caSecretRef`.
+
+use std::collections::BTreeMap;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Secret;
+
+use super::credentials::{
+    CertificateAuthority, KeyPairPem, check_pair, check_signature, each_certificate, field, have_same_key,
+    signing_ca, with_certificate,
+};
+
+/// The fields of a Secret with a client certificate.
+pub const CERTIFICATE: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
+
+/// There is no `Debug`, so that its key is never logged.
+#[derive(Clone)]
+pub struct ClientCa {
+    pub pair: KeyPairPem,
+    /// The certificates that a client sends after its own.
+    pub chain: String,
+    /// The CAs of the members' server certificates.
+    pub trust: String,
+    pub ends: Timestamp,
+}
+
+impl ClientCa {
+    pub fn of(authority: &CertificateAuthority) -> Self {
+        let signer = &authority.client;
+        Self {
+            pair: signer.pair.clone(),
+            chain: signer.old.as_ref().map(|(_, cross)| cross.clone()).unwrap_or_default(),
+            trust: signer.trust(authority.stage),
+            ends: authority.ends,
+        }
+    }
+
+    /// The CA in a user's Secret, or why it cannot be used. Members must trust it by the Secret `server`.
+    pub fn own(
+        ca: Option<&Secret>,
+        server: Option<&Secret>,
+        trust: String,
+        now: Timestamp,
+    ) -> Result<Self, String> {
+        let ca = ca.ok_or("it does not exist")?;
+        let (pair, ends) = signing_ca(ca)?;
+        if ends <= now {
+            return Err(format!("tls.crt has expired at {ends}"));
+        }
+        let trusted = server.and_then(|server| field(server, "ca.crt").ok()).unwrap_or_default();
+        let mut chain = String::new();
+        for one in each_certificate(&field(ca, "tls.crt")?) {
+            let is_trusted = each_certificate(&trusted).any(|root| have_same_key(&one, &root));
+            chain += if is_trusted { "" } else { &one };
+            if is_trusted || each_certificate(&trusted).any(|root| check_signature(&one, &root).is_ok()) {
+                return Ok(Self { pair, chain, trust, ends });
+            }
+        }
+        Err("the members do not trust it. Add it, or the CA that has signed it, to ca.crt of spec.tls.secrets.server, and restart the members"
+            .to_owned())
+    }
+
+    /// The certificate's fields in a Secret, unless it must be issued again.
+    pub fn valid(
+        &self,
+        secret: &Secret,
+        renew_before: SignedDuration,
+        now: Timestamp,
+    ) -> Option<BTreeMap<String, String>> {
+        let [trust, certificate, key] = CERTIFICATE.map(|name| field(secret, name).ok());
+        let pair = KeyPairPem { certificate: certificate?, key: key? };
+        let end = check_pair(&pair, "tls.crt").ok()?;
+        check_signature(&pair.certificate, &self.pair.certificate).ok()?;
+        // A certificate that expires together with its CA would not be valid for longer after a renewal.
+        let is_good = trust.as_ref() == Some(&self.trust) && (end > now + renew_before || end >= self.ends);
+        let values = [self.trust.clone(), pair.certificate, pair.key];
+        is_good.then(|| CERTIFICATE.map(str::to_owned).into_iter().zip(values).collect())
+    }
+}
+
+/// The organizational unit of a certificate, which names its holder where the common name does not.
+pub fn unit(certificate: &str) -> Option<String> {
+    let read = with_certificate(certificate, |certificate| {
+        let unit = certificate.subject().iter_organizational_unit().next();
+        Ok(unit.and_then(|unit| unit.as_str().ok()).map(str::to_owned))
+    });
+    read.ok()?
+}
