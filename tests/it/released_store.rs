@@ -1,5 +1,5 @@
-//! A store as the program of ff134e3 has written it with `backup follow` and `backup save`: encrypted, and with a second cluster ID
-//! after a restore. `revisions.txt` has the keys that `etcdctl get` printed at each revision.
+//! Stores as the programs of ff134e3 and 5312979 have written them with `backup follow` and `backup save`: encrypted, and with a second
+//! cluster ID after a restore. The later one is compressed, and was restored to an earlier revision. `revisions.txt` has the keys that `etcdctl get` printed at each revision.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,16 @@ use crate::snapshots::Record;
 
 const STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ff134e3/store");
 const REVISIONS: &str = include_str!("../fixtures/ff134e3/revisions.txt");
+const LATER_STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/5312979/store");
+const LATER_REVISIONS: &str = include_str!("../fixtures/5312979/revisions.txt");
 
 /// The state that a flag names, as a line of `revisions.txt`.
-fn fetched(flag: &str) -> String {
+fn fetched(store: &str, flag: &str) -> String {
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("new.db");
     let (code, output) = with_credentials(
         &[("AGE_IDENTITY", SECRET)],
-        &["backup", "fetch", STORE, file.to_str().unwrap(), flag],
+        &["backup", "fetch", store, file.to_str().unwrap(), flag],
     );
     assert_eq!(code, Some(0), "{flag}: {output}");
     let (snapshot, mut keys) = (inspect(&file).unwrap(), BTreeMap::new());
@@ -36,19 +38,23 @@ fn fetched(flag: &str) -> String {
 
 #[test]
 fn every_revision_comes_back() {
-    assert_eq!(REVISIONS.lines().count(), 26);
-    for line in REVISIONS.lines() {
-        assert_eq!(fetched(&format!("--revision={}", line.split(' ').next().unwrap())), line);
+    for (store, revisions, count) in [(STORE, REVISIONS, 26), (LATER_STORE, LATER_REVISIONS, 22)] {
+        assert_eq!(revisions.lines().count(), count);
+        for line in revisions.lines() {
+            assert_eq!(fetched(store, &format!("--revision={}", line.split(' ').next().unwrap())), line);
+        }
+        assert_eq!(fetched(store, "--at=latest"), revisions.lines().last().unwrap());
     }
-    assert_eq!(fetched("--at=latest"), REVISIONS.lines().last().unwrap());
-    assert!(fetched("--at=2026-12-26T12:11:00Z").starts_with("7 "));
-    assert!(fetched("--at=2026-12-26T12:11:38Z").starts_with("1000000019 "));
+    assert!(fetched(STORE, "--at=2026-12-26T12:11:00Z").starts_with("7 "));
+    assert!(fetched(STORE, "--at=2026-12-26T12:11:38Z").starts_with("1000000019 "));
 }
 
 #[test]
 fn its_backups_and_changes_pass_the_check() {
-    let (code, output) = with_credentials(&[("AGE_IDENTITY", SECRET)], &["backup", "check", STORE]);
-    assert_eq!(code, Some(0), "{output}");
+    for store in [STORE, LATER_STORE] {
+        let (code, output) = with_credentials(&[("AGE_IDENTITY", SECRET)], &["backup", "check", store]);
+        assert_eq!(code, Some(0), "{output}");
+    }
     let (code, output) = with_credentials(&[], &["backup", "check", STORE]);
     assert!(code == Some(2) && output.contains("not checked") && !output.contains("DAMAGED"), "{output}");
 }
