@@ -152,7 +152,7 @@ spec:
                         name.matches('^([*][.])?[a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?([.][a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?)*$') ||
                         name.matches('^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$'))
                   namespaceSelectors:
-                    description: "The same for namespaces that namespaces does not name, by their labels. The first selector that matches counts. Whoever may label a namespace can give it this access. A change of labels takes effect within a minute. Default: none."
+                    description: "Grants access by label selector to namespaces that are not listed in namespaces. The first selector that matches counts. Anyone with permission to label a namespace can give it this access. A change of labels takes effect within a minute. Default: none."
                     items:
                       description: The keys that the EtcdUsers of each namespace with certain labels may use.
                       properties:

@@ -152,7 +152,7 @@ spec:
                         name.matches('^([*][.])?[a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?([.][a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?)*$') ||
                         name.matches('^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$'))
                   namespaceSelectors:
-                    description: "The same for namespaces that namespaces does not name, by their labels. The first selector that matches counts. Whoever may label a namespace can give it this access. A change of labels takes effect within a minute. Default: none."
+                    description: "Grants access by label selector to namespaces that are not listed in namespaces. The first selector that matches counts. Anyone with permission to label a namespace can give it this access. A change of labels takes effect within a minute. Default: none."
                     items:
                       description: The keys that the EtcdUsers of each namespace with certain labels may use.
                       properties:
@@ -7707,7 +7707,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "v0.2.0"
+    app.kubernetes.io/version: "v0.3.0"
 spec:
   replicas: 2
   selector:
@@ -7754,7 +7754,7 @@ spec:
       containers:
         - name: operator
           # The operator reads this from its Pod, for the guard, agents and backups.
-          image: ghcr.io/quorate/quorate:v0.2.0
+          image: ghcr.io/quorate/quorate:v0.3.0
           imagePullPolicy: IfNotPresent
           args: [operator]
           env:

@@ -103,7 +103,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          description: 'The EtcdUser {{ $labels.namespace }}/{{ $labels.name }} does not have the permissions of its spec.'
+          description: 'The EtcdUser {{ $labels.namespace }}/{{ $labels.name }} has other permissions than its spec and its budget allow.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdusernotready
       - alert: EtcdBackupFailing
         expr: >-

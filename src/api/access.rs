@@ -47,8 +47,8 @@ pub struct AccessSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"], "maxItems" = 1000))]
     pub namespaces: Vec<NamespaceAccess>,
-    /// The same for namespaces that namespaces does not name, by their labels. The first selector that matches counts. Whoever may label a
-    /// namespace can give it this access. A change of labels takes effect within a minute. Default: none.
+    /// Grants access by label selector to namespaces that are not listed in namespaces. The first selector that matches counts. Anyone with
+    /// permission to label a namespace can give it this access. A change of labels takes effect within a minute. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 8))]
     pub namespace_selectors: Vec<SelectedAccess>,

@@ -203,3 +203,28 @@ impl Metadata {
         user
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_locks_the_users_of_etcd_users_and_no_other() {
+        let mut metadata = Metadata::default();
+        for name in ["shop/app", "by/hand"].map(str::as_bytes) {
+            let user = User { password: b"hash".to_vec(), ..metadata.with_own_role(name) };
+            metadata.add(USERS, name, &user.encode_to_vec()).unwrap();
+        }
+        metadata.add(ROLES, format!("{MARKER}shop/app").as_bytes(), &[]).unwrap();
+        let auth = Auth::On { user: "main-client".to_owned() };
+        for (bucket, entries) in metadata.entries_for(&auth) {
+            for (key, value) in entries {
+                metadata.add(bucket, &key, &value).unwrap();
+            }
+        }
+        let has =
+            |name: &str| (metadata.has_role(name), !metadata.users[name.as_bytes()].password.is_empty());
+        assert_eq!([has("shop/app"), has("by/hand")], [(false, false), (true, true)]);
+        assert!(metadata.has(&auth));
+    }
+}

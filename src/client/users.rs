@@ -15,7 +15,8 @@ use quorate_etcd::key::escaped;
 use quorate_etcd::metrics::Metrics;
 use quorate_etcd::survey::Silence;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, Grant, PermissionKind, Range};
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::Instant;
 
 use crate::auth::is_on;
 use crate::connect::connect;
@@ -28,6 +29,9 @@ use crate::key_pages::KeyPages;
 const DEADLINE: Duration = Duration::from_secs(10);
 /// A password costs the member a bcrypt hash. With one at a time it keeps a processor for its clients.
 const HASHES: usize = 1;
+/// Changes are sent for the first time, and then not for the second. etcd starts a login again whenever a user has changed during its
+/// bcrypt hash, so without such pauses no client could log in until the last change.
+const CHANGING: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(1));
 
 /// A connection to one member.
 pub struct Admin {
@@ -35,6 +39,8 @@ pub struct Admin {
     address: Address,
     identity: ClientIdentity,
     hashes: Semaphore,
+    /// When the first change since the last pause was sent.
+    changing_since: Mutex<Option<Instant>>,
 }
 
 async fn ask<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Silence> {
@@ -52,6 +58,7 @@ impl Admin {
             address: address.clone(),
             identity: identity.clone(),
             hashes: Semaphore::new(HASHES),
+            changing_since: Mutex::default(),
         })
     }
 
@@ -160,13 +167,15 @@ impl Admin {
     }
 
     pub async fn change(&self, change: &AuthChange) -> Result<(), Silence> {
+        let is_hashed = matches!(change, AuthChange::AddUser(_, Credential::Password(_)));
+        let _turn = if is_hashed { Some(self.hashes.acquire().await) } else { None };
+        self.leave_time_for_logins().await;
         let mut auth = self.client.auth_client();
         match change.clone() {
             AuthChange::AddUser(user, Credential::Certificate) => {
                 ask(auth.user_add(user, "", Some(UserAddOptions::new().with_no_pwd()))).await.map(drop)
             }
             AuthChange::AddUser(user, Credential::Password(password)) => {
-                let _turn = self.hashes.acquire().await;
                 ask(auth.user_add(user, password, Some(UserAddOptions::new()))).await.map(drop)
             }
             AuthChange::DeleteUser(user) => ask(auth.user_delete(user)).await.map(drop),
@@ -182,6 +191,15 @@ impl Admin {
                 ask(auth.role_revoke_permission(role, key, Some(options))).await.map(drop)
             }
         }
+    }
+
+    /// All changes wait for the lock, so one pause holds them all.
+    async fn leave_time_for_logins(&self) {
+        let mut since = self.changing_since.lock().await;
+        if since.take_if(|since| since.elapsed() >= CHANGING.0).is_some() {
+            tokio::time::sleep(CHANGING.1).await;
+        }
+        since.get_or_insert_with(Instant::now);
     }
 }
 

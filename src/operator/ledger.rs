@@ -2,17 +2,18 @@
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
-use kube::api::{Patch, PatchParams};
 use quorate_client::error::chain;
 use quorate_plan::desired::Desired;
+use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use quorate_plan::ownership::{Holder, holder};
 use quorate_plan::tls::revocation::{ISSUED, Ledger};
 use serde_json::json;
 
+use crate::cluster::apply::objects::merge;
 use crate::context::Context;
 use crate::read::read;
-use crate::write::{refusal, write};
+use crate::write::refusal;
 
 /// How often a change is tried while others write.
 const TRIES: usize = 4;
@@ -39,12 +40,9 @@ pub(crate) async fn change(
         if after == before {
             return Ok(Some(after));
         }
-        let patch = Patch::Merge(
-            json!({"metadata": {"resourceVersion": version}, "data": {ISSUED: json!(after).to_string()}}),
-        );
-        let parameters =
-            PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
-        match write(context, "change", what.clone(), api.patch(&name, &parameters, &patch)).await {
+        let patch =
+            json!({"metadata": {"resourceVersion": version}, "data": {ISSUED: json!(after).to_string()}});
+        match merge(context, cluster, ObjectKind::ConfigMap, &name, &patch).await {
             Ok(_) => return Ok(Some(after)),
             Err(error) if error.is_conflict() => {}
             Err(error) => return Err(refusal(&error)),

@@ -74,6 +74,8 @@ struct ObjectState {
     turn: Option<Timestamp>,
     /// The etcd whose users were last brought to their specs.
     users_synced: Option<ClusterId>,
+    /// Why the last attempt at that has failed.
+    users_failure: Option<String>,
 }
 
 /// What is known about the nodes, for all clusters.
@@ -191,7 +193,15 @@ impl Memory {
     }
 
     pub(crate) fn users_are_synced(&self, uid: &str, cluster: ClusterId) {
-        self.change(uid, |state| state.users_synced = Some(cluster));
+        self.change(uid, |state| (state.users_synced, state.users_failure) = (Some(cluster), None));
+    }
+
+    pub(crate) fn users_have_failed(&self, uid: &str, why: String) {
+        self.clear(uid, |state| state.users_failure = Some(why));
+    }
+
+    pub(crate) fn users_failure(&self, uid: &str) -> Option<String> {
+        self.read(uid, |state| state.users_failure.clone())
     }
 
     /// Whether the controller of EtcdUsers has yet to bring the users of this etcd to their specs.

@@ -150,3 +150,9 @@ fn backups_that_stop_in_silence_cause_an_alert() {
 fn a_mirror_on_a_host_that_is_gone_causes_an_alert() {
     judge("alerts_of_hosts.yaml");
 }
+
+#[test]
+#[ignore = "needs promtool"]
+fn access_that_is_not_as_its_spec_says_causes_alerts() {
+    judge("alerts_of_access.yaml");
+}

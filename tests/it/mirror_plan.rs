@@ -62,6 +62,7 @@ fn fields(keys: &[&str]) -> Fields {
 fn main_cluster(namespace: &str) -> Cluster {
     Cluster {
         has_operators_ca: true,
+        certificate_failure: None,
         namespace: namespace.to_owned(),
         name: "main".to_owned(),
         members: ["main-0", "main-1", "main-3"].map(str::to_owned).to_vec(),
@@ -594,6 +595,18 @@ fn a_cluster_of_another_namespace_is_used_only_with_consent_and_through_a_copy_o
     assert_eq!(copy["data"].as_object().unwrap().len(), 3);
     assert!(!format!("{plan:?}").contains("data"), "a logged plan shows no private key");
     assert_eq!(file(&plan).sites[0].endpoints[0], "https://main-0.main-peers.storage.svc:2379");
+
+    // A certificate that cannot be renewed is kept. Without one, no agent starts.
+    for has_certificate in [true, false] {
+        let mut cluster =
+            Cluster { certificate_failure: Some("the CA is missing".to_owned()), ..main_cluster("storage") };
+        cluster.client.as_mut().unwrap().1.take_if(|_| !has_certificate);
+        let mut failing = observed.clone();
+        failing.clusters.insert("south".to_owned(), ClusterSeen::Formed(cluster));
+        assert_eq!(decide(&desired, &failing).fingerprint.is_some(), has_certificate);
+        let said = conditions(&told(&desired, &failing));
+        assert!(said.contains("cannot be issued or checked: the CA is missing"), "{said}");
+    }
 
     // The owner withdraws the consent: the agent is stopped.
     let mut running = carried_out(&observed, &plan);

@@ -9,7 +9,8 @@ use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, Grant, Perm
 use quorate_plan::users::changes::{Taken, Wanted, owned, removal, update};
 use quorate_plan::users::consent::{MOST_USERS, Refusal, Verdict, consents, judge_all};
 use quorate_plan::users::secret;
-use quorate_plan::users::usage::{Meter, Ranges, Usage, restrict};
+use quorate_plan::users::status::{Circumstances, InEtcd, InSecret, status};
+use quorate_plan::users::usage::{Meter, Ranges, Size, Usage, restrict};
 use serde_json::{Value, json};
 
 const NAME: &str = "shop/app";
@@ -303,4 +304,36 @@ fn only_the_namespace_over_its_budget_loses_writes() {
     assert_eq!(writes(&users, &Usage::default()), [true, true]);
     users[0].status.get_or_insert_default().reason = Some("OverBudget".to_owned());
     assert_eq!(writes(&users, &Usage::default()), [false, true]);
+}
+
+#[test]
+fn what_etcd_cannot_keep_apart_and_a_budget_without_effect_are_in_the_status() {
+    let present = InEtcd::Present { cluster_id: "1".to_owned(), is_enforced: true, is_fenced: false };
+    let (usual, leased) = (Circumstances::default(), |leased| Some(Size { bytes: 1, leased }));
+    for (password, circumstances, reason, words) in [
+        (true, usual, "Healthy", None),
+        (false, Circumstances { has_signed_tokens: true, size: leased(999), ..usual }, "Healthy", None),
+        (
+            true,
+            Circumstances { has_signed_tokens: true, ..usual },
+            "Healthy",
+            Some("ends all logins with a password"),
+        ),
+        (false, Circumstances { size: leased(1000), ..usual }, "Healthy", Some("Use more leases")),
+        (
+            false,
+            Circumstances { unmeasured: Some("no answer"), ..usual },
+            "NotEnforced",
+            Some("cannot be measured: no answer"),
+        ),
+    ] {
+        let mut app = user("shop", "app", &json!([{"prefix": "/shop/"}]));
+        app.spec.password = password;
+        let now = Timestamp::UNIX_EPOCH;
+        let found = status(&app, None, (&present, &InSecret::Written(Some(now))), circumstances, now);
+        let more =
+            found.conditions[0].message.strip_prefix("The user shop/app has its permissions.").unwrap();
+        assert_eq!(found.reason.as_deref(), Some(reason));
+        assert!(words.map_or(more.is_empty(), |words| more.contains(words)), "{circumstances:?}: {more}");
+    }
 }

@@ -357,6 +357,13 @@ fn default_resources() -> ResourceRequirements {
     ResourceRequirements { requests: Some(requests), ..ResourceRequirements::default() }
 }
 
+impl EtcdClusterSpec {
+    /// Whether any client can get past auth as a peer. A handover may need that port, so it does not count then.
+    pub fn has_open_peer_port(&self) -> bool {
+        self.auth.enabled && self.handover.is_none() && self.tls.plain.contains(&Plain::Peers)
+    }
+}
+
 impl EtcdCluster {
     /// The mode by which clients reach every member. After an edit it is Disabled until all members have certificates.
     pub fn served_tls(&self) -> TlsMode {

@@ -268,6 +268,13 @@ pub struct BootstrapStatus {
     pub awaits_auth: bool,
 }
 
+impl EtcdClusterStatus {
+    /// Whether the members stay out of the Service until auth is on, and the EtcdUsers are as their specs say.
+    pub fn awaits_auth(&self) -> bool {
+        self.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.awaits_auth)
+    }
+}
+
 /// State of a member.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Default)]
 #[serde(rename_all = "camelCase")]

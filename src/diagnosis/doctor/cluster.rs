@@ -1,7 +1,7 @@
 //! The checks of a cluster as a whole.
 
 use jiff::{SignedDuration, Timestamp};
-use quorate_api::cluster::{CompactionMode, Plain};
+use quorate_api::cluster::CompactionMode;
 use quorate_api::condition::{
     ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, DATA_CONSISTENT, HANDOVER, QUORUM_SAFE, READY, STALLED,
 };
@@ -110,7 +110,7 @@ fn auth(cluster: &EtcdCluster, report: &mut Report) {
     if !spec.auth.enabled || spec.handover.is_some() {
         return;
     }
-    if spec.tls.plain.contains(&Plain::Peers) {
+    if spec.has_open_peer_port() {
         let evidence = "spec.tls.plain has Peers, so a client that reaches port 2382 can read and change all data in spite of auth.";
         report.add(Check::Status(Reason::NotEnforced), evidence.to_owned());
     }

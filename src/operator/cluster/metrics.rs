@@ -9,7 +9,7 @@ use quorate_api::repair::RepairCause;
 use quorate_etcd::quorum;
 use quorate_plan::desired::Desired;
 use quorate_plan::desired::quota::in_force;
-use quorate_plan::facts::access::{bypass, has_open_peer_port};
+use quorate_plan::facts::access::bypass;
 use quorate_plan::names;
 use quorate_plan::observed::{Inputs, Observed};
 use quorate_plan::tls::credentials::{Auth, LeafState};
@@ -74,7 +74,7 @@ impl Sample for ClusterSample {
         }),
         (
             "cluster_access_enforced",
-            "1 while spec.auth.enabled holds; 0 if auth is still off, or clients can get past it or past a revocation. Otherwise absent.",
+            "1 while spec.auth.enabled holds; 0 if auth is still off, or clients can get past it or past a revocation. Absent without auth, and while its state is unknown.",
             |sample| sample.access_enforced.map(truth).unwrap_or_default(),
         ),
         ("cluster_condition", "1 for each current condition.", |sample| conditions(&sample.conditions)),
@@ -146,10 +146,13 @@ impl ClusterSample {
     }
 }
 
+/// `None` if the cluster asks for no auth, or if its state is unknown.
 fn is_enforced(status: &EtcdClusterStatus, inputs: Inputs) -> Option<bool> {
-    let is_bypassed = bypass(inputs).is_some() || has_open_peer_port(inputs.desired);
-    let is_off = status.auth.as_deref().and_then(Auth::of) == Some(Auth::Off);
-    (inputs.desired.spec.auth.enabled || is_bypassed).then_some(!is_bypassed && !is_off)
+    let spec = &inputs.desired.spec;
+    if bypass(inputs).is_some() || spec.has_open_peer_port() {
+        return Some(false);
+    }
+    status.auth.as_deref().and_then(Auth::of).filter(|_| spec.auth.enabled).map(|auth| auth != Auth::Off)
 }
 
 /// When the first certificate of each use expires. Certificates that are about to be renewed are left out.

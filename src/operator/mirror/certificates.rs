@@ -1,6 +1,7 @@
 //! Gives a mirror a certificate of its own for each EtcdCluster in another namespace, so that it can be revoked with the consent (U-6).
 //!
-//! It has the common name of the cluster's client Secret, and is renewed with that.
+//! It has the common name of the cluster's client Secret. In the cluster's own namespace a mirror uses that Secret, because there is no
+//! consent to withdraw.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +32,8 @@ const CHECK: SignedDuration = SignedDuration::from_mins(1);
 #[derive(Default)]
 struct Checked(BTreeMap<String, (Fields, Fields)>);
 
-/// Replaces the fields of each such cluster's client Secret in the observation. If that fails, the mirror keeps what it has, or waits.
+/// Replaces the fields of each such cluster's client Secret in the observation. If that fails, the mirror keeps what it has, or waits,
+/// and the observation says why.
 pub(super) async fn provide(context: &Context, desired: &Desired, observed: &mut Observed) {
     let mut before = context.memory.take::<Checked>(&desired.uid);
     let (mut after, is_due) =
@@ -58,11 +60,7 @@ pub(super) async fn provide(context: &Context, desired: &Desired, observed: &mut
         };
         match &checked {
             Ok(own) => drop(after.0.insert(site.clone(), (shared, own.clone()))),
-            Err(error) => tracing::warn!(
-                site,
-                error,
-                "the mirror's certificate was not checked or issued; that is retried"
-            ),
+            Err(why) => cluster.certificate_failure = Some(why.clone()),
         }
         *fields = checked.ok().or(present.filter(|present| present.has("tls.crt")));
     }

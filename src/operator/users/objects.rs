@@ -49,9 +49,11 @@ impl Sample for UserSample {
         ("user_ready", "1 while an EtcdUser's permissions and Secret are as its spec says.", |sample| {
             truth(sample.ready)
         }),
-        ("user_enforced", "0 while an EtcdUser exists in a cluster whose auth is off.", |sample| {
-            truth(sample.enforced)
-        }),
+        (
+            "user_enforced",
+            "0 while the auth of an EtcdUser's cluster is off, or its budget is not enforced.",
+            |sample| truth(sample.enforced),
+        ),
         (
             "user_size_bytes",
             "Keys and values that an EtcdUser may write, without older revisions, as in its status.",

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use quorate_api::EtcdUser;
 use quorate_etcd::survey::Silence;
+use quorate_plan::users::status::Circumstances;
 use quorate_plan::users::usage::{Meter, Ranges, Usage};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -25,6 +27,8 @@ pub(super) struct Sizes {
     pub(super) cleans_up: bool,
     /// The figures for statuses and permissions.
     pub(super) usage: Usage,
+    /// Why the last measurement has failed.
+    failure: Option<String>,
     last: Option<Measured>,
     /// When the last measurement has ended; after a failure, a time to come.
     ended: Option<Instant>,
@@ -46,7 +50,8 @@ impl Sizes {
                 let is_news = measured.usage.is_news(&self.usage);
                 // Other ranges have no figures yet, and a user that is reported over its budget waits for them.
                 let is_first = measured.usage.ranges != self.usage.ranges;
-                let must_sync = is_news || is_first && self.wanted.has_budget();
+                let has_recovered = self.failure.take().is_some();
+                let must_sync = is_news || (is_first || has_recovered) && self.wanted.has_budget();
                 if is_news || is_first {
                     self.usage = measured.usage.clone();
                 }
@@ -54,9 +59,11 @@ impl Sizes {
                 return must_sync;
             }
             Some(failed) => {
-                let error = failed.map_or_else(|error| Some(error.to_string()), Result::err);
+                let error =
+                    failed.map_or_else(|error| error.to_string(), |failed| failed.err().unwrap_or_default());
                 tracing::warn!(error, "the keys of EtcdUsers were not measured; that is retried");
                 self.ended = Some(Instant::now() + AFTER_FAILURE);
+                return self.failure.replace(error).is_none() && self.wanted.has_budget();
             }
             None if self.running.is_empty() => {
                 if let Some(members) = members.filter(|_| !self.wanted.prefixes().is_empty()) {
@@ -80,7 +87,7 @@ impl Sizes {
         let Ok((admin, _)) = members.connect().await else { return };
         let Ok(position) = admin.position().await else { return };
         let before = self.last.as_ref().map(|last| last.position).unwrap_or_default();
-        if (is_outdated || position.0 != before.0)
+        if (is_outdated || self.failure.is_some() || position.0 != before.0)
             && has_ended(usage.pause(position.1.saturating_sub(before.1), is_wanted))
         {
             let (prefixes, mut meter) = (self.wanted.prefixes(), Meter::new(self.wanted.clone()));
@@ -89,6 +96,11 @@ impl Sizes {
                 Ok(Measured { usage: meter.finish(), position })
             });
         }
+    }
+
+    pub(super) fn circumstances(&self, user: &EtcdUser, has_signed_tokens: bool) -> Circumstances<'_> {
+        let unmeasured = self.failure.as_deref().filter(|_| self.wanted.has_budget_for(user));
+        Circumstances { size: self.usage.of_user(&user.user_name()), has_signed_tokens, unmeasured }
     }
 
     /// The time until [`Self::advance`] should be called again, at most `longest`.

@@ -1,5 +1,6 @@
-//! One sync of a cluster's users: Kubernetes is read, etcd is changed, and then Secrets and statuses are written. So an application that waits
-//! for its Secret finds its user. What fails for one user is in its status, and does not hold up the others.
+//! One sync of a cluster's users: Kubernetes is read, etcd is changed, certificates are recorded, and then Secrets and statuses are written.
+//! So an application that waits for its Secret finds its user, and no Secret has a certificate that could not be revoked. What fails for one
+//! user is in its status, and does not hold up the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,8 +25,9 @@ use quorate_plan::users::consent::{Verdict, judge_all};
 use quorate_plan::users::secret;
 use quorate_plan::users::secret::Fields;
 use quorate_plan::users::status::{Circumstances, InEtcd, InSecret, Obstacle, status};
-use quorate_plan::users::usage::{Ranges, Size, restrict};
+use quorate_plan::users::usage::{Ranges, restrict};
 use rand::distr::{Alphanumeric, SampleString};
+use serde_json::Value;
 use tokio::time::Instant;
 
 use super::etcd::{Known, Members};
@@ -56,6 +58,8 @@ pub(super) struct State {
     pub(super) consents: (AccessSpec, Vec<NamespaceAccess>),
     /// New passwords that etcd may have, and the Secret does not, by user.
     unsaved: BTreeMap<String, String>,
+    /// New certificates that the ledger may have, and the Secret does not, by user. They are used again, so that the ledger does not fill.
+    unwritten: BTreeMap<String, Fields>,
 }
 
 /// What a sync has left.
@@ -93,11 +97,21 @@ struct User {
     credential: Option<Credential>,
 }
 
+/// What a user's Secret should become.
+struct Draft {
+    /// `None` if it is up to date.
+    manifest: Option<Value>,
+    /// The fields of its certificate.
+    certificate: Fields,
+    /// For the ledger: that certificate, if the operator has issued it; then the one before, if a revocation replaces that.
+    issued: Vec<(Holder, String)>,
+}
+
 /// What [`finish`] has done for a user.
 struct Finished {
     secret: InSecret,
-    /// The certificate in its Secret, if the operator has issued it; then the one before, if a revocation has replaced that.
-    certificates: Vec<(Holder, String)>,
+    /// The user, and the certificate that its Secret should have got.
+    unwritten: Option<(String, Fields)>,
     /// Whether its status or finalizer could not be written.
     has_failed: bool,
 }
@@ -137,32 +151,38 @@ pub(super) async fn sync(
         (_, obstacle) => Err(obstacle.unwrap_or(Obstacle::Missing)),
     };
     let cluster = cluster.as_ref().ok();
-    let mut has_failed = match &in_etcd {
-        Ok(states) => states.values().any(|state| matches!(state, InEtcd::Failed(_))),
-        Err(obstacle) => {
-            matches!(obstacle, Obstacle::Unreachable(_))
-                && (has_users || cluster.is_some_and(Cluster::must_be_synced))
-        }
-    };
-    // No status can show this.
-    if has_failed && !has_users {
-        let cause = in_etcd
-            .as_ref()
-            .map(|states| states.iter().find(|(_, state)| matches!(state, InEtcd::Failed(_))));
-        tracing::warn!(cluster = %key, ?cause, "users of deleted EtcdUsers may be left in etcd; the removal is retried");
-    }
-    if let Some((cluster, members)) = cluster.zip(state.known.members.as_ref()).filter(|_| !has_failed) {
-        context.memory.users_are_synced(&cluster.desired.uid, members.cluster_id);
-    }
+    let mut has_failed = note_failure(context, cluster, &in_etcd, (has_users, &state.known));
     let with_states = users.into_iter().map(|user| {
         let found = in_etcd
             .as_ref()
             .map(|states| states.get(&user.object.etcd_name()).cloned().unwrap_or(InEtcd::Absent));
         (user, found.unwrap_or_else(|obstacle| InEtcd::Unknown(obstacle.clone())))
     });
-    let each = with_states.chain(undecided).map(|(user, found)| {
-        let size = state.sizes.usage.of_user(&user.object.user_name());
-        finish(context, cluster, user, (found, size), ledger.as_ref().err())
+    let usable = ledger.as_ref().ok().and_then(Option::as_ref);
+    let with_drafts = with_states.chain(undecided).map(|(user, found)| {
+        let unwritten = state.unwritten.remove(&user.object.etcd_name());
+        let draft = draft(
+            cluster,
+            (&user, &found),
+            unwritten.filter(|fields| !is_listed(usable, fields)),
+            context.now(),
+        );
+        (user, found, draft)
+    });
+    let drafts: Vec<_> = with_drafts.collect();
+    let issued: Vec<_> = drafts
+        .iter()
+        .filter_map(|(.., draft)| draft.as_ref().ok())
+        .map(|draft| draft.issued.as_slice())
+        .collect();
+    let recorded = match ledger {
+        Ok(_) => record(context, cluster, &issued).await,
+        Err(why) => Err(why),
+    };
+    let has_signed_tokens = cluster.is_some_and(|cluster| cluster.desired.spec.auth.jwt.is_some());
+    let each = drafts.into_iter().map(|(user, found, draft)| {
+        let circumstances = state.sizes.circumstances(&user.object, has_signed_tokens);
+        finish(context, user, (found, circumstances), draft, recorded.as_ref().err())
     });
     let finished = together(each.collect()).await;
     for Finished { secret, .. } in &finished {
@@ -173,13 +193,11 @@ pub(super) async fn sync(
     has_failed |= finished
         .iter()
         .any(|one| one.has_failed || matches!(one.secret, InSecret::Taken | InSecret::Failed(_)));
-    match ledger.and(record(context, cluster, &finished).await) {
-        Ok(is_done) => has_failed |= !is_done,
-        Err(error) => {
-            tracing::warn!(cluster = %key, error, "the record of the users' certificates is not up to date; that is retried");
-            has_failed = true;
-        }
+    state.unwritten = finished.into_iter().filter_map(|one| one.unwritten).collect();
+    if let Err(error) = &recorded {
+        tracing::warn!(cluster = %key, error, "the record of the users' certificates is not up to date; that is retried");
     }
+    has_failed |= recorded != Ok(true);
     if !has_failed && in_etcd.is_ok() {
         state.unsaved.clear();
     }
@@ -188,6 +206,40 @@ pub(super) async fn sync(
         (false, true) => Outcome::Settled(pause),
         (false, false) => Outcome::NoUsers,
     })
+}
+
+/// Tells the controller of the cluster whether etcd has the right users now. Returns whether the sync must be repeated for etcd.
+fn note_failure(
+    context: &Context,
+    cluster: Option<&Cluster>,
+    in_etcd: &Result<BTreeMap<String, InEtcd>, Obstacle>,
+    (has_users, known): (bool, &Known),
+) -> bool {
+    let Some(cluster) = cluster else { return false };
+    let failure = match in_etcd {
+        Ok(states) => states.iter().find_map(|(user, state)| {
+            let InEtcd::Failed(why) = state else { return None };
+            Some(format!("the user {user} cannot be changed in etcd: {why}"))
+        }),
+        Err(Obstacle::Unreachable(why)) if has_users || cluster.must_be_synced() => Some(why.clone()),
+        Err(_) => None,
+    };
+    let Desired { namespace, name, uid, .. } = &cluster.desired;
+    let Some(why) = failure else {
+        if let Some(members) = &known.members {
+            context.memory.users_are_synced(uid, members.cluster_id);
+        }
+        return false;
+    };
+    if !has_users {
+        tracing::warn!(
+            cluster = format!("{namespace}/{name}"),
+            cause = why,
+            "users of deleted EtcdUsers may be left in etcd; the removal is retried"
+        );
+    }
+    context.memory.users_have_failed(uid, why);
+    true
 }
 
 async fn read_cluster(
@@ -236,10 +288,10 @@ fn undecided(cluster: Option<&Cluster>, users: &mut Vec<EtcdUser>) -> Vec<(User,
 impl Cluster {
     /// Whether a sync must be repeated even without EtcdUsers. Otherwise the cluster's return wakes this controller.
     fn must_be_synced(&self) -> bool {
-        self.object.status.as_ref().is_some_and(|status| {
-            is_true(&status.conditions, READY)
-                || status.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.awaits_auth)
-        })
+        self.object
+            .status
+            .as_ref()
+            .is_some_and(|status| is_true(&status.conditions, READY) || status.awaits_auth())
     }
 }
 
@@ -274,19 +326,26 @@ async fn revoke(
     .await
 }
 
-/// Records the certificates in the Secrets, also those that an earlier release has issued. Returns `false` if another sync must follow:
+/// Records [`Draft::issued`] of all users, also certificates of an earlier release. Returns `false` if another sync must follow:
 /// there is no ledger yet, or a certificate that should be revoked was not in it.
-async fn record(context: &Context, cluster: Option<&Cluster>, finished: &[Finished]) -> Result<bool, String> {
-    let issued: Vec<_> = finished.iter().flat_map(|one| &one.certificates).collect();
-    let Some(cluster) = cluster.filter(|_| !issued.is_empty()) else { return Ok(true) };
+async fn record(
+    context: &Context,
+    cluster: Option<&Cluster>,
+    issued: &[&[(Holder, String)]],
+) -> Result<bool, String> {
+    let Some(cluster) = cluster.filter(|_| issued.iter().any(|one| !one.is_empty())) else { return Ok(true) };
     let add = |ledger: &mut Ledger| {
-        for (holder, certificate) in &issued {
+        for (holder, certificate) in issued.iter().copied().flatten() {
             ledger.record(holder, certificate);
         }
     };
-    let mut replaced = finished.iter().flat_map(|one| one.certificates.iter().skip(1));
     let ledger = ledger::change(context, &cluster.desired, add).await?;
+    let mut replaced = issued.iter().flat_map(|one| one.iter().skip(1));
     Ok(ledger.is_some_and(|ledger| replaced.all(|(_, certificate)| ledger.is_revoked(certificate))))
+}
+
+fn is_listed(ledger: Option<&Ledger>, fields: &Fields) -> bool {
+    ledger.zip(fields.get("tls.crt")).is_some_and(|(ledger, certificate)| ledger.is_revoked(certificate))
 }
 
 async fn together<T>(each: Vec<impl Future<Output = T>>) -> Vec<T> {
@@ -384,39 +443,35 @@ async fn change_etcd(
     Ok(state.known.sync(context, members, &wanted, kept).await.map_err(Obstacle::Unreachable))
 }
 
-/// Writes the Secret and the status of a user, and lets it go if it has no access. `unrevoked` says why no certificate was revoked.
+/// Writes the Secret and the status of a user, and lets it go if it has no access. `unrecorded` says why the ledger is not up to date.
 async fn finish(
     context: &Context,
-    cluster: Option<&Cluster>,
     mut user: User,
-    (in_etcd, size): (InEtcd, Option<Size>),
-    unrevoked: Option<&String>,
+    (in_etcd, circumstances): (InEtcd, Circumstances<'_>),
+    draft: Result<Draft, InSecret>,
+    unrecorded: Option<&String>,
 ) -> Finished {
     let is_deleted = user.object.metadata.deletion_timestamp.is_some();
-    let (secret, certificates) = match (cluster, &user.secret, unrevoked) {
-        (_, _, Some(why)) => (
-            InSecret::Failed(format!("the cluster's record of certificates cannot be used ({why})")),
-            Vec::new(),
-        ),
-        (_, Err(state), None) => (state.clone(), Vec::new()),
-        (Some(cluster), Ok(found), None) if may_issue(cluster, &user, &in_etcd) => {
-            write_secret(context, cluster, &user, found.as_ref())
-                .await
-                .unwrap_or_else(|why| (InSecret::Failed(why), Vec::new()))
+    let secret = match (&draft, unrecorded) {
+        (_, Some(why)) => {
+            InSecret::Failed(format!("the cluster's record of certificates cannot be used ({why})"))
         }
-        _ => (InSecret::Untouched, Vec::new()),
+        (Err(state), None) => state.clone(),
+        (Ok(draft), None) => write_secret(context, &user.object, draft).await,
     };
-    let is_free = unrevoked.is_none()
+    let unwritten = draft
+        .ok()
+        .filter(|_| matches!(secret, InSecret::Failed(_)))
+        .map(|draft| (user.object.etcd_name(), draft.certificate));
+    let is_free = unrecorded.is_none()
         && match &in_etcd {
             InEtcd::Absent => user.verdict.grants.is_empty(),
             InEtcd::Unknown(obstacle) => is_deleted && obstacle.ends_access(),
             InEtcd::Present { .. } | InEtcd::Taken | InEtcd::Failed(_) => false,
         };
-    let has_signed_tokens = cluster.is_some_and(|cluster| cluster.desired.spec.auth.jwt.is_some());
     let written = async {
         if !(is_free && is_deleted) {
-            let (refusal, circumstances) =
-                (user.verdict.refusal.as_ref(), Circumstances { size, has_signed_tokens });
+            let refusal = user.verdict.refusal.as_ref();
             let status = status(&user.object, refusal, (&in_etcd, &secret), circumstances, context.now());
             objects::report(context, &mut user.object, status).await?;
         }
@@ -426,7 +481,7 @@ async fn finish(
     if let Err(error) = &written {
         tracing::warn!(user = user.object.user_name(), error = refusal(error), "an EtcdUser is not updated");
     }
-    Finished { secret, certificates, has_failed: written.is_err() }
+    Finished { secret, unwritten, has_failed: written.is_err() }
 }
 
 /// U-3. While etcd cannot be asked, certificates are still renewed, but nothing changes that etcd would have to know.
@@ -443,18 +498,37 @@ fn may_issue(cluster: &Cluster, user: &User, in_etcd: &InEtcd) -> bool {
         })
 }
 
-async fn write_secret(
-    context: &Context,
-    cluster: &Cluster,
-    user: &User,
-    found: Option<&Secret>,
-) -> Result<(InSecret, Vec<(Holder, String)>), String> {
-    let (Cluster { desired, root, ca, .. }, object, now) = (cluster, &user.object, context.now());
+async fn write_secret(context: &Context, user: &EtcdUser, draft: &Draft) -> InSecret {
+    if let Some(manifest) = &draft.manifest
+        && let Err(error) = objects::put_secret(context, user, manifest).await
+    {
+        return InSecret::Failed(refusal(&error));
+    }
+    InSecret::Written(draft.certificate.get("tls.crt").and_then(|certificate| end_of(certificate).ok()))
+}
+
+/// The error says why the Secret stays as it is.
+fn draft(
+    cluster: Option<&Cluster>,
+    (user, in_etcd): (&User, &InEtcd),
+    unwritten: Option<Fields>,
+    now: Timestamp,
+) -> Result<Draft, InSecret> {
+    let found = user.secret.as_ref().map_err(Clone::clone)?.as_ref();
+    let Cluster { desired, root, ca, .. } =
+        cluster.filter(|cluster| may_issue(cluster, user, in_etcd)).ok_or(InSecret::Untouched)?;
+    let object = &user.object;
     let certificate: Fields = match (ca, root) {
         (Some(Ok(ca)), _) => {
+            // The Secret's own certificate must not come back this way after a request to revoke it.
+            let is_new =
+                |fields: &Fields| fields.get("tls.crt").cloned() != found.and_then(secret::certificate);
+            let unwritten = unwritten.filter(is_new).map(secret::with_fields);
             let kept = found
                 .filter(|_| !user.is_revoked)
-                .and_then(|found| secret::valid_certificate(object, found, desired, ca, now));
+                .into_iter()
+                .chain(&unwritten)
+                .find_map(|found| secret::valid_certificate(object, found, desired, ca, now));
             let issue = || {
                 issue_client(
                     ca,
@@ -463,25 +537,20 @@ async fn write_secret(
                     now,
                 )
             };
-            kept.map_or_else(issue, Ok).map_err(|error| chain(&error))?
+            kept.map_or_else(issue, Ok).map_err(|error| InSecret::Failed(chain(&error)))?
         }
-        (Some(Err(why)), _) => return Err(why.clone()),
+        (Some(Err(why)), _) => return Err(InSecret::Failed(why.clone())),
         (None, Some(root)) => {
             [("ca.crt".to_owned(), String::from_utf8_lossy(&root.authority).into_owned())].into()
         }
-        (None, None) => return Err("the operator's certificate is missing".to_owned()),
+        (None, None) => return Err(InSecret::Failed("the operator's certificate is missing".to_owned())),
     };
-    let issued = certificate.get("tls.crt").cloned();
-    let ends = issued.as_ref().and_then(|certificate| end_of(certificate).ok());
     let password = match &user.credential {
         Some(Credential::Password(password)) => Some(password.as_str()),
         Some(Credential::Certificate) | None => None,
     };
-    if let Some(manifest) =
-        secret::manifest(object, found, &secret::fields(object, desired, certificate, password))
-    {
-        objects::put_secret(context, object, &manifest).await.map_err(|error| refusal(&error))?;
-    }
+    let manifest =
+        secret::manifest(object, found, &secret::fields(object, desired, certificate.clone(), password));
     // Without a ledger at that time, the revoked certificate is not in it.
     let replaced = found
         .zip(ca.as_ref().and_then(|ca| ca.as_ref().ok()))
@@ -490,5 +559,7 @@ async fn write_secret(
         secret::valid_certificate(object, found, desired, ca, now)?.remove("tls.crt")
     });
     let holders = [Holder::user(object), Holder::user(object).before_request()];
-    Ok((InSecret::Written(ends), holders.into_iter().zip(issued.into_iter().chain(replaced)).collect()))
+    let issued =
+        holders.into_iter().zip(certificate.get("tls.crt").cloned().into_iter().chain(replaced)).collect();
+    Ok(Draft { manifest, certificate, issued })
 }

@@ -1,6 +1,5 @@
 //! Whether the cluster keeps out the clients that it should.
 
-use quorate_api::cluster::Plain;
 use serde_json::Value;
 
 use super::owned::owns;
@@ -61,9 +60,4 @@ pub fn bypass(inputs: Inputs) -> Option<String> {
             )
         })
     })
-}
-
-/// Whether any client can get past auth as a peer. A handover may need that.
-pub fn has_open_peer_port(desired: &Desired) -> bool {
-    needs_auth_first(desired) && desired.spec.tls.plain.contains(&Plain::Peers)
 }

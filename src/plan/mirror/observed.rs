@@ -109,6 +109,8 @@ pub struct Cluster {
     pub tls: bool,
     /// Whether the operator issues its certificates.
     pub has_operators_ca: bool,
+    /// Why the mirror's own certificate for it was not checked or issued.
+    pub certificate_failure: Option<String>,
     /// Name of the applications' client Secret, and its fields if it exists; `None` if the EtcdCluster names no such
     /// Secret.
     pub client: Option<(String, Option<Fields>)>,
@@ -131,6 +133,7 @@ impl Cluster {
             members: voters.map(|member| member.name.clone()).collect(),
             tls: object.served_tls() != TlsMode::Disabled,
             has_operators_ca: object.served_tls() == TlsMode::OperatorManaged,
+            certificate_failure: None,
             client: secret.map(|secret| (secret, None)),
             name,
         })

@@ -115,7 +115,10 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
     let mut inputs = Vec::new();
     for site in &desired.sites {
         match input(desired, observed, site) {
-            Ok(input) => inputs.push(input),
+            Ok(input) => {
+                plan.findings.extend(formed(desired, observed, site).ok().and_then(uncertified));
+                inputs.push(input);
+            }
             Err(finding) => {
                 plan.findings.push(finding);
                 inputs.extend(is_gone(desired, observed, &site.name).then(|| Input::gone(site)));
@@ -296,6 +299,15 @@ fn formed<'a>(
     })
 }
 
+fn uncertified(Cluster { namespace, name, certificate_failure, .. }: &Cluster) -> Option<MirrorFinding> {
+    let why = certificate_failure.as_ref()?;
+    let message = format!(
+        "The mirror's certificate for the EtcdCluster {namespace}/{name} cannot be issued or checked: {why}. An agent that \
+         has a certificate keeps it. The operator retries."
+    );
+    Some(MirrorFinding::waiting(Reason::ReconcileError, message))
+}
+
 /// Every voter has its own endpoint: a request to one member must not be answered by another, which may be behind.
 fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result<Input, MirrorFinding> {
     let Cluster { namespace, name, members, tls, client, .. } = cluster;
@@ -313,7 +325,9 @@ fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result
         }
         None => None,
         Some((secret, fields)) => {
-            let fields = fields.as_ref().ok_or_else(|| missing(secret, &site.name))?;
+            let fields = fields
+                .as_ref()
+                .ok_or_else(|| uncertified(cluster).unwrap_or_else(|| missing(secret, &site.name)))?;
             check_tls(secret, &site.name, fields)?;
             let copied = names::site_secret(&desired.name, &site.name);
             if !here {

@@ -6,8 +6,8 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
 
 use super::credentials::{
-    CertificateAuthority, KeyPairPem, check_pair, check_signature, each_certificate, field, have_same_key,
-    signing_ca, with_certificate,
+    CertificateAuthority, KeyPairPem, check_signature, each_certificate, field, have_same_key,
+    needs_no_renewal, signed_until, signing_ca, with_certificate,
 };
 
 /// The fields of a Secret with a client certificate.
@@ -67,14 +67,13 @@ impl ClientCa {
         renew_before: SignedDuration,
         now: Timestamp,
     ) -> Option<BTreeMap<String, String>> {
-        let [trust, certificate, key] = CERTIFICATE.map(|name| field(secret, name).ok());
-        let pair = KeyPairPem { certificate: certificate?, key: key? };
-        let end = check_pair(&pair, "tls.crt").ok()?;
-        check_signature(&pair.certificate, &self.pair.certificate).ok()?;
-        // A certificate that expires together with its CA would not be valid for longer after a renewal.
-        let is_good = trust.as_ref() == Some(&self.trust) && (end > now + renew_before || end >= self.ends);
-        let values = [self.trust.clone(), pair.certificate, pair.key];
-        is_good.then(|| CERTIFICATE.map(str::to_owned).into_iter().zip(values).collect())
+        let ends = signed_until(secret, ("tls.crt", "tls.key"), &self.pair).ok()?;
+        let fields: BTreeMap<_, _> = CERTIFICATE
+            .into_iter()
+            .filter_map(|name| Some((name.to_owned(), field(secret, name).ok()?)))
+            .collect();
+        (fields.get("ca.crt") == Some(&self.trust) && needs_no_renewal(ends, self.ends, now + renew_before))
+            .then_some(fields)
     }
 }
 

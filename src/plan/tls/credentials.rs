@@ -72,8 +72,10 @@ pub struct Credentials {
     pub trust: Option<String>,
     /// State of etcd's auth; `None` if no member was asked in this observation.
     pub auth: Option<Auth>,
-    /// Whether the EtcdUsers have yet to be brought to their specs in this etcd. Only checked while the bootstrap awaits auth.
+    /// Whether the EtcdUsers have yet to be brought to their specs in this etcd, since the operator started.
     pub awaits_users: bool,
+    /// Why that has failed.
+    pub users_failure: Option<String>,
     /// Why the user's own server certificate lets clients get past auth.
     pub bypass: Option<String>,
     /// IDs of the mirrors that have fenced the cluster's roles; `None` if no member was asked.
@@ -399,13 +401,10 @@ pub fn leaf(
     renew_before: SignedDuration,
     now: Timestamp,
 ) -> LeafState {
-    let checked = leaf.pairs(authority).into_iter().map(|(certificate, key, signer)| {
-        let pair = KeyPairPem { certificate: field(secret, certificate)?, key: field(secret, key)? };
-        let end = check_pair(&pair, certificate)?;
-        check_signature(&pair.certificate, &signer.pair.certificate)
-            .map_err(|why| format!("{certificate} {why}"))?;
-        Ok(end)
-    });
+    let checked = leaf
+        .pairs(authority)
+        .into_iter()
+        .map(|(certificate, key, signer)| signed_until(secret, (certificate, key), &signer.pair));
     let ends: Result<Vec<Timestamp>, String> = checked.collect();
     let trust_differs =
         leaf.trust(authority).into_iter().any(|(name, pem)| field(secret, name).as_ref() != Ok(&pem));
@@ -413,12 +412,28 @@ pub fn leaf(
         Err(why) => LeafState::Renew(why),
         Ok(_) if trust_differs => LeafState::Renew("the trusted CAs have changed".to_owned()),
         Ok(ends) => match ends.into_iter().min() {
-            // A certificate that expires together with its authority would not be valid for longer after a renewal.
-            Some(end) if end > now + renew_before || end >= authority.ends => LeafState::Good(end),
+            Some(end) if needs_no_renewal(end, authority.ends, now + renew_before) => LeafState::Good(end),
             Some(end) => LeafState::Renew(format!("it ends at {end}")),
             None => LeafState::Renew("it is empty".to_owned()),
         },
     }
+}
+
+/// When the certificate in these fields of a Secret expires, if it matches its key and this CA has signed it.
+pub(super) fn signed_until(
+    secret: &Secret,
+    (certificate, key): (&str, &str),
+    ca: &KeyPairPem,
+) -> Result<Timestamp, String> {
+    let pair = KeyPairPem { certificate: field(secret, certificate)?, key: field(secret, key)? };
+    let end = check_pair(&pair, certificate)?;
+    check_signature(&pair.certificate, &ca.certificate).map_err(|why| format!("{certificate} {why}"))?;
+    Ok(end)
+}
+
+/// A certificate that expires together with its CA would not be valid for longer after a renewal.
+pub(super) fn needs_no_renewal(ends: Timestamp, ca_ends: Timestamp, needed_until: Timestamp) -> bool {
+    ends > needed_until || ends >= ca_ends
 }
 
 /// The reason to renew a valid certificate of a member, if it lacks a name that clients use.

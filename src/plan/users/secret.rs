@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use quorate_api::EtcdUser;
@@ -59,6 +60,12 @@ pub fn is_asked_to_end(user: &EtcdUser, secret: &Secret) -> bool {
 
 fn request(user: &EtcdUser) -> Option<String> {
     user.annotations().get(names::REVOKE).map(|request| digest(request))
+}
+
+/// A Secret that has only these fields.
+pub fn with_fields(fields: Fields) -> Secret {
+    let data = fields.into_iter().map(|(name, value)| (name, ByteString(value.into_bytes())));
+    Secret { data: Some(data.collect()), ..Secret::default() }
 }
 
 /// The certificate in a Secret.

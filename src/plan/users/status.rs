@@ -95,17 +95,19 @@ pub enum InSecret {
 
 /// What else is known of a user.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Circumstances {
+pub struct Circumstances<'a> {
     /// `None` if it was not measured.
     pub size: Option<Size>,
     /// Whether its cluster has `spec.auth.jwt`.
     pub has_signed_tokens: bool,
+    /// Why the keys were not measured, if its namespace has a budget.
+    pub unmeasured: Option<&'a str>,
 }
 
 /// What signed tokens mean for users with a password.
 pub const SIGNED_TOKENS: &str = "With spec.auth.jwt, each change of any user ends all logins with a password. Clients that do not log in again, such as jetcd and npm's etcd3, then fail and lose their leases. Give gRPC clients a certificate instead.";
 
-impl Circumstances {
+impl Circumstances<'_> {
     /// What etcd cannot keep apart, and the user should know.
     fn warnings(self, user: &EtcdUser) -> String {
         let tokens = (self.has_signed_tokens && user.spec.password).then(|| format!(" {SIGNED_TOKENS}"));
@@ -152,7 +154,13 @@ pub fn status(
         }
         InEtcd::Unknown(_) | InEtcd::Failed(_) => {}
     }
-    let ((reason, type_), mut message) = state(user, refusal, etcd, secret);
+    let ((mut reason, type_), mut message) = state(user, refusal, etcd, secret);
+    if let Some(why) = circumstances.unmeasured.filter(|_| reason == Reason::Healthy) {
+        reason = Reason::NotEnforced;
+        message = format!(
+            "{message} The budget of its namespace is not enforced, because the keys cannot be measured: {why}. The operator retries."
+        );
+    }
     if type_ == READY {
         message += &circumstances.warnings(user);
     }

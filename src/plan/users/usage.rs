@@ -81,6 +81,10 @@ impl Ranges {
         !self.namespaces.is_empty()
     }
 
+    pub fn has_budget_for(&self, user: &EtcdUser) -> bool {
+        user.metadata.namespace.as_ref().is_some_and(|namespace| self.namespaces.contains_key(namespace))
+    }
+
     pub fn has_other_budgets(&self, other: &Self) -> bool {
         self.namespaces != other.namespaces
     }

@@ -49,7 +49,7 @@ pub(crate) const PARTS: &[Part] = &[
                 its permissions; the demo",
         run: Run::ThoroughStories,
         variables: &[],
-        minutes: 120,
+        minutes: 180,
     },
     Part {
         name: "kubernetes-1.30",
@@ -74,7 +74,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "clients",
-        shows: "two kube-apiservers, Patroni, and the examples in Go and Python work with the Secret of an EtcdUser; an apiserver leaves a member whose disk stalls",
+        shows: "two kube-apiservers, Patroni, and the examples in Go and Python work with the Secret of an EtcdUser; a tenant that outgrows its budget disturbs no other; an apiserver leaves a member whose disk stalls",
         run: Run::Stories(CLIENTS),
         variables: &[],
         minutes: 30,

@@ -98,6 +98,10 @@ async fn a_bundle_has_no_secret_key_or_value() {
         let mut etcd = story.etcd("main-0").await;
         etcd.put(format!("/{MARK}"), MARK, None).await.unwrap();
         etcd.user_add("someone", MARK, None).await.unwrap();
+        crate::users::apply(story, story, "bundled-user", json!({"permissions": [{"prefix": "/app/"}]})).await;
+        let sites = json!([{"name": "a", "clusterRef": {"name": "main"}}, {"name": "b", "clusterRef": {"name": "absent"}}]);
+        let mirror = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdMirror", "metadata": {"name": "bundled-mirror"}, "spec": {"sites": sites, "active": "a"}});
+        shell(story, &format!("echo '{mirror}' | kubectl apply -f -")).await;
         assert!(shell(story, "kubectl logs main-0 -c etcd").await.contains(MARK), "the log quotes the key");
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("main.zip");
@@ -106,7 +110,7 @@ async fn a_bundle_has_no_secret_key_or_value() {
         for number in 0..zip.len() {
             zip.by_index(number).unwrap().read_to_string(&mut all).unwrap();
         }
-        for wanted in ["apply request took too long", "etcd_server_has_leader", "involvedObject", "quotaBackend", "NoBackup", "quorate_operator"] {
+        for wanted in ["apply request took too long", "etcd_server_has_leader", "involvedObject", "quotaBackend", "NoBackup", "quorate_operator", "\"name\": \"bundled-user\"", "\"name\": \"bundled-mirror\""] {
             assert!(all.contains(wanted), "{wanted} is missing");
         }
         assert!(zip.by_name("missing.txt").is_err());

@@ -243,3 +243,61 @@ async fn members_that_do_not_read_the_revocation_list_are_reported() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn settings_that_defeat_auth_are_reported_until_they_are_removed() {
+    story("defeated", async |story| {
+        story.create(shared(&[story])).await;
+        story.healthy().await;
+        let edit = async |spec: Value| {
+            shell(story, &format!("kubectl patch ec main --type=merge -p '{}' 2>&1", json!({"spec": spec})))
+                .await
+        };
+        let doctor = async || try_shell(story, "quorate doctor main --interval=1s").await.1;
+        let has_peer_port = async |wanted: bool| {
+            let has_it = async || {
+                (try_shell(story, "kubectl get pod main-0 -o yaml").await.1.contains(":2382") == wanted)
+                    .then_some(())
+            };
+            eventually("the member has restarted", has_it).await;
+            story.healthy().await;
+        };
+        let warned = edit(json!({"tls": {"plain": ["Peers"]}, "compaction": {"mode": "Disabled"}})).await;
+        assert!(warned.contains("Remove Peers"), "{warned}");
+        has_peer_port(true).await;
+        let found = doctor().await;
+        assert!(found.contains("port 2382") && found.contains("only root may compact"), "{found}");
+
+        let warned = edit(json!({"tls": {"plain": null}})).await;
+        assert!(warned.contains("only root may compact"), "{warned}");
+        has_peer_port(false).await;
+        assert!(!doctor().await.contains("NotEnforced"));
+    })
+    .await;
+}
+
+/// An immutable ConfigMap stands for any refusal of a write to the ledger, and a quota for one of the Secret.
+#[tokio::test]
+async fn no_secret_gets_a_certificate_that_could_not_be_revoked() {
+    story("unrecorded", async |story| {
+        story.create(shared(&[story])).await;
+        user(story, story, "first", false).await;
+        let permissions = json!({"permissions": [{"prefix": "/app/"}]});
+        shell(story, "kubectl create quota secrets --hard=secrets=1; kubectl wait quota/secrets --for=jsonpath='{.status.used.secrets}'").await;
+        apply(story, story, "retried", permissions.clone()).await;
+        assert!(until(story, "retried", "ReconcileError").await.contains("quota"));
+        tokio::time::sleep(Duration::from_secs(8)).await;
+        shell(story, "kubectl delete quota secrets").await;
+        until(story, "retried", "Healthy").await;
+        let ledger = shell(story, "kubectl get cm main-revocations -o jsonpath='{.data}'").await;
+        assert_eq!(ledger.matches("/retried").count(), 1, "{ledger}");
+
+        shell(story, r#"kubectl patch cm main-revocations -p '{"immutable": true}'"#).await;
+        apply(story, story, "late", permissions).await;
+        assert!(until(story, "late", "ReconcileError").await.contains("record of certificates"));
+        assert!(secret(story, "late-etcd").await.is_none());
+        shell(story, "kubectl delete cm main-revocations").await;
+        until(story, "late", "Healthy").await;
+    })
+    .await;
+}

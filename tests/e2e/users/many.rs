@@ -1,5 +1,6 @@
 //! Many users at once.
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -7,10 +8,11 @@ use futures::StreamExt;
 use kube::api::ListParams;
 use quorate::api::EtcdUser;
 use quorate_client::users::Admin;
+use quorate_etcd::users::{AuthChange, Credential};
 use serde_json::json;
 
 use super::{apply, client, secret, until};
-use crate::support::{Story, eventually, measured, story_alone};
+use crate::support::{Story, eventually, measured, story, story_alone};
 
 pub(super) const USERS: usize = 200;
 
@@ -94,6 +96,43 @@ async fn are_added_together_and_then_cost_no_request() {
         assert_eq!(index().await, entries, "quiet users make etcd's log grow");
         measured(&format!(
             "{USERS} users Ready after {took:.1?}, auth revision +{changes}; a client with a certificate had {written} writes, and had to repeat {refused}"
+        ));
+    })
+    .await;
+}
+
+/// The changes are sent as the operator sends them, but from here, so that the test knows when they begin and end.
+#[tokio::test]
+async fn leave_time_for_logins_with_a_password() {
+    story("logins", async |story| {
+        story.create(json!({"replicas": 1, "auth": {"enabled": true}})).await;
+        story.healthy().await;
+        let admin = Admin::connect(story.addresses().await.values().next().unwrap(), &story.identity().await)
+            .await
+            .unwrap();
+        let (mut etcd, added) = (super::root(story, "main").await.unwrap().auth_client(), Cell::new(0));
+        let add = async |number: usize| {
+            admin
+                .change(&AuthChange::AddUser(
+                    format!("user-{number}"),
+                    Credential::Password("password".to_owned()),
+                ))
+                .await
+                .unwrap();
+            added.set(added.get() + 1);
+        };
+        add(0).await;
+        let login = async {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            let begun = Instant::now();
+            etcd.authenticate("user-0".to_owned(), "password".to_owned()).await.unwrap();
+            (begun.elapsed(), added.get())
+        };
+        let (_, (took, before)) = tokio::join!(futures::future::join_all((1..150).map(add)), login);
+        assert!(before < added.get(), "the login has waited for all changes");
+        measured(&format!(
+            "a login took {took:.1?}, and ended after {before} of {} new users with a password",
+            added.get()
         ));
     })
     .await;

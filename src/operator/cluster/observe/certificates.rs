@@ -291,8 +291,7 @@ async fn auth(
     let never_used = !wanted && seen.is_none_or(|seen| seen == Auth::Off);
     // The client's user of an adopted cluster is created when spec.handover is removed.
     let waits = seen == Some(Auth::Unfinished) && desired.spec.handover.is_some();
-    let is_closed =
-        status.and_then(|status| status.bootstrap.as_ref()).is_some_and(|bootstrap| bootstrap.awaits_auth);
+    let is_closed = status.is_some_and(EtcdClusterStatus::awaits_auth);
     let settled = wanted && !is_closed && (seen == Some(Auth::On) || waits);
     if never_used || (settled && !context.memory.is_due(&desired.uid, Question::Auth, AUTH_PAUSE)) {
         return None;

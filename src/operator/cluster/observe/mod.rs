@@ -142,8 +142,8 @@ pub async fn observe(
         ),
     );
     (credentials.presented, credentials.auth, credentials.fenced_by) = inspection;
-    credentials.awaits_users = record.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.awaits_auth)
-        && context.memory.awaits_users(&desired.uid, record.cluster_id);
+    credentials.awaits_users = context.memory.awaits_users(&desired.uid, record.cluster_id);
+    credentials.users_failure = context.memory.users_failure(&desired.uid);
     credentials.refused_by = refused_by(&credentials, &addresses, &survey).await;
     high_water::raise(&mut record, &pods, &survey, |id, mark| {
         context.memory.raise_mark(&desired.uid, id, mark)

@@ -5,7 +5,6 @@ use quorate_api::reason::Reason;
 use crate::actions::finding::Finding;
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
-use crate::desired::Desired;
 use crate::facts::access::is_closed;
 use crate::observed::Inputs;
 use crate::tls::credentials::{Auth, SecretProblem};
@@ -23,7 +22,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             "on, but the cluster's clients have no user"
         }
         Some(Auth::Unfinished | Auth::On) if !wanted => "still on",
-        Some(Auth::On) if is_closed(observed) => return plan.report(awaits_users(desired)),
+        Some(Auth::On) if is_closed(observed) => return plan.report(awaits_users(cluster.inputs)),
         Some(_) | None => return,
     };
     if !desired.tls() {
@@ -53,11 +52,16 @@ fn pending(wanted: bool, is: &str, is_closed: bool) -> Finding {
     )
 }
 
-fn awaits_users(Desired { name, namespace, .. }: &Desired) -> Finding {
+fn awaits_users(Inputs { desired, observed }: Inputs) -> Finding {
+    let next = match &observed.credentials.users_failure {
+        Some(why) => format!("That has failed: {why}. The operator retries."),
+        None => format!(
+            "If that lasts, see kubectl quorate users {} -n {}, and the operator's log.",
+            desired.name, desired.namespace
+        ),
+    };
     Finding::waiting(
         Reason::AuthPending,
-        format!(
-            "The members enter the Service as soon as the users in etcd match the EtcdUsers. If that lasts, see kubectl quorate users {name} -n {namespace}, and the operator's log."
-        ),
+        format!("The members enter the Service as soon as the users in etcd match the EtcdUsers. {next}"),
     )
 }

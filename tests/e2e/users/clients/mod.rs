@@ -266,10 +266,11 @@ async fn a_tenant_that_adds_users_outgrows_its_budget_and_is_deleted_disturbs_no
             assert!(shell(home, "quorate ctl main -- get /shop/leader").await.contains("me"));
             assert!(maps.list(&kube::api::ListParams::default()).await.unwrap().items.len() >= created.get());
             measured(&format!(
-                "a tenant with a budget of 20 MiB wrote {written} values of 100 kB. Meanwhile an apiserver created {} objects and repeated {} requests; etcd3 wrote {} times and kept its lease",
+                "a tenant with a budget of 20 MiB wrote {written} values of 100 kB. Meanwhile an apiserver created {} objects and repeated {} requests; etcd3 wrote {} times, repeated {} puts and kept its lease",
                 created.get(),
                 repeated.get(),
-                log.matches("written").count()
+                log.matches("written").count(),
+                log.matches("repeated").count()
             ));
         })
         .await;

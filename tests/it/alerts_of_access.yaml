@@ -1,0 +1,39 @@
+# Tests of the alerts for auth and EtcdUsers, for `promtool test rules`; tests/it/alerts.rs runs it.
+rule_files: [../../deploy/chart/alerts.yaml]
+evaluation_interval: 5m
+tests:
+  - name: auth that stays off causes an alert, and the start of a new cluster causes none
+    interval: 5m
+    input_series:
+      - {series: 'quorate_cluster_access_enforced{namespace="a", name="open"}', values: 0x6}
+      - {series: 'quorate_cluster_access_enforced{namespace="a", name="new"}', values: _ _ _ 0 1x2}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: EtcdAccessNotEnforced
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: a/open}
+            exp_annotations:
+              description: Clients of a/open can get past auth or a revocation.
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdaccessnotenforced
+  - name: a user that is not ready and one that is not enforced each cause one alert
+    interval: 5m
+    input_series:
+      - {series: 'quorate_user_ready{namespace="a", name="full"}', values: 0x8}
+      - {series: 'quorate_user_enforced{namespace="a", name="full"}', values: 1x8}
+      - {series: 'quorate_user_ready{namespace="a", name="open"}', values: 1x8}
+      - {series: 'quorate_user_enforced{namespace="a", name="open"}', values: 0x8}
+      - {series: 'quorate_user_ready{namespace="a", name="new"}', values: 0 0 1x6}
+      - {series: 'quorate_user_enforced{namespace="a", name="new"}', values: 1x8}
+    alert_rule_test:
+      - {eval_time: 25m, alertname: EtcdUserNotReady, exp_alerts: []}
+      - eval_time: 35m
+        alertname: EtcdUserNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: a, name: full}
+            exp_annotations:
+              description: The EtcdUser a/full has other permissions than its spec and its budget allow.
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdusernotready
+          - exp_labels: {severity: warning, namespace: a, name: open}
+            exp_annotations:
+              description: The EtcdUser a/open has other permissions than its spec and its budget allow.
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdusernotready
