@@ -17,8 +17,8 @@ use crate::problem::Problem;
 use crate::style::{Ink, Style, printable, table};
 use crate::{clusters, ctl, terminal};
 
-/// Pods that are named in a sentence.
-const MOST_PODS: usize = 10;
+/// Pods or users that are named in a sentence.
+const MOST_NAMED: usize = 10;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
@@ -103,14 +103,14 @@ fn locked_out(cluster: &EtcdCluster, users: &[EtcdUser], pods: &[String]) -> Vec
         Give each an EtcdUser with password: true."
         .to_owned();
     if !pods.is_empty() {
-        let more = if pods.len() > MOST_PODS {
-            format!(" and {} more", pods.len() - MOST_PODS)
+        let more = if pods.len() > MOST_NAMED {
+            format!(" and {} more", pods.len() - MOST_NAMED)
         } else {
             String::new()
         };
         shared += &format!(
             " These Pods mount the shared one: {}{more}.",
-            pods.get(..MOST_PODS).unwrap_or(pods).join(", ")
+            pods.get(..MOST_NAMED).unwrap_or(pods).join(", ")
         );
     }
     let mut all = vec![shared];
@@ -178,6 +178,15 @@ fn render(cluster: &EtcdCluster, users: &[EtcdUser], locked_out: &[String], styl
                 style.wrap(&printable(&format!("{}: {}", user.user_name(), condition.message)), 0)
             );
         }
+    }
+    let renamed = users.iter().filter(|user| user.etcd_name() != user.user_name());
+    let renamed: Vec<String> = renamed.take(MOST_NAMED).map(EtcdUser::etcd_name).collect();
+    if !renamed.is_empty() {
+        let note = format!(
+            "After a revocation, these users have a number in etcd: {}. A watch that was opened before lasts until its member restarts.",
+            renamed.join(", ")
+        );
+        notes += &format!("\n{}\n", style.wrap(&printable(&note), 0));
     }
     let mut text = if users.is_empty() {
         format!("{} has no EtcdUsers.\n", cluster.name_any())

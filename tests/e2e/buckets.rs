@@ -141,9 +141,10 @@ async fn every_way_back(scheme: &str, version: &str, settings: &[(&str, &str)]) 
 
         // A restore compacts all history, and etcdutl raises the revision by an empty record, whose name ends the hash.
         source.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
-        let record = [&(revision + LEAP).to_be_bytes()[..], &b"_"[..], &[0; 8][..]].concat();
-        let hash = crc32c::crc32c_append(source.hash_kv(0).await.unwrap().hash(), &record);
-        let is_restored = async |cluster: &str| {
+        let compacted = source.hash_kv(0).await.unwrap().hash();
+        let is_restored = async |cluster: &str, highest_known: i64| {
+            let record = [&(highest_known + LEAP).to_be_bytes()[..], &b"_"[..], &[0; 8][..]].concat();
+            let hash = crc32c::crc32c_append(compacted, &record);
             let mut etcd = member_of(story, cluster).await;
             assert_eq!(values(&mut etcd, "app-").await, saved, "{cluster}");
             assert_eq!(etcd.lease_time_to_live(lease, None).await.unwrap().granted_ttl(), 3600, "{cluster}");
@@ -155,7 +156,7 @@ async fn every_way_back(scheme: &str, version: &str, settings: &[(&str, &str)]) 
         };
         let spec = json!({"replicas": 1, "version": version, "startFrom": {"store": store}});
         story.create_named("restored", spec).await;
-        is_restored("restored").await;
+        is_restored("restored", revision).await;
 
         let run = |arguments: &[&str]| {
             let (code, said, wrong) = quorate(&[arguments, &["main", "-n", &story.namespace]].concat());
@@ -163,7 +164,7 @@ async fn every_way_back(scheme: &str, version: &str, settings: &[(&str, &str)]) 
         };
         source.put("app-late", "", None).await.unwrap();
         run(&["restore", &format!("--gives-up={first}")]);
-        is_restored("main").await;
+        is_restored("main", revision + 1).await;
 
         // Keys that come back have new revisions, so HashKV differs from here on.
         let mut etcd = member_of(story, "main").await;

@@ -86,7 +86,7 @@ impl CertificateFiles {
         let secret = host.objects_in::<Secret>(Some(namespace)).find(&secret_name).await?;
         let secret = secret.filter(|secret| field(secret, &secret_name, "tls.crt").is_ok());
         let secret = secret.ok_or_else(|| {
-            Problem::Other(format!("the Secret {secret_name} in {namespace} is missing or has no certificate, which it never has with tls.mode Secrets; {see}"))
+            Problem::Other(format!("the Secret {secret_name} in {namespace} is missing or has no certificate; with tls.mode Secrets it needs spec.tls.caSecretRef; {see}"))
         })?;
         let mut files = Self::store(&secret, &secret_name)?;
         if found.spec.password {

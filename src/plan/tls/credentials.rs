@@ -83,6 +83,10 @@ pub struct Credentials {
     /// Members that do not know the authority of the operator's certificate. Only checked if the user brings the
     /// Secrets.
     pub refused_by: BTreeSet<String>,
+    /// The certificates that a client of the user's own CA for EtcdUsers sends after its own, or why that CA cannot be used.
+    pub users_chain: Option<Result<String, String>>,
+    /// Members that do not know that CA.
+    pub users_refused_by: BTreeSet<String>,
 }
 
 /// The owner references of a Secret.

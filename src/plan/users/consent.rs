@@ -30,9 +30,9 @@ pub struct Verdict {
 
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Refusal {
-    #[error("The EtcdCluster {} in {} allows no users from the namespace {namespace}. Ask its owner to add that to spec.access.namespaces.", .cluster.1, .cluster.0)]
+    #[error("The EtcdCluster {} in {} allows no users from the namespace {namespace}. Ask its owner to add that to spec.access.namespaces, or to give it the labels of one of spec.access.namespaceSelectors.", .cluster.1, .cluster.0)]
     Namespace { namespace: String, cluster: (String, String) },
-    #[error("spec.permissions[{index}] is not granted: the EtcdCluster {} in {} does not allow the namespace {} {:?} on {:?}. Use a prefix within {:?}, or ask the owner to extend spec.access.", .cluster.1, .cluster.0, .consent.name, .permission.access, .permission.start(), allowed_prefixes(.consent, .permission).take(MOST_SHOWN).collect::<Vec<_>>())]
+    #[error("spec.permissions[{index}] is not granted: the EtcdCluster {} in {} does not allow the namespace {} {:?} on {:?}. Use a prefix within {:?}, or ask the owner to extend spec.access.", .cluster.1, .cluster.0, .consent.name, .permission.access, .permission.start(), .consent.prefixes.iter().chain(.consent.read_only_prefixes.iter()).take(MOST_SHOWN).collect::<Vec<_>>())]
     Outside { index: usize, permission: Permission, consent: Box<NamespaceAccess>, cluster: (String, String) },
     #[error("spec.permissions[{index}] is granted only for reading: the EtcdCluster {} in {} lets this namespace only read these keys. Set its access to Read, or ask the owner to extend spec.access.", .cluster.1, .cluster.0)]
     ReadOnly { index: usize, cluster: (String, String) },

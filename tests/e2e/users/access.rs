@@ -301,3 +301,26 @@ async fn no_secret_gets_a_certificate_that_could_not_be_revoked() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_ca_for_users_is_reported_until_the_members_know_it() {
+    story("unknown-ca", async |story| {
+        let foreign = "new foreign foreign; kubectl create secret tls foreign --cert=foreign.crt --key=foreign.key";
+        shell(story, &format!("NAMESPACE={}\n{OWN_CERTIFICATES}\n{foreign}", story.namespace)).await;
+        let mut spec = shared(&[story]);
+        let secrets = json!({"server": "server", "peer": "server", "operator": "root"});
+        spec["tls"] = json!({"mode": "Secrets", "secrets": secrets, "caSecretRef": {"name": "foreign"}, "rotation": {"renewBefore": "24h"}});
+        story.create(spec).await;
+        eventually("a member is in the Service", async || is_in_service(story).await.then_some(())).await;
+        assert!(story.condition("CertificatesValid", "SecretDamaged").await.contains("do not trust it"));
+        let both = secret(story, "server").await.unwrap()["ca.crt"].clone() + &secret(story, "foreign").await.unwrap()["tls.crt"];
+        let patch = json!({"stringData": {"ca.crt": both}});
+        shell(story, &format!("kubectl patch secret server -p '{patch}'; kubectl annotate ec main edited=1")).await;
+        assert!(story.condition("CertificatesValid", "CertificateRefused").await.contains("kubectl quorate restart main"));
+        shell(story, "quorate restart main --wait").await;
+        story.condition("CertificatesValid", "Healthy").await;
+        let issued = user(story, story, "app", false).await;
+        assert!(is_permitted(client(story, "main", &issued).await.unwrap().put("/app/a", "", None).await));
+    })
+    .await;
+}

@@ -107,9 +107,8 @@ async fn leave_time_for_logins_with_a_password() {
     story("logins", async |story| {
         story.create(json!({"replicas": 1, "auth": {"enabled": true}})).await;
         story.healthy().await;
-        let admin = Admin::connect(story.addresses().await.values().next().unwrap(), &story.identity().await)
-            .await
-            .unwrap();
+        let root = super::identity(&secret(story, "main-operator").await.unwrap());
+        let admin = Admin::connect(story.addresses().await.values().next().unwrap(), &root).await.unwrap();
         let (mut etcd, added) = (super::root(story, "main").await.unwrap().auth_client(), Cell::new(0));
         let add = async |number: usize| {
             admin

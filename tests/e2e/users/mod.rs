@@ -48,14 +48,17 @@ pub(crate) async fn secret(app: &Story, name: &str) -> Option<Fields> {
 
 /// A client with nothing but the fields of a Secret.
 pub(crate) async fn client(home: &Story, cluster: &str, fields: &Fields) -> Option<Client> {
-    let field = |name: &str| fields[name].clone().into_bytes();
-    let identity =
-        ClientIdentity { authority: field("ca.crt"), certificate: field("tls.crt"), key: field("tls.key") };
+    let identity = identity(fields);
     let login = fields
         .get("password")
         .map(|password| Login { user: fields["username"].clone(), password: password.clone() });
     let dialer = Dialer { login, ..Dialer::new(Some(&identity)) };
     dialer.connect(home.addresses_of(cluster).await.values().next()?).await.ok()
+}
+
+fn identity(fields: &Fields) -> ClientIdentity {
+    let field = |name: &str| fields[name].clone().into_bytes();
+    ClientIdentity { authority: field("ca.crt"), certificate: field("tls.crt"), key: field("tls.key") }
 }
 
 pub(crate) async fn root(home: &Story, cluster: &str) -> Option<Client> {
@@ -64,9 +67,7 @@ pub(crate) async fn root(home: &Story, cluster: &str) -> Option<Client> {
 
 /// Whether any member takes a new connection with this certificate.
 async fn is_answered(home: &Story, cluster: &str, fields: &Fields) -> bool {
-    let field = |name: &str| fields[name].clone().into_bytes();
-    let identity =
-        ClientIdentity { authority: field("ca.crt"), certificate: field("tls.crt"), key: field("tls.key") };
+    let identity = identity(fields);
     for address in home.addresses_of(cluster).await.values() {
         let answer = async {
             match connect(address, Some(&identity)).await.ok()?.status().await {

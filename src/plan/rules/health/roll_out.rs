@@ -147,7 +147,7 @@ fn downgrade(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
 pub(super) enum RollOut<'a> {
     #[error("The Pod {canary} tries this spec, because members that are restarted take it over.", canary = names::trial(.cluster))]
     CanaryRuns { cluster: &'a str },
-    #[error("etcd does not start with this spec: {}. It was tried in the Pod {canary}, and no member was restarted for it. {remedy}, or revert the edit.", .why.trim_end_matches('.'), canary = names::trial(.cluster))]
+    #[error("etcd does not start with this spec: {}. It was tried in the Pod {canary}, and no member was restarted for it. {remedy}, or revert the edit. To try the same spec again, as after a change of a Secret, delete that Pod.", .why.trim_end_matches('.'), canary = names::trial(.cluster))]
     CanaryFailed { cluster: &'a str, why: String, remedy: CanaryRemedy },
     #[error("All members run this spec. The Pod {canary} is deleted.", canary = names::trial(.cluster))]
     CanaryEnds { cluster: &'a str },
@@ -227,6 +227,6 @@ pub(super) enum CanaryRemedy {
     Memory,
     #[error("Correct spec.extraArgs")]
     Flags,
-    #[error("Correct spec.image, spec.extraArgs or spec.podTemplate")]
+    #[error("Correct spec.image, spec.extraArgs, spec.podTemplate or spec.auth.jwt")]
     Unknown,
 }

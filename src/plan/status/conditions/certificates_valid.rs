@@ -20,6 +20,9 @@ pub(crate) fn certificates(summary: &Summary) -> Option<Statement> {
     if let Some(message) = bypass(summary.inputs).filter(|_| is_broken.is_none()) {
         return Some(statement_of(CERTIFICATES_VALID, false, Reason::NotEnforced, message));
     }
+    if let Some((reason, message)) = users_ca(summary.inputs).filter(|_| is_broken.is_none()) {
+        return Some(statement_of(CERTIFICATES_VALID, false, reason, message));
+    }
     if let Some(found) = is_broken.or_else(|| summary.first_of(&[Reason::CertificateExpiring])) {
         return Some(citing(CERTIFICATES_VALID, false, found));
     }
@@ -58,4 +61,23 @@ pub(crate) fn certificates(summary: &Summary) -> Option<Statement> {
         ),
     };
     Some(statement_of(CERTIFICATES_VALID, true, reason, message))
+}
+
+/// Why the user's own CA gives EtcdUsers no certificate that works. The members are not affected.
+fn users_ca(Inputs { desired, observed }: Inputs) -> Option<(Reason, String)> {
+    let (secret, credentials) = (&desired.spec.tls.ca_secret_ref.as_ref()?.name, &observed.credentials);
+    if let Err(why) = credentials.users_chain.as_ref()? {
+        return Some((
+            Reason::SecretDamaged,
+            format!("EtcdUsers get no certificate from the Secret {secret} of spec.tls.caSecretRef: {why}."),
+        ));
+    }
+    let members: Vec<&str> = credentials.users_refused_by.iter().map(String::as_str).collect();
+    let message = format!(
+        "The certificates of EtcdUsers are refused by {}, because etcd reads ca.crt only when it starts. Restart the members: kubectl quorate restart {} -n {}.",
+        members.join(", "),
+        desired.name,
+        desired.namespace
+    );
+    (!members.is_empty()).then_some((Reason::CertificateRefused, message))
 }
