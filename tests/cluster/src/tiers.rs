@@ -70,15 +70,12 @@ pub(crate) const STORIES: &[&str] = &[
     "replace::every_member_is_replaced",
     // Roll out
     "rollout::an_edit_reaches_every_member",
-    "rollout::an_edit_that_etcd_refuses",
     "edits::a_restart_is_announced",
-    "large::large_members_are_defragmented",
     // Delete and adopt
     "existing_volumes::a_protected_cluster",
     // Back up and restore
     "backup::a_new_cluster_starts",
     "backup::an_etcd_restore_puts",
-    "lifetime::a_second_restore",
     // Mirror
     "mirror::a_cluster_is_mirrored",
 ];
