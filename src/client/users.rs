@@ -29,9 +29,10 @@ use crate::key_pages::KeyPages;
 const DEADLINE: Duration = Duration::from_secs(10);
 /// A password costs the member a bcrypt hash. With one at a time it keeps a processor for its clients.
 const HASHES: usize = 1;
-/// Changes are sent for the first time, and then not for the second. etcd starts a login again whenever a user has changed during its
-/// bcrypt hash, so without such pauses no client could log in until the last change.
-const CHANGING: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(1));
+/// Changes of users and roles are sent for this long, and then pause.
+const CHANGING: Duration = Duration::from_secs(2);
+/// etcd starts a login again if any user has changed during its bcrypt hash. Without pauses no client could log in until the last change.
+const LOGIN_PAUSE: Duration = Duration::from_secs(1);
 
 /// A connection to one member.
 pub struct Admin {
@@ -196,8 +197,8 @@ impl Admin {
     /// All changes wait for the lock, so one pause holds them all.
     async fn leave_time_for_logins(&self) {
         let mut since = self.changing_since.lock().await;
-        if since.take_if(|since| since.elapsed() >= CHANGING.0).is_some() {
-            tokio::time::sleep(CHANGING.1).await;
+        if since.take_if(|since| since.elapsed() >= CHANGING).is_some() {
+            tokio::time::sleep(LOGIN_PAUSE).await;
         }
         since.get_or_insert_with(Instant::now);
     }

@@ -1,6 +1,6 @@
 //! One sync of a cluster's users: Kubernetes is read, etcd is changed, certificates are recorded, and then Secrets and statuses are written.
-//! So an application that waits for its Secret finds its user, and no Secret has a certificate that could not be revoked. What fails for one
-//! user is in its status, and does not hold up the others.
+//! So an application that waits for its Secret finds its user, and a cluster's ledger has each certificate before any Secret does. What fails
+//! for one user is in its status, and does not hold up the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
