@@ -1,8 +1,17 @@
 //! Judges objects like the apiserver, but without one: by the defaults and rules of the committed schema.
 
-use kube_cel::Validator;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use kube_cel::{CompiledSchema, Validator, compile_schema};
 use quorate_api::schema::all_crds;
 use serde_json::Value;
+
+/// By kind. Compiling the rules takes far longer than checking an object.
+static COMPILED: LazyLock<BTreeMap<String, CompiledSchema>> = LazyLock::new(|| {
+    let kinds = all_crds().into_iter().map(|definition| definition.spec.names.kind);
+    kinds.map(|kind| (kind.clone(), compile_schema(&schema_of(&kind)))).collect()
+});
 
 pub fn schema() -> Value {
     schema_of("EtcdCluster")
@@ -18,8 +27,7 @@ pub fn schema_of(kind: &str) -> Value {
 
 /// The messages that refuse `object`, or the change from `old` to it. It is accepted if there are none.
 pub fn refusals(object: &Value, old: Option<&Value>) -> Vec<String> {
-    let schema = schema_of(object["kind"].as_str().unwrap());
-    match Validator::new().validate(&schema, object, old) {
+    match Validator::new().validate_compiled(&COMPILED[object["kind"].as_str().unwrap()], object, old) {
         Ok(()) => Vec::new(),
         Err(errors) => errors.into_vec().into_iter().map(|error| error.message).collect(),
     }

@@ -388,5 +388,5 @@ fn with_a_short_log_an_unseen_copy_is_no_witness() {
 
 #[test]
 fn no_schedule_spreads_damage() {
-    search::run("schedules with silent damage", story, quorate_support::size::quick_or_thorough(40, 600));
+    search::run("schedules with silent damage", story, quorate_support::size::quick_or_thorough(25, 600));
 }

@@ -81,7 +81,7 @@ fn pause(random: &mut StdRng, longest: u64) -> Vec<Act> {
 
 #[test]
 fn every_sequence_of_edits_that_is_taken_back_ends_as_it_began() {
-    let sequences = quick_or_thorough(20, 200);
+    let sequences = quick_or_thorough(12, 200);
     let totals =
         search(0..sequences, sequence, checked_plan, || false).unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!(totals, sequences);

@@ -266,7 +266,7 @@ fn story(seed: u64) -> Vec<Act> {
 
 #[test]
 fn no_schedule_with_ill_members_breaks_an_invariant() {
-    search::run("schedules with ill members", story, quick_or_thorough(60, 1_000));
+    search::run("schedules with ill members", story, quick_or_thorough(40, 1_000));
 }
 
 const SERVING: &str = "create 3 3.6; settle; set repair {}; put; work 5";

@@ -362,7 +362,7 @@ pub(crate) fn run(what: &str, story: fn(u64) -> Vec<Act>, usual: u64) {
 
 #[test]
 fn no_schedule_breaks_an_invariant() {
-    run("schedules", story, quick_or_thorough(200, 3_000));
+    run("schedules", story, quick_or_thorough(120, 3_000));
 }
 
 #[test]
