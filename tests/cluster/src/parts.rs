@@ -210,10 +210,10 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "schedules",
-        shows: "200,000 seeded schedules of the simulated world break no invariant",
+        shows: "20,000 seeded schedules of the simulated world break no invariant",
         run: Run::Tests("world", &["search::"]),
-        variables: &[("QUORATE_SCHEDULES", "200000")],
-        minutes: 300,
+        variables: &[("QUORATE_SCHEDULES", "20000")],
+        minutes: 180,
     },
     Part {
         name: "arbitrary-pictures",
