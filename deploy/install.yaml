@@ -169,6 +169,12 @@ spec:
                           maxProperties: 8
                           minProperties: 1
                           type: object
+                          x-kubernetes-validations:
+                          - message: "matchLabels in access.namespaceSelectors has a key or a value that no label can have. Use labels such as etcd: shared, without wildcards or spaces."
+                            rule: >-
+                              self.all(key,
+                              key.matches('^([-.a-z0-9]+/)?[a-zA-Z0-9]([-_.a-zA-Z0-9]{0,61}[a-zA-Z0-9])?$') &&
+                              self[key].matches('^([a-zA-Z0-9]([-_.a-zA-Z0-9]{0,61}[a-zA-Z0-9])?)?$'))
                         maxUsers:
                           description: "Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000."
                           format: int32

@@ -526,6 +526,15 @@ pub(crate) fn prefixes_have_the_namespace() -> Rule {
     )
 }
 
+/// No namespace could have another label, so the selector would have no effect.
+pub(crate) fn selector_has_labels() -> Rule {
+    let name = "[a-zA-Z0-9]([-_.a-zA-Z0-9]{0,61}[a-zA-Z0-9])?";
+    Rule::new(format!("self.all(key, key.matches('^([-.a-z0-9]+/)?{name}$') && self[key].matches('^({name})?$'))")).message(
+        "matchLabels in access.namespaceSelectors has a key or a value that no label can have. Use labels such as etcd: shared, without \
+         wildcards or spaces.",
+    )
+}
+
 pub(crate) fn namespace_is_separated() -> Rule {
     Rule::new(format!("self.all(prefix, !{UNSEPARATED})")).message(
         "{namespace} in access.namespaceSelectors needs a separator after it, or it would cover longer names. Use a prefix such as \

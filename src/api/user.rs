@@ -17,6 +17,9 @@ use serde::{Deserialize, Serialize};
 use crate::crd;
 use crate::rules::name_fits_a_label;
 
+/// What signed tokens mean for users with a password.
+pub const SIGNED_TOKENS: &str = "With spec.auth.jwt, each change of any user ends all logins with a password. Clients that do not log in again, such as jetcd and npm's etcd3, then fail and lose their leases. Give gRPC clients a certificate instead.";
+
 /// The cluster, and what the application may do there.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(

@@ -5,9 +5,8 @@ use kube::ResourceExt;
 use quorate_api::cluster::{Plain, TlsMode};
 use quorate_api::condition::{READY, is_true};
 use quorate_api::quantity::format_bytes;
-use quorate_api::user::{Access, Permission};
+use quorate_api::user::{Access, Permission, SIGNED_TOKENS};
 use quorate_api::{EtcdCluster, EtcdUser};
-use quorate_plan::users::status::SIGNED_TOKENS;
 use serde_json::json;
 
 use crate::connect::{self, Host};

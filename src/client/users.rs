@@ -40,6 +40,8 @@ pub struct Admin {
     address: Address,
     identity: ClientIdentity,
     hashes: Semaphore,
+    /// Without clients the pauses would only prolong an outage.
+    pub pauses_for_logins: bool,
     /// When the first change since the last pause was sent.
     changing_since: Mutex<Option<Instant>>,
 }
@@ -59,6 +61,7 @@ impl Admin {
             address: address.clone(),
             identity: identity.clone(),
             hashes: Semaphore::new(HASHES),
+            pauses_for_logins: true,
             changing_since: Mutex::default(),
         })
     }
@@ -170,7 +173,9 @@ impl Admin {
     pub async fn change(&self, change: &AuthChange) -> Result<(), Silence> {
         let is_hashed = matches!(change, AuthChange::AddUser(_, Credential::Password(_)));
         let _turn = if is_hashed { Some(self.hashes.acquire().await) } else { None };
-        self.leave_time_for_logins().await;
+        if self.pauses_for_logins {
+            self.leave_time_for_logins().await;
+        }
         let mut auth = self.client.auth_client();
         match change.clone() {
             AuthChange::AddUser(user, Credential::Certificate) => {

@@ -50,3 +50,12 @@ pub(crate) async fn change(
     }
     Err(format!("the {what} was changed by others {TRIES} times"))
 }
+
+/// Why no certificate is issued while [`change`] finds no ledger.
+pub(crate) fn missing(cluster: &Desired) -> String {
+    let Desired { namespace, name, .. } = cluster;
+    format!(
+        "a new certificate could not be revoked, because the ConfigMap {} of the EtcdCluster {namespace}/{name} is missing or damaged",
+        names::revocations(name)
+    )
+}

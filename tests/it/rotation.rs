@@ -23,10 +23,9 @@ use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::member_volume::Volume;
 use quorate_plan::rules::plan;
 use quorate_plan::status::status;
-use quorate_plan::tls::client_ca::ClientCa;
 use quorate_plan::tls::credentials;
 use quorate_plan::tls::credentials::{
-    CertificateAuthority, Credentials, Leaf, LeafState, Presented, RotationStage, SecretState,
+    CertificateAuthority, ClientCa, Credentials, Leaf, LeafState, Presented, RotationStage, SecretState,
 };
 use quorate_plan::tls::revocation::{Holder, Ledger};
 use quorate_plan::tls::rotation::{RotationStep, due};

@@ -6,6 +6,7 @@ use quorate_api::condition::{
     ALL_MEMBERS_HEALTHY, CERTIFICATES_VALID, DATA_CONSISTENT, HANDOVER, QUORUM_SAFE, READY, STALLED,
 };
 use quorate_api::reason::Reason;
+use quorate_api::user::SIGNED_TOKENS;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
 use quorate_etcd::address::own_client_url;
 
@@ -124,10 +125,7 @@ fn auth(cluster: &EtcdCluster, report: &mut Report) {
         .access
         .as_ref()
         .is_some_and(|access| access.namespaces.len() + access.namespace_selectors.len() > 0);
-    report.advice.extend((has_users && spec.auth.jwt.is_some()).then_some(
-        "With spec.auth.jwt, each change of any EtcdUser ends all logins with a password. Give gRPC clients a certificate instead; \
-         `kubectl quorate users` shows who has a password.",
-    ));
+    report.advice.extend((has_users && spec.auth.jwt.is_some()).then_some(SIGNED_TOKENS));
 }
 
 fn problem(schedule: &EtcdBackupSchedule, now: Timestamp) -> Option<String> {

@@ -38,7 +38,7 @@ pub struct ClusterSample {
     pub repairs: BTreeMap<String, i64>,
     /// Name, node and cause of each ill member.
     pub ill: Vec<[String; 3]>,
-    /// Whether auth and revocations hold; absent while there is neither auth nor a revocation that fails.
+    /// Whether auth and revocations hold. Unless they are known to fail, it is absent while auth is not wanted, or its state is unknown.
     pub access_enforced: Option<bool>,
 }
 

@@ -15,8 +15,8 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::mirror::desired::Desired;
 use quorate_plan::mirror::observed::{ClusterSeen, Fields, Observed};
 use quorate_plan::names;
-use quorate_plan::tls::client_ca::{ClientCa, unit};
-use quorate_plan::tls::credentials::{SecretState, authority};
+use quorate_plan::tls::client_ca::unit;
+use quorate_plan::tls::credentials::{ClientCa, SecretState, authority};
 use quorate_plan::tls::revocation::{Holder, Ledger};
 
 use crate::cluster::apply::issue::issue_client;
@@ -67,8 +67,7 @@ pub(super) async fn provide(context: &Context, desired: &Desired, observed: &mut
     context.memory.keep(&desired.uid, after);
 }
 
-/// The `present` fields if they are valid, or else new ones. The certificate is recorded before it is returned; if the cluster has no
-/// ledger yet, at a later check.
+/// The `present` fields if they are valid, or else new ones. The certificate is recorded before it is returned.
 async fn own(
     context: &Context,
     mirror: &Desired,
@@ -97,11 +96,13 @@ async fn own(
         let certificate = fields.get("tls.crt").cloned().unwrap_or_default();
         let ledger =
             ledger::change(context, &cluster, |ledger: &mut Ledger| ledger.record(&holder, &certificate))
-                .await?;
+                .await?
+                .ok_or_else(|| ledger::missing(&cluster))?;
         let fields = Fields(fields.into_iter().map(|(name, value)| (name, value.into_bytes())).collect());
-        Ok::<_, String>(ledger.is_none_or(|ledger| !ledger.is_revoked(&certificate)).then_some(fields))
+        Ok::<_, String>((!ledger.is_revoked(&certificate)).then_some(fields))
     };
-    let valid = present.and_then(|present| ca.valid(&present.secret(), cluster.lives.renew_before, now));
+    let valid =
+        present.and_then(|present| ca.valid(|name| present.text(name), cluster.lives.renew_before, now));
     if let Some(valid) = valid.filter(|valid| {
         valid.get("tls.crt").and_then(|certificate| unit(certificate)).as_ref() == Some(&label)
     }) && let Some(fields) = record(valid).await?

@@ -21,6 +21,8 @@ pub(super) struct Members {
     pub(super) cluster_id: ClusterId,
     pub(super) addresses: Vec<Address>,
     pub(super) identity: ClientIdentity,
+    /// Whether any member is in the Service.
+    pub(super) has_clients: bool,
 }
 
 /// The state of etcd after the last sync.
@@ -41,7 +43,8 @@ impl Members {
         let mut why = "no member runs".to_owned();
         for address in &self.addresses {
             let asked = async {
-                let admin = Admin::connect(address, &self.identity).await?;
+                let mut admin = Admin::connect(address, &self.identity).await?;
+                admin.pauses_for_logins = self.has_clients;
                 self.fenced(&admin).await.map(|fenced| (admin, fenced))
             };
             match asked.await {

@@ -98,9 +98,13 @@ impl Sizes {
         }
     }
 
-    pub(super) fn circumstances(&self, user: &EtcdUser, has_signed_tokens: bool) -> Circumstances<'_> {
+    pub(super) fn circumstances<'a>(
+        &'a self,
+        user: &EtcdUser,
+        of_cluster: Circumstances<'a>,
+    ) -> Circumstances<'a> {
         let unmeasured = self.failure.as_deref().filter(|_| self.wanted.has_budget_for(user));
-        Circumstances { size: self.usage.of_user(&user.user_name()), has_signed_tokens, unmeasured }
+        Circumstances { size: self.usage.of_user(&user.user_name()), unmeasured, ..of_cluster }
     }
 
     /// The time until [`Self::advance`] should be called again, at most `longest`.

@@ -10,6 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use quorate_api::access::{AccessSpec, NamespaceAccess};
+use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::condition::{READY, is_true};
 use quorate_api::{EtcdCluster, EtcdUser};
 use quorate_client::error::chain;
@@ -17,8 +18,7 @@ use quorate_etcd::address::ClientIdentity;
 use quorate_etcd::users::Credential;
 use quorate_plan::desired::Desired;
 use quorate_plan::names;
-use quorate_plan::tls::client_ca::ClientCa;
-use quorate_plan::tls::credentials::end_of;
+use quorate_plan::tls::credentials::{ClientCa, end_of};
 use quorate_plan::tls::revocation::{Holder, Ledger};
 use quorate_plan::users::changes::Wanted;
 use quorate_plan::users::consent::{Verdict, judge_all};
@@ -164,7 +164,7 @@ pub(super) async fn sync(
         let draft = draft(
             cluster,
             (&user, &found),
-            unwritten.filter(|fields| !is_listed(usable, fields)),
+            (unwritten.filter(|fields| !is_listed(usable, fields)), usable.is_some()),
             context.now(),
         );
         (user, found, draft)
@@ -179,9 +179,9 @@ pub(super) async fn sync(
         Ok(_) => record(context, cluster, &issued).await,
         Err(why) => Err(why),
     };
-    let has_signed_tokens = cluster.is_some_and(|cluster| cluster.desired.spec.auth.jwt.is_some());
+    let of_cluster = cluster.map(|cluster| Circumstances::of(&cluster.object)).unwrap_or_default();
     let each = drafts.into_iter().map(|(user, found, draft)| {
-        let circumstances = state.sizes.circumstances(&user.object, has_signed_tokens);
+        let circumstances = state.sizes.circumstances(&user.object, of_cluster);
         finish(context, user, (found, circumstances), draft, recorded.as_ref().err())
     });
     let finished = together(each.collect()).await;
@@ -428,8 +428,13 @@ async fn change_etcd(
     else {
         return Ok(Err(Obstacle::Unreachable("the operator's certificate is missing".to_owned())));
     };
-    let members =
-        Members { cluster_id, identity, addresses: objects::addresses(context, &cluster.desired).await? };
+    let has_clients = !cluster.object.status.as_ref().is_some_and(EtcdClusterStatus::awaits_auth);
+    let members = Members {
+        cluster_id,
+        identity,
+        has_clients,
+        addresses: objects::addresses(context, &cluster.desired).await?,
+    };
     let wanted: BTreeMap<String, Wanted> = users
         .iter()
         .filter(|user| !user.verdict.grants.is_empty())
@@ -511,7 +516,7 @@ async fn write_secret(context: &Context, user: &EtcdUser, draft: &Draft) -> InSe
 fn draft(
     cluster: Option<&Cluster>,
     (user, in_etcd): (&User, &InEtcd),
-    unwritten: Option<Fields>,
+    (unwritten, has_ledger): (Option<Fields>, bool),
     now: Timestamp,
 ) -> Result<Draft, InSecret> {
     let found = user.secret.as_ref().map_err(Clone::clone)?.as_ref();
@@ -523,21 +528,18 @@ fn draft(
             // The Secret's own certificate must not come back this way after a request to revoke it.
             let is_new =
                 |fields: &Fields| fields.get("tls.crt").cloned() != found.and_then(secret::certificate);
-            let unwritten = unwritten.filter(is_new).map(secret::with_fields);
-            let kept = found
-                .filter(|_| !user.is_revoked)
-                .into_iter()
-                .chain(&unwritten)
-                .find_map(|found| secret::valid_certificate(object, found, desired, ca, now));
-            let issue = || {
-                issue_client(
-                    ca,
-                    (secret::common_name(object).as_deref(), &object.etcd_name()),
-                    desired.lives.leaf,
-                    now,
-                )
-            };
-            kept.map_or_else(issue, Ok).map_err(|error| InSecret::Failed(chain(&error)))?
+            let present = found.filter(|_| !user.is_revoked).map(secret::certificate_fields);
+            let mut candidates =
+                present.into_iter().chain(unwritten.filter(|fields| has_ledger && is_new(fields)));
+            match candidates.find_map(|fields| secret::valid_certificate(object, &fields, desired, ca, now)) {
+                Some(kept) => kept,
+                None if !has_ledger => return Err(InSecret::Failed(ledger::missing(desired))),
+                None => {
+                    let names = (secret::common_name(object), object.etcd_name());
+                    issue_client(ca, (names.0.as_deref(), &names.1), desired.lives.leaf, now)
+                        .map_err(|error| InSecret::Failed(chain(&error)))?
+                }
+            }
         }
         (Some(Err(why)), _) => return Err(InSecret::Failed(why.clone())),
         (None, Some(root)) => {
@@ -551,12 +553,13 @@ fn draft(
     };
     let manifest =
         secret::manifest(object, found, &secret::fields(object, desired, certificate.clone(), password));
-    // Without a ledger at that time, the revoked certificate is not in it.
+    // A certificate of an earlier release may not be in the ledger yet.
     let replaced = found
         .zip(ca.as_ref().and_then(|ca| ca.as_ref().ok()))
         .filter(|(found, _)| secret::is_asked_to_end(object, found));
     let replaced = replaced.and_then(|(found, ca)| {
-        secret::valid_certificate(object, found, desired, ca, now)?.remove("tls.crt")
+        secret::valid_certificate(object, &secret::certificate_fields(found), desired, ca, now)?
+            .remove("tls.crt")
     });
     let holders = [Holder::user(object), Holder::user(object).before_request()];
     let issued =

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use kube::ResourceExt;
 use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::watcher::Config;
-use quorate_api::condition::READY;
+use quorate_api::condition::{CERTIFICATES_VALID, READY};
+use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdUser};
 use quorate_plan::manifests::common::fingerprint;
 use serde_json::{Value, json};
@@ -70,10 +71,12 @@ impl Index {
 
     fn cluster(&mut self, cluster: &DynamicObject, sight: Sight) -> Option<Key> {
         let (key, field) = (key(cluster), |path: &str| cluster.data.pointer(path));
-        let mut conditions = field("/status/conditions").and_then(Value::as_array).into_iter().flatten();
-        let is_ready = conditions
-            .find(|condition| condition.get("type") == Some(&READY.into()))
-            .and_then(|ready| ready.get("status"));
+        let condition = |type_: &str, name: &str| {
+            let mut conditions = field("/status/conditions")?.as_array()?.iter();
+            conditions.find(|condition| condition.get("type") == Some(&type_.into()))?.get(name)
+        };
+        let is_refused =
+            condition(CERTIFICATES_VALID, "reason") == Some(&Reason::CertificateRefused.to_string().into());
         let status =
             ["/status/clusterID", "/status/auth", "/status/authority", "/status/plainPeerPort"].map(field);
         let hash = fingerprint(&json!([
@@ -81,7 +84,8 @@ impl Index {
             cluster.metadata.generation,
             cluster.annotations(),
             status,
-            is_ready
+            condition(READY, "status"),
+            is_refused
         ]));
         let has_changed = if sight == Sight::Deleted {
             self.clusters.remove(&key);

@@ -64,12 +64,6 @@ impl Fields {
         Self(data.into_iter().map(|(key, ByteString(value))| (key, value)).collect())
     }
 
-    /// A Secret with these fields.
-    pub fn secret(&self) -> Secret {
-        let data = self.0.iter().map(|(key, value)| (key.clone(), ByteString(value.clone())));
-        Secret { data: Some(data.collect()), ..Secret::default() }
-    }
-
     /// Whether the field exists and is not empty.
     pub fn has(&self, key: &str) -> bool {
         self.0.get(key).is_some_and(|value| !value.is_empty())

@@ -303,7 +303,7 @@ fn uncertified(Cluster { namespace, name, certificate_failure, .. }: &Cluster) -
     let why = certificate_failure.as_ref()?;
     let message = format!(
         "The mirror's certificate for the EtcdCluster {namespace}/{name} cannot be issued or checked: {why}. An agent that \
-         has a certificate keeps it. The operator retries."
+         has a certificate keeps it. If that lasts, see: kubectl quorate status {name} -n {namespace}."
     );
     Some(MirrorFinding::waiting(Reason::ReconcileError, message))
 }

@@ -6,23 +6,12 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
 
 use super::credentials::{
-    CertificateAuthority, KeyPairPem, check_signature, each_certificate, field, have_same_key,
+    CertificateAuthority, ClientCa, KeyPairPem, check_signature, each_certificate, field, have_same_key,
     needs_no_renewal, signed_until, signing_ca, with_certificate,
 };
 
 /// The fields of a Secret with a client certificate.
 pub const CERTIFICATE: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
-
-/// There is no `Debug`, so that its key is never logged.
-#[derive(Clone)]
-pub struct ClientCa {
-    pub pair: KeyPairPem,
-    /// The certificates that a client sends after its own.
-    pub chain: String,
-    /// The CAs of the members' server certificates.
-    pub trust: String,
-    pub ends: Timestamp,
-}
 
 impl ClientCa {
     pub fn of(authority: &CertificateAuthority) -> Self {
@@ -60,18 +49,21 @@ impl ClientCa {
             .to_owned())
     }
 
-    /// The certificate's fields in a Secret, unless it must be issued again.
+    /// The fields of a certificate, which `field` returns by name, unless it must be issued again.
     pub fn valid(
         &self,
-        secret: &Secret,
+        field: impl Fn(&str) -> Option<String>,
         renew_before: SignedDuration,
         now: Timestamp,
     ) -> Option<BTreeMap<String, String>> {
-        let ends = signed_until(secret, ("tls.crt", "tls.key"), &self.pair).ok()?;
-        let fields: BTreeMap<_, _> = CERTIFICATE
-            .into_iter()
-            .filter_map(|name| Some((name.to_owned(), field(secret, name).ok()?)))
-            .collect();
+        let ends = signed_until(
+            &KeyPairPem { certificate: field("tls.crt")?, key: field("tls.key")? },
+            "tls.crt",
+            &self.pair,
+        )
+        .ok()?;
+        let fields: BTreeMap<_, _> =
+            CERTIFICATE.into_iter().filter_map(|name| Some((name.to_owned(), field(name)?))).collect();
         (fields.get("ca.crt") == Some(&self.trust) && needs_no_renewal(ends, self.ends, now + renew_before))
             .then_some(fields)
     }

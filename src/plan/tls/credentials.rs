@@ -40,12 +40,33 @@ pub struct Presented {
     pub accepts_old: Option<bool>,
 }
 
+/// The CA that signs the certificates of EtcdUsers and mirrors. There is no `Debug`, so that its key is never logged.
+#[derive(Clone)]
+pub struct ClientCa {
+    pub pair: KeyPairPem,
+    /// The certificates that a client sends after its own.
+    pub chain: String,
+    /// The CAs of the members' server certificates.
+    pub trust: String,
+    pub ends: Timestamp,
+}
+
+/// What a member says to a certificate of such a CA.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Acceptance {
+    Accepted,
+    /// It has started before the CA was added to `ca.crt`.
+    Refused,
+    /// The test connection has failed for this reason.
+    Unknown(String),
+}
+
 /// The certificates of one cluster.
 #[derive(Clone, Default)]
 pub struct Credentials {
     /// The certificate authorities.
     pub authority: SecretState<CertificateAuthority>,
-    /// The CA of `spec.tls.caSecretRef`, if that is set. With the user's own Secrets it only signs the certificates of EtcdUsers.
+    /// The CA of `spec.tls.caSecretRef`, if that is set and the operator creates the certificates.
     pub kept_ca: Option<SecretState<KeyPairPem>>,
     /// The owners of their Secret, if Quorate has created it.
     pub owners: Option<Owners>,
@@ -83,10 +104,10 @@ pub struct Credentials {
     /// Members that do not know the authority of the operator's certificate. Only checked if the user brings the
     /// Secrets.
     pub refused_by: BTreeSet<String>,
-    /// The certificates that a client of the user's own CA for EtcdUsers sends after its own, or why that CA cannot be used.
-    pub users_chain: Option<Result<String, String>>,
-    /// Members that do not know that CA.
-    pub users_refused_by: BTreeSet<String>,
+    /// The CA of `spec.tls.caSecretRef` if the user brings the Secrets, or why it cannot be used. It only signs the certificates of EtcdUsers.
+    pub users_ca: Option<Result<ClientCa, String>>,
+    /// What the members that answer say to that CA.
+    pub acceptance: BTreeMap<String, Acceptance>,
 }
 
 /// The owner references of a Secret.
@@ -405,10 +426,10 @@ pub fn leaf(
     renew_before: SignedDuration,
     now: Timestamp,
 ) -> LeafState {
-    let checked = leaf
-        .pairs(authority)
-        .into_iter()
-        .map(|(certificate, key, signer)| signed_until(secret, (certificate, key), &signer.pair));
+    let checked = leaf.pairs(authority).into_iter().map(|(certificate, key, signer)| {
+        let pair = KeyPairPem { certificate: field(secret, certificate)?, key: field(secret, key)? };
+        signed_until(&pair, certificate, &signer.pair)
+    });
     let ends: Result<Vec<Timestamp>, String> = checked.collect();
     let trust_differs =
         leaf.trust(authority).into_iter().any(|(name, pem)| field(secret, name).as_ref() != Ok(&pem));
@@ -424,14 +445,9 @@ pub fn leaf(
 }
 
 /// When the certificate in these fields of a Secret expires, if it matches its key and this CA has signed it.
-pub(super) fn signed_until(
-    secret: &Secret,
-    (certificate, key): (&str, &str),
-    ca: &KeyPairPem,
-) -> Result<Timestamp, String> {
-    let pair = KeyPairPem { certificate: field(secret, certificate)?, key: field(secret, key)? };
-    let end = check_pair(&pair, certificate)?;
-    check_signature(&pair.certificate, &ca.certificate).map_err(|why| format!("{certificate} {why}"))?;
+pub(super) fn signed_until(pair: &KeyPairPem, name: &str, ca: &KeyPairPem) -> Result<Timestamp, String> {
+    let end = check_pair(pair, name)?;
+    check_signature(&pair.certificate, &ca.certificate).map_err(|why| format!("{name} {why}"))?;
     Ok(end)
 }
 

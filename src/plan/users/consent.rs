@@ -32,7 +32,7 @@ pub struct Verdict {
 pub enum Refusal {
     #[error("The EtcdCluster {} in {} allows no users from the namespace {namespace}. Ask its owner to add that to spec.access.namespaces, or to give it the labels of one of spec.access.namespaceSelectors.", .cluster.1, .cluster.0)]
     Namespace { namespace: String, cluster: (String, String) },
-    #[error("spec.permissions[{index}] is not granted: the EtcdCluster {} in {} does not allow the namespace {} {:?} on {:?}. Use a prefix within {:?}, or ask the owner to extend spec.access.", .cluster.1, .cluster.0, .consent.name, .permission.access, .permission.start(), .consent.prefixes.iter().chain(.consent.read_only_prefixes.iter()).take(MOST_SHOWN).collect::<Vec<_>>())]
+    #[error("spec.permissions[{index}] is not granted: the EtcdCluster {} in {} does not allow the namespace {} {:?} on {:?}. It may write below {:?}, and read below {:?}. Use one of those prefixes, or ask the owner to extend spec.access.", .cluster.1, .cluster.0, .consent.name, .permission.access, .permission.start(), shown(&.consent.prefixes), shown(&.consent.read_only_prefixes))]
     Outside { index: usize, permission: Permission, consent: Box<NamespaceAccess>, cluster: (String, String) },
     #[error("spec.permissions[{index}] is granted only for reading: the EtcdCluster {} in {} lets this namespace only read these keys. Set its access to Read, or ask the owner to extend spec.access.", .cluster.1, .cluster.0)]
     ReadOnly { index: usize, cluster: (String, String) },
@@ -53,13 +53,17 @@ pub enum Refusal {
     )]
     TooManyInNamespace(i32),
     #[error(
-        "The keys of this namespace exceed its budget of {budget}, so its users may only read, and cannot renew leases that have keys, until a tenth of that is free. Ask the cluster's owner to raise that. Or delete keys, which this allows for ten minutes: kubectl -n {} annotate --overwrite eu {} {CLEAN_UP}=\"$(date -u +%FT%TZ)\".", .user.0, .user.1
+        "The keys of this namespace exceed its budget of {budget}, so its users may only read, and cannot renew leases that have keys, until a tenth of that is free. Ask the cluster's owner to raise that. Or delete keys, which this annotation allows for ten minutes from the time that is its value: kubectl -n {} annotate --overwrite eu {} {CLEAN_UP}=\"$(date -u +%FT%TZ)\".", .user.0, .user.1
     )]
     OverBudget { budget: String, user: (String, String) },
     #[error(
         "The keys of this namespace exceed its budget of {budget}. This user may write until {until}, to delete some."
     )]
     CleansUp { budget: String, until: Timestamp },
+}
+
+fn shown(prefixes: &[String]) -> Vec<&String> {
+    prefixes.iter().take(MOST_SHOWN).collect()
 }
 
 /// The consent for each namespace: those that `access` names, and of the namespaces with these `labels` those that a selector matches.

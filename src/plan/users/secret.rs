@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use quorate_api::EtcdUser;
@@ -13,8 +12,8 @@ use serde_json::{Value, json};
 use crate::desired::Desired;
 use crate::manifests::common::{digest, labels, owner};
 use crate::names;
-use crate::tls::client_ca::{CERTIFICATE, ClientCa, unit};
-use crate::tls::credentials::{self, field};
+use crate::tls::client_ca::{CERTIFICATE, unit};
+use crate::tls::credentials::{self, ClientCa, field};
 
 const PASSWORD: &str = "password";
 const GATEWAY: &str = "gatewayPort";
@@ -38,15 +37,20 @@ pub fn password(secret: &Secret) -> Option<String> {
     field(secret, PASSWORD).ok().filter(|password| PASSWORD_BYTES.contains(&password.len()))
 }
 
-/// The certificate's fields, unless it must be issued again.
+/// The fields of the certificate in a Secret.
+pub fn certificate_fields(secret: &Secret) -> Fields {
+    CERTIFICATE.into_iter().filter_map(|name| Some((name.to_owned(), field(secret, name).ok()?))).collect()
+}
+
+/// These fields, unless the certificate must be issued again.
 pub fn valid_certificate(
     user: &EtcdUser,
-    secret: &Secret,
+    fields: &Fields,
     desired: &Desired,
     ca: &ClientCa,
     now: Timestamp,
 ) -> Option<Fields> {
-    let fields = ca.valid(secret, desired.lives.renew_before, now)?;
+    let fields = ca.valid(|name| fields.get(name).cloned(), desired.lives.renew_before, now)?;
     let certificate = fields.get("tls.crt")?;
     let is_own = credentials::common_name(certificate) == common_name(user)
         && (!user.spec.password || unit(certificate) == Some(user.etcd_name()));
@@ -60,12 +64,6 @@ pub fn is_asked_to_end(user: &EtcdUser, secret: &Secret) -> bool {
 
 fn request(user: &EtcdUser) -> Option<String> {
     user.annotations().get(names::REVOKE).map(|request| digest(request))
-}
-
-/// A Secret that has only these fields.
-pub fn with_fields(fields: Fields) -> Secret {
-    let data = fields.into_iter().map(|(name, value)| (name, ByteString(value.into_bytes())));
-    Secret { data: Some(data.collect()), ..Secret::default() }
 }
 
 /// The certificate in a Secret.

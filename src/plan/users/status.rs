@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 use quorate_api::cluster::TlsMode;
-use quorate_api::condition::{READY, RECONCILING, STALLED, Statement, headline, is_true};
+use quorate_api::condition::{CERTIFICATES_VALID, READY, RECONCILING, STALLED, Statement, headline, is_true};
 use quorate_api::reason::Reason;
-use quorate_api::user::UserStatus;
+use quorate_api::user::{SIGNED_TOKENS, UserStatus};
 use quorate_api::{EtcdCluster, EtcdUser, condition};
 
 use super::consent::Refusal;
@@ -102,12 +102,22 @@ pub struct Circumstances<'a> {
     pub has_signed_tokens: bool,
     /// Why the keys were not measured, if its namespace has a budget.
     pub unmeasured: Option<&'a str>,
+    /// What its cluster says while members refuse certificates.
+    pub refused: Option<&'a str>,
 }
 
-/// What signed tokens mean for users with a password.
-pub const SIGNED_TOKENS: &str = "With spec.auth.jwt, each change of any user ends all logins with a password. Clients that do not log in again, such as jetcd and npm's etcd3, then fail and lose their leases. Give gRPC clients a certificate instead.";
+impl<'a> Circumstances<'a> {
+    /// Those that all users of a cluster share.
+    pub fn of(cluster: &'a EtcdCluster) -> Self {
+        let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+        let refused = conditions.find(|condition| {
+            condition.type_ == CERTIFICATES_VALID
+                && condition.reason == Reason::CertificateRefused.to_string()
+        });
+        let refused = refused.map(|condition| condition.message.as_str());
+        Self { has_signed_tokens: cluster.spec.auth.jwt.is_some(), refused, ..Self::default() }
+    }
 
-impl Circumstances<'_> {
     /// What etcd cannot keep apart, and the user should know.
     fn warnings(self, user: &EtcdUser) -> String {
         let tokens = (self.has_signed_tokens && user.spec.password).then(|| format!(" {SIGNED_TOKENS}"));
@@ -154,11 +164,20 @@ pub fn status(
         }
         InEtcd::Unknown(_) | InEtcd::Failed(_) => {}
     }
-    let ((mut reason, type_), mut message) = state(user, refusal, etcd, secret);
+    let ((mut reason, mut type_), mut message) = state(user, refusal, etcd, secret);
+    if let Some(said) =
+        circumstances.refused.filter(|_| type_ == READY && matches!(secret, InSecret::Written(Some(_))))
+    {
+        (reason, type_) = (Reason::CertificateRefused, RECONCILING);
+        message = format!(
+            "Not all members accept the certificate in the Secret {}. The cluster's owner must act on this: {said}",
+            user.secret_name()
+        );
+    }
     if let Some(why) = circumstances.unmeasured.filter(|_| reason == Reason::Healthy) {
         reason = Reason::NotEnforced;
         message = format!(
-            "{message} The budget of its namespace is not enforced, because the keys cannot be measured: {why}. The operator retries."
+            "{message} The budget of its namespace is not enforced, because the keys cannot be measured: {why}. If that lasts, the cluster's owner should run kubectl quorate doctor."
         );
     }
     if type_ == READY {

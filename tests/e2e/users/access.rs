@@ -231,9 +231,12 @@ async fn members_that_do_not_read_the_revocation_list_are_reported() {
     story("old-pods", async |story| {
         shell(story, "kubectl create configmap main-revocations").await;
         story.create(shared(&[story])).await;
-        let old = user(story, story, "app", false).await;
+        apply(story, story, "app", json!({"permissions": [{"prefix": "/app/"}]})).await;
+        assert!(until(story, "app", "ReconcileError").await.contains("main-revocations"));
+        assert!(secret(story, "app-etcd").await.is_none(), "its certificate could not be revoked");
         shell(story, "kubectl delete configmap main-revocations; kubectl wait --for=create cm/main-revocations --timeout=4m").await;
-        user(story, story, "another", false).await;
+        until(story, "app", "Healthy").await;
+        let old = secret(story, "app-etcd").await.unwrap();
         shell(story, "kubectl delete eu app --timeout=2m").await;
         let said = story.condition("CertificatesValid", "NotEnforced").await;
         assert!(said.contains("kubectl quorate restart main") && is_answered(story, "main", &old).await, "{said}");
@@ -298,6 +301,8 @@ async fn no_secret_gets_a_certificate_that_could_not_be_revoked() {
         assert!(secret(story, "late-etcd").await.is_none());
         shell(story, "kubectl delete cm main-revocations").await;
         until(story, "late", "Healthy").await;
+        // As those of an earlier release, the certificates that exist are recorded afterwards.
+        assert!(shell(story, "kubectl get cm main-revocations -o jsonpath='{.data}'").await.contains("/first"));
     })
     .await;
 }
@@ -317,9 +322,12 @@ async fn a_ca_for_users_is_reported_until_the_members_know_it() {
         let patch = json!({"stringData": {"ca.crt": both}});
         shell(story, &format!("kubectl patch secret server -p '{patch}'; kubectl annotate ec main edited=1")).await;
         assert!(story.condition("CertificatesValid", "CertificateRefused").await.contains("kubectl quorate restart main"));
+        apply(story, story, "app", json!({"permissions": [{"prefix": "/app/"}]})).await;
+        assert!(until(story, "app", "CertificateRefused").await.contains("kubectl quorate restart main"));
         shell(story, "quorate restart main --wait").await;
         story.condition("CertificatesValid", "Healthy").await;
-        let issued = user(story, story, "app", false).await;
+        until(story, "app", "Healthy").await;
+        let issued = secret(story, "app-etcd").await.unwrap();
         assert!(is_permitted(client(story, "main", &issued).await.unwrap().put("/app/a", "", None).await));
     })
     .await;

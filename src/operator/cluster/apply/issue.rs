@@ -6,8 +6,10 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_etcd::address::ClientIdentity;
 use quorate_plan::desired::Desired;
 use quorate_plan::names;
-use quorate_plan::tls::client_ca::{CERTIFICATE, ClientCa};
-use quorate_plan::tls::credentials::{CLOCK_SKEW, CertificateAuthority, KeyPairPem, Leaf, LeafKind, end_of};
+use quorate_plan::tls::client_ca::CERTIFICATE;
+use quorate_plan::tls::credentials::{
+    CLOCK_SKEW, CertificateAuthority, ClientCa, KeyPairPem, Leaf, LeafKind, end_of,
+};
 use quorate_plan::tls::revocation::Ledger;
 use quorate_plan::tls::rotation::RotationStep;
 use rcgen::{

@@ -22,9 +22,9 @@ pub(super) async fn put_list(
 ) -> Result<Done, ApplyError> {
     let (Inputs { desired, observed }, kind) = (inputs, ObjectKind::ConfigMap);
     let (credentials, name) = (&observed.credentials, names::revocations(&desired.name));
-    let signer = match (&credentials.authority, &credentials.kept_ca) {
+    let signer = match (&credentials.authority, &credentials.users_ca) {
         (SecretState::Usable(authority), _) => Some(&authority.client.pair),
-        (_, Some(SecretState::Usable(own))) => Some(own),
+        (_, Some(Ok(own))) => Some(&own.pair),
         _ => None,
     };
     let list = json!({LIST: ByteString(revocation_list(ledger, signer, context.now())?)});

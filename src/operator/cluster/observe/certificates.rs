@@ -23,13 +23,11 @@ use quorate_plan::names;
 use quorate_plan::observed::member_volume::{Volume, holders};
 use quorate_plan::observed::record::Record;
 use quorate_plan::ownership::{Holder, holder};
-use quorate_plan::tls::client_ca::ClientCa;
 use quorate_plan::tls::credentials::{
-    Auth, Credentials, LeafKind, LeafState, Presented, RotationStage, SecretState,
+    Auth, ClientCa, Credentials, LeafKind, LeafState, Presented, RotationStage, SecretState,
 };
 use quorate_plan::tls::{credentials, user_certificates};
 
-use crate::cluster::apply::issue::issue_client;
 use crate::cluster::apply::issue::issue_old_client;
 use crate::context::Context;
 use crate::failure::ObserveError;
@@ -164,9 +162,8 @@ async fn supplied_certificates(
     if let Some(SecretRef { name }) = &desired.spec.tls.ca_secret_ref {
         let ca = get(context, &Api::<Secret>::namespaced(context.client.clone(), &desired.namespace), name)
             .await?;
-        let ca = ClientCa::own(ca.as_ref(), server, String::new(), now);
-        found.kept_ca = ca.as_ref().ok().map(|ca| SecretState::Usable(ca.pair.clone()));
-        found.users_chain = Some(ca.map(|ca| ca.chain));
+        found.users_ca =
+            Some(ClientCa::own(ca.as_ref(), server, found.trust.clone().unwrap_or_default(), now));
     }
     Ok(found)
 }
@@ -244,52 +241,6 @@ pub(crate) async fn refused_by(
         (probe(address, identity).await == Handshake::UnknownAuthority).then(|| name.clone())
     };
     join_all(silent.map(ask)).await.into_iter().flatten().collect()
-}
-
-/// The CA for EtcdUsers that all members have accepted.
-#[derive(Default)]
-struct AcceptedCa(String);
-
-/// Members that refuse certificates of the user's CA for EtcdUsers, because they have started before it was added to `ca.crt`.
-pub(crate) async fn users_refused_by(
-    context: &Context,
-    desired: &Desired,
-    credentials: &Credentials,
-    (addresses, survey): (&BTreeMap<String, Address>, &Survey),
-) -> BTreeSet<String> {
-    let Credentials {
-        kept_ca: Some(SecretState::Usable(pair)),
-        users_chain: Some(Ok(chain)),
-        operator: Some(operator),
-        ..
-    } = credentials
-    else {
-        return BTreeSet::new();
-    };
-    let (mut accepted, mut refusing) = (context.memory.take::<AcceptedCa>(&desired.uid), BTreeSet::new());
-    let identity = || {
-        let (now, life) = (context.now(), SignedDuration::from_mins(10));
-        let ca =
-            ClientCa { pair: pair.clone(), chain: chain.clone(), trust: String::new(), ends: now + life };
-        let mut fields = issue_client(&ca, (None, "probe"), life, now).ok()?;
-        let (certificate, key) =
-            (fields.remove("tls.crt")?.into_bytes(), fields.remove("tls.key")?.into_bytes());
-        Some(ClientIdentity { authority: operator.authority.clone(), certificate, key })
-    };
-    if let Some(identity) = (accepted.0 != pair.certificate).then(identity).flatten() {
-        let answering = addresses.iter().filter(|(name, _)| survey.get(*name).is_some_and(Result::is_ok));
-        let ask =
-            async |(name, address): (&String, &Address)| (name.clone(), accepts(address, &identity).await);
-        let answers = join_all(answering.map(ask)).await;
-        if answers.len() == addresses.len().max(1) && answers.iter().all(|(_, answer)| *answer == Some(true))
-        {
-            accepted.0.clone_from(&pair.certificate);
-        }
-        refusing
-            .extend(answers.into_iter().filter(|(_, answer)| *answer == Some(false)).map(|(name, _)| name));
-    }
-    context.memory.keep(&desired.uid, accepted);
-    refusing
 }
 
 async fn accepts(address: &Address, identity: &ClientIdentity) -> Option<bool> {

@@ -8,6 +8,7 @@ pub mod guests;
 pub mod hashes;
 mod revisions;
 mod silence;
+mod users_ca;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -42,7 +43,7 @@ use quorate_plan::observed::{Inputs, Inquiry, NodeState, Nodes, Observed, high_w
 use quorate_plan::ownership::{Holder, holder};
 use serde_json::Value;
 
-use self::certificates::{certificates, inspect, refused_by, users_refused_by};
+use self::certificates::{certificates, inspect, refused_by};
 use self::hashes::{spare, verify};
 use super::{defragmentation, monitor};
 use crate::backup::observe::schedules;
@@ -145,8 +146,8 @@ pub async fn observe(
     credentials.awaits_users = context.memory.awaits_users(&desired.uid, record.cluster_id);
     credentials.users_failure = context.memory.users_failure(&desired.uid);
     credentials.refused_by = refused_by(&credentials, &addresses, &survey).await;
-    credentials.users_refused_by =
-        users_refused_by(context, desired, &credentials, (&addresses, &survey)).await;
+    credentials.acceptance =
+        users_ca::acceptance(context, desired, &credentials, &pods, (&addresses, &survey)).await;
     high_water::raise(&mut record, &pods, &survey, |id, mark| {
         context.memory.raise_mark(&desired.uid, id, mark)
     });

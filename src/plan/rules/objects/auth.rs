@@ -53,13 +53,17 @@ fn pending(wanted: bool, is: &str, is_closed: bool) -> Finding {
 }
 
 fn awaits_users(Inputs { desired, observed }: Inputs) -> Finding {
-    let next = match &observed.credentials.users_failure {
-        Some(why) => format!("That has failed: {why}. The operator retries."),
-        None => format!(
-            "If that lasts, see kubectl quorate users {} -n {}, and the operator's log.",
-            desired.name, desired.namespace
-        ),
-    };
+    let failure = observed
+        .credentials
+        .users_failure
+        .as_ref()
+        .map(|why| format!("That has failed, and is retried: {why}. "));
+    let next = format!(
+        "{}If that lasts, see kubectl quorate users {} -n {}, and the operator's log.",
+        failure.unwrap_or_default(),
+        desired.name,
+        desired.namespace
+    );
     Finding::waiting(
         Reason::AuthPending,
         format!("The members enter the Service as soon as the users in etcd match the EtcdUsers. {next}"),

@@ -3,27 +3,27 @@
 use quorate_api::condition::{CERTIFICATES_VALID, Statement};
 use quorate_api::reason::Reason;
 
+use crate::actions::finding::Finding;
 use crate::facts::access::bypass;
 use crate::mode::Work;
 use crate::observed::Inputs;
 use crate::status::summary::{Summary, citing, statement_of};
-use crate::tls::credentials::{LeafState, RotationStage, SecretState};
+use crate::tls::credentials::{Acceptance, LeafState, RotationStage, SecretState};
 
 pub(crate) fn certificates(summary: &Summary) -> Option<Statement> {
     let Inputs { desired, observed } = summary.inputs;
     if !desired.tls() {
         return None;
     }
-    // An expiry is weeks away, and this holds now.
-    let is_broken =
+    // An expiry is weeks away, so it comes last.
+    let broken =
         summary.first_of(&[Reason::SecretDamaged, Reason::CertificateRefused, Reason::CertificateExpired]);
-    if let Some(message) = bypass(summary.inputs).filter(|_| is_broken.is_none()) {
-        return Some(statement_of(CERTIFICATES_VALID, false, Reason::NotEnforced, message));
-    }
-    if let Some((reason, message)) = users_ca(summary.inputs).filter(|_| is_broken.is_none()) {
-        return Some(statement_of(CERTIFICATES_VALID, false, reason, message));
-    }
-    if let Some(found) = is_broken.or_else(|| summary.first_of(&[Reason::CertificateExpiring])) {
+    let of_clients = bypass(summary.inputs)
+        .map(|message| Finding::waiting(Reason::NotEnforced, message))
+        .or_else(|| users_ca(summary.inputs));
+    if let Some(found) =
+        broken.or(of_clients.as_ref()).or_else(|| summary.first_of(&[Reason::CertificateExpiring]))
+    {
         return Some(citing(CERTIFICATES_VALID, false, found));
     }
     let before = &desired.spec.tls.rotation.renew_before;
@@ -64,20 +64,29 @@ pub(crate) fn certificates(summary: &Summary) -> Option<Statement> {
 }
 
 /// Why the user's own CA gives EtcdUsers no certificate that works. The members are not affected.
-fn users_ca(Inputs { desired, observed }: Inputs) -> Option<(Reason, String)> {
+fn users_ca(Inputs { desired, observed }: Inputs) -> Option<Finding> {
     let (secret, credentials) = (&desired.spec.tls.ca_secret_ref.as_ref()?.name, &observed.credentials);
-    if let Err(why) = credentials.users_chain.as_ref()? {
-        return Some((
-            Reason::SecretDamaged,
-            format!("EtcdUsers get no certificate from the Secret {secret} of spec.tls.caSecretRef: {why}."),
-        ));
+    if let Err(why) = credentials.users_ca.as_ref()? {
+        let message =
+            format!("EtcdUsers get no certificate from the Secret {secret} of spec.tls.caSecretRef: {why}.");
+        return Some(Finding::waiting(Reason::SecretDamaged, message));
     }
-    let members: Vec<&str> = credentials.users_refused_by.iter().map(String::as_str).collect();
-    let message = format!(
-        "The certificates of EtcdUsers are refused by {}, because etcd reads ca.crt only when it starts. Restart the members: kubectl quorate restart {} -n {}.",
-        members.join(", "),
-        desired.name,
-        desired.namespace
-    );
-    (!members.is_empty()).then_some((Reason::CertificateRefused, message))
+    let refusing = credentials.acceptance.iter().filter(|(_, answer)| **answer == Acceptance::Refused);
+    let members: Vec<&str> = refusing.map(|(name, _)| name.as_str()).collect();
+    let message = if members.is_empty() {
+        credentials.acceptance.iter().find_map(|(member, answer)| {
+            let Acceptance::Unknown(why) = answer else { return None };
+            Some(format!(
+                "A test connection to {member} with a certificate for EtcdUsers has failed: {why}. If that lasts, see why in the member's log, and correct the CA in the Secret {secret}."
+            ))
+        })?
+    } else {
+        format!(
+            "The certificates of EtcdUsers are refused by {}, because etcd reads ca.crt only when it starts. Restart the members: kubectl quorate restart {} -n {}.",
+            members.join(", "),
+            desired.name,
+            desired.namespace
+        )
+    };
+    Some(Finding::waiting(Reason::CertificateRefused, message))
 }
