@@ -164,6 +164,7 @@ spec:
                           type: string
                         matchLabels:
                           additionalProperties:
+                            maxLength: 63
                             type: string
                           description: Labels that the namespace must have.
                           maxProperties: 8
@@ -5382,7 +5383,7 @@ spec:
                 nullable: true
                 type: integer
               conditions:
-                description: "Conditions of the mirror: Ready (the target follows within lagObjective; absent while Paused or Stopped), InitialSyncComplete, InSync (the lag is within lagObjective), SourceReachable, TargetReachable, Verified, SwitchoverReady (a change of active would succeed) and CertificatesValid (of external sites). Present only while true: HistoryRisk (the source may compact changes that the target still lacks), Reconciling (work is in progress), Stalled (you have to act) and Paused."
+                description: "Conditions of the mirror: Ready (the target follows within lagObjective; absent while Paused or Stopped), InitialSyncComplete, InSync (the lag is within lagObjective), SourceReachable, TargetReachable, Verified, SwitchoverReady (a change of active would succeed) and CertificatesValid (of external sites, or while one for a cluster cannot be issued). Present only while true: HistoryRisk (the source may compact changes that the target still lacks), Reconciling (work is in progress), Stalled (you have to act) and Paused."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

@@ -100,6 +100,7 @@ pub struct NamespaceAccess {
 pub struct SelectedAccess {
     /// Labels that the namespace must have.
     #[schemars(extend("minProperties" = 1, "maxProperties" = 8))]
+    #[schemars(extend("additionalProperties" = {"type": "string", "maxLength": 63}))]
     #[x_kube(validation = rules::selector_has_labels())]
     pub match_labels: BTreeMap<String, String>,
     /// Prefixes below which its users may read and write. Each has {namespace}, which stands for its name, and a separator after that,

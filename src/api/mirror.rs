@@ -606,7 +606,8 @@ pub struct EtcdMirrorStatus {
     pub measured_at: Option<String>,
     /// Conditions of the mirror: Ready (the target follows within lagObjective; absent while Paused or Stopped),
     /// InitialSyncComplete, InSync (the lag is within lagObjective), SourceReachable, TargetReachable, Verified,
-    /// SwitchoverReady (a change of active would succeed) and CertificatesValid (of external sites).
+    /// SwitchoverReady (a change of active would succeed) and CertificatesValid (of external sites, or while one
+    /// for a cluster cannot be issued).
     /// Present only while true: HistoryRisk (the source may compact changes that the target still lacks), Reconciling
     /// (work is in progress), Stalled (you have to act) and Paused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -54,8 +54,9 @@ pub(crate) async fn change(
 /// Why no certificate is issued while [`change`] finds no ledger.
 pub(crate) fn missing(cluster: &Desired) -> String {
     let Desired { namespace, name, .. } = cluster;
+    let paused = if cluster.spec.paused { ", and is not created while spec.paused is true" } else { "" };
     format!(
-        "a new certificate could not be revoked, because the ConfigMap {} of the EtcdCluster {namespace}/{name} is missing or damaged",
+        "a new certificate could not be revoked, because the ConfigMap {} of the EtcdCluster {namespace}/{name} is missing or damaged{paused}",
         names::revocations(name)
     )
 }

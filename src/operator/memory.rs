@@ -255,6 +255,11 @@ impl Memory {
         kept.and_then(|kept| kept.downcast().ok()).map_or_else(T::default, |kept| *kept)
     }
 
+    /// The same for a value that another controller may read at any time.
+    pub(crate) fn copy<T: Any + Clone>(&self, uid: &str) -> Option<T> {
+        self.read(uid, |state| state.background.get(&TypeId::of::<T>())?.downcast_ref().cloned())
+    }
+
     /// Stores it for the next reconcile.
     pub(crate) fn keep<T: Any + Send>(&self, uid: &str, value: T) {
         self.change(uid, |state| state.background.insert(TypeId::of::<T>(), Box::new(value)));

@@ -604,6 +604,11 @@ fn a_cluster_of_another_namespace_is_used_only_with_consent_and_through_a_copy_o
         let mut failing = observed.clone();
         failing.clusters.insert("south".to_owned(), ClusterSeen::Formed(cluster));
         assert_eq!(decide(&desired, &failing).fingerprint.is_some(), has_certificate);
+        assert_eq!(
+            decide(&desired, &failing).findings.is_empty(),
+            has_certificate,
+            "an agent that copies is Ready"
+        );
         let said = conditions(&told(&desired, &failing));
         assert!(said.contains("cannot be issued or checked: the CA is missing"), "{said}");
     }

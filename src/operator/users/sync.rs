@@ -18,7 +18,7 @@ use quorate_etcd::address::ClientIdentity;
 use quorate_etcd::users::Credential;
 use quorate_plan::desired::Desired;
 use quorate_plan::names;
-use quorate_plan::tls::credentials::{ClientCa, end_of};
+use quorate_plan::tls::credentials::{Acceptance, ClientCa, end_of};
 use quorate_plan::tls::revocation::{Holder, Ledger};
 use quorate_plan::users::changes::Wanted;
 use quorate_plan::users::consent::{Verdict, judge_all};
@@ -35,6 +35,7 @@ use super::objects;
 use super::sizes::Sizes;
 use crate::change::Key;
 use crate::cluster::apply::issue::issue_client;
+use crate::cluster::observe::users_ca;
 use crate::context::Context;
 use crate::failure::ReconcileError;
 use crate::ledger;
@@ -83,6 +84,8 @@ struct Cluster {
     root: Option<ClientIdentity>,
     /// `None` if the users bring their own certificates.
     ca: Option<Result<ClientCa, String>>,
+    /// What the members say to that CA.
+    acceptance: Acceptance,
     /// Why the namespaces of its selectors may not be listed.
     unlisted: Option<String>,
 }
@@ -176,10 +179,11 @@ pub(super) async fn sync(
         .map(|draft| draft.issued.as_slice())
         .collect();
     let recorded = match ledger {
-        Ok(_) => record(context, cluster, &issued).await,
+        Ok(Some(_)) => record(context, cluster, &issued).await,
+        Ok(None) => Ok(issued.iter().all(|one| one.is_empty())),
         Err(why) => Err(why),
     };
-    let of_cluster = cluster.map(|cluster| Circumstances::of(&cluster.object)).unwrap_or_default();
+    let of_cluster = cluster.map(Cluster::circumstances).unwrap_or_default();
     let each = drafts.into_iter().map(|(user, found, draft)| {
         let circumstances = state.sizes.circumstances(&user.object, of_cluster);
         finish(context, user, (found, circumstances), draft, recorded.as_ref().err())
@@ -197,7 +201,8 @@ pub(super) async fn sync(
     if let Err(error) = &recorded {
         tracing::warn!(cluster = %key, error, "the record of the users' certificates is not up to date; that is retried");
     }
-    has_failed |= recorded != Ok(true);
+    has_failed |= recorded != Ok(true)
+        || has_users && cluster.is_some_and(|cluster| cluster.acceptance != Acceptance::Accepted);
     if !has_failed && in_etcd.is_ok() {
         state.unsaved.clear();
     }
@@ -261,7 +266,11 @@ async fn read_cluster(
     };
     state.consents = (access, consents);
     let (root, ca) = objects::certificates(context, &desired).await?;
-    Ok(Ok(Cluster { object, desired, root, ca, unlisted }))
+    let acceptance = match &ca {
+        Some(Ok(ca)) if desired.secrets().is_some() => users_ca::acceptance(context, &desired, ca),
+        Some(_) | None => Acceptance::Accepted,
+    };
+    Ok(Ok(Cluster { object, desired, root, ca, acceptance, unlisted }))
 }
 
 /// Takes out the users that only a selector could allow, while namespaces cannot be listed. They stay as they are, and hold up no other.
@@ -286,6 +295,15 @@ fn undecided(cluster: Option<&Cluster>, users: &mut Vec<EtcdUser>) -> Vec<(User,
 }
 
 impl Cluster {
+    /// Those that all its users share.
+    fn circumstances(&self) -> Circumstances<'_> {
+        Circumstances {
+            has_signed_tokens: self.desired.spec.auth.jwt.is_some(),
+            is_ca_refused: self.acceptance == Acceptance::Refused,
+            ..Circumstances::default()
+        }
+    }
+
     /// Whether a sync must be repeated even without EtcdUsers. Otherwise the cluster's return wakes this controller.
     fn must_be_synced(&self) -> bool {
         self.object
@@ -326,8 +344,8 @@ async fn revoke(
     .await
 }
 
-/// Records [`Draft::issued`] of all users, also certificates of an earlier release. Returns `false` if another sync must follow:
-/// there is no ledger yet, or a certificate that should be revoked was not in it.
+/// Records [`Draft::issued`] of all users, also certificates of an earlier release. Returns `false` if another sync must follow,
+/// because a certificate that should be revoked was not in it.
 async fn record(
     context: &Context,
     cluster: Option<&Cluster>,
@@ -339,9 +357,11 @@ async fn record(
             ledger.record(holder, certificate);
         }
     };
-    let ledger = ledger::change(context, &cluster.desired, add).await?;
+    let ledger = ledger::change(context, &cluster.desired, add)
+        .await?
+        .ok_or_else(|| ledger::missing(&cluster.desired))?;
     let mut replaced = issued.iter().flat_map(|one| one.iter().skip(1));
-    Ok(ledger.is_some_and(|ledger| replaced.all(|(_, certificate)| ledger.is_revoked(certificate))))
+    Ok(replaced.all(|(_, certificate)| ledger.is_revoked(certificate)))
 }
 
 fn is_listed(ledger: Option<&Ledger>, fields: &Fields) -> bool {
@@ -520,7 +540,7 @@ fn draft(
     now: Timestamp,
 ) -> Result<Draft, InSecret> {
     let found = user.secret.as_ref().map_err(Clone::clone)?.as_ref();
-    let Cluster { desired, root, ca, .. } =
+    let Cluster { desired, root, ca, acceptance, .. } =
         cluster.filter(|cluster| may_issue(cluster, user, in_etcd)).ok_or(InSecret::Untouched)?;
     let object = &user.object;
     let certificate: Fields = match (ca, root) {
@@ -533,6 +553,13 @@ fn draft(
                 present.into_iter().chain(unwritten.filter(|fields| has_ledger && is_new(fields)));
             match candidates.find_map(|fields| secret::valid_certificate(object, &fields, desired, ca, now)) {
                 Some(kept) => kept,
+                // A new certificate could lock the application out.
+                None if *acceptance != Acceptance::Accepted
+                    && !user.is_revoked
+                    && found.is_some_and(|found| secret::may_work(object, found, now)) =>
+                {
+                    return Err(InSecret::Untouched);
+                }
                 None if !has_ledger => return Err(InSecret::Failed(ledger::missing(desired))),
                 None => {
                     let names = (secret::common_name(object), object.etcd_name());

@@ -7,7 +7,6 @@ use kube::ResourceExt;
 use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::watcher::Config;
 use quorate_api::condition::{CERTIFICATES_VALID, READY};
-use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdUser};
 use quorate_plan::manifests::common::fingerprint;
 use serde_json::{Value, json};
@@ -75,8 +74,6 @@ impl Index {
             let mut conditions = field("/status/conditions")?.as_array()?.iter();
             conditions.find(|condition| condition.get("type") == Some(&type_.into()))?.get(name)
         };
-        let is_refused =
-            condition(CERTIFICATES_VALID, "reason") == Some(&Reason::CertificateRefused.to_string().into());
         let status =
             ["/status/clusterID", "/status/auth", "/status/authority", "/status/plainPeerPort"].map(field);
         let hash = fingerprint(&json!([
@@ -85,7 +82,7 @@ impl Index {
             cluster.annotations(),
             status,
             condition(READY, "status"),
-            is_refused
+            condition(CERTIFICATES_VALID, "reason")
         ]));
         let has_changed = if sight == Sight::Deleted {
             self.clusters.remove(&key);

@@ -27,6 +27,7 @@ use super::manifests;
 use super::manifests::{CONFIG_FILE, Mount, config_map, deployment, is_of_namesake, is_ours, secret_copy};
 use super::observed::{Cluster, ClusterSeen, Fields, Observed};
 use super::overlap::conflict;
+use super::readiness;
 use super::self_heal::GIT_HAS;
 use crate::kind::ObjectKind;
 use crate::manifests::common::{is_as_sealed, judged, name_of};
@@ -115,10 +116,7 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
     let mut inputs = Vec::new();
     for site in &desired.sites {
         match input(desired, observed, site) {
-            Ok(input) => {
-                plan.findings.extend(formed(desired, observed, site).ok().and_then(uncertified));
-                inputs.push(input);
-            }
+            Ok(input) => inputs.push(input),
             Err(finding) => {
                 plan.findings.push(finding);
                 inputs.extend(is_gone(desired, observed, &site.name).then(|| Input::gone(site)));
@@ -299,13 +297,8 @@ fn formed<'a>(
     })
 }
 
-fn uncertified(Cluster { namespace, name, certificate_failure, .. }: &Cluster) -> Option<MirrorFinding> {
-    let why = certificate_failure.as_ref()?;
-    let message = format!(
-        "The mirror's certificate for the EtcdCluster {namespace}/{name} cannot be issued or checked: {why}. An agent that \
-         has a certificate keeps it. If that lasts, see: kubectl quorate status {name} -n {namespace}."
-    );
-    Some(MirrorFinding::waiting(Reason::ReconcileError, message))
+fn uncertified(cluster: &Cluster) -> Option<MirrorFinding> {
+    Some(MirrorFinding::waiting(Reason::ReconcileError, readiness::uncertified(cluster)?))
 }
 
 /// Every voter has its own endpoint: a request to one member must not be answered by another, which may be behind.

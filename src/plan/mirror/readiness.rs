@@ -7,7 +7,7 @@ use quorate_api::reason::Reason;
 use quorate_report::mirror::status::{AgentPhase, AgentStatus, ProblemReason};
 
 use super::desired::Desired;
-use super::observed::Observed;
+use super::observed::{Cluster, ClusterSeen, Observed};
 use super::reason::api_reason;
 use crate::tls::credentials::end_of;
 
@@ -62,8 +62,29 @@ pub(super) fn switchover(
     statement(true, Reason::Healthy, format!("A change of spec.active would switch the sites.{revisions}"))
 }
 
-/// When the first client certificate in the Secrets of an external site expires; `None` without one.
+/// Why the mirror gets no new certificate for a cluster.
+pub(super) fn uncertified(Cluster { namespace, name, certificate_failure, .. }: &Cluster) -> Option<String> {
+    let why = certificate_failure.as_ref()?;
+    Some(format!(
+        "The mirror's certificate for the EtcdCluster {namespace}/{name} cannot be issued or checked: {why}. An agent that \
+         has a certificate keeps it. If that lasts, see: kubectl quorate status {name} -n {namespace}."
+    ))
+}
+
+/// Whether a certificate for a cluster cannot be issued, or else when the first one in the Secrets of an external site expires.
 pub(super) fn certificates(desired: &Desired, observed: &Observed) -> Option<Statement> {
+    let failure = observed.clusters.values().find_map(|seen| {
+        let ClusterSeen::Formed(cluster) = seen else { return None };
+        uncertified(cluster)
+    });
+    if let Some(message) = failure {
+        return Some(Statement {
+            type_: CERTIFICATES_VALID,
+            status: false,
+            reason: Reason::ReconcileError,
+            message,
+        });
+    }
     let roots = || desired.spec.fence.iter().flat_map(|fence| &fence.root);
     let secrets = desired.sites.iter().filter_map(|site| {
         let root = roots().find(|root| root.site == site.name).and_then(|root| root.tls_secret_ref.as_ref());

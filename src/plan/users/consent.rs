@@ -53,7 +53,7 @@ pub enum Refusal {
     )]
     TooManyInNamespace(i32),
     #[error(
-        "The keys of this namespace exceed its budget of {budget}, so its users may only read, and cannot renew leases that have keys, until a tenth of that is free. Ask the cluster's owner to raise that. Or delete keys, which this annotation allows for ten minutes from the time that is its value: kubectl -n {} annotate --overwrite eu {} {CLEAN_UP}=\"$(date -u +%FT%TZ)\".", .user.0, .user.1
+        "The keys of this namespace exceed its budget of {budget}, so its users may only read, and cannot renew leases that have keys, until a tenth of that is free. Ask the cluster's owner to raise that. Or delete keys, which an annotation with the present time allows for ten minutes: kubectl -n {} annotate --overwrite eu {} {CLEAN_UP}=\"$(date -u +%FT%TZ)\".", .user.0, .user.1
     )]
     OverBudget { budget: String, user: (String, String) },
     #[error(

@@ -51,10 +51,20 @@ pub fn valid_certificate(
     now: Timestamp,
 ) -> Option<Fields> {
     let fields = ca.valid(|name| fields.get(name).cloned(), desired.lives.renew_before, now)?;
-    let certificate = fields.get("tls.crt")?;
-    let is_own = credentials::common_name(certificate) == common_name(user)
-        && (!user.spec.password || unit(certificate) == Some(user.etcd_name()));
-    is_own.then_some(fields)
+    is_own(user, fields.get("tls.crt")?).then_some(fields)
+}
+
+fn is_own(user: &EtcdUser, certificate: &str) -> bool {
+    credentials::common_name(certificate) == common_name(user)
+        && (!user.spec.password || unit(certificate) == Some(user.etcd_name()))
+}
+
+/// Whether the Secret may still work as it is, whichever CA has signed its certificate.
+pub fn may_work(user: &EtcdUser, secret: &Secret, now: Timestamp) -> bool {
+    let is_current = |certificate: String| {
+        is_own(user, &certificate) && credentials::end_of(&certificate).is_ok_and(|end| end > now)
+    };
+    password(secret).is_some() == user.spec.password && certificate(secret).is_some_and(is_current)
 }
 
 /// Whether the user asks for a revocation that its Secret has not seen.

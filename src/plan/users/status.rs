@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use quorate_api::cluster::TlsMode;
-use quorate_api::condition::{CERTIFICATES_VALID, READY, RECONCILING, STALLED, Statement, headline, is_true};
+use quorate_api::condition::{READY, RECONCILING, STALLED, Statement, headline, is_true};
 use quorate_api::reason::Reason;
 use quorate_api::user::{SIGNED_TOKENS, UserStatus};
 use quorate_api::{EtcdCluster, EtcdUser, condition};
@@ -102,22 +102,11 @@ pub struct Circumstances<'a> {
     pub has_signed_tokens: bool,
     /// Why the keys were not measured, if its namespace has a budget.
     pub unmeasured: Option<&'a str>,
-    /// What its cluster says while members refuse certificates.
-    pub refused: Option<&'a str>,
+    /// Whether a member refuses the CA of its cluster.
+    pub is_ca_refused: bool,
 }
 
-impl<'a> Circumstances<'a> {
-    /// Those that all users of a cluster share.
-    pub fn of(cluster: &'a EtcdCluster) -> Self {
-        let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-        let refused = conditions.find(|condition| {
-            condition.type_ == CERTIFICATES_VALID
-                && condition.reason == Reason::CertificateRefused.to_string()
-        });
-        let refused = refused.map(|condition| condition.message.as_str());
-        Self { has_signed_tokens: cluster.spec.auth.jwt.is_some(), refused, ..Self::default() }
-    }
-
+impl Circumstances<'_> {
     /// What etcd cannot keep apart, and the user should know.
     fn warnings(self, user: &EtcdUser) -> String {
         let tokens = (self.has_signed_tokens && user.spec.password).then(|| format!(" {SIGNED_TOKENS}"));
@@ -165,12 +154,11 @@ pub fn status(
         InEtcd::Unknown(_) | InEtcd::Failed(_) => {}
     }
     let ((mut reason, mut type_), mut message) = state(user, refusal, etcd, secret);
-    if let Some(said) =
-        circumstances.refused.filter(|_| type_ == READY && matches!(secret, InSecret::Written(Some(_))))
-    {
+    if circumstances.is_ca_refused && type_ == READY && matches!(secret, InSecret::Written(Some(_))) {
+        let (namespace, cluster) = user.cluster();
         (reason, type_) = (Reason::CertificateRefused, RECONCILING);
         message = format!(
-            "Not all members accept the certificate in the Secret {}. The cluster's owner must act on this: {said}",
+            "Members refuse the certificate in the Secret {}, because they have started before its CA was added. The cluster's owner must restart them: kubectl quorate restart {cluster} -n {namespace}.",
             user.secret_name()
         );
     }

@@ -314,9 +314,11 @@ async fn a_ca_for_users_is_reported_until_the_members_know_it() {
         shell(story, &format!("NAMESPACE={}\n{OWN_CERTIFICATES}\n{foreign}", story.namespace)).await;
         let mut spec = shared(&[story]);
         let secrets = json!({"server": "server", "peer": "server", "operator": "root"});
-        spec["tls"] = json!({"mode": "Secrets", "secrets": secrets, "caSecretRef": {"name": "foreign"}, "rotation": {"renewBefore": "24h"}});
+        spec["tls"] = json!({"mode": "Secrets", "secrets": secrets, "caSecretRef": {"name": "sub"}, "rotation": {"renewBefore": "24h"}});
         story.create(spec).await;
         eventually("a member is in the Service", async || is_in_service(story).await.then_some(())).await;
+        let before = user(story, story, "old", false).await;
+        story.patch(json!({"tls": {"caSecretRef": {"name": "foreign"}}})).await;
         assert!(story.condition("CertificatesValid", "SecretDamaged").await.contains("do not trust it"));
         let both = secret(story, "server").await.unwrap()["ca.crt"].clone() + &secret(story, "foreign").await.unwrap()["tls.crt"];
         let patch = json!({"stringData": {"ca.crt": both}});
@@ -324,10 +326,13 @@ async fn a_ca_for_users_is_reported_until_the_members_know_it() {
         assert!(story.condition("CertificatesValid", "CertificateRefused").await.contains("kubectl quorate restart main"));
         apply(story, story, "app", json!({"permissions": [{"prefix": "/app/"}]})).await;
         assert!(until(story, "app", "CertificateRefused").await.contains("kubectl quorate restart main"));
+        until(story, "old", "Healthy").await;
+        assert_eq!(secret(story, "old-etcd").await.unwrap()["tls.crt"], before["tls.crt"], "a new one would be refused");
         shell(story, "quorate restart main --wait").await;
         story.condition("CertificatesValid", "Healthy").await;
         until(story, "app", "Healthy").await;
-        let issued = secret(story, "app-etcd").await.unwrap();
+        let is_replaced = async || secret(story, "old-etcd").await.filter(|now| now["tls.crt"] != before["tls.crt"]);
+        let issued = eventually("the other user has a certificate of the new CA", is_replaced).await;
         assert!(is_permitted(client(story, "main", &issued).await.unwrap().put("/app/a", "", None).await));
     })
     .await;

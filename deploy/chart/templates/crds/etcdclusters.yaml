@@ -168,6 +168,7 @@ spec:
                           type: string
                         matchLabels:
                           additionalProperties:
+                            maxLength: 63
                             type: string
                           description: Labels that the namespace must have.
                           maxProperties: 8

@@ -8,7 +8,7 @@ pub mod guests;
 pub mod hashes;
 mod revisions;
 mod silence;
-mod users_ca;
+pub(crate) mod users_ca;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -147,7 +147,7 @@ pub async fn observe(
     credentials.users_failure = context.memory.users_failure(&desired.uid);
     credentials.refused_by = refused_by(&credentials, &addresses, &survey).await;
     credentials.acceptance =
-        users_ca::acceptance(context, desired, &credentials, &pods, (&addresses, &survey)).await;
+        users_ca::ask(context, desired, &credentials, &pods, (&addresses, &survey)).await;
     high_water::raise(&mut record, &pods, &survey, |id, mark| {
         context.memory.raise_mark(&desired.uid, id, mark)
     });

@@ -19,15 +19,26 @@ use crate::context::Context;
 /// Lifetime of the certificate for the test connections.
 const LIFE: SignedDuration = SignedDuration::from_mins(10);
 
-/// The CA's certificate, the UID of a member's Pod, and when its etcd has started. The answer to that never changes.
-type Question = (String, String, Option<Timestamp>);
+/// The UID of a member's Pod, and when its etcd has started. One process always gives the same answer.
+type Process = (String, Option<Timestamp>);
 
-/// The last answer of each member.
-#[derive(Default)]
-struct Answers(BTreeMap<String, (Question, Acceptance)>);
+/// What the members of a cluster have said.
+#[derive(Clone, Default)]
+struct Answers {
+    /// The CA that they were asked for, by [`name_of`].
+    ca: String,
+    by_member: BTreeMap<String, (Process, Acceptance)>,
+    /// Whether every running member has been asked.
+    is_complete: bool,
+}
 
-/// Each etcd process is asked until it has answered once. A member that is silent is not waited for, and the status reports its silence.
-pub(super) async fn acceptance(
+/// The chain counts, because a member may trust only the CA's issuer.
+fn name_of(ca: &ClientCa) -> String {
+    format!("{}{}", ca.pair.certificate, ca.chain)
+}
+
+/// The answer of each member. One that is silent is not waited for, and the status reports its silence.
+pub(super) async fn ask(
     context: &Context,
     desired: &Desired,
     credentials: &Credentials,
@@ -37,23 +48,42 @@ pub(super) async fn acceptance(
     let (Some(Ok(ca)), Some(_)) = (&credentials.users_ca, &credentials.operator) else {
         return BTreeMap::new();
     };
-    let Answers(before) = context.memory.take(&desired.uid);
+    let before = known(context, desired, ca).unwrap_or_default().by_member;
     let ask = async |(name, address): (&String, &Address)| {
-        let pod = pods.get(name)?;
-        let question = (ca.pair.certificate.clone(), pod.uid.clone(), pod.running_since);
+        let process = pods.get(name).map(|pod| (pod.uid.clone(), pod.running_since))?;
         let answer = match before.get(name) {
-            Some((asked, answer @ (Acceptance::Accepted | Acceptance::Refused))) if *asked == question => {
+            Some((asked, answer @ (Acceptance::Accepted | Acceptance::Refused))) if *asked == process => {
                 answer.clone()
             }
             _ if survey.get(name).is_some_and(Result::is_ok) => test(address, ca, context.now()).await,
             _ => return None,
         };
-        Some((name.clone(), (question, answer)))
+        Some((name.clone(), (process, answer)))
     };
-    let answers: BTreeMap<_, _> = join_all(addresses.iter().map(ask)).await.into_iter().flatten().collect();
-    let found = answers.iter().map(|(name, (_, answer))| (name.clone(), answer.clone())).collect();
-    context.memory.keep(&desired.uid, Answers(answers));
-    found
+    let by_member: BTreeMap<_, _> = join_all(addresses.iter().map(ask)).await.into_iter().flatten().collect();
+    let is_complete = addresses
+        .keys()
+        .all(|name| by_member.contains_key(name) || pods.get(name).is_none_or(|pod| !pod.running));
+    let answers = by_member.iter().map(|(name, (_, answer))| (name.clone(), answer.clone())).collect();
+    context.memory.keep(&desired.uid, Answers { ca: name_of(ca), by_member, is_complete });
+    answers
+}
+
+/// What the members together have last said to this CA.
+pub(crate) fn acceptance(context: &Context, desired: &Desired, ca: &ClientCa) -> Acceptance {
+    let Answers { by_member, is_complete, .. } = known(context, desired, ca).unwrap_or_default();
+    let answers = || by_member.values().map(|(_, answer)| answer);
+    if answers().any(|answer| *answer == Acceptance::Refused) {
+        Acceptance::Refused
+    } else if is_complete && answers().all(|answer| *answer == Acceptance::Accepted) {
+        Acceptance::Accepted
+    } else {
+        Acceptance::Unknown("not all members have answered".to_owned())
+    }
+}
+
+fn known(context: &Context, desired: &Desired, ca: &ClientCa) -> Option<Answers> {
+    context.memory.copy::<Answers>(&desired.uid).filter(|answers| answers.ca == name_of(ca))
 }
 
 async fn test(address: &Address, ca: &ClientCa, now: Timestamp) -> Acceptance {
