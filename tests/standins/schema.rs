@@ -27,7 +27,11 @@ pub fn schema_of(kind: &str) -> Value {
 
 /// The messages that refuse `object`, or the change from `old` to it. It is accepted if there are none.
 pub fn refusals(object: &Value, old: Option<&Value>) -> Vec<String> {
-    match Validator::new().validate_compiled(&COMPILED[object["kind"].as_str().unwrap()], object, old) {
+    match Validator::new().validate_compiled(
+        COMPILED.get(object["kind"].as_str().unwrap()).unwrap(),
+        object,
+        old,
+    ) {
         Ok(()) => Vec::new(),
         Err(errors) => errors.into_vec().into_iter().map(|error| error.message).collect(),
     }
