@@ -135,7 +135,7 @@ pub(crate) const PARTS: &[Part] = &[
         shows: "1,000 random revisions of each etcd come back from a backup and the changes, with etcd's own hash",
         run: Run::Tests("it", &["moments::every_revision"]),
         variables: &[],
-        minutes: 30,
+        minutes: 60,
     },
     Part {
         name: "roll-outs",
