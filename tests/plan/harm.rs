@@ -20,7 +20,7 @@ use quorate_plan::observed::{Inputs, NodeState, Observed};
 use quorate_plan::ownership::Holder;
 use quorate_plan::rules::plan;
 use quorate_plan::status::status;
-use quorate_plan::tls::credentials::{Auth, Credentials};
+use quorate_plan::tls::credentials::{Acceptance, Auth, ClientCa, Credentials, KeyPairPem};
 use serde_json::{Value, json};
 
 const EARLIER_UID: &str = "uid-of-an-earlier";
@@ -259,6 +259,42 @@ fn auth_that_was_turned_on_by_hand_is_finished() {
         plan(&desired, &found).ensure.contains(&Ensure::Auth(true))
     };
     assert!(ensures(Auth::Off) && ensures(Auth::Unfinished) && !ensures(Auth::On));
+}
+
+#[test]
+fn a_closed_service_names_what_has_failed() {
+    let desired = with_secrets(&json!({"auth": {"enabled": true}}));
+    let mut found = healthy();
+    found.record.plain_peer_port = Some(2380);
+    found.record.bootstrap.get_or_insert_default().awaits_auth = true;
+    (found.credentials.auth, found.credentials.awaits_users) = (Some(Auth::On), true);
+    found.credentials.users_failure = Some("the user shop/app cannot be changed".to_owned());
+    let findings = plan(&desired, &found).findings;
+    let said = &findings.iter().find(|finding| finding.reason == Reason::AuthPending).unwrap().message;
+    assert!(
+        said.contains("shop/app cannot be changed") && said.contains("kubectl quorate users main"),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_failed_test_of_the_users_ca_is_no_acceptance() {
+    let mut desired = with_secrets(&json!({}));
+    desired.spec.tls.ca_secret_ref = serde_json::from_value(json!({"name": "users"})).unwrap();
+    let pair = KeyPairPem { certificate: String::new(), key: String::new() };
+    let ca = ClientCa { pair, chain: String::new(), trust: String::new(), ends: Timestamp::MAX };
+    for (answer, status, words) in [
+        (Acceptance::Accepted, "True", "are valid"),
+        (Acceptance::Refused, "False", "refused by main-1"),
+        (Acceptance::Unknown("tls: bad certificate".to_owned()), "False", "tls: bad certificate"),
+    ] {
+        let mut found = healthy();
+        found.credentials.users_ca = Some(Ok(ca.clone()));
+        found.credentials.acceptance =
+            [("main-0".to_owned(), Acceptance::Accepted), ("main-1".to_owned(), answer)].into();
+        let said = condition(&desired, &found, &plan(&desired, &found), "CertificatesValid");
+        assert!(said.0 == status && said.2.contains(words), "{said:?}");
+    }
 }
 
 #[test]
