@@ -32,7 +32,7 @@ const NEEDS: &str = "A watch needs the permission to read its keys. Give a --pre
 /// etcd divides its answers at its request limit, but not within one event.
 const LARGEST_ANSWER: usize = 64 << 20;
 const HOTTEST: usize = 5;
-/// The watch is behind if its last event of an interval is so many revisions older than the beginning.
+/// The watch is behind if its last event is so many revisions older than the beginning of the interval.
 const BEHIND: i64 = 20;
 
 #[derive(clap::Args, Debug)]
@@ -70,8 +70,17 @@ struct Watch {
     /// A connection of its own, which a backlog of events does not delay, and a key that the user may read.
     probe: Client,
     key: Vec<u8>,
-    /// The revision at the beginning of the interval.
+    position: Position,
+}
+
+/// How far a watch has come.
+struct Position {
+    /// The cluster's revision at the beginning of the interval.
     head: i64,
+    /// The revision of the last event.
+    last: Option<i64>,
+    /// A watch of all keys has an event at every revision. For a prefix, an interval without events says nothing.
+    has_all_keys: bool,
 }
 
 /// One interval.
@@ -103,6 +112,19 @@ struct Load {
     memory: u64,
 }
 
+impl Position {
+    fn new(head: i64, has_all_keys: bool) -> Self {
+        Self { head, last: has_all_keys.then_some(head), has_all_keys }
+    }
+
+    /// Ends an interval at the cluster's revision `head`. Returns whether the watch is behind.
+    fn end_interval(&mut self, head: i64) -> bool {
+        let before = std::mem::replace(&mut self.head, head);
+        let last = if self.has_all_keys { self.last } else { self.last.take() };
+        last.is_some_and(|last| last < before.saturating_sub(BEHIND))
+    }
+}
+
 impl Watch {
     async fn open(members: &Members, prefix: &[u8]) -> anyhow::Result<Self> {
         let options = WatchOptions::new().with_fragment();
@@ -124,7 +146,13 @@ impl Watch {
         .await?;
         let address = members.addresses.get(&member).context("its address is not known")?;
         let probe = members.dialer.connect(address).await?;
-        Ok(Self { member, stream, probe, key: key.to_vec(), head })
+        Ok(Self {
+            member,
+            stream,
+            probe,
+            key: key.to_vec(),
+            position: Position::new(head, prefix.is_empty()),
+        })
     }
 
     /// Counts until `end`. An error says why writes are missing, and ends the watch.
@@ -134,8 +162,8 @@ impl Watch {
         grouping: &Grouping,
         end: impl Future<Output = ()>,
     ) -> Result<(), String> {
-        let Self { member, stream, probe, key, head: before } = self;
-        let (mut last, mut has_ended) = (None, false);
+        let Self { member, stream, probe, key, position } = self;
+        let mut has_ended = false;
         let mut end = pin!(async {
             end.await;
             head(probe, key).await
@@ -146,7 +174,8 @@ impl Watch {
                 now = &mut end => break now,
                 message = stream.message(), if !has_ended => match message.map_err(Failure::from).and_then(running) {
                     Ok(response) => {
-                        last = response.events().last().and_then(|event| Some(event.kv()?.mod_revision())).or(last);
+                        let last = response.events().last().and_then(|event| Some(event.kv()?.mod_revision()));
+                        position.last = last.or(position.last);
                         activity.add(&response, grouping);
                     }
                     Err(_) => has_ended = true,
@@ -157,8 +186,7 @@ impl Watch {
             return Err(format!("The watch of {member} has ended, so writes are missing."));
         };
         // For a watcher that is behind, etcd reads its whole backlog again and again, while its writes wait.
-        let before = std::mem::replace(before, now);
-        if last.is_some_and(|last| last < before.saturating_sub(BEHIND)) {
+        if position.end_interval(now) {
             return Err("The watch is too slow, so writes are missing: give a --prefix.".to_owned());
         }
         Ok(())
@@ -440,5 +468,22 @@ impl Frame {
             "hottestKeys": self.keys.iter().map(key).collect::<Value>(),
             "members": self.members.iter().map(member).collect::<Value>(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Position;
+
+    #[test]
+    fn a_watch_without_events_is_behind_only_if_it_has_all_keys() {
+        for has_all_keys in [true, false] {
+            let mut position = Position::new(100, has_all_keys);
+            position.last = Some(150);
+            let behind = [150, 150, 500, 500].map(|head| position.end_interval(head));
+            assert_eq!(behind, [false, false, false, has_all_keys]);
+            position.last = Some(160);
+            assert!(position.end_interval(500));
+        }
     }
 }

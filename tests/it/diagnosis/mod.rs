@@ -212,7 +212,7 @@ async fn top_names_the_writer_and_goes_on_when_its_member_ends() {
 async fn top_gives_up_a_watch_that_falls_behind() {
     let etcd = Etcd::start(Settings::of("3.6")).await;
     let proxy = Proxy::to(etcd.address(0)).unwrap();
-    proxy.change(|link| link.to_client.bytes_per_second = Some(500_000));
+    proxy.change(|link| link.to_client.bytes_per_second = Some(2_000_000));
     let log = tempfile::NamedTempFile::new().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     let _top = Running::start(
@@ -220,11 +220,14 @@ async fn top_gives_up_a_watch_that_falls_behind() {
             .args(["top", "--interval=1s", "--endpoints", &etcd.url(proxy.address())])
             .stdout(log.reopen().unwrap()),
     );
+    // With values of this size, ten puts a second are faster than the link, even on a busy machine.
     until("it says so", async || {
-        for _ in 0..20 {
-            etcd.put("/k", "v".repeat(5000)).await;
+        for _ in 0..10 {
+            etcd.put("/k", "v".repeat(250_000)).await;
         }
-        std::fs::read_to_string(log.path()).unwrap().contains("The watch is too slow")
+        let said = std::fs::read_to_string(log.path()).unwrap();
+        println!("{:?}", said.lines().rfind(|line| line.contains(" all ") || line.contains(" warning ")));
+        said.contains("The watch is too slow")
     })
     .await;
 }
