@@ -79,8 +79,8 @@ groups:
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdmemberill
       - alert: EtcdCertificateExpiring
         expr: >-
-          max by (cluster, reason) (label_join(quorate_cluster_condition{type="CertificatesValid", status="False", reason!="NotEnforced"},
-          "cluster", "/", "namespace", "name")) == 1
+          max by (cluster, reason) (label_join(quorate_cluster_condition{type="CertificatesValid", status="False", reason!="NotEnforced"}
+          or quorate_mirror_condition{type="CertificatesValid", status="False"}, "cluster", "/", "namespace", "name")) == 1
         for: 1h
         labels:
           severity: warning

@@ -37,3 +37,22 @@ tests:
             exp_annotations:
               description: The EtcdUser a/open has other permissions than its spec and its budget allow.
               runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdusernotready
+  - name: the certificates of clusters and of mirrors have one alert
+    interval: 5m
+    input_series:
+      - {series: 'quorate_cluster_condition{namespace="a", name="main", type="CertificatesValid", status="False", reason="CertificateExpiring"}', values: 1x14}
+      - {series: 'quorate_cluster_condition{namespace="a", name="open", type="CertificatesValid", status="False", reason="NotEnforced"}', values: 1x14}
+      - {series: 'quorate_mirror_condition{namespace="a", name="dc", type="CertificatesValid", status="False", reason="CertificateExpired"}', values: 1x14}
+      - {series: 'quorate_mirror_condition{namespace="a", name="fine", type="CertificatesValid", status="True", reason="Healthy"}', values: 1x14}
+    alert_rule_test:
+      - eval_time: 65m
+        alertname: EtcdCertificateExpiring
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: a/main, reason: CertificateExpiring}
+            exp_annotations:
+              description: 'Certificates of a/main are not renewed: CertificateExpiring.'
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdcertificateexpiring
+          - exp_labels: {severity: warning, cluster: a/dc, reason: CertificateExpired}
+            exp_annotations:
+              description: 'Certificates of a/dc are not renewed: CertificateExpired.'
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdcertificateexpiring
