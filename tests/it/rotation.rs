@@ -29,6 +29,7 @@ use quorate_plan::tls::credentials::{
 };
 use quorate_plan::tls::revocation::{Holder, Ledger};
 use quorate_plan::tls::rotation::{RotationStep, due};
+use quorate_plan::users::secret::may_work_without;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rustls::RootCertStore;
@@ -510,6 +511,18 @@ fn client_ca() -> ClientCa {
         panic!("no CA")
     };
     ClientCa::of(&authority)
+}
+
+#[test]
+fn only_a_certificate_of_another_ca_waits_for_the_members_answer() {
+    let spec = json!({"clusterRef": {"name": "main"}, "permissions": []});
+    let user = json!({"metadata": {"namespace": "shop", "name": "app"}, "spec": spec});
+    let (user, ca) = (serde_json::from_value(user).unwrap(), client_ca());
+    let found = secret(&issue_client(&ca, (Some("shop/app"), "shop/app"), hours(24), start()).unwrap());
+    let with_other_servers = ClientCa { trust: client_ca().trust, ..ca };
+    assert!(!may_work_without(&with_other_servers, &user, &found, start()), "it must get the new ca.crt");
+    assert!(may_work_without(&client_ca(), &user, &found, start()));
+    assert!(!may_work_without(&client_ca(), &user, &found, start() + hours(25)), "it has expired");
 }
 
 #[test]

@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::Secret;
 use quorate_api::EtcdUser;
 use quorate_api::access::NamespaceAccess;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, Grant, PermissionKind, Range};
+use quorate_plan::tls::credentials::Acceptance;
 use quorate_plan::users::changes::{Taken, Wanted, owned, removal, update};
 use quorate_plan::users::consent::{MOST_USERS, Refusal, Verdict, consents, judge_all};
 use quorate_plan::users::secret;
@@ -335,5 +336,36 @@ fn what_etcd_cannot_keep_apart_and_a_budget_without_effect_are_in_the_status() {
             found.conditions[0].message.strip_prefix("The user shop/app has its permissions.").unwrap();
         assert_eq!(found.reason.as_deref(), Some(reason));
         assert!(words.map_or(more.is_empty(), |words| more.contains(words)), "{circumstances:?}: {more}");
+    }
+}
+
+#[test]
+fn a_user_does_not_become_ready_before_the_members_accept_its_ca() {
+    let present = InEtcd::Present { cluster_id: "1".to_owned(), is_enforced: true, is_fenced: false };
+    let (mut app, now) = (user("shop", "app", &json!([{"prefix": "/shop/"}])), Timestamp::UNIX_EPOCH);
+    let unknown = Acceptance::Unknown("no answer".to_owned());
+    for (acceptance, reason) in [
+        (&unknown, "ClusterNotReady"),
+        (&Acceptance::Accepted, "Healthy"),
+        (&unknown, "Healthy"),
+        (&Acceptance::Refused, "CertificateRefused"),
+        (&unknown, "ClusterNotReady"),
+    ] {
+        let circumstances = Circumstances { acceptance: Some(acceptance), ..Circumstances::default() };
+        let found = status(&app, None, (&present, &InSecret::Written(Some(now))), circumstances, now);
+        assert_eq!(found.reason.as_deref(), Some(reason), "{acceptance:?}");
+        app.status = Some(found);
+    }
+}
+
+#[test]
+fn a_refused_permission_names_only_the_prefixes_that_there_are() {
+    for (namespace, words) in [
+        ("shop", r#"It may write below ["/shop/"], and read below ["/config/"]. Use"#),
+        ("all", r#"It may write below ["/"]. Use"#),
+    ] {
+        let refusal =
+            judge(&[user(namespace, "app", &json!([{"prefix": "other"}]))]).remove(0).refusal.unwrap();
+        assert!(refusal.to_string().contains(words), "{refusal}");
     }
 }

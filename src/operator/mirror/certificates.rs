@@ -15,7 +15,7 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::mirror::desired::Desired;
 use quorate_plan::mirror::observed::{ClusterSeen, Fields, Observed};
 use quorate_plan::names;
-use quorate_plan::tls::client_ca::unit;
+use quorate_plan::tls::client_ca::{certificate_fields, unit};
 use quorate_plan::tls::credentials::{ClientCa, SecretState, authority};
 use quorate_plan::tls::revocation::{Holder, Ledger};
 
@@ -101,11 +101,10 @@ async fn own(
         let fields = Fields(fields.into_iter().map(|(name, value)| (name, value.into_bytes())).collect());
         Ok::<_, String>((!ledger.is_revoked(&certificate)).then_some(fields))
     };
-    let valid =
-        present.and_then(|present| ca.valid(|name| present.text(name), cluster.lives.renew_before, now));
-    if let Some(valid) = valid.filter(|valid| {
-        valid.get("tls.crt").and_then(|certificate| unit(certificate)).as_ref() == Some(&label)
-    }) && let Some(fields) = record(valid).await?
+    let present = certificate_fields(|name| present?.text(name));
+    if ca.is_current(&present, cluster.lives.renew_before, now)
+        && present.get("tls.crt").and_then(|certificate| unit(certificate)).as_ref() == Some(&label)
+        && let Some(fields) = record(present).await?
     {
         return Ok(fields);
     }

@@ -18,12 +18,12 @@ use quorate_etcd::address::ClientIdentity;
 use quorate_etcd::users::Credential;
 use quorate_plan::desired::Desired;
 use quorate_plan::names;
+use quorate_plan::tls::client_ca::Fields;
 use quorate_plan::tls::credentials::{Acceptance, ClientCa, end_of};
 use quorate_plan::tls::revocation::{Holder, Ledger};
 use quorate_plan::users::changes::Wanted;
 use quorate_plan::users::consent::{Verdict, judge_all};
 use quorate_plan::users::secret;
-use quorate_plan::users::secret::Fields;
 use quorate_plan::users::status::{Circumstances, InEtcd, InSecret, Obstacle, status};
 use quorate_plan::users::usage::{Ranges, restrict};
 use rand::distr::{Alphanumeric, SampleString};
@@ -299,7 +299,7 @@ impl Cluster {
     fn circumstances(&self) -> Circumstances<'_> {
         Circumstances {
             has_signed_tokens: self.desired.spec.auth.jwt.is_some(),
-            is_ca_refused: self.acceptance == Acceptance::Refused,
+            acceptance: Some(&self.acceptance),
             ..Circumstances::default()
         }
     }
@@ -518,8 +518,7 @@ fn may_issue(cluster: &Cluster, user: &User, in_etcd: &InEtcd) -> bool {
         && seen_in.is_some()
         && seen_in == cluster.object.cluster_id()
         && found.is_some_and(|found| {
-            secret::password(found).is_some() == user.object.spec.password
-                && !secret::is_asked_to_end(&user.object, found)
+            secret::has_its_login(&user.object, found) && !secret::is_asked_to_end(&user.object, found)
         })
 }
 
@@ -551,12 +550,11 @@ fn draft(
             let present = found.filter(|_| !user.is_revoked).map(secret::certificate_fields);
             let mut candidates =
                 present.into_iter().chain(unwritten.filter(|fields| has_ledger && is_new(fields)));
-            match candidates.find_map(|fields| secret::valid_certificate(object, &fields, desired, ca, now)) {
+            match candidates.find(|fields| secret::is_current(object, fields, desired, ca, now)) {
                 Some(kept) => kept,
-                // A new certificate could lock the application out.
                 None if *acceptance != Acceptance::Accepted
                     && !user.is_revoked
-                    && found.is_some_and(|found| secret::may_work(object, found, now)) =>
+                    && found.is_some_and(|found| secret::may_work_without(ca, object, found, now)) =>
                 {
                     return Err(InSecret::Untouched);
                 }
@@ -585,8 +583,8 @@ fn draft(
         .zip(ca.as_ref().and_then(|ca| ca.as_ref().ok()))
         .filter(|(found, _)| secret::is_asked_to_end(object, found));
     let replaced = replaced.and_then(|(found, ca)| {
-        secret::valid_certificate(object, &secret::certificate_fields(found), desired, ca, now)?
-            .remove("tls.crt")
+        secret::certificate(found)
+            .filter(|_| secret::is_current(object, &secret::certificate_fields(found), desired, ca, now))
     });
     let holders = [Holder::user(object), Holder::user(object).before_request()];
     let issued =

@@ -297,7 +297,7 @@ fn formed<'a>(
     })
 }
 
-fn uncertified(cluster: &Cluster) -> Option<MirrorFinding> {
+fn waits_for_certificate(cluster: &Cluster) -> Option<MirrorFinding> {
     Some(MirrorFinding::waiting(Reason::ReconcileError, readiness::uncertified(cluster)?))
 }
 
@@ -318,9 +318,9 @@ fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result
         }
         None => None,
         Some((secret, fields)) => {
-            let fields = fields
-                .as_ref()
-                .ok_or_else(|| uncertified(cluster).unwrap_or_else(|| missing(secret, &site.name)))?;
+            let fields = fields.as_ref().ok_or_else(|| {
+                waits_for_certificate(cluster).unwrap_or_else(|| missing(secret, &site.name))
+            })?;
             check_tls(secret, &site.name, fields)?;
             let copied = names::site_secret(&desired.name, &site.name);
             if !here {

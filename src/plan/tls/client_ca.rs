@@ -13,6 +13,8 @@ use super::credentials::{
 /// The fields of a Secret with a client certificate.
 pub const CERTIFICATE: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
 
+pub type Fields = BTreeMap<String, String>;
+
 impl ClientCa {
     pub fn of(authority: &CertificateAuthority) -> Self {
         let signer = &authority.client;
@@ -49,24 +51,24 @@ impl ClientCa {
             .to_owned())
     }
 
-    /// The fields of a certificate, which `field` returns by name, unless it must be issued again.
-    pub fn valid(
-        &self,
-        field: impl Fn(&str) -> Option<String>,
-        renew_before: SignedDuration,
-        now: Timestamp,
-    ) -> Option<BTreeMap<String, String>> {
-        let ends = signed_until(
-            &KeyPairPem { certificate: field("tls.crt")?, key: field("tls.key")? },
-            "tls.crt",
-            &self.pair,
-        )
-        .ok()?;
-        let fields: BTreeMap<_, _> =
-            CERTIFICATE.into_iter().filter_map(|name| Some((name.to_owned(), field(name)?))).collect();
-        (fields.get("ca.crt") == Some(&self.trust) && needs_no_renewal(ends, self.ends, now + renew_before))
-            .then_some(fields)
+    /// When the certificate in these fields ends, if this CA has signed it and its key is there.
+    pub fn signed_until(&self, fields: &Fields) -> Option<Timestamp> {
+        let (certificate, key) = (fields.get("tls.crt")?.clone(), fields.get("tls.key")?.clone());
+        signed_until(&KeyPairPem { certificate, key }, "tls.crt", &self.pair).ok()
     }
+
+    /// Whether the certificate in these fields need not be issued again.
+    pub fn is_current(&self, fields: &Fields, renew_before: SignedDuration, now: Timestamp) -> bool {
+        fields.get("ca.crt") == Some(&self.trust)
+            && self
+                .signed_until(fields)
+                .is_some_and(|ends| needs_no_renewal(ends, self.ends, now + renew_before))
+    }
+}
+
+/// The fields of a client certificate, which `field` returns by name.
+pub fn certificate_fields(field: impl Fn(&str) -> Option<String>) -> Fields {
+    CERTIFICATE.into_iter().filter_map(|name| Some((name.to_owned(), field(name)?))).collect()
 }
 
 /// The organizational unit of a certificate, which names its holder where the common name does not.

@@ -32,7 +32,7 @@ pub struct Verdict {
 pub enum Refusal {
     #[error("The EtcdCluster {} in {} allows no users from the namespace {namespace}. Ask its owner to add that to spec.access.namespaces, or to give it the labels of one of spec.access.namespaceSelectors.", .cluster.1, .cluster.0)]
     Namespace { namespace: String, cluster: (String, String) },
-    #[error("spec.permissions[{index}] is not granted: the EtcdCluster {} in {} does not allow the namespace {} {:?} on {:?}. It may write below {:?}, and read below {:?}. Use one of those prefixes, or ask the owner to extend spec.access.", .cluster.1, .cluster.0, .consent.name, .permission.access, .permission.start(), shown(&.consent.prefixes), shown(&.consent.read_only_prefixes))]
+    #[error("spec.permissions[{index}] is not granted: the EtcdCluster {} in {} does not allow the namespace {} {:?} on {:?}. {}", .cluster.1, .cluster.0, .consent.name, .permission.access, .permission.start(), advice(.consent))]
     Outside { index: usize, permission: Permission, consent: Box<NamespaceAccess>, cluster: (String, String) },
     #[error("spec.permissions[{index}] is granted only for reading: the EtcdCluster {} in {} lets this namespace only read these keys. Set its access to Read, or ask the owner to extend spec.access.", .cluster.1, .cluster.0)]
     ReadOnly { index: usize, cluster: (String, String) },
@@ -62,8 +62,22 @@ pub enum Refusal {
     CleansUp { budget: String, until: Timestamp },
 }
 
-fn shown(prefixes: &[String]) -> Vec<&String> {
-    prefixes.iter().take(MOST_SHOWN).collect()
+fn advice(consent: &NamespaceAccess) -> String {
+    let lists = [("write", &consent.prefixes), ("read", &consent.read_only_prefixes)];
+    let allowed: Vec<_> = lists
+        .into_iter()
+        .filter(|(_, prefixes)| !prefixes.is_empty())
+        .map(|(verb, prefixes)| {
+            format!("{verb} below {:?}", prefixes.iter().take(MOST_SHOWN).collect::<Vec<_>>())
+        })
+        .collect();
+    if allowed.is_empty() {
+        return "Ask the owner to give it prefixes in spec.access.".to_owned();
+    }
+    format!(
+        "It may {}. Use one of those prefixes, or ask the owner to extend spec.access.",
+        allowed.join(", and ")
+    )
 }
 
 /// The consent for each namespace: those that `access` names, and of the namespaces with these `labels` those that a selector matches.

@@ -1,7 +1,5 @@
 //! The Secret of an EtcdUser.
 
-use std::collections::BTreeMap;
-
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
@@ -12,15 +10,13 @@ use serde_json::{Value, json};
 use crate::desired::Desired;
 use crate::manifests::common::{digest, labels, owner};
 use crate::names;
-use crate::tls::client_ca::{CERTIFICATE, unit};
+use crate::tls::client_ca::{self, CERTIFICATE, Fields, unit};
 use crate::tls::credentials::{self, ClientCa, field};
 
 const PASSWORD: &str = "password";
 const GATEWAY: &str = "gatewayPort";
 /// bcrypt takes no more than 72 bytes.
 const PASSWORD_BYTES: std::ops::RangeInclusive<usize> = 16..=72;
-
-pub type Fields = BTreeMap<String, String>;
 
 /// Whether it was made for this EtcdUser, or for an earlier one of its name.
 pub fn is_of(user: &EtcdUser, secret: &Secret) -> bool {
@@ -39,19 +35,19 @@ pub fn password(secret: &Secret) -> Option<String> {
 
 /// The fields of the certificate in a Secret.
 pub fn certificate_fields(secret: &Secret) -> Fields {
-    CERTIFICATE.into_iter().filter_map(|name| Some((name.to_owned(), field(secret, name).ok()?))).collect()
+    client_ca::certificate_fields(|name| field(secret, name).ok())
 }
 
-/// These fields, unless the certificate must be issued again.
-pub fn valid_certificate(
+/// Whether the certificate in these fields need not be issued again.
+pub fn is_current(
     user: &EtcdUser,
     fields: &Fields,
     desired: &Desired,
     ca: &ClientCa,
     now: Timestamp,
-) -> Option<Fields> {
-    let fields = ca.valid(|name| fields.get(name).cloned(), desired.lives.renew_before, now)?;
-    is_own(user, fields.get("tls.crt")?).then_some(fields)
+) -> bool {
+    ca.is_current(fields, desired.lives.renew_before, now)
+        && fields.get("tls.crt").is_some_and(|certificate| is_own(user, certificate))
 }
 
 fn is_own(user: &EtcdUser, certificate: &str) -> bool {
@@ -59,12 +55,19 @@ fn is_own(user: &EtcdUser, certificate: &str) -> bool {
         && (!user.spec.password || unit(certificate) == Some(user.etcd_name()))
 }
 
-/// Whether the Secret may still work as it is, whichever CA has signed its certificate.
-pub fn may_work(user: &EtcdUser, secret: &Secret, now: Timestamp) -> bool {
-    let is_current = |certificate: String| {
+/// Whether the Secret has a password exactly if the user asks for one.
+pub fn has_its_login(user: &EtcdUser, secret: &Secret) -> bool {
+    password(secret).is_some() == user.spec.password
+}
+
+/// Whether the Secret may still work with a certificate of another CA. One of `ca` would lock the application out if the members refuse that.
+pub fn may_work_without(ca: &ClientCa, user: &EtcdUser, secret: &Secret, now: Timestamp) -> bool {
+    let is_usable = |certificate: String| {
         is_own(user, &certificate) && credentials::end_of(&certificate).is_ok_and(|end| end > now)
     };
-    password(secret).is_some() == user.spec.password && certificate(secret).is_some_and(is_current)
+    has_its_login(user, secret)
+        && certificate(secret).is_some_and(is_usable)
+        && ca.signed_until(&certificate_fields(secret)).is_none()
 }
 
 /// Whether the user asks for a revocation that its Secret has not seen.

@@ -10,6 +10,7 @@ use quorate_api::{EtcdCluster, EtcdUser, condition};
 use super::consent::Refusal;
 use super::usage::{MANY_LEASED, Size, is_other_size};
 use crate::desired::Desired;
+use crate::tls::credentials::Acceptance;
 
 /// Why the users in etcd are neither read nor changed.
 /// Its message continues a sentence that begins with the EtcdCluster.
@@ -102,11 +103,31 @@ pub struct Circumstances<'a> {
     pub has_signed_tokens: bool,
     /// Why the keys were not measured, if its namespace has a budget.
     pub unmeasured: Option<&'a str>,
-    /// Whether a member refuses the CA of its cluster.
-    pub is_ca_refused: bool,
+    /// What the members say to the CA of its certificate.
+    pub acceptance: Option<&'a Acceptance>,
 }
 
 impl Circumstances<'_> {
+    /// Why the user's certificate may not work. A user that was Ready stays so without an answer, as in an outage of the cluster.
+    fn unaccepted(self, user: &EtcdUser, was_ready: bool) -> Option<(Reason, String)> {
+        let ((namespace, cluster), secret) = (user.cluster(), user.secret_name());
+        match self.acceptance? {
+            Acceptance::Refused => Some((
+                Reason::CertificateRefused,
+                format!(
+                    "Members refuse the certificate in the Secret {secret}, because they have started before its CA was added. The cluster's owner must restart them: kubectl quorate restart {cluster} -n {namespace}."
+                ),
+            )),
+            Acceptance::Unknown(why) if !was_ready => Some((
+                Reason::ClusterNotReady,
+                format!(
+                    "It is not known whether etcd accepts the certificate in the Secret {secret}: {why}. If that lasts, the cluster's owner should run kubectl quorate status {cluster} -n {namespace}."
+                ),
+            )),
+            Acceptance::Accepted | Acceptance::Unknown(_) => None,
+        }
+    }
+
     /// What etcd cannot keep apart, and the user should know.
     fn warnings(self, user: &EtcdUser) -> String {
         let tokens = (self.has_signed_tokens && user.spec.password).then(|| format!(" {SIGNED_TOKENS}"));
@@ -154,13 +175,11 @@ pub fn status(
         InEtcd::Unknown(_) | InEtcd::Failed(_) => {}
     }
     let ((mut reason, mut type_), mut message) = state(user, refusal, etcd, secret);
-    if circumstances.is_ca_refused && type_ == READY && matches!(secret, InSecret::Written(Some(_))) {
-        let (namespace, cluster) = user.cluster();
-        (reason, type_) = (Reason::CertificateRefused, RECONCILING);
-        message = format!(
-            "Members refuse the certificate in the Secret {}, because they have started before its CA was added. The cluster's owner must restart them: kubectl quorate restart {cluster} -n {namespace}.",
-            user.secret_name()
-        );
+    if type_ == READY
+        && matches!(secret, InSecret::Written(Some(_)))
+        && let Some(doubt) = circumstances.unaccepted(user, is_true(&status.conditions, READY))
+    {
+        ((reason, message), type_) = (doubt, RECONCILING);
     }
     if let Some(why) = circumstances.unmeasured.filter(|_| reason == Reason::Healthy) {
         reason = Reason::NotEnforced;

@@ -28,7 +28,7 @@ struct Answers {
     /// The CA that they were asked for, by [`name_of`].
     ca: String,
     by_member: BTreeMap<String, (Process, Acceptance)>,
-    /// Whether every running member has been asked.
+    /// Whether every running member has been asked. The others will read `ca.crt`, which [`ClientCa::own`] has checked.
     is_complete: bool,
 }
 
