@@ -29,7 +29,7 @@ use quorate_plan::tls::credentials::{
 };
 use quorate_plan::tls::revocation::{Holder, Ledger};
 use quorate_plan::tls::rotation::{RotationStep, due};
-use quorate_plan::users::secret::may_work_without;
+use quorate_plan::users::secret::of_former_ca;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rustls::RootCertStore;
@@ -515,14 +515,23 @@ fn client_ca() -> ClientCa {
 
 #[test]
 fn only_a_certificate_of_another_ca_waits_for_the_members_answer() {
-    let spec = json!({"clusterRef": {"name": "main"}, "permissions": []});
+    let spec = json!({"clusterRef": {"name": "main"}, "permissions": [], "password": true});
     let user = json!({"metadata": {"namespace": "shop", "name": "app"}, "spec": spec});
-    let (user, ca) = (serde_json::from_value(user).unwrap(), client_ca());
-    let found = secret(&issue_client(&ca, (Some("shop/app"), "shop/app"), hours(24), start()).unwrap());
-    let with_other_servers = ClientCa { trust: client_ca().trust, ..ca };
-    assert!(!may_work_without(&with_other_servers, &user, &found, start()), "it must get the new ca.crt");
-    assert!(may_work_without(&client_ca(), &user, &found, start()));
-    assert!(!may_work_without(&client_ca(), &user, &found, start() + hours(25)), "it has expired");
+    let (user, other) = (serde_json::from_value(user).unwrap(), client_ca());
+    let ca = ClientCa { chain: client_ca().trust, ..client_ca() };
+    let mut fields = issue_client(&ca, (None, "a unit of the user's choice"), hours(24), start()).unwrap();
+    fields.insert("password".to_owned(), "p".repeat(32));
+    let kept = |ca: &ClientCa, now| of_former_ca(ca, &user, &secret(&fields), now);
+    assert_eq!(kept(&ClientCa { trust: other.trust.clone(), ..ca.clone() }, start()), None);
+    let held = kept(&other, start()).unwrap();
+    assert_eq!([&held["tls.crt"], &held["ca.crt"]], [&fields["tls.crt"], &other.trust]);
+    assert_eq!(kept(&other, start() + hours(25)), None, "it has expired");
+    assert!(ca.is_current(&fields, hours(1), start()));
+    for (chain, is_current) in [(other.trust, false), (String::new(), true)] {
+        let with_the_same_key = ClientCa { chain, ..ca.clone() };
+        assert!(kept(&with_the_same_key, start()).is_some());
+        assert_eq!(with_the_same_key.is_current(&fields, hours(1), start()), is_current);
+    }
 }
 
 #[test]

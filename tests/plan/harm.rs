@@ -286,7 +286,7 @@ fn a_failed_test_of_the_users_ca_is_no_acceptance() {
     for (answer, status, words) in [
         (Acceptance::Accepted, "True", "are valid"),
         (Acceptance::Refused, "False", "refused by main-1"),
-        (Acceptance::Unknown("tls: bad certificate".to_owned()), "False", "tls: bad certificate"),
+        (Acceptance::Failed("tls: bad certificate".to_owned()), "False", "tls: bad certificate"),
     ] {
         let mut found = healthy();
         found.credentials.users_ca = Some(Ok(ca.clone()));

@@ -343,11 +343,13 @@ fn what_etcd_cannot_keep_apart_and_a_budget_without_effect_are_in_the_status() {
 fn a_user_does_not_become_ready_before_the_members_accept_its_ca() {
     let present = InEtcd::Present { cluster_id: "1".to_owned(), is_enforced: true, is_fenced: false };
     let (mut app, now) = (user("shop", "app", &json!([{"prefix": "/shop/"}])), Timestamp::UNIX_EPOCH);
-    let unknown = Acceptance::Unknown("no answer".to_owned());
+    let unknown = Acceptance::Unknown;
     for (acceptance, reason) in [
         (&unknown, "ClusterNotReady"),
         (&Acceptance::Accepted, "Healthy"),
         (&unknown, "Healthy"),
+        (&Acceptance::Failed("tls: bad certificate".to_owned()), "CertificateRefused"),
+        (&Acceptance::Accepted, "Healthy"),
         (&Acceptance::Refused, "CertificateRefused"),
         (&unknown, "ClusterNotReady"),
     ] {

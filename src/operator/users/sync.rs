@@ -86,6 +86,8 @@ struct Cluster {
     ca: Option<Result<ClientCa, String>>,
     /// What the members say to that CA.
     acceptance: Acceptance,
+    /// Whether all that run accept it, so that certificates of a former CA may be replaced.
+    is_ca_accepted: bool,
     /// Why the namespaces of its selectors may not be listed.
     unlisted: Option<String>,
 }
@@ -108,6 +110,8 @@ struct Draft {
     certificate: Fields,
     /// For the ledger: that certificate, if the operator has issued it; then the one before, if a revocation replaces that.
     issued: Vec<(Holder, String)>,
+    /// Whether that certificate is of a former CA.
+    is_of_former_ca: bool,
 }
 
 /// What [`finish`] has done for a user.
@@ -201,8 +205,10 @@ pub(super) async fn sync(
     if let Err(error) = &recorded {
         tracing::warn!(cluster = %key, error, "the record of the users' certificates is not up to date; that is retried");
     }
-    has_failed |= recorded != Ok(true)
-        || has_users && cluster.is_some_and(|cluster| cluster.acceptance != Acceptance::Accepted);
+    let awaits_answers = |cluster: &Cluster| {
+        !cluster.is_ca_accepted || cluster.acceptance == Acceptance::Unknown && in_etcd.is_ok()
+    };
+    has_failed |= recorded != Ok(true) || has_users && cluster.is_some_and(awaits_answers);
     if !has_failed && in_etcd.is_ok() {
         state.unsaved.clear();
     }
@@ -266,11 +272,11 @@ async fn read_cluster(
     };
     state.consents = (access, consents);
     let (root, ca) = objects::certificates(context, &desired).await?;
-    let acceptance = match &ca {
+    let (acceptance, is_ca_accepted) = match &ca {
         Some(Ok(ca)) if desired.secrets().is_some() => users_ca::acceptance(context, &desired, ca),
-        Some(_) | None => Acceptance::Accepted,
+        Some(_) | None => (Acceptance::Accepted, true),
     };
-    Ok(Ok(Cluster { object, desired, root, ca, acceptance, unlisted }))
+    Ok(Ok(Cluster { object, desired, root, ca, acceptance, is_ca_accepted, unlisted }))
 }
 
 /// Takes out the users that only a selector could allow, while namespaces cannot be listed. They stay as they are, and hold up no other.
@@ -528,6 +534,9 @@ async fn write_secret(context: &Context, user: &EtcdUser, draft: &Draft) -> InSe
     {
         return InSecret::Failed(refusal(&error));
     }
+    if draft.is_of_former_ca {
+        return InSecret::OfFormerCa;
+    }
     InSecret::Written(draft.certificate.get("tls.crt").and_then(|certificate| end_of(certificate).ok()))
 }
 
@@ -539,10 +548,17 @@ fn draft(
     now: Timestamp,
 ) -> Result<Draft, InSecret> {
     let found = user.secret.as_ref().map_err(Clone::clone)?.as_ref();
-    let Cluster { desired, root, ca, acceptance, .. } =
+    let Cluster { desired, root, ca, is_ca_accepted, .. } =
         cluster.filter(|cluster| may_issue(cluster, user, in_etcd)).ok_or(InSecret::Untouched)?;
     let object = &user.object;
+    let own_ca = ca.as_ref().and_then(|ca| ca.as_ref().ok());
+    let former = own_ca
+        .zip(found)
+        .filter(|_| !is_ca_accepted && !user.is_revoked)
+        .and_then(|(ca, found)| secret::of_former_ca(ca, object, found, now));
+    let is_of_former_ca = former.is_some();
     let certificate: Fields = match (ca, root) {
+        _ if let Some(former) = former => former,
         (Some(Ok(ca)), _) => {
             // The Secret's own certificate must not come back this way after a request to revoke it.
             let is_new =
@@ -552,12 +568,6 @@ fn draft(
                 present.into_iter().chain(unwritten.filter(|fields| has_ledger && is_new(fields)));
             match candidates.find(|fields| secret::is_current(object, fields, desired, ca, now)) {
                 Some(kept) => kept,
-                None if *acceptance != Acceptance::Accepted
-                    && !user.is_revoked
-                    && found.is_some_and(|found| secret::may_work_without(ca, object, found, now)) =>
-                {
-                    return Err(InSecret::Untouched);
-                }
                 None if !has_ledger => return Err(InSecret::Failed(ledger::missing(desired))),
                 None => {
                     let names = (secret::common_name(object), object.etcd_name());
@@ -579,15 +589,15 @@ fn draft(
     let manifest =
         secret::manifest(object, found, &secret::fields(object, desired, certificate.clone(), password));
     // A certificate of an earlier release may not be in the ledger yet.
-    let replaced = found
-        .zip(ca.as_ref().and_then(|ca| ca.as_ref().ok()))
-        .filter(|(found, _)| secret::is_asked_to_end(object, found));
+    let replaced = found.zip(own_ca).filter(|(found, _)| secret::is_asked_to_end(object, found));
     let replaced = replaced.and_then(|(found, ca)| {
         secret::certificate(found)
             .filter(|_| secret::is_current(object, &secret::certificate_fields(found), desired, ca, now))
     });
     let holders = [Holder::user(object), Holder::user(object).before_request()];
+    // The operator has not checked who signed one of a former CA, and its serial number could be that of another user.
+    let new = certificate.get("tls.crt").filter(|_| !is_of_former_ca).cloned();
     let issued =
-        holders.into_iter().zip(certificate.get("tls.crt").cloned().into_iter().chain(replaced)).collect();
-    Ok(Draft { manifest, certificate, issued })
+        holders.into_iter().zip([new, replaced]).filter_map(|(holder, one)| Some((holder, one?))).collect();
+    Ok(Draft { manifest, certificate, issued, is_of_former_ca })
 }

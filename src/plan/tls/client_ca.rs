@@ -52,14 +52,21 @@ impl ClientCa {
     }
 
     /// When the certificate in these fields ends, if this CA has signed it and its key is there.
-    pub fn signed_until(&self, fields: &Fields) -> Option<Timestamp> {
+    fn signed_until(&self, fields: &Fields) -> Option<Timestamp> {
         let (certificate, key) = (fields.get("tls.crt")?.clone(), fields.get("tls.key")?.clone());
         signed_until(&KeyPairPem { certificate, key }, "tls.crt", &self.pair).ok()
+    }
+
+    /// Whether members treat a new certificate of this CA like the one in these fields. The chain counts, because they may trust only its root.
+    pub fn has_issued(&self, fields: &Fields) -> bool {
+        let chain = fields.get("tls.crt").map(|all| each_certificate(all).skip(1).collect::<String>());
+        chain.as_ref() == Some(&self.chain) && self.signed_until(fields).is_some()
     }
 
     /// Whether the certificate in these fields need not be issued again.
     pub fn is_current(&self, fields: &Fields, renew_before: SignedDuration, now: Timestamp) -> bool {
         fields.get("ca.crt") == Some(&self.trust)
+            && fields.get("tls.crt").is_some_and(|certificate| certificate.ends_with(&self.chain))
             && self
                 .signed_until(fields)
                 .is_some_and(|ends| needs_no_renewal(ends, self.ends, now + renew_before))

@@ -51,14 +51,16 @@ pub struct ClientCa {
     pub ends: Timestamp,
 }
 
-/// What a member says to a certificate of such a CA.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// What a member says to a certificate of such a CA. The greatest answer is that of all members together.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Acceptance {
+    /// It has not been asked.
+    Unknown,
     Accepted,
+    /// The test connection has failed for this reason.
+    Failed(String),
     /// It has started before the CA was added to `ca.crt`.
     Refused,
-    /// The test connection has failed for this reason.
-    Unknown(String),
 }
 
 /// The certificates of one cluster.

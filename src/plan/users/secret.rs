@@ -60,14 +60,16 @@ pub fn has_its_login(user: &EtcdUser, secret: &Secret) -> bool {
     password(secret).is_some() == user.spec.password
 }
 
-/// Whether the Secret may still work with a certificate of another CA. One of `ca` would lock the application out if the members refuse that.
-pub fn may_work_without(ca: &ClientCa, user: &EtcdUser, secret: &Secret, now: Timestamp) -> bool {
-    let is_usable = |certificate: String| {
-        is_own(user, &certificate) && credentials::end_of(&certificate).is_ok_and(|end| end > now)
-    };
-    has_its_login(user, secret)
-        && certificate(secret).is_some_and(is_usable)
-        && ca.signed_until(&certificate_fields(secret)).is_none()
+/// The certificate of another CA in the Secret, if that may still work, with the current `ca.crt`. One of `ca` would lock the application
+/// out if the members refuse that. It may be the user's own, so it need not have the unit.
+pub fn of_former_ca(ca: &ClientCa, user: &EtcdUser, secret: &Secret, now: Timestamp) -> Option<Fields> {
+    let mut fields = certificate_fields(secret);
+    let certificate = fields.get("tls.crt")?;
+    let may_work = has_its_login(user, secret)
+        && credentials::common_name(certificate) == common_name(user)
+        && credentials::end_of(certificate).is_ok_and(|end| end > now);
+    fields.insert("ca.crt".to_owned(), ca.trust.clone());
+    (may_work && !ca.has_issued(&fields)).then_some(fields)
 }
 
 /// Whether the user asks for a revocation that its Secret has not seen.

@@ -89,6 +89,8 @@ pub enum InEtcd {
 pub enum InSecret {
     /// With the end of its certificate, if the operator issues one.
     Written(Option<Timestamp>),
+    /// It is up to date, but keeps its certificate until all members accept the new CA.
+    OfFormerCa,
     Untouched,
     Taken,
     Failed(String),
@@ -118,13 +120,19 @@ impl Circumstances<'_> {
                     "Members refuse the certificate in the Secret {secret}, because they have started before its CA was added. The cluster's owner must restart them: kubectl quorate restart {cluster} -n {namespace}."
                 ),
             )),
-            Acceptance::Unknown(why) if !was_ready => Some((
-                Reason::ClusterNotReady,
+            Acceptance::Failed(why) => Some((
+                Reason::CertificateRefused,
                 format!(
-                    "It is not known whether etcd accepts the certificate in the Secret {secret}: {why}. If that lasts, the cluster's owner should run kubectl quorate status {cluster} -n {namespace}."
+                    "A test connection with the CA of the certificate in the Secret {secret} has failed: {why}. If that lasts, the cluster's owner should run kubectl quorate status {cluster} -n {namespace}."
                 ),
             )),
-            Acceptance::Accepted | Acceptance::Unknown(_) => None,
+            Acceptance::Unknown if !was_ready => Some((
+                Reason::ClusterNotReady,
+                format!(
+                    "No member has been asked yet whether it accepts the certificate in the Secret {secret}. If that lasts, the cluster's owner should run kubectl quorate status {cluster} -n {namespace}."
+                ),
+            )),
+            Acceptance::Accepted | Acceptance::Unknown => None,
         }
     }
 
@@ -156,7 +164,7 @@ pub fn status(
                 (Some(user.secret_name()), ends.map(|ends| ends.to_string()));
         }
         InSecret::Taken => (status.secret, status.certificate_expires) = (None, None),
-        InSecret::Untouched | InSecret::Failed(_) => {}
+        InSecret::OfFormerCa | InSecret::Untouched | InSecret::Failed(_) => {}
     }
     match etcd {
         InEtcd::Present { cluster_id, .. } => status.cluster_id = Some(cluster_id.clone()),
@@ -166,7 +174,7 @@ pub fn status(
             if !obstacle.ends_access()
                 && !matches!(obstacle, Obstacle::Invalid(_))
                 && refusal.is_none()
-                && matches!(secret, InSecret::Written(_) | InSecret::Untouched)
+                && matches!(secret, InSecret::Written(_) | InSecret::OfFormerCa | InSecret::Untouched)
                 && status.observed_generation == user.metadata.generation
                 && is_true(&status.conditions, READY) =>
         {
@@ -274,6 +282,9 @@ fn state(
                 }
                 (InSecret::Written(None), false) => {
                     " The operator has no CA for this cluster: use a certificate of its owner's CA with the user as common name, or have the owner set spec.tls.caSecretRef."
+                }
+                (InSecret::OfFormerCa, _) => {
+                    " It keeps the certificate of the former CA until all members accept the new one. Members that no longer trust the former CA refuse it."
                 }
                 _ => "",
             };

@@ -326,7 +326,8 @@ async fn a_ca_for_users_is_reported_until_the_members_know_it() {
         assert!(story.condition("CertificatesValid", "CertificateRefused").await.contains("kubectl quorate restart main"));
         apply(story, story, "app", json!({"permissions": [{"prefix": "/app/"}]})).await;
         assert!(until(story, "app", "CertificateRefused").await.contains("kubectl quorate restart main"));
-        until(story, "old", "Healthy").await;
+        let says_so = async || until(story, "old", "Healthy").await.contains("former CA").then_some(());
+        eventually("the other user keeps its certificate", says_so).await;
         assert_eq!(secret(story, "old-etcd").await.unwrap()["tls.crt"], before["tls.crt"], "a new one would be refused");
         shell(story, "quorate restart main --wait").await;
         story.condition("CertificatesValid", "Healthy").await;

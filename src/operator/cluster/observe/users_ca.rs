@@ -69,17 +69,12 @@ pub(super) async fn ask(
     answers
 }
 
-/// What the members together have last said to this CA.
-pub(crate) fn acceptance(context: &Context, desired: &Desired, ca: &ClientCa) -> Acceptance {
+/// What the members together have last said to this CA, and whether all that run have accepted it.
+pub(crate) fn acceptance(context: &Context, desired: &Desired, ca: &ClientCa) -> (Acceptance, bool) {
     let Answers { by_member, is_complete, .. } = known(context, desired, ca).unwrap_or_default();
-    let answers = || by_member.values().map(|(_, answer)| answer);
-    if answers().any(|answer| *answer == Acceptance::Refused) {
-        Acceptance::Refused
-    } else if is_complete && answers().all(|answer| *answer == Acceptance::Accepted) {
-        Acceptance::Accepted
-    } else {
-        Acceptance::Unknown("not all members have answered".to_owned())
-    }
+    let worst = by_member.into_values().map(|(_, answer)| answer).max().unwrap_or(Acceptance::Unknown);
+    let is_unanimous = is_complete && worst <= Acceptance::Accepted;
+    (worst, is_unanimous)
 }
 
 fn known(context: &Context, desired: &Desired, ca: &ClientCa) -> Option<Answers> {
@@ -89,13 +84,13 @@ fn known(context: &Context, desired: &Desired, ca: &ClientCa) -> Option<Answers>
 async fn test(address: &Address, ca: &ClientCa, now: Timestamp) -> Acceptance {
     let mut fields = match issue_client(ca, (None, "probe"), LIFE, now) {
         Ok(fields) => fields,
-        Err(error) => return Acceptance::Unknown(chain(&error)),
+        Err(error) => return Acceptance::Failed(chain(&error)),
     };
     let [authority, certificate, key] =
         CERTIFICATE.map(|name| fields.remove(name).unwrap_or_default().into_bytes());
     match probe(address, &ClientIdentity { authority, certificate, key }).await {
         Handshake::Accepted(_) => Acceptance::Accepted,
         Handshake::UnknownAuthority => Acceptance::Refused,
-        Handshake::Failed(why) => Acceptance::Unknown(why),
+        Handshake::Failed(why) => Acceptance::Failed(why),
     }
 }

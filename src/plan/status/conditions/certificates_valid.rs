@@ -75,7 +75,7 @@ fn users_ca(Inputs { desired, observed }: Inputs) -> Option<Finding> {
     let members: Vec<&str> = refusing.map(|(name, _)| name.as_str()).collect();
     let message = if members.is_empty() {
         credentials.acceptance.iter().find_map(|(member, answer)| {
-            let Acceptance::Unknown(why) = answer else { return None };
+            let Acceptance::Failed(why) = answer else { return None };
             Some(format!(
                 "A test connection to {member} with a certificate of the users' CA has failed: {why}. Until it succeeds, EtcdUsers keep the certificates that they have. If that lasts, the member's log has the cause, such as the CA in the Secret {secret}, or cipher-suites that do not fit the server's key."
             ))
