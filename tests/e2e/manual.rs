@@ -51,9 +51,10 @@ pub(crate) fn first_block(page: &str) -> String {
 pub(crate) fn script(page: &str) -> String {
     let command = |(language, text): (&str, &str)| match language {
         "sh" => Some(text.to_owned()),
+        // Every edit is announced, and so is every start of auth. Any other warning is a fault of the example.
         "yaml" if text.starts_with("spec:") => Some(format!(
             "kubectl patch ec main --dry-run=server --type=merge --patch-file=/dev/stdin 2> $TMPDIR/warnings <<'END' || {{ cat $TMPDIR/warnings; exit 1; }}\n{text}\nEND\n\
-             if grep -v edits.quorate.dev $TMPDIR/warnings | grep Warning; then exit 1; fi"
+             if grep -v -e edits.quorate.dev -e 'Before you turn it on' $TMPDIR/warnings | grep Warning; then exit 1; fi"
         )),
         "yaml" if text.starts_with("image:") => {
             Some(format!("helm template deploy/chart -f - > /dev/null <<'END'\n{text}\nEND"))
