@@ -10,7 +10,7 @@ mod tenants;
 use std::collections::BTreeMap;
 
 use etcd_client::Client;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Patch, PatchParams};
 use quorate::api::EtcdUser;
 use quorate_client::connect::{Dialer, connect};
@@ -192,6 +192,8 @@ async fn a_cluster_that_cannot_have_users_is_named_and_holds_no_deletion_up() {
         story.patch(json!({"state": "Hibernated"})).await;
         assert!(until(story, "app", "ClusterNotReady").await.contains("hibernated"));
         shell(story, "kubectl delete eu app plain --timeout=2m; kubectl wait ec/main --for=jsonpath='{.status.reason}'=Hibernated --timeout=3m").await;
+        // The member that is still stopping has the old revocation list. The one that wakes up must have the new one from its start.
+        eventually("the member has stopped", async || story.api::<Pod>().get_opt("main-0").await.ok()?.is_none().then_some(())).await;
         story.patch(json!({"state": "Running"})).await;
         eventually("the user that was deleted meanwhile is removed", async || {
             let users = root(story, "main").await?.user_list().await.ok()?;
