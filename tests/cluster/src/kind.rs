@@ -281,13 +281,16 @@ pub(crate) struct Stories {
     demo: OnKind,
     program: PathBuf,
     arguments: Vec<String>,
+    /// The directory with the programs that the stories start.
+    programs: PathBuf,
 }
 
 impl Stories {
     pub(crate) fn build() -> Result<Self> {
         let (demo, program) = (OnKind::build(Some(IMAGE))?, workspace::stories()?);
         let arguments = Selection::list(&program)?.only(&STORIES)?.arguments()?;
-        Ok(Self { demo, program, arguments })
+        let programs = programs::ensure(Some(Kubernetes::Built), Extent::Kind)?;
+        Ok(Self { demo, program, arguments, programs })
     }
 
     /// Runs them on a new kind cluster, as root, and deletes the cluster unless a story fails.
@@ -308,7 +311,8 @@ impl Stories {
         run(&["ip", "route", "replace", PODS, "dev", run(&link)?.trim()])?;
         let mut stories = stories::command(&self.program)?;
         stories.arg("--test-threads=3").args(&self.arguments);
-        let status = self.demo.place.tell(&mut stories).status();
+        let path = format!("{}:{}", path(&self.programs), self.programs.join("etcd-3.6").display());
+        let status = self.demo.place.tell(&mut stories).env("PATH", path).status();
         run(&["ip", "route", "del", PODS])?;
         if !status?.success() {
             bail!("a story failed on kind: what it saw is printed above; the cluster is still there");

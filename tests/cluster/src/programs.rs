@@ -136,7 +136,7 @@ const MODULES: &[Module] = &[
         packages: &["."],
         flags: SMALL,
         c: false,
-        extents: &[Extent::Verify, Extent::Tests],
+        extents: &[Extent::Verify, Extent::Tests, Extent::Kind],
     },
     Module {
         name: "helm",
