@@ -126,6 +126,11 @@ fn processor_times() -> Vec<f64> {
     first.split_whitespace().skip(1).take(8).map(|time| time.parse().unwrap()).collect()
 }
 
+/// For a story on a thread of its own.
+pub(crate) fn runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
+}
+
 /// Runs a story while no other runs.
 pub(crate) async fn story_alone(name: &str, tell: impl AsyncFnOnce(&Story)) {
     let _alone = KUBERNETES.write().await;

@@ -15,10 +15,10 @@ use serde_json::json;
 use tokio::sync::RwLock;
 
 use super::cell::happens;
-use super::matrix::{lock, runtime};
+use super::matrix::lock;
 use super::{Expected, FAULTS, Fault};
 use crate::operator::kill_operators_once;
-use crate::support::{Story, measured, story};
+use crate::support::{Story, measured, runtime, story};
 
 /// The clusters: a distinct number for the seed, the version, the size.
 const CLUSTERS: [(u64, &str, usize); 2] = [(0, "3.6", 3), (1, "3.7", 5)];

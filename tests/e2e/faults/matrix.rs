@@ -18,7 +18,7 @@ use super::cell::{Load, Told, cell};
 use super::page::Page;
 use super::{Expected, FAULTS, Fault};
 use crate::operator::kill_operators;
-use crate::support::{Story, baseline, story};
+use crate::support::{Story, baseline, runtime, story};
 
 /// A kind of cluster.
 #[derive(Debug, PartialEq, Eq)]
@@ -145,10 +145,6 @@ fn the_fault_matrix() {
         });
     }
     matrix.end();
-}
-
-pub(super) fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

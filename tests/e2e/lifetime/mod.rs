@@ -9,19 +9,21 @@ mod journal;
 mod steps;
 mod store;
 
-use std::panic::AssertUnwindSafe;
+use std::sync::Mutex;
+use std::thread;
 use std::time::Instant;
 
-use futures::FutureExt as _;
 use quorate_support::size::MINORS;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use steps::{Life, STEPS};
 
-use crate::support::{full, measured, story};
+use crate::support::{full, measured, runtime, story};
 
 /// Steps in a random sequence.
 const LENGTH: usize = 12;
+/// Sequences that run at the same time while the processors have room, since they mostly wait.
+const TOGETHER: usize = 4;
 
 /// Sequences that have shown a fault.
 const SECOND_RESTORE: &str =
@@ -53,17 +55,37 @@ async fn run(sequence: &str) {
     .await;
 }
 
-async fn fails(sequence: &str) -> bool {
-    AssertUnwindSafe(run(sequence)).catch_unwind().await.is_err()
+/// Steps block while they run commands, so each sequence has its own thread. A panic prints the name of that.
+fn fails(sequence: &str) -> bool {
+    let thread = thread::Builder::new().name(sequence.to_owned());
+    thread::scope(|scope| {
+        thread.spawn_scoped(scope, || runtime().block_on(run(sequence))).unwrap().join().is_err()
+    })
+}
+
+/// Runs them all, and returns those that fail.
+fn failing(sequences: Vec<String>) -> Vec<String> {
+    let (waiting, failed) = (Mutex::new(sequences.into_iter()), Mutex::new(Vec::new()));
+    let next = || waiting.lock().unwrap().next();
+    thread::scope(|scope| {
+        for _ in 0..TOGETHER {
+            scope.spawn(|| {
+                for sequence in std::iter::from_fn(next).filter(|sequence| fails(sequence)) {
+                    failed.lock().unwrap().push(sequence);
+                }
+            });
+        }
+    });
+    failed.into_inner().unwrap()
 }
 
 /// Leaves out each step without which the sequence still fails.
-async fn shortened(sequence: &str) -> String {
+fn shortened(sequence: &str) -> String {
     let mut words: Vec<&str> = sequence.split(' ').collect();
     for at in (1..words.len()).rev() {
         let mut shorter = words.clone();
         shorter.remove(at);
-        if fails(&shorter.join(" ")).await {
+        if fails(&shorter.join(" ")) {
             words = shorter;
         }
     }
@@ -82,23 +104,25 @@ async fn every_step_is_right_after_others() {
     }
 }
 
-#[tokio::test]
-async fn no_sequence_breaks_a_promise() {
+#[test]
+fn no_sequence_breaks_a_promise() {
     if let Ok(sequence) = std::env::var("QUORATE_LIFETIME") {
-        return run(&sequence).await;
+        return assert!(!fails(&sequence));
     }
     let count = std::env::var("QUORATE_LIFETIME_SEQUENCES").ok().map(|count| count.parse::<usize>().unwrap());
     let is_search = count.is_some() || full();
     let mut random = if is_search { rand::make_rng() } else { StdRng::seed_from_u64(39) };
     let count = count.unwrap_or(if full() { 30 } else { 1 });
-    for minor in MINORS.into_iter().cycle().take(count) {
+    let sequence = |minor| {
         let step =
             |_| format!("{}:{}", STEPS[random.random_range(0..STEPS.len())], random.random_range(0..1000));
-        let sequence = format!("{minor} {}", (0..LENGTH).map(step).collect::<Vec<_>>().join(" "));
-        if fails(&sequence).await {
-            let sequence = if is_search { shortened(&sequence).await } else { sequence };
-            panic!("QUORATE_LIFETIME=\"{sequence}\" fails");
-        }
+        format!("{minor} {}", (0..LENGTH).map(step).collect::<Vec<_>>().join(" "))
+    };
+    let failed = failing(MINORS.into_iter().cycle().take(count).map(sequence).collect());
+    if let Some(first) = failed.first() {
+        println!("these sequences fail: {failed:#?}");
+        let sequence = if is_search { shortened(first) } else { first.clone() };
+        panic!("QUORATE_LIFETIME=\"{sequence}\" fails");
     }
     measured(&format!("{count} sequences of {LENGTH} steps in the life of a cluster, 0 violations"));
 }
