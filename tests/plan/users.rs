@@ -10,7 +10,7 @@ use quorate_plan::tls::credentials::Acceptance;
 use quorate_plan::users::changes::{Taken, Wanted, owned, removal, update};
 use quorate_plan::users::consent::{MOST_USERS, Refusal, Verdict, consents, judge_all};
 use quorate_plan::users::secret;
-use quorate_plan::users::status::{Circumstances, InEtcd, InSecret, status};
+use quorate_plan::users::status::{Circumstances, InEtcd, InSecret, Obstacle, status};
 use quorate_plan::users::usage::{Meter, Ranges, Size, Usage, restrict};
 use serde_json::{Value, json};
 
@@ -356,6 +356,28 @@ fn a_user_does_not_become_ready_before_the_members_accept_its_ca() {
         let circumstances = Circumstances { acceptance: Some(acceptance), ..Circumstances::default() };
         let found = status(&app, None, (&present, &InSecret::Written(Some(now))), circumstances, now);
         assert_eq!(found.reason.as_deref(), Some(reason), "{acceptance:?}");
+        app.status = Some(found);
+    }
+}
+
+#[test]
+fn a_new_certificate_is_not_ready_because_the_one_before_was() {
+    let present = InEtcd::Present { cluster_id: "1".to_owned(), is_enforced: true, is_fenced: false };
+    let outage = InEtcd::Unknown(Obstacle::Unreachable("no leader".to_owned()));
+    let (mut app, now) = (user("shop", "app", &json!([{"prefix": "/shop/"}])), Timestamp::UNIX_EPOCH);
+    app.metadata.generation = Some(1);
+    for (etcd, acceptance, ends, reason) in [
+        (&present, Acceptance::Accepted, 1, "Healthy"),
+        (&present, Acceptance::Unknown, 2, "ClusterNotReady"),
+        (&present, Acceptance::Accepted, 2, "Healthy"),
+        (&outage, Acceptance::Accepted, 3, "Healthy"),
+        (&outage, Acceptance::Unknown, 3, "Healthy"),
+        (&outage, Acceptance::Unknown, 4, "ClusterNotReady"),
+    ] {
+        let circumstances = Circumstances { acceptance: Some(&acceptance), ..Circumstances::default() };
+        let secret = InSecret::Written(Timestamp::from_second(ends).ok());
+        let found = status(&app, None, (etcd, &secret), circumstances, now);
+        assert_eq!(found.reason.as_deref(), Some(reason));
         app.status = Some(found);
     }
 }

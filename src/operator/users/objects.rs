@@ -198,6 +198,15 @@ pub(super) async fn addresses(context: &Context, desired: &Desired) -> Result<Ve
     Ok(pods.into_iter().filter_map(address).collect())
 }
 
+/// Whether any member still has a Pod, even one that is being deleted.
+pub(super) async fn has_pods(context: &Context, desired: &Desired) -> Result<bool, ObserveError> {
+    let members = format!("{}={},{}", names::CLUSTER_UID, desired.uid, names::MEMBER);
+    let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
+    let pods = list("Pods", &api, &ListParams::default().labels(&members)).await?;
+    // A copy of a member's Pod has its labels, and is never stopped.
+    Ok(pods.iter().any(|pod| names::serial(&desired.name, &pod.name_any()).is_some()))
+}
+
 /// Creates the Secret of a user, or patches it if the manifest has no kind.
 pub(super) async fn put_secret(
     context: &Context,

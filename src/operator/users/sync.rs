@@ -35,7 +35,7 @@ use super::objects;
 use super::sizes::Sizes;
 use crate::change::Key;
 use crate::cluster::apply::issue::issue_client;
-use crate::cluster::observe::users_ca;
+use crate::cluster::observe::users_ca::{self, Summary};
 use crate::context::Context;
 use crate::failure::ReconcileError;
 use crate::ledger;
@@ -85,9 +85,7 @@ struct Cluster {
     /// `None` if the users bring their own certificates.
     ca: Option<Result<ClientCa, String>>,
     /// What the members say to that CA.
-    acceptance: Acceptance,
-    /// Whether all that run accept it, so that certificates of a former CA may be replaced.
-    is_ca_accepted: bool,
+    answers: Summary,
     /// Why the namespaces of its selectors may not be listed.
     unlisted: Option<String>,
 }
@@ -110,8 +108,8 @@ struct Draft {
     certificate: Fields,
     /// For the ledger: that certificate, if the operator has issued it; then the one before, if a revocation replaces that.
     issued: Vec<(Holder, String)>,
-    /// Whether that certificate is of a former CA.
-    is_of_former_ca: bool,
+    /// The state of the Secret once it is written.
+    written: InSecret,
 }
 
 /// What [`finish`] has done for a user.
@@ -132,10 +130,13 @@ pub(super) async fn sync(
     let cluster = read_cluster(context, scopes, key, state).await?;
     let (mut users, mut kept) = objects::users(context, scopes, key).await?;
     let has_users = !users.is_empty();
-    let obstacle = cluster.as_ref().map_or_else(
-        |obstacle| Some(obstacle.clone()),
-        |cluster| Obstacle::of(&cluster.object, &cluster.desired),
-    );
+    let obstacle = match &cluster {
+        Ok(Cluster { object, desired, .. }) => {
+            let has_pods = desired.stops_members() && objects::has_pods(context, desired).await?;
+            Obstacle::of(object, desired, has_pods)
+        }
+        Err(obstacle) => Some(obstacle.clone()),
+    };
     let ledger = revoke(context, cluster.as_ref().ok(), &users, &kept).await;
     let undecided = undecided(cluster.as_ref().ok(), &mut users);
     kept.extend(undecided.iter().map(|(user, _)| user.object.etcd_name()));
@@ -205,10 +206,8 @@ pub(super) async fn sync(
     if let Err(error) = &recorded {
         tracing::warn!(cluster = %key, error, "the record of the users' certificates is not up to date; that is retried");
     }
-    let awaits_answers = |cluster: &Cluster| {
-        !cluster.is_ca_accepted || cluster.acceptance == Acceptance::Unknown && in_etcd.is_ok()
-    };
-    has_failed |= recorded != Ok(true) || has_users && cluster.is_some_and(awaits_answers);
+    has_failed |= recorded != Ok(true)
+        || has_users && cluster.is_some_and(|cluster| cluster.awaits_answers(in_etcd.is_ok()));
     if !has_failed && in_etcd.is_ok() {
         state.unsaved.clear();
     }
@@ -272,11 +271,11 @@ async fn read_cluster(
     };
     state.consents = (access, consents);
     let (root, ca) = objects::certificates(context, &desired).await?;
-    let (acceptance, is_ca_accepted) = match &ca {
-        Some(Ok(ca)) if desired.secrets().is_some() => users_ca::acceptance(context, &desired, ca),
-        Some(_) | None => (Acceptance::Accepted, true),
+    let answers = match &ca {
+        Some(Ok(ca)) if desired.secrets().is_some() => users_ca::summary(context, &desired, ca),
+        Some(_) | None => Summary::ACCEPTED,
     };
-    Ok(Ok(Cluster { object, desired, root, ca, acceptance, is_ca_accepted, unlisted }))
+    Ok(Ok(Cluster { object, desired, root, ca, answers, unlisted }))
 }
 
 /// Takes out the users that only a selector could allow, while namespaces cannot be listed. They stay as they are, and hold up no other.
@@ -305,9 +304,14 @@ impl Cluster {
     fn circumstances(&self) -> Circumstances<'_> {
         Circumstances {
             has_signed_tokens: self.desired.spec.auth.jwt.is_some(),
-            acceptance: Some(&self.acceptance),
+            acceptance: Some(&self.answers.worst),
             ..Circumstances::default()
         }
+    }
+
+    /// Whether its users wait for the members' answers to the CA, which wake no sync.
+    fn awaits_answers(&self, serves: bool) -> bool {
+        !self.answers.is_unanimous() || self.answers.worst == Acceptance::Unknown && serves
     }
 
     /// Whether a sync must be repeated even without EtcdUsers. Otherwise the cluster's return wakes this controller.
@@ -534,10 +538,7 @@ async fn write_secret(context: &Context, user: &EtcdUser, draft: &Draft) -> InSe
     {
         return InSecret::Failed(refusal(&error));
     }
-    if draft.is_of_former_ca {
-        return InSecret::OfFormerCa;
-    }
-    InSecret::Written(draft.certificate.get("tls.crt").and_then(|certificate| end_of(certificate).ok()))
+    draft.written.clone()
 }
 
 /// The error says why the Secret stays as it is.
@@ -548,56 +549,57 @@ fn draft(
     now: Timestamp,
 ) -> Result<Draft, InSecret> {
     let found = user.secret.as_ref().map_err(Clone::clone)?.as_ref();
-    let Cluster { desired, root, ca, is_ca_accepted, .. } =
-        cluster.filter(|cluster| may_issue(cluster, user, in_etcd)).ok_or(InSecret::Untouched)?;
-    let object = &user.object;
-    let own_ca = ca.as_ref().and_then(|ca| ca.as_ref().ok());
-    let former = own_ca
-        .zip(found)
-        .filter(|_| !is_ca_accepted && !user.is_revoked)
-        .and_then(|(ca, found)| secret::of_former_ca(ca, object, found, now));
-    let is_of_former_ca = former.is_some();
-    let certificate: Fields = match (ca, root) {
-        _ if let Some(former) = former => former,
-        (Some(Ok(ca)), _) => {
-            // The Secret's own certificate must not come back this way after a request to revoke it.
-            let is_new =
-                |fields: &Fields| fields.get("tls.crt").cloned() != found.and_then(secret::certificate);
-            let present = found.filter(|_| !user.is_revoked).map(secret::certificate_fields);
-            let mut candidates =
-                present.into_iter().chain(unwritten.filter(|fields| has_ledger && is_new(fields)));
-            match candidates.find(|fields| secret::is_current(object, fields, desired, ca, now)) {
-                Some(kept) => kept,
-                None if !has_ledger => return Err(InSecret::Failed(ledger::missing(desired))),
-                None => {
-                    let names = (secret::common_name(object), object.etcd_name());
-                    issue_client(ca, (names.0.as_deref(), &names.1), desired.lives.leaf, now)
-                        .map_err(|error| InSecret::Failed(chain(&error)))?
-                }
-            }
-        }
-        (Some(Err(why)), _) => return Err(InSecret::Failed(why.clone())),
-        (None, Some(root)) => {
-            [("ca.crt".to_owned(), String::from_utf8_lossy(&root.authority).into_owned())].into()
-        }
-        (None, None) => return Err(InSecret::Failed("the operator's certificate is missing".to_owned())),
-    };
+    let cluster = cluster.filter(|cluster| may_issue(cluster, user, in_etcd)).ok_or(InSecret::Untouched)?;
+    let (object, desired) = (&user.object, &cluster.desired);
     let password = match &user.credential {
         Some(Credential::Password(password)) => Some(password.as_str()),
         Some(Credential::Certificate) | None => None,
     };
-    let manifest =
-        secret::manifest(object, found, &secret::fields(object, desired, certificate.clone(), password));
+    let with = |certificate: Fields, issued, written| {
+        let fields = secret::fields(object, desired, certificate.clone(), password);
+        Ok(Draft { manifest: secret::manifest(object, found, &fields), certificate, issued, written })
+    };
+    let ca = match (&cluster.ca, &cluster.root) {
+        (Some(Ok(ca)), _) => ca,
+        (Some(Err(why)), _) => return Err(InSecret::Failed(why.clone())),
+        (None, Some(root)) => {
+            let trust = [("ca.crt".to_owned(), String::from_utf8_lossy(&root.authority).into_owned())];
+            return with(trust.into(), Vec::new(), InSecret::Written(None));
+        }
+        (None, None) => return Err(InSecret::Failed("the operator's certificate is missing".to_owned())),
+    };
+    let usable = found.filter(|_| !user.is_revoked);
+    if !cluster.answers.is_unanimous()
+        && let Some(former) = usable.and_then(|found| secret::of_former_ca(ca, object, found, now))
+    {
+        // The ledger does not get it: the operator has not checked who signed it, and its serial number could be that of another user.
+        return with(former, Vec::new(), InSecret::OfFormerCa);
+    }
+
+    let is_current = |fields: &Fields| secret::is_current(object, fields, desired, ca, now);
+    let present = found.map(secret::certificate_fields).filter(is_current);
     // A certificate of an earlier release may not be in the ledger yet.
-    let replaced = found.zip(own_ca).filter(|(found, _)| secret::is_asked_to_end(object, found));
-    let replaced = replaced.and_then(|(found, ca)| {
-        secret::certificate(found)
-            .filter(|_| secret::is_current(object, &secret::certificate_fields(found), desired, ca, now))
-    });
+    let replaced = found
+        .filter(|found| present.is_some() && secret::is_asked_to_end(object, found))
+        .and_then(secret::certificate);
+    // The Secret's own certificate must not come back this way after a request to revoke it.
+    let is_new = |fields: &Fields| fields.get("tls.crt").cloned() != found.and_then(secret::certificate);
+    let kept = present
+        .filter(|_| !user.is_revoked)
+        .or_else(|| unwritten.filter(|fields| has_ledger && is_new(fields) && is_current(fields)));
+    let certificate = match kept {
+        Some(kept) => kept,
+        None if !has_ledger => return Err(InSecret::Failed(ledger::missing(desired))),
+        None => {
+            let names = (secret::common_name(object), object.etcd_name());
+            issue_client(ca, (names.0.as_deref(), &names.1), desired.lives.leaf, now)
+                .map_err(|error| InSecret::Failed(chain(&error)))?
+        }
+    };
+    let new = certificate.get("tls.crt").cloned();
+    let written = InSecret::Written(new.as_ref().and_then(|new| end_of(new).ok()));
     let holders = [Holder::user(object), Holder::user(object).before_request()];
-    // The operator has not checked who signed one of a former CA, and its serial number could be that of another user.
-    let new = certificate.get("tls.crt").filter(|_| !is_of_former_ca).cloned();
     let issued =
         holders.into_iter().zip([new, replaced]).filter_map(|(holder, one)| Some((holder, one?))).collect();
-    Ok(Draft { manifest, certificate, issued, is_of_former_ca })
+    with(certificate, issued, written)
 }

@@ -63,7 +63,8 @@ impl ClientCa {
         chain.as_ref() == Some(&self.chain) && self.signed_until(fields).is_some()
     }
 
-    /// Whether the certificate in these fields need not be issued again.
+    /// Whether the certificate in these fields need not be issued again. Only the end of its chain counts, so that a chain which becomes
+    /// empty causes no new certificate.
     pub fn is_current(&self, fields: &Fields, renew_before: SignedDuration, now: Timestamp) -> bool {
         fields.get("ca.crt") == Some(&self.trust)
             && fields.get("tls.crt").is_some_and(|certificate| certificate.ends_with(&self.chain))

@@ -37,12 +37,12 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
-    /// What the EtcdCluster itself shows.
-    pub fn of(cluster: &EtcdCluster, desired: &Desired) -> Option<Self> {
+    /// What the EtcdCluster itself shows. Members that should stop may serve for a long time, so it is hibernated only without their Pods.
+    pub fn of(cluster: &EtcdCluster, desired: &Desired, has_pods: bool) -> Option<Self> {
         let all = [
             (cluster.served_tls() == TlsMode::Disabled, Self::NoTls),
             (desired.spec.paused, Self::Paused),
-            (desired.stops_members(), Self::Hibernated),
+            (desired.stops_members() && !has_pods, Self::Hibernated),
             (desired.spec.handover.is_some(), Self::Handover),
             (cluster.cluster_id().is_none(), Self::Starting),
         ];
@@ -110,7 +110,7 @@ pub struct Circumstances<'a> {
 }
 
 impl Circumstances<'_> {
-    /// Why the user's certificate may not work. A user that was Ready stays so without an answer, as in an outage of the cluster.
+    /// Why the user's certificate may not work. A user that was Ready with that certificate stays so without an answer, as in an outage of the cluster.
     fn unaccepted(self, user: &EtcdUser, was_ready: bool) -> Option<(Reason, String)> {
         let ((namespace, cluster), secret) = (user.cluster(), user.secret_name());
         match self.acceptance? {
@@ -154,6 +154,7 @@ pub fn status(
     now: Timestamp,
 ) -> UserStatus {
     let mut status = user.status.clone().unwrap_or_default();
+    let had_expiry = status.certificate_expires.clone();
     let reported = status.size_bytes.unwrap_or_default().unsigned_abs();
     if let Some(size) = circumstances.size.filter(|size| is_other_size(reported, size.bytes)) {
         status.size_bytes = i64::try_from(size.bytes).ok();
@@ -166,6 +167,10 @@ pub fn status(
         InSecret::Taken => (status.secret, status.certificate_expires) = (None, None),
         InSecret::OfFormerCa | InSecret::Untouched | InSecret::Failed(_) => {}
     }
+    let is_renewed = status.certificate_expires != had_expiry;
+    let doubt = circumstances
+        .unaccepted(user, is_true(&status.conditions, READY) && !is_renewed)
+        .filter(|_| matches!(secret, InSecret::Written(Some(_))));
     match etcd {
         InEtcd::Present { cluster_id, .. } => status.cluster_id = Some(cluster_id.clone()),
         InEtcd::Absent | InEtcd::Taken => status.cluster_id = None,
@@ -174,6 +179,7 @@ pub fn status(
             if !obstacle.ends_access()
                 && !matches!(obstacle, Obstacle::Invalid(_))
                 && refusal.is_none()
+                && !(is_renewed && doubt.is_some())
                 && matches!(secret, InSecret::Written(_) | InSecret::OfFormerCa | InSecret::Untouched)
                 && status.observed_generation == user.metadata.generation
                 && is_true(&status.conditions, READY) =>
@@ -183,10 +189,7 @@ pub fn status(
         InEtcd::Unknown(_) | InEtcd::Failed(_) => {}
     }
     let ((mut reason, mut type_), mut message) = state(user, refusal, etcd, secret);
-    if type_ == READY
-        && matches!(secret, InSecret::Written(Some(_)))
-        && let Some(doubt) = circumstances.unaccepted(user, is_true(&status.conditions, READY))
-    {
+    if let Some(doubt) = doubt.filter(|_| type_ == READY) {
         ((reason, message), type_) = (doubt, RECONCILING);
     }
     if let Some(why) = circumstances.unmeasured.filter(|_| reason == Reason::Healthy) {

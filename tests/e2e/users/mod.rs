@@ -189,11 +189,18 @@ async fn a_cluster_that_cannot_have_users_is_named_and_holds_no_deletion_up() {
         story.create(json!({"replicas": 1, "auth": {"enabled": true}, "access": access})).await;
         until(story, "app", "Healthy").await;
         let fields = secret(story, "app-etcd").await.unwrap();
+        // A member whose Pod is left may still serve the user, so the deletion waits. The finalizer keeps the Pod.
+        shell(story, r#"kubectl patch pod main-0 --patch='{"metadata": {"finalizers": ["example.com/slow"]}}'"#).await;
+        apply(story, story, "stays", json!({"permissions": [{"prefix": "/app/"}]})).await;
+        until(story, "stays", "Healthy").await;
         story.patch(json!({"state": "Hibernated"})).await;
-        assert!(until(story, "app", "ClusterNotReady").await.contains("hibernated"));
-        shell(story, "kubectl delete eu app plain --timeout=2m; kubectl wait ec/main --for=jsonpath='{.status.reason}'=Hibernated --timeout=3m").await;
-        // The member that is still stopping has the old revocation list. The one that wakes up must have the new one from its start.
-        eventually("the member has stopped", async || story.api::<Pod>().get_opt("main-0").await.ok()?.is_none().then_some(())).await;
+        shell(story, "kubectl wait pod/main-0 --for=jsonpath='{.status.containerStatuses[0].state.terminated}' --timeout=3m").await;
+        shell(story, "kubectl delete eu app --wait=false").await;
+        assert!(until(story, "app", "Deleting").await.contains("The deletion waits"));
+        shell(story, r#"kubectl patch pod main-0 --patch='{"metadata": {"$deleteFromPrimitiveList/finalizers": ["example.com/slow"]}}'"#).await;
+        assert!(until(story, "stays", "ClusterNotReady").await.contains("hibernated"));
+        shell(story, "kubectl delete eu app stays plain --ignore-not-found --timeout=2m").await;
+        assert!(story.api::<Pod>().get_opt("main-0").await.unwrap().is_none());
         story.patch(json!({"state": "Running"})).await;
         eventually("the user that was deleted meanwhile is removed", async || {
             let users = root(story, "main").await?.user_list().await.ok()?;

@@ -69,12 +69,26 @@ pub(super) async fn ask(
     answers
 }
 
-/// What the members together have last said to this CA, and whether all that run have accepted it.
-pub(crate) fn acceptance(context: &Context, desired: &Desired, ca: &ClientCa) -> (Acceptance, bool) {
+/// What the members together have last said to a CA.
+pub(crate) struct Summary {
+    pub(crate) worst: Acceptance,
+    is_complete: bool,
+}
+
+impl Summary {
+    /// For the operator's own CA, which needs no test.
+    pub(crate) const ACCEPTED: Self = Self { worst: Acceptance::Accepted, is_complete: true };
+
+    /// Whether all members that run accept the CA, so that certificates of a former CA may be replaced.
+    pub(crate) fn is_unanimous(&self) -> bool {
+        self.is_complete && self.worst <= Acceptance::Accepted
+    }
+}
+
+pub(crate) fn summary(context: &Context, desired: &Desired, ca: &ClientCa) -> Summary {
     let Answers { by_member, is_complete, .. } = known(context, desired, ca).unwrap_or_default();
     let worst = by_member.into_values().map(|(_, answer)| answer).max().unwrap_or(Acceptance::Unknown);
-    let is_unanimous = is_complete && worst <= Acceptance::Accepted;
-    (worst, is_unanimous)
+    Summary { worst, is_complete }
 }
 
 fn known(context: &Context, desired: &Desired, ca: &ClientCa) -> Option<Answers> {
