@@ -238,6 +238,32 @@ fn a_new_cluster_beside_kept_data_waits_for_the_users_decision() {
     assert!(stalled(&undecided) && !stalled(&decided));
 }
 
+#[test]
+fn a_cluster_from_a_backup_has_not_started_empty_beside_kept_data() {
+    let mut kept = nothing();
+    let identity = Some((quorate_etcd::ClusterId(7), MemberId(7)));
+    let earlier = Volume { cluster_uid: Some(EARLIER_UID.to_owned()), ..volume("main-0", identity) };
+    kept.volumes.insert("main-0".to_owned(), earlier);
+    let from = json!({"startFrom": {"store": {"claimName": "backups"}, "givesUp": "7"}});
+    let bootstrap = plan(&desired(&json!({}), &from), &kept).record.unwrap().bootstrap.unwrap();
+    assert_eq!((bootstrap.serials, bootstrap.beside), (vec![1], Vec::new()));
+}
+
+#[test]
+fn retired_volumes_are_adopted_with_the_others() {
+    let mut found = healthy();
+    found.record.next_serial = 4;
+    let retired = Volume {
+        cluster_uid: Some(EARLIER_UID.to_owned()),
+        state: VolumeState::Retired,
+        ..volume("main-3", Some((quorate_etcd::ClusterId(7), MemberId(7))))
+    };
+    found.volumes.insert("main-3".to_owned(), retired);
+    let is_written = |plan: &Plan| written(plan).contains(&"PersistentVolumeClaim main-3".to_owned());
+    assert!(is_written(&plan(&desired(&json!({"quorate.dev/adopt": EARLIER_UID}), &json!({})), &found)));
+    assert!(!is_written(&of(found).2));
+}
+
 /// A cluster with the user's own certificates; those in `healthy()` are good.
 fn with_secrets(spec: &Value) -> Desired {
     let mut desired = desired(&json!({}), spec);

@@ -20,7 +20,9 @@ pub(crate) fn start(inputs: Inputs, incarnation: i32, replicas: i32) -> Bootstra
     let of_earlier = |volume: &Volume| {
         volume.identity.is_some() && volume.cluster_uid.as_deref().is_some_and(|uid| uid != desired.uid)
     };
-    let beside = observed.volumes.iter().filter(|(_, volume)| of_earlier(volume));
+    // They are recorded to report an empty start, which a restore is not.
+    let is_empty = desired.spec.start_from.is_none();
+    let beside = observed.volumes.iter().filter(|(_, volume)| is_empty && of_earlier(volume));
     BootstrapStatus {
         incarnation,
         serials: (first..first + replicas).collect(),

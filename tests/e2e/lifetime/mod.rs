@@ -28,7 +28,8 @@ const TOGETHER: usize = 4;
 /// Sequences that have shown a fault.
 const SECOND_RESTORE: &str =
     "3.6 auth:1 user:1 restore-revision:1 restore-revision:2 encrypt:1 restore-latest:1";
-const KEPT: [&str; 5] = [
+const KEPT: [&str; 6] = [
+    "3.5 restore-latest:1 orphan:1 restore-latest:2 adopt:1 restore-latest:3",
     "3.6 auth:1 user:1 handover:1 user:2 restore-revision:1 handover:2",
     "3.6 auth:1 scale:1 orphan:1 defragment:1 restore-latest:1 damage:2 adopt:1 restart:1",
     "3.6 second-schedule:1 edit-schedule:1 restore-file:1 recreate:1 restore-time:1 hibernate:1 pause:1 restore-keys:1",

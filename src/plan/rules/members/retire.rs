@@ -75,7 +75,9 @@ fn retire(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) {
     let due = volume.delete_after.is_some_and(|at| at <= observed.now);
     let goes = !kept || (due && is_whole(roster));
     let retired = volume.state == VolumeState::Retired;
-    if kept && !(retired && volume.owned == owned) {
+    // An adoption includes retired volumes. With the former UID they would be reported as foreign, and the next adoption would lose them.
+    let is_labelled = volume.cluster_uid.as_deref() == Some(desired.uid.as_str());
+    if kept && !(retired && is_labelled && volume.owned == owned) {
         let known = volumes::VolumeRecord {
             state: VolumeState::Retired,
             intent: None,
