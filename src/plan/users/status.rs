@@ -179,7 +179,7 @@ pub fn status(
             if !obstacle.ends_access()
                 && !matches!(obstacle, Obstacle::Invalid(_))
                 && refusal.is_none()
-                && !(is_renewed && doubt.is_some())
+                && (!is_renewed || doubt.is_none())
                 && matches!(secret, InSecret::Written(_) | InSecret::OfFormerCa | InSecret::Untouched)
                 && status.observed_generation == user.metadata.generation
                 && is_true(&status.conditions, READY) =>
