@@ -286,6 +286,7 @@ fn what_is_wrong_with_the_files_of_a_ca_is_named() {
     let cases = [
         ("", key.as_str(), "tls.crt is empty"),
         (&format!("\u{feff}{good}"), &key, "tls.crt has a byte-order mark"),
+        (&good.chars().flat_map(|letter| [letter, '\0']).collect::<String>(), &key, "tls.crt is in UTF-16"),
         (&good.replace('\n', "\r"), &key, "tls.crt has the line ends CR"),
         (good, "\n", "tls.key is empty"),
         (

@@ -330,23 +330,40 @@ pub(super) fn each_certificate(pem: &str) -> impl Iterator<Item = String> {
 
 /// The CA in a user's Secret, and when it expires. The CAs above it are left out, because members must not trust them.
 pub(super) fn signing_ca(secret: &Secret) -> Result<(KeyPairPem, Timestamp), String> {
-    let (chain, key) = (field(secret, "tls.crt")?, field(secret, "tls.key")?);
-    if let Some(why) = unreadable(&chain, &key) {
-        return Err(why);
-    }
-    let pair = KeyPairPem { certificate: each_certificate(&chain).next().unwrap_or_default(), key };
-    let end = check_pair(&pair, "tls.crt")?;
+    let read = || {
+        let (chain, key) = (field(secret, "tls.crt")?, field(secret, "tls.key")?);
+        if let Some(why) = unreadable(&chain, &key) {
+            return Err(why);
+        }
+        let pair = KeyPairPem { certificate: each_certificate(&chain).next().unwrap_or_default(), key };
+        check_pair(&pair, "tls.crt").map(|end| (pair, end))
+    };
+    let (pair, end) = read().map_err(|why| wrong_encoding(secret, &["tls.crt", "tls.key"]).unwrap_or(why))?;
     with_certificate(&pair.certificate, can_issue).map_err(|why| format!("tls.crt {why}"))?;
     Ok((pair, end))
 }
 
-/// Why the files of a CA cannot be read, although they may look right in an editor.
+/// Names a field that looks right in an editor, but that etcd cannot read. Go (`encoding/pem`) and rustls both skip a
+/// block whose first line has a byte-order mark. The block may be needless, so this only explains a check that has failed.
+pub(super) fn wrong_encoding(secret: &Secret, fields: &[&str]) -> Option<String> {
+    fields.iter().find_map(|&name| {
+        let text = String::from_utf8_lossy(&secret.data.as_ref()?.get(name)?.0);
+        let what = if text.contains("B\0E\0G\0I\0N") {
+            "is in UTF-16"
+        } else if text.contains("\u{feff}-----BEGIN") {
+            "has a byte-order mark"
+        } else {
+            return None;
+        };
+        Some(format!("{name} {what}, which etcd cannot read. Save the file as ASCII"))
+    })
+}
+
+/// Why the text of a CA's files cannot be read.
 fn unreadable(chain: &str, key: &str) -> Option<String> {
     const CONVERT: &str = "convert it with openssl pkcs8 -topk8 -nocrypt -in tls.key -out new.key";
     Some(if chain.trim().is_empty() {
         "tls.crt is empty".to_owned()
-    } else if chain.starts_with('\u{feff}') {
-        "tls.crt has a byte-order mark; save the file as ASCII".to_owned()
     } else if chain.contains('\r') && !chain.trim_end().contains('\n') {
         "tls.crt has the line ends CR; save the file with LF".to_owned()
     } else if rcgen::KeyPair::from_pem(key).is_ok() {

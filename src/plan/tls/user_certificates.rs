@@ -27,7 +27,7 @@ use rustls::{CertificateError, RootCertStore};
 use x509_parser::prelude::{FromDer, GeneralName, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
-use super::credentials::{SecretProblem, common_name, field};
+use super::credentials::{SecretProblem, common_name, field, wrong_encoding};
 use crate::desired::Desired;
 use crate::names;
 
@@ -128,7 +128,10 @@ pub fn problems(
     for (one, secret) in supplied.iter().zip(secrets) {
         let (what, ends) = match secret.as_ref().map(|secret| check(one, secret)) {
             None => ("does not exist".to_owned(), None),
-            Some(Err(what)) => (secret.as_ref().and_then(wrong_encoding).unwrap_or(what), None),
+            Some(Err(what)) => {
+                let named = |secret| wrong_encoding(secret, &["tls.crt", "tls.key", "ca.crt"]);
+                (secret.as_ref().and_then(named).unwrap_or(what), None)
+            }
             Some(Ok(end)) if end <= now => (format!("tls.crt ended at {end}"), Some(end)),
             Some(Ok(end)) => match refusal(one, supplied, secrets, now) {
                 Some(why) if one.is_needed_by_members() => (why, None),
@@ -210,22 +213,6 @@ fn check(supplied: &UserCertificates, secret: &Secret) -> Result<Timestamp, Stri
     check_authorities(&chain(secret, "ca.crt")?, leaf)?;
     check_names(supplied, &certificate).map_err(|why| format!("tls.crt {why}"))?;
     Timestamp::from_second(certificate.validity().not_after.timestamp()).map_err(|error| error.to_string())
-}
-
-/// Names a field that looks right in an editor, but that etcd cannot read. Go (`encoding/pem`) and rustls both skip a
-/// block whose first line has a byte-order mark. The block may be needless, so this only explains a check that has failed.
-fn wrong_encoding(secret: &Secret) -> Option<String> {
-    ["tls.crt", "tls.key", "ca.crt"].into_iter().find_map(|name| {
-        let text = String::from_utf8_lossy(&secret.data.as_ref()?.get(name)?.0);
-        let what = if text.contains("B\0E\0G\0I\0N") {
-            "is in UTF-16"
-        } else if text.contains("\u{feff}-----BEGIN") {
-            "has a byte-order mark"
-        } else {
-            return None;
-        };
-        Some(format!("{name} {what}, which etcd cannot read. Save the file as ASCII"))
-    })
 }
 
 /// The certificates in a field. Other PEM blocks are ignored, as etcd does.
