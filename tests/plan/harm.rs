@@ -443,6 +443,9 @@ fn a_volume_is_kept_when_the_user_removes_its_deletion_time() {
     assert!(
         matches!(of(retired.clone()).step, Some(Step::DeleteVolume(precondition, _)) if precondition.name == "main-3")
     );
+    let relabelled = of(Volume { owned: false, ..retired.clone() });
+    let said = &finding(&relabelled, Reason::VolumeRetired).message;
+    assert!(said.contains("because the time in its annotation"), "{said}");
     let kept = of(Volume { delete_after: None, ..retired });
     assert!(
         kept.step.is_none() && !written(&kept).contains(&"PersistentVolumeClaim main-3".to_owned()),

@@ -196,7 +196,8 @@ async fn a_cluster_that_cannot_have_users_is_named_and_holds_no_deletion_up() {
         story.patch(json!({"state": "Hibernated"})).await;
         shell(story, "kubectl wait pod/main-0 --for=jsonpath='{.status.containerStatuses[0].state.terminated}' --timeout=3m").await;
         shell(story, "kubectl delete eu app --wait=false").await;
-        assert!(until(story, "app", "Deleting").await.contains("these Pods are left: main-0"));
+        let said = until(story, "app", "Deleting").await;
+        assert!(said.starts_with("The deletion waits") && said.contains("these Pods are left: main-0"), "{said}");
         shell(story, r#"kubectl patch pod main-0 --patch='{"metadata": {"$deleteFromPrimitiveList/finalizers": ["example.com/slow"]}}'"#).await;
         assert!(until(story, "stays", "ClusterNotReady").await.contains("hibernated"));
         shell(story, "kubectl delete eu app stays plain --ignore-not-found --timeout=2m").await;
