@@ -16,7 +16,13 @@ use crate::support::{Story, eventually, kubectl, measured, quorate, story};
 async fn heals(version: &str, fault: Fault) {
     let number = FAULTS.iter().position(|known| *known == fault).unwrap();
     story(&format!("heal{number}"), async |story| {
-        story.create(json!({"version": version})).await;
+        let mut spec = json!({"version": version});
+        if fault == Fault::ValueChanged {
+            // A member that lags by more gets the leader's database, which leaves nothing to find. On a busy machine its two
+            // restarts can outlast etcd's default of 5,000 entries.
+            spec["extraArgs"] = json!({"snapshot-catchup-entries": "100000"});
+        }
+        story.create(spec).await;
         let before = story.healthy().await.members;
         let told = cell(story, fault, false).await;
         // A member whose claim is deleted may still be healthy when its replacement begins.
