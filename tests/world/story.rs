@@ -157,6 +157,8 @@ pub(crate) enum Act {
     Forge(String),
     Cut(String, String),
     Heal(String, String),
+    /// A member or guest counts its peers as inactive, although it reaches them.
+    InactivePeers(String),
     /// The operator cannot reach this member.
     Blind(String),
     See(String),
@@ -291,6 +293,7 @@ impl fmt::Display for Act {
             Self::Work(rounds) => write!(formatter, "work {rounds}"),
             Self::Cut(from, to) => write!(formatter, "cut {from} {to}"),
             Self::Heal(from, to) => write!(formatter, "heal {from} {to}"),
+            Self::InactivePeers(member) => write!(formatter, "inactive-peers {member}"),
             Self::Blind(member) => write!(formatter, "blind {member}"),
             Self::See(member) => write!(formatter, "see {member}"),
             Self::Unanswered(millis) => write!(formatter, "unanswered {millis}ms"),
@@ -411,6 +414,7 @@ impl Act {
             "work" => Self::Work(number(1)? as u64),
             "cut" => Self::Cut(own(1)?, own(2)?),
             "heal" => Self::Heal(own(1)?, own(2)?),
+            "inactive-peers" => Self::InactivePeers(own(1)?),
             "blind" => Self::Blind(own(1)?),
             "see" => Self::See(own(1)?),
             "unanswered" => Self::Unanswered(number(1)? as u64),
@@ -733,6 +737,10 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         Act::Surge(on) => spec(world, "disruption", json!({"surge": on})),
         Act::Cut(from, to) => cut(world, from, to, true),
         Act::Heal(from, to) => cut(world, from, to, false),
+        Act::InactivePeers(member) => {
+            let process = process(world, member).unwrap_or_else(|| member.clone());
+            world.etcd.mark_peers_inactive(&process);
+        }
         Act::Blind(member) => drop(world.unreachable.insert(member.clone())),
         Act::See(member) => drop(world.unreachable.remove(member)),
         Act::Unanswered(millis) => world.unanswered = *millis,

@@ -89,7 +89,7 @@ impl Etcd {
             (Some(link), Some(order)) if link.order == order && !link.is_broken(now) => {
                 Some(Link { broken: None, ..*link })
             }
-            (_, Some(order)) => Some(Link { since: now, broken: None, order }),
+            (_, Some(order)) => Some(Link { since: now, broken: None, order, is_inactive: false }),
             (Some(link), None) => {
                 let peer = self.processes.iter().find(|process| process.order == link.order);
                 // The kernel resets the connections of a process that has ended, but keeps those of a paused one.
@@ -116,7 +116,16 @@ impl Etcd {
     /// The time since which a process is connected to a member.
     pub(super) fn active_since(&self, index: usize, member: MemberId) -> Option<Millis> {
         let link = self.processes[index].links.get(&member)?;
-        (!link.is_broken(self.now)).then_some(link.since)
+        (!link.is_broken(self.now) && !link.is_inactive).then_some(link.since)
+    }
+
+    /// Requests to the former addresses of its peers fail after the new connections were made. A process then counts these
+    /// peers as inactive until it connects to them again.
+    pub(crate) fn mark_peers_inactive(&mut self, process: &str) {
+        let Some(index) = self.index(process) else { return };
+        for link in self.processes[index].links.values_mut() {
+            link.is_inactive = true;
+        }
     }
 
     /// Whether a process believes itself connected to a member (the metric `etcd_network_active_peers`).

@@ -216,6 +216,8 @@ struct Link {
     since: Millis,
     broken: Option<Millis>,
     order: u64,
+    /// It carries messages, but its member counts it as lost (etcd issue 14523).
+    is_inactive: bool,
 }
 
 impl Process {

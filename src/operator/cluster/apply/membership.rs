@@ -9,8 +9,8 @@ use quorate_etcd::membership::{Call, ChangeError, Roll};
 use quorate_etcd::survey::ListedMember;
 use quorate_plan::actions::MemberChange;
 use quorate_plan::actions::finding::Finding;
-use quorate_plan::observed::Inputs;
 use quorate_plan::observed::guests::Route;
+use quorate_plan::observed::{Inputs, Observed};
 
 use super::applied::Applied;
 use super::recheck::{changed_meanwhile, refused, still_answer, unreachable};
@@ -24,27 +24,66 @@ pub(super) async fn make(
     change: &MemberChange,
     applied: &mut Applied,
 ) -> Result<(), ApplyError> {
-    let Route { address, identity, login } = match checked_route(context, inputs, change).await {
+    let route = match checked_route(context, inputs, change, &change.via).await {
         Ok(route) => route,
         Err(finding) => {
             applied.refused = Some(finding);
             return Ok(());
         }
     };
-    let etcd = context.etcd_as(login);
-    for call in &change.calls {
-        context.may_write()?;
-        if let Err(error) = etcd.change(address.clone(), identity.clone(), call.clone()).await {
-            applied.refused = Some(refused(&error));
+    let mut refusal = call_each(context, route, change, applied).await?;
+    for via in substitutes(inputs.observed, change) {
+        if !matches!(&refusal, Some(ChangeError::Wait(why)) if EtcdError::of(why) == Some(EtcdError::Unhealthy))
+        {
             break;
         }
-        applied.changed |= *call != Call::Nudge(1);
+        // This check also fails if one of several learners was added.
+        let Ok(route) = checked_route(context, inputs, change, &via).await else { continue };
+        refusal = call_each(context, route, change, applied).await?;
+    }
+    if let Some(error) = refusal {
+        applied.refused = Some(refused(&error));
     }
     let is_change = change.calls.iter().any(|call| !matches!(call, Call::Nudge(_)));
     if applied.refused.is_none() && applied.changed && is_change {
         applied.notes.push((Reason::MembershipChanged, change.why.clone()));
     }
     Ok(())
+}
+
+/// Stops at the first call that fails, and returns its error.
+async fn call_each(
+    context: &Context,
+    Route { address, identity, login }: Route,
+    change: &MemberChange,
+    applied: &mut Applied,
+) -> Result<Option<ChangeError>, ApplyError> {
+    let etcd = context.etcd_as(login);
+    for call in &change.calls {
+        context.may_write()?;
+        if let Err(error) = etcd.change(address.clone(), identity.clone(), call.clone()).await {
+            return Ok(Some(error));
+        }
+        applied.changed |= *call != Call::Nudge(1);
+    }
+    Ok(None)
+}
+
+/// The other voters that answer, which are asked to add learners if the leader says "unhealthy cluster".
+///
+/// Each member judges that by its own connections. If a request to a peer's former address fails after the peer has connected
+/// again, the member counts the peer as inactive until one of them restarts (etcd issue 14523; tried on 3.5.35, 3.6.16, 3.7.3).
+/// A learner does not change the quorum. A removal does, so there the leader's refusal stands.
+fn substitutes(observed: &Observed, change: &MemberChange) -> Vec<String> {
+    if !change.calls.iter().all(|call| matches!(call, Call::AddLearner(_))) {
+        return Vec::new();
+    }
+    let votes = |id: &MemberId| change.members.iter().any(|member| member.id == *id && !member.learner);
+    let answers = |name: &String| observed.survey.get(name).is_some_and(Result::is_ok);
+    let own = observed.record.members.iter().filter(|(name, id)| votes(id) && answers(name));
+    let guests = observed.guests.asked.iter().filter(|(id, guest)| votes(id) && guest.answer.is_ok());
+    let all = own.map(|(name, _)| name.clone()).chain(guests.map(|(id, _)| id.to_string()));
+    all.filter(|via| *via != change.via).collect()
 }
 
 /// Asks a member to hand the leadership over. It refuses if it does not lead, which the next observation shows.
@@ -73,8 +112,9 @@ async fn checked_route(
     context: &Context,
     inputs: Inputs<'_>,
     change: &MemberChange,
+    via: &str,
 ) -> Result<Route, Finding> {
-    let route = inputs.observed.route(&change.via).ok_or_else(|| unreachable(&change.via))?;
+    let route = inputs.observed.route(via).ok_or_else(|| unreachable(via))?;
     if let Some(learner) = cut_off_learner(context, inputs, change).await {
         let why = format!("the learner {learner} does not reach the leader. Check the network between them");
         return Err(refused(&ChangeError::Wait(why)));
