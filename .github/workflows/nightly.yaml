@@ -17,6 +17,7 @@ jobs:
         part:
           - thorough-tests
           - thorough-stories
+          - thorough-handovers
           - kubernetes-1.30
           - kubernetes-1.33
           - addons

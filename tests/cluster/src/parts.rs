@@ -45,11 +45,18 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "thorough-stories",
-        shows: "all stories but those of buckets, addons, clients, dashboards, installation and sites, on Kubernetes 1.34 with IPv6 and on 1.36; the operator uses each of \
-                its permissions; the demo",
+        shows: "all stories but most handovers and those of buckets, addons, clients, dashboards, installation and sites, on Kubernetes 1.34 with IPv6 and on 1.36; the \
+                operator uses each of its permissions; the demo",
         run: Run::ThoroughStories,
         variables: &[],
         minutes: 180,
+    },
+    Part {
+        name: "thorough-handovers",
+        shows: "the other handovers: adoptions of charts and hosts, moves, cancellations, and guests that stop or return",
+        run: Run::ThoroughHandovers,
+        variables: &[],
+        minutes: 90,
     },
     Part {
         name: "kubernetes-1.30",
@@ -249,6 +256,7 @@ pub(crate) struct Part {
 enum Run {
     ThoroughTests,
     ThoroughStories,
+    ThoroughHandovers,
     /// The stories of `cargo verify`, on another Kubernetes.
     MainStories(Kubernetes),
     /// The stories of this filter, one at a time, on a separate cluster.
@@ -268,14 +276,14 @@ pub(crate) fn named(name: &str) -> Result<Vec<&'static Part>> {
     let parts: Vec<_> = PARTS.iter().filter(is_named).collect();
     if parts.is_empty() {
         let names: Vec<_> = PARTS.iter().map(|part| part.name).collect();
-        bail!("there is no part {name}; there are: {THOROUGH} (the next two), {}", names.join(", "));
+        bail!("there is no part {name}; there are: {THOROUGH} (the next three), {}", names.join(", "));
     }
     Ok(parts)
 }
 
 impl Part {
     pub(crate) fn is_thorough(&self) -> bool {
-        matches!(self.run, Run::ThoroughTests | Run::ThoroughStories)
+        matches!(self.run, Run::ThoroughTests | Run::ThoroughStories | Run::ThoroughHandovers)
     }
 
     pub(crate) fn needs_a_cluster(&self) -> bool {
@@ -290,6 +298,10 @@ impl Part {
             Run::ThoroughStories => {
                 let root = setup::for_a_cluster()?;
                 session::checks(&root, &Job::Stories(thorough::stories(keep, deadline)?), stop, tally)
+            }
+            Run::ThoroughHandovers => {
+                let root = setup::for_a_cluster()?;
+                session::checks(&root, &Job::Stories(thorough::handovers(keep, deadline)?), stop, tally)
             }
             Run::MainStories(kubernetes) => {
                 let (root, plan) = (setup::for_a_cluster()?, Plan::build(keep, deadline)?);
@@ -369,7 +381,7 @@ mod tests {
     fn a_name_selects_a_part_or_the_group() {
         let names = |name| named(name).unwrap().iter().map(|part| part.name).collect::<Vec<_>>();
         assert_eq!(names("many at once"), ["many-at-once"]);
-        assert_eq!(names("thorough"), ["thorough-tests", "thorough-stories"]);
+        assert_eq!(names("thorough"), ["thorough-tests", "thorough-stories", "thorough-handovers"]);
         assert!(named("many").is_err());
     }
 

@@ -22,6 +22,10 @@ impl Selection {
         Self(list.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
     }
 
+    pub(crate) fn names(&self) -> &[String] {
+        &self.0
+    }
+
     /// The tests whose names begin with one of the filters.
     pub(crate) fn only(&self, filters: &[impl AsRef<str>]) -> Result<Self> {
         self.filtered(filters, true)

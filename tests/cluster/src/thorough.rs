@@ -72,6 +72,7 @@ pub(crate) fn stories(keep: bool, deadline: Duration) -> Result<Plan> {
         INSTALLATION,
         SITES,
     ])?;
+    let all = all.except(other_handovers(&all)?.names())?;
     let (some, others) = (all.only(&STRICT)?, all.except(&STRICT)?);
     let strict = Kind {
         strict_owners: true,
@@ -94,4 +95,19 @@ pub(crate) fn stories(keep: bool, deadline: Duration) -> Result<Plan> {
     ];
     plan.variables.push(("QUORATE_THOROUGH".to_owned(), "1".to_owned()));
     Ok(Plan { permissions: true, demo: true, ..plan })
+}
+
+/// The handovers that [`stories`] leaves out, because they would make it half as long again.
+pub(crate) fn handovers(keep: bool, deadline: Duration) -> Result<Plan> {
+    let mut plan = Plan::build(keep, deadline)?;
+    let kind = Kind { kubernetes: Kubernetes::Built, ..Kind::default() };
+    let stories = other_handovers(&Selection::list(&plan.program)?)?;
+    plan.stages = vec![Stage::new("handovers", Stage::cluster("verify", kind, Extent::Tests)?, stories)?];
+    plan.variables.push(("QUORATE_THOROUGH".to_owned(), "1".to_owned()));
+    Ok(plan)
+}
+
+/// One adoption of each version of etcd stays with the other stories, since only handovers use some of the operator's permissions.
+fn other_handovers(all: &Selection) -> Result<Selection> {
+    all.only(&["handover::"])?.except(&["handover::etcd_3"])
 }

@@ -25,7 +25,7 @@ pub(crate) struct Options {
     /// Run everything, which takes hours. What has passed before with the same content does not run again.
     #[arg(long)]
     full: bool,
-    /// With --full: run only the part with this name, even if it has passed before. `thorough` names two parts, which
+    /// With --full: run only the part with this name, even if it has passed before. `thorough` names three parts, which
     /// run every test and story once, and goes on where it has stopped.
     #[arg(long, requires = "full")]
     part: Option<String>,
