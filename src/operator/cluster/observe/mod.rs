@@ -13,6 +13,7 @@ pub(crate) mod users_ca;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
+use futures::future::join_all;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::storage::v1::StorageClass;
@@ -22,7 +23,7 @@ use quorate_api::EtcdMemberReplacement;
 use quorate_api::cluster::{EtcdClusterStatus, PlacementSpec};
 use quorate_api::replacement::Phase;
 use quorate_etcd::address::Address;
-use quorate_etcd::flags::CLIENT_PORT;
+use quorate_etcd::flags::{CLIENT_PORT, heartbeat};
 use quorate_etcd::hash::Subject;
 use quorate_etcd::survey::Peers;
 use quorate_plan::desired::Desired;
@@ -44,6 +45,7 @@ use quorate_plan::ownership::{Holder, holder};
 use serde_json::Value;
 
 use self::certificates::{certificates, inspect, refused_by};
+use self::guests::HEARTBEATS;
 use self::hashes::{spare, verify};
 use super::{defragmentation, monitor};
 use crate::backup::observe::schedules;
@@ -215,7 +217,7 @@ pub async fn observe(
     observed.homeless = observed.note(Inquiry::MatchingNode, has_no_node);
     let silent = out_of_sight(context, Inputs { desired, observed: &observed }).await?;
     observed.out_of_sight = observed.note(Inquiry::SilentNodes, silent);
-    observed.peers = peers(context, &observed).await;
+    observed.peers = peers(context, Inputs { desired, observed: &observed }).await;
     observed.translated = refused_peer(context, Inputs { desired, observed: &observed }).await;
     Ok(observed)
 }
@@ -292,12 +294,21 @@ async fn node(context: &Context, api: &Api<Node>, name: &str) -> Result<Option<N
 }
 
 /// Asks the serving voters which members they are connected with, if the replacement of a member depends on it.
-async fn peers(context: &Context, observed: &Observed) -> Peers {
+async fn peers(context: &Context, Inputs { desired, observed }: Inputs<'_>) -> Peers {
     if observed.out_of_sight.is_empty() {
         return Peers::new();
     }
     let members = observed.addresses.iter().filter(|(name, _)| observed.serves(name));
-    context.etcd.peers(members.map(|(name, address)| (name.clone(), address.clone())).collect()).await
+    let members = members.map(|(name, address)| (name.clone(), address.clone())).collect();
+    let mut peers = context.etcd.peers(members).await;
+    // A member may count a peer as inactive although it is connected (etcd issue 14523). Heartbeats and their answers still arrive.
+    let within = heartbeat(&desired.spec.extra_args) * HEARTBEATS;
+    let add_heard = peers.iter_mut().filter_map(|(name, connected)| {
+        let (address, connected) = (observed.addresses.get(name)?.clone(), connected.as_mut().ok()?);
+        Some(async move { connected.extend(context.etcd.heard(address, within).await.unwrap_or_default()) })
+    });
+    join_all(add_heard.collect::<Vec<_>>()).await;
+    peers
 }
 
 /// Reads the EtcdMemberReplacements of a cluster, oldest first.
