@@ -149,7 +149,10 @@ pub(super) async fn resize(
     }));
     let request = api.patch_subresource("resize", &pod.name, &parameters, &patch);
     let annotations = match write(context, "resize", what, request).await {
-        Ok(_) => annotations.clone(),
+        Ok(resized) => {
+            version = resized.metadata.resource_version.unwrap_or(version);
+            annotations.clone()
+        }
         Err(error) if error.is_impossible() => {
             tracing::info!(error = %chain(&error), "the member restarts for its new resources");
             match after {
@@ -160,6 +163,7 @@ pub(super) async fn resize(
         }
         Err(error) => return Err(error),
     };
-    let patch = json!({"metadata": {"uid": pod.uid, "annotations": annotations}});
+    // A delayed request must not record these resources after a later resize. After a conflict, the mark makes the next reconcile record them.
+    let patch = json!({"metadata": {"uid": pod.uid, "resourceVersion": version, "annotations": annotations}});
     merge(context, desired, ObjectKind::Pod, &pod.name, &patch).await
 }
