@@ -10,7 +10,6 @@ use quorate_api::handover::{Goal, HandoverSpec};
 use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
-use quorate_etcd::flags::heartbeat;
 use quorate_etcd::membership::Members;
 use quorate_etcd::survey::{Answer, ListedMember, Silence};
 use quorate_plan::desired::Desired;
@@ -22,12 +21,11 @@ use quorate_plan::observed::Observed;
 use quorate_plan::observed::guests::{Access, AskedGuest, GuestPod, PodName, Route, client_url, host};
 use quorate_plan::tls::credentials::{SecretState, operator_identity};
 
+use super::silence::listening_time;
 use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::read::{get, read};
 
-/// A member that has answered none of so many heartbeats counts as dead for the Service.
-pub(crate) const HEARTBEATS: u32 = 5;
 /// A member has its own list in memory.
 const LOCAL_LIST: Duration = Duration::from_secs(1);
 const RECREATION: Duration = Duration::from_secs(2);
@@ -74,8 +72,7 @@ pub(super) async fn observe(
     if let Some(leader) =
         leader.filter(|_| observed.record.guests.keys().any(|id| observed.guest_answer(*id).is_none()))
     {
-        observed.guests.heard =
-            context.etcd.heard(leader, heartbeat(&desired.spec.extra_args) * HEARTBEATS).await.ok();
+        observed.guests.heard = context.etcd.heard(leader, listening_time(desired)).await.ok();
     }
     observed.guests.keys = super::guest_keys::compare(context, desired, observed).await;
     Ok(())

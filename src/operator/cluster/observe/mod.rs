@@ -23,7 +23,7 @@ use quorate_api::EtcdMemberReplacement;
 use quorate_api::cluster::{EtcdClusterStatus, PlacementSpec};
 use quorate_api::replacement::Phase;
 use quorate_etcd::address::Address;
-use quorate_etcd::flags::{CLIENT_PORT, heartbeat};
+use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::hash::Subject;
 use quorate_etcd::survey::Peers;
 use quorate_plan::desired::Desired;
@@ -45,7 +45,6 @@ use quorate_plan::ownership::{Holder, holder};
 use serde_json::Value;
 
 use self::certificates::{certificates, inspect, refused_by};
-use self::guests::HEARTBEATS;
 use self::hashes::{spare, verify};
 use super::{defragmentation, monitor};
 use crate::backup::observe::schedules;
@@ -302,7 +301,7 @@ async fn peers(context: &Context, Inputs { desired, observed }: Inputs<'_>) -> P
     let members = members.map(|(name, address)| (name.clone(), address.clone())).collect();
     let mut peers = context.etcd.peers(members).await;
     // A member may count a peer as inactive although it is connected (etcd issue 14523). Heartbeats and their answers still arrive.
-    let within = heartbeat(&desired.spec.extra_args) * HEARTBEATS;
+    let within = silence::listening_time(desired);
     let add_heard = peers.iter_mut().filter_map(|(name, connected)| {
         let (address, connected) = (observed.addresses.get(name)?.clone(), connected.as_mut().ok()?);
         Some(async move { connected.extend(context.etcd.heard(address, within).await.unwrap_or_default()) })

@@ -7,14 +7,21 @@ use futures::future::join_all;
 use quorate_api::illness::Illness;
 use quorate_etcd::flags::heartbeat;
 use quorate_etcd::survey::Answer;
+use quorate_plan::desired::Desired;
 use quorate_plan::facts::illness::is_examined;
 use quorate_plan::observed::Inputs;
 
-use super::guests::HEARTBEATS;
 use crate::context::Context;
 
 /// How long a member may take for two pages of metrics. Clients wait meanwhile.
 const PAGES: Duration = Duration::from_millis(500);
+/// A member that has answered none of so many heartbeats counts as dead for the Service.
+const HEARTBEATS: u32 = 5;
+
+/// How long the operator watches for messages from a member before it counts as not heard.
+pub(super) fn listening_time(desired: &Desired) -> Duration {
+    heartbeat(&desired.spec.extra_args) * HEARTBEATS
+}
 
 /// The members that do not serve and that the leader does not hear, and the causes of those that still run. A member that is only
 /// busy, or that only the operator cannot reach, answers the leader's heartbeats. The leader must be in the Service itself, so that
@@ -41,7 +48,7 @@ pub(super) async fn unheard(
     else {
         return Default::default();
     };
-    let within = heartbeat(&desired.spec.extra_args) * HEARTBEATS;
+    let within = listening_time(desired);
     let cause = async |name: &String| {
         let address = observed.addresses.get(name).filter(|_| is_examined(observed, name))?;
         match tokio::time::timeout(within + PAGES, context.etcd.heard(address.clone(), within)).await {
