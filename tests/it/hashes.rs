@@ -95,7 +95,14 @@ async fn participants(etcd: &Etcd) -> Participants {
 async fn finds(etcd: &Etcd, depth: Depth, subject: Subject, expected: &str) {
     let members = participants(etcd).await;
     let client = Dialled::default().logged_in(etcd.login().map(|(user, password)| Login { user, password }));
-    let compared = client.compare(members.clone(), None, depth).await.unwrap();
+    let mut repetitions = 0..3;
+    let compared = loop {
+        match client.compare(members.clone(), None, depth).await {
+            // A busy machine answers late, and the operator then compares again. Any other error is a failure.
+            Err(why) if why.ends_with("does not answer in time") && repetitions.next().is_some() => {}
+            compared => break compared.unwrap(),
+        }
+    };
     let sorted = |mut parts: Vec<String>, separator: &str| {
         parts.sort();
         parts.join(separator)
