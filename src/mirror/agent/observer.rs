@@ -95,7 +95,8 @@ impl Agent {
                 .filter(|_| is_left)
                 .map(|stored| Finding::Early(uncopied(config, &active, stored)))
         };
-        let finding = finding(&situation, &active, target, own.as_ref()).or_else(idle);
+        let finding =
+            finding(&situation, &active, target, own.as_ref()).or_else(idle).filter(|_| known.is_read());
         let (problem, is_certain, switches) = match finding {
             Some(Finding::Certain(problem)) => (Some(problem), true, false),
             Some(Finding::Switching(problem)) => (Some(problem), false, true),

@@ -90,6 +90,14 @@ impl AgentFacts {
         Situation { config, sights, remembered: self.published.as_ref() }
     }
 
+    /// Whether the readings allow conclusions about the pair. A site that has not been read yet is not known to be silent.
+    pub(super) fn is_read(&self) -> bool {
+        let [first, second] = &self.readings;
+        [(first, second), (second, first)]
+            .iter()
+            .all(|(own, other)| own.at.is_some() && !own.is_outdated_by(other))
+    }
+
     pub(super) fn reading(&self, config: &AgentConfig, site: &str) -> &Reading {
         config.of_site(site, self.readings.each_ref())
     }
@@ -120,8 +128,7 @@ impl AgentFacts {
 /// The complete status.
 pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: Instant) -> AgentStatus {
     let (situation, revision_gap) = (known.situation(config), known.revision_gap(config));
-    // A site that has not been read yet is not known to be silent.
-    let is_read = known.readings.iter().all(|reading| reading.at.is_some());
+    let is_read = known.is_read();
     let failover = situation.offered_failover().filter(|_| is_read);
     let config = &known.carried_out(config);
     let problem = known.problem.clone().or_else(|| standing(config, report, now));

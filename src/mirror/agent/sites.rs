@@ -41,6 +41,8 @@ pub struct Reading {
     pub checkpoint: Option<Checkpoint>,
     /// Since when another, empty cluster answers in its place.
     pub replaced: Option<Instant>,
+    /// When the agent learnt that the site has records.
+    pub recorded: Option<Instant>,
 }
 
 impl Reading {
@@ -57,9 +59,18 @@ impl Reading {
         {
             return (self.at, self.sight) = (next.at, Sight::Silent);
         }
-        let Some(trouble) = next.trouble else { return *self = next };
+        let Some(trouble) = next.trouble else {
+            let recorded = next.recorded.map(|now| self.recorded.unwrap_or(now));
+            return *self = Self { recorded, ..next };
+        };
         let since = self.trouble.as_ref().map_or(trouble.since, |earlier| earlier.since);
         (self.at, self.sight, self.trouble) = (next.at, next.sight, Some(Trouble { since, ..trouble }));
+    }
+
+    /// An empty site beside one with records has lost its data, unless a new pair has written both records since this reading
+    /// began.
+    pub(super) fn is_outdated_by(&self, other: &Self) -> bool {
+        self.sight == Sight::Empty && self.at < other.recorded
     }
 }
 
@@ -146,6 +157,7 @@ fn parsed(keys: &Keys, attempt: Option<&Attempt>) -> Result<Reading, String> {
     let cluster = Some(ClusterId(keys.cluster));
     Ok(Reading {
         at: None,
+        recorded: sight.records().map(|_| Instant::now()),
         sight,
         trouble: None,
         cluster,

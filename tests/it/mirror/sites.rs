@@ -196,6 +196,36 @@ async fn two_agents_switch_both_ways_and_the_revision_rises() {
     sites.says(0, "that a switch would succeed", ready).await;
 }
 
+/// The agent at `a` has last read its site before the first record was written there, and then reads the follower's record.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn an_old_reading_of_a_new_pair_is_not_taken_for_a_loss_of_data() {
+    let (pair, secrets) = guarded().await;
+    let file_at = |site: usize, endpoint_of_a: String| {
+        let mut file = File::of(&pair);
+        file.change(|config| {
+            *config = AgentConfig { site: Some(NAMES[site].to_owned()), ..secrets.config.clone() };
+            config.sites[0].endpoints = vec![endpoint_of_a];
+        });
+        file
+    };
+    let etcd = &pair.source.etcd;
+    let files = [file_at(0, pair.source.endpoints()), file_at(1, etcd.url(etcd.address(0)))];
+    let observer = Mirror::by_file(&files[0].path());
+    let has_read = |said: &AgentStatus| said.observes && said.sites.iter().all(|site| site.reachable);
+    until_it_says(&observer, "that it has read both sites", has_read).await;
+    pair.source.hold(true);
+    let copier = Mirror::by_file(&files[1].path());
+    until_it_says(&copier, "that it copies", follows(NAMES[0])).await;
+    // It knows the follower's checkpoint from the same reading as its record.
+    let has_learnt = |said: &AgentStatus| said.initial_sync_done;
+    let first = until_it_says(&observer, "that it has read the follower", has_learnt).await;
+    assert!(!first.withdrawn && problem(&first) != Some(ProblemReason::PairIncomplete), "{first:?}");
+    pair.source.hold(false);
+    let has_settled = |said: &AgentStatus| follows(NAMES[0])(said) && said.term.is_some();
+    assert!(!until_it_says(&observer, "that the pair has settled", has_settled).await.withdrawn);
+}
+
 /// The empty writes take the follower past its checkpoint, and the automatic compaction then removes the checkpoint's revision.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs etcd"]
@@ -322,8 +352,12 @@ async fn lose_in_step(lost: usize, step: &'static str) {
     }
     assert!(may_write(sites.side(to), "/k/after").await, "{lost} {step}");
     sites.bring_back(lost).await;
-    let is_over = |said: &AgentStatus| said.plan.is_some() || (said.observes && follows(NAMES[to])(said));
-    if sites.says(to, "that the other site is back", is_over).await.plan.is_some() {
+    // The observer cannot tell whether the other site follows again: it reports no problem in the first seconds of a silence.
+    let has_plan = async || status(sites.agent(to)).await.is_some_and(|said| said.plan.is_some());
+    let copies = |said: AgentStatus| !said.observes && follows(NAMES[to])(&said);
+    let is_back = async || has_plan().await || status(sites.agent(lost)).await.is_some_and(copies);
+    until("the returned site follows, or waits for an approval", is_back).await;
+    if sites.says(to, "what it does", |_| true).await.plan.is_some() {
         assert_eq!(sites.approve(to).await, BTreeSet::new(), "{lost} {step}");
     }
     sites.settled(to).await;
