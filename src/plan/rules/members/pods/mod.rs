@@ -36,6 +36,8 @@ use crate::tls::revocation::has_list;
 
 /// Time within which a running etcd answers, if it has a majority of its peers. Without them it answers nothing.
 const COMING_UP: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+/// Bytes of its database for which it gets another second, because it reads them all first. That is two minutes for a GiB.
+const READ_IN_A_SECOND: u64 = 8 << 20;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
@@ -303,10 +305,12 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
     if pod.defragments && !pod.drains && pod.failure() == Some(Failure::DiskFull) {
         return delete(PodDeletion::NoSpaceToDefragment);
     }
-    // A member also counts as unable to start if etcd runs, but has not served within a minute after its start, such as when its peers
+    // A member also counts as unable to start if etcd runs, but has not served in time after its start, such as when its peers
     // refuse it. Until then it may vote, even if only the operator cannot reach it, and also if etcd ended a moment ago: one that
     // cannot start ends again, and is deleted then. A member that has served may be busy, or only its kubelet may be silent.
-    let may_come_up = pod.running_since.is_none_or(|since| observed.now.duration_since(since) < COMING_UP);
+    let reading = (member.desired().database_bytes / READ_IN_A_SECOND).cast_signed();
+    let allowed = COMING_UP + jiff::SignedDuration::from_secs(reading);
+    let may_come_up = pod.running_since.is_none_or(|since| observed.now.duration_since(since) < allowed);
     let may_vote = may_come_up
         || pod.has_served()
         || pod.has_fallen_silent()
