@@ -93,16 +93,14 @@ async fn participants(etcd: &Etcd) -> Participants {
 
 /// `expected` has the groups, such as `m0 m2 | m1`.
 async fn finds(etcd: &Etcd, depth: Depth, subject: Subject, expected: &str) {
+    assert_eq!(found(etcd, depth).await, Ok((subject, expected.to_owned())));
+}
+
+/// What was compared last, and the groups of members that agree in it.
+async fn found(etcd: &Etcd, depth: Depth) -> Result<(Subject, String), String> {
     let members = participants(etcd).await;
     let client = Dialled::default().logged_in(etcd.login().map(|(user, password)| Login { user, password }));
-    let mut repetitions = 0..3;
-    let compared = loop {
-        match client.compare(members.clone(), None, depth).await {
-            // A busy machine answers late, and the operator then compares again. Any other error is a failure.
-            Err(why) if why.ends_with("does not answer in time") && repetitions.next().is_some() => {}
-            compared => break compared.unwrap(),
-        }
-    };
+    let compared = client.compare(members.clone(), None, depth).await?;
     let sorted = |mut parts: Vec<String>, separator: &str| {
         parts.sort();
         parts.join(separator)
@@ -110,7 +108,7 @@ async fn finds(etcd: &Etcd, depth: Depth, subject: Subject, expected: &str) {
     let groups = groups(&compared.hashes).into_iter();
     let groups =
         groups.map(|group| sorted(group.iter().map(|id| members[id].address.name.clone()).collect(), " "));
-    assert_eq!((compared.subject, sorted(groups.collect(), " | ").as_str()), (subject, expected));
+    Ok((compared.subject, sorted(groups.collect(), " | ")))
 }
 
 /// Writes, compactions, and leases and roles that come and go under the same names.
@@ -302,9 +300,16 @@ async fn many_keys_and_leases_are_compared() {
     let mut etcd = Etcd::start(Settings::of("3.6").members(3).flag("strict-reconfig-check", false)).await;
     etcd.add_learner().await;
     let timed = async |what: &str, depth, subject, expected: &str| {
-        let begun = Instant::now();
-        finds(&etcd, depth, subject, expected).await;
-        println!("{what}: {:?}", begun.elapsed());
+        // A busy machine answers late for this much data, and the operator then compares again.
+        for _ in 0..4 {
+            let begun = Instant::now();
+            let found = found(&etcd, depth).await;
+            if !found.as_ref().is_err_and(|why| why.ends_with("does not answer in time")) {
+                assert_eq!(found, Ok((subject, expected.to_owned())));
+                return println!("{what}: {:?}", begun.elapsed());
+            }
+        }
+        panic!("{what}: no comparison has ended in time");
     };
     timed("empty", Depth::Keys, Subject::Keys, "m0 m1 m2 m3").await;
     etcd.fill("/data/", 100_000, 1024).await;

@@ -28,6 +28,16 @@ pub(super) struct Sites {
     agents: [Option<Mirror>; 2],
 }
 
+/// The file of the agent at a site. It reaches the etcd of the site `direct` without a proxy.
+fn file_at(pair: &Pair, common: &AgentConfig, site: usize, direct: usize) -> File {
+    let (mut file, etcd) = (File::of(pair), &[&pair.source, &pair.target][direct].etcd);
+    file.change(|config| {
+        *config = AgentConfig { site: Some(NAMES[site].to_owned()), ..common.clone() };
+        config.sites[direct].endpoints = vec![etcd.url(etcd.address(0))];
+    });
+    file
+}
+
 impl Sites {
     /// `a` is active, and `b` has all of its keys.
     async fn start(revisions: Revisions) -> Self {
@@ -39,15 +49,8 @@ impl Sites {
 
     /// Starts an agent at each site, with the settings of this file.
     pub(super) fn of(pair: Pair, secrets: File, revisions: Revisions) -> Self {
-        let files = [0, 1].map(|site| {
-            let (mut file, etcd) = (File::of(&pair), &[&pair.source, &pair.target][site].etcd);
-            file.change(|config| {
-                *config =
-                    AgentConfig { site: Some(NAMES[site].to_owned()), revisions, ..secrets.config.clone() };
-                config.sites[site].endpoints = vec![etcd.url(etcd.address(0))];
-            });
-            file
-        });
+        let config = AgentConfig { revisions, ..secrets.config.clone() };
+        let files = [0, 1].map(|site| file_at(&pair, &config, site, site));
         let agents = files.each_ref().map(|file| Some(Mirror::by_file(&file.path())));
         Self { pair, _secrets: secrets, files, agents }
     }
@@ -201,16 +204,8 @@ async fn two_agents_switch_both_ways_and_the_revision_rises() {
 #[ignore = "needs etcd"]
 async fn an_old_reading_of_a_new_pair_is_not_taken_for_a_loss_of_data() {
     let (pair, secrets) = guarded().await;
-    let file_at = |site: usize, endpoint_of_a: String| {
-        let mut file = File::of(&pair);
-        file.change(|config| {
-            *config = AgentConfig { site: Some(NAMES[site].to_owned()), ..secrets.config.clone() };
-            config.sites[0].endpoints = vec![endpoint_of_a];
-        });
-        file
-    };
-    let etcd = &pair.source.etcd;
-    let files = [file_at(0, pair.source.endpoints()), file_at(1, etcd.url(etcd.address(0)))];
+    // Each agent reaches the other site directly, so that holding a's proxy delays only the observer.
+    let files = [0, 1].map(|site| file_at(&pair, &secrets.config, site, 1 - site));
     let observer = Mirror::by_file(&files[0].path());
     let has_read = |said: &AgentStatus| said.observes && said.sites.iter().all(|site| site.reachable);
     until_it_says(&observer, "that it has read both sites", has_read).await;
@@ -224,6 +219,20 @@ async fn an_old_reading_of_a_new_pair_is_not_taken_for_a_loss_of_data() {
     pair.source.hold(false);
     let has_settled = |said: &AgentStatus| follows(NAMES[0])(said) && said.term.is_some();
     assert!(!until_it_says(&observer, "that the pair has settled", has_settled).await.withdrawn);
+}
+
+/// Both etcds are rebuilt from a repository that still has the commit of a failover to `a`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn a_new_pair_refuses_the_failover_of_a_former_one() {
+    let (pair, mut secrets) = guarded().await;
+    let gives_up = GivesUp { site: NAMES[1].to_owned(), term: 1, attempt: 1, unfinished_scan: false };
+    secrets.change(|config| config.gives_up = Some(gives_up));
+    let sites = Sites::of(pair, secrets, Revisions::Rising);
+    let refused = sites.has_problem(0, ProblemReason::FailoverRefused).await;
+    assert_eq!((refused.active.as_deref(), refused.term), (Some(NAMES[0]), Some(1)), "{refused:?}");
+    assert!(may_write(sites.side(0), "/k/new").await);
+    level(sites.side(0), sites.side(1)).await;
 }
 
 /// The empty writes take the follower past its checkpoint, and the automatic compaction then removes the checkpoint's revision.
