@@ -184,6 +184,13 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         status.checkpoint_revision = status.checkpoint_revision.or(stored);
         (status.active, status.term) = (Some(site), Some(term));
     }
+    // The follower's record alone would name an active site that may have lost its data.
+    if config.site.is_some() && !is_read {
+        (status.active, status.term) = (None, None);
+        if status.observes && status.phase == AgentPhase::Streaming {
+            status.phase = AgentPhase::Starting;
+        }
+    }
     // In Kubernetes the operator says how.
     let silence =
         status.problem.as_mut().filter(|problem| problem.reason.may_pass() && !config.is_in_kubernetes());

@@ -13,7 +13,7 @@ use quorate_pair::programs::until;
 use quorate_pair::{Pair, Settings, Side};
 
 use super::agent::{File, problem, status, until_it_says};
-use super::switch::{Application, follows, guarded, has_all, may_write, mirror, own};
+use super::switch::{Application, follows, guard, guarded, has_all, may_write, mirror, own};
 use super::{Mirror, alike, held, level, pass};
 
 const NAMES: [&str; 2] = ["a", "b"];
@@ -219,6 +219,23 @@ async fn an_old_reading_of_a_new_pair_is_not_taken_for_a_loss_of_data() {
     pair.source.hold(false);
     let has_settled = |said: &AgentStatus| follows(NAMES[0])(said) && said.term.is_some();
     assert!(!until_it_says(&observer, "that the pair has settled", has_settled).await.withdrawn);
+}
+
+/// A restarted agent cannot tell from its first readings whether the pair is new.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn a_site_without_its_data_stays_withdrawn_when_the_agents_restart() {
+    let mut sites = Sites::start(Revisions::Independent).await;
+    sites.side_mut(0).etcd.empty().await;
+    guard(sites.side_mut(0)).await;
+    for site in 0..2 {
+        sites.says(site, "that a is withdrawn", |said| said.withdrawn).await;
+        sites.agents[site].take().unwrap().kill();
+        sites.agents[site] = Some(Mirror::by_file(&sites.files[site].path()));
+        let concludes = |said: &AgentStatus| said.active.is_some() || said.phase == AgentPhase::Streaming;
+        let first = sites.says(site, "what it has found", concludes).await;
+        assert!(first.withdrawn, "{first:?}");
+    }
 }
 
 /// Both etcds are rebuilt from a repository that still has the commit of a failover to `a`.

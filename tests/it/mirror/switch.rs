@@ -38,7 +38,7 @@ const TRIES: usize = 100;
 const WRITERS: &str = "writers";
 
 /// Turns auth on at a side: applications may write below /k/, and the mirror everywhere.
-async fn guard(side: &mut Side) {
+pub(super) async fn guard(side: &mut Side) {
     let write = |prefix: &str| Permission::read_write(prefix).with_prefix();
     side.etcd.user(WRITERS, WRITERS, vec![write("/k/")]).await;
     side.etcd.user("mirror", "mirror", vec![Permission::read_write("").with_all_keys()]).await;
