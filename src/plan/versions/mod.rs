@@ -44,7 +44,8 @@ impl Release {
     /// the first time, or another client has ended the downgrade.
     fn too_new(&self, observed: &Observed) -> Option<VersionChoice> {
         let minor = self.now.version.minor;
-        let (version, _, name) = running(observed).min_by_key(|(version, ..)| *version)?;
+        let lowest = running(observed).map(|(version, _, name)| (version, name)).min();
+        let (version, name) = lowest.or_else(|| ended_in_bootstrap(observed).min())?;
         // During the first start the data may get that format at any moment.
         let is_newer = observed.record.cluster_id.is_none()
             || running(observed).any(|(_, format, _)| format.is_some_and(|format| format > minor));
@@ -88,6 +89,13 @@ fn running(observed: &Observed) -> impl Iterator<Item = (Version, Option<Minor>,
     let first = first.filter_map(|(name, answer)| Some((name, answer.as_ref().ok()?)));
     let answers = observed.known_answers().chain(first);
     answers.filter_map(|(name, answer)| Some((answer.version.parse().ok()?, answer.format, name)))
+}
+
+/// The versions with which members have opened their data and ended, before the cluster is on record. They may never have answered.
+fn ended_in_bootstrap(observed: &Observed) -> impl Iterator<Item = (Version, &String)> {
+    let ended =
+        observed.pods.iter().filter(|(_, pod)| observed.record.cluster_id.is_none() && pod.has_opened_data());
+    ended.filter_map(|(name, pod)| Some((pod.release.as_deref()?.parse().ok()?, name)))
 }
 
 /// Whether all members that answer run a version whose data can be stored in an older format.

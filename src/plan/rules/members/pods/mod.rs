@@ -325,6 +325,8 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
     // Nor would it find lost data. The report of the old one is the proof for the member's replacement, and the guard's
     // mark, by which it knows that data are missing, goes with the Pod.
     let has_bad_data = pod.fatal_failure().is_some();
-    (outdated && cannot_start && !lacks_space && !has_bad_data)
+    // Until the status names the version of the data, the Pod may be the only sign of it (I-13).
+    let shows_version = !member.joins && member.desired().release.is_too_old(observed);
+    (outdated && cannot_start && !lacks_space && !has_bad_data && !shows_version)
         .then(|| Step::DeletePod(pod.precondition(name, PodDeletion::CannotStart)))
 }
